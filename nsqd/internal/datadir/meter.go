@@ -12,7 +12,8 @@ type Meter struct {
 	synced func(time.Duration)
 
 	// Each kind can hang alone. A frozen file system completes fsyncs, and the page cache of a hung
-	// device completes writes and many reads.
+	// device completes writes and many reads. The kernel answers the periodic checks of the directory from
+	// memory, so they show no progress.
 	reads, writes, syncs Calls
 }
 
@@ -46,32 +47,32 @@ func (m *Meter) Watch(dir string) (func() error, error) {
 		return nil, err
 	}
 	return func() error {
-		defer m.reads.End(m.reads.Begin())
+		defer m.reads.Forget(m.reads.Begin())
 		return check()
 	}, nil
 }
 
 // Stat implements FS.
 func (m *Meter) Stat(path string) (fs.FileInfo, error) {
-	defer m.reads.End(m.reads.Begin())
+	defer m.reads.Forget(m.reads.Begin())
 	return m.FS.Stat(path)
 }
 
 // ReadDir implements FS.
 func (m *Meter) ReadDir(path string) ([]fs.DirEntry, error) {
-	defer m.reads.End(m.reads.Begin())
+	defer m.reads.Forget(m.reads.Begin())
 	return m.FS.ReadDir(path)
 }
 
 // FreeSpace implements FS.
 func (m *Meter) FreeSpace(dir string) (int64, error) {
-	defer m.reads.End(m.reads.Begin())
+	defer m.reads.Forget(m.reads.Begin())
 	return m.FS.FreeSpace(dir)
 }
 
 // TotalSpace implements FS.
 func (m *Meter) TotalSpace(dir string) (int64, error) {
-	defer m.reads.End(m.reads.Begin())
+	defer m.reads.Forget(m.reads.Begin())
 	return m.FS.TotalSpace(dir)
 }
 

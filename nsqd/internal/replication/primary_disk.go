@@ -35,6 +35,9 @@ type diskState struct {
 
 	stalled     time.Time // when the disk was last seen with a stall of minSharedStall
 	sharedStall time.Time // when the replica last reported a hung disk while this one had stalled too
+
+	// When a holder first and last reported its current hang.
+	holderHungSince, holderHung time.Time
 }
 
 // A streak is a series of failures without a success. The zero value is empty.
@@ -128,7 +131,8 @@ func (p *Primary) StepHealth() time.Duration {
 func (p *Primary) giveWay(failure error) {
 	p.mu.Lock()
 	hold := p.inSync() != nil && p.o.TakeoverAfter > 0
-	p.failure, p.failedAt, p.holding, p.verified = failure, p.o.Now(), p.holding || hold, false
+	p.failure, p.failedAt, p.holding = failure, p.o.Now(), p.holding || hold
+	p.verified = p.verified && errors.Is(failure, datadir.ErrHung) // a hang loses nothing, and a scan would add to its cause
 	p.fenced = false
 	p.failed.Store(true)
 	p.invalidateMerges(nil)

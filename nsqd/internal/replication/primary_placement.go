@@ -203,7 +203,9 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	}
 	p.alone = !awaited && (len(best) == 0 || p.failures[best[0].TCP].refused) // the oldest failure comes first
 	if s := p.switchover; s != nil && p.alone && err == nil && (len(best) == 0 || p.failures[best[0].TCP].at.After(s.began)) {
-		p.endSwitchover()
+		if s.began.Sub(p.holderHung) > sharedStallGrace { // a hung replica may recover while the publishes wait
+			p.endSwitchover()
+		}
 	}
 	recent := len(best) > 0 && p.failedRecently(best[0])
 	p.mu.Unlock()

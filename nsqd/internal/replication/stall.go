@@ -19,6 +19,8 @@ const (
 	minSharedStall = time.Second
 	// sharedStallGrace is how long a stall counts after it was last seen, because one disk recovers first.
 	sharedStallGrace = 2 * time.Second
+	// idleHangTime is how long a hung replica that has all messages is kept, while the primary tests its own disk.
+	idleHangTime = 4 * time.Second
 )
 
 func (o *Options) stall() datadir.Stall {
@@ -50,9 +52,16 @@ func (l *Link) holderHangs() {
 	defer p.mu.Unlock()
 	now := p.o.Now()
 	p.noteStall(own, now)
-	if l == p.main && now.Sub(p.stalled) < sharedStallGrace {
+	if now.Sub(p.holderHung) > sharedStallGrace {
+		p.holderHungSince, p.dirty = now, true // saving the ledger tests the disk of an idle primary
+	}
+	p.holderHung = now
+
+	switch {
+	case l == p.main && now.Sub(p.stalled) < sharedStallGrace:
 		p.sharedStall = now
-	} else if l.handOver == nil { // an import has its own timeout
+	case l == p.inSync() && l.position == p.position && now.Sub(p.holderHungSince) < idleHangTime:
+	case l.handOver == nil: // an import has its own timeout
 		l.end(refusal(datadir.ErrHung))
 	}
 }

@@ -183,3 +183,21 @@ func TestStallOfAllDisksEndsWithoutAFailover(t *testing.T) {
 		})
 	}
 }
+
+func TestBriefStallOfAllDisksMovesNoCopyOfAnIdlePrimary(t *testing.T) {
+	runScript(t, func(w *world, rng *rand.Rand) error {
+		time.Sleep(10*time.Second + upTo(rng, 5*time.Second))
+		replicas := w.replicaIDs()
+		for _, h := range w.hosts {
+			defer w.begin(h.faultOf(simdisk.Hanging), "the disk of %v hangs", h)()
+		}
+		w.setAllDisks(simdisk.Hanging)
+		time.Sleep(6 * time.Second)
+		w.setAllDisks(simdisk.Working)
+		time.Sleep(5 * time.Second)
+		if w.hasFailedOver() || !slices.Equal(replicas, w.replicaIDs()) {
+			return errors.New("availability: the stall caused a failover, or moved a copy")
+		}
+		return nil
+	})
+}

@@ -2,6 +2,7 @@ package diskspace
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"nsqraft/internal/ctxtime"
@@ -35,18 +36,22 @@ func (d *Monitor) Stall() datadir.Stall {
 
 // watchStalls confirms and logs stalls, and calls reportState after each check. It does not use the disk.
 func (d *Monitor) watchStalls(ctx context.Context, reportState func()) {
+	// The log may be on the same disk.
+	var logging sync.WaitGroup
+	defer logging.Wait()
+
 	var suspected, logged bool
 	for {
 		stall := d.measureStall()
 		d.stalled.Store(suspected && stall >= stallInterval)
 		suspected = stall >= stallInterval
-		reportState() // first, because the log may be on the same disk
+		reportState()
 
 		hung := d.Stall().Hung()
 		if hung && !logged {
-			d.log.Error(datadir.ErrHung.Error(), "path", d.opts.DataPath)
+			logging.Go(func() { d.log.Error(datadir.ErrHung.Error(), "path", d.opts.DataPath) })
 		} else if logged && !hung {
-			d.log.Info("the disk completes operations again", "path", d.opts.DataPath)
+			logging.Go(func() { d.log.Info("the disk completes operations again", "path", d.opts.DataPath) })
 		}
 		logged = hung
 
