@@ -37,7 +37,7 @@ type Config struct {
 	Covers func(name string) bool
 
 	// Buffered is the extension of the covered files whose small appends are combined, or "". After a failed write,
-	// such a file can lack bytes until its repair, and uncommitted ones for good.
+	// such a file can lack bytes until its repair, and loses uncommitted ones.
 	Buffered string
 
 	// Size is the number of bytes after which a generation ends, not counting the list of files.
