@@ -288,23 +288,24 @@ const retrySize = 64 << 10
 // writeAt writes all of b. If the disk is full, it writes b again in parts, for each of which
 // Options.RetryWrite can free space.
 func (q *Queue) writeAt(f file, b []byte, offset int64) error {
-	write := func(part []byte) error {
-		n, err := f.WriteAt(part, offset)
-		if err == nil && n < len(part) {
-			return io.ErrShortWrite
-		}
+	if err := writeAll(f, b, offset); !isFull(err) || q.o.RetryWrite == nil {
 		return err
 	}
-	if err := write(b); !isFull(err) || q.o.RetryWrite == nil {
-		return err
-	}
-	for part := range slices.Chunk(b, retrySize) {
-		if err := q.o.RetryWrite(int64(len(part)), func() error { return write(part) }); err != nil {
+	for done := 0; done < len(b); done += retrySize {
+		part, at := b[done:min(len(b), done+retrySize)], offset+int64(done)
+		if err := q.o.RetryWrite(int64(len(part)), func() error { return writeAll(f, part, at) }); err != nil {
 			return err
 		}
-		offset += int64(len(part))
 	}
 	return nil
+}
+
+func writeAll(f file, b []byte, offset int64) error {
+	n, err := f.WriteAt(b, offset)
+	if err == nil && n < len(b) {
+		return io.ErrShortWrite
+	}
+	return err
 }
 
 // fit returns how many bytes and messages of frames fit in a segment that already has size bytes.
