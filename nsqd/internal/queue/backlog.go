@@ -314,6 +314,11 @@ func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) i
 func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqueue.Position) {
 	span := chanstate.Span{From: from, To: b.store.queue.Tail()}
 	for i, m := range messages[:len(rewrites)] {
+		// During the write, the message was finished and then borrowed again. hold matches the record with that one.
+		if known := b.known[m.ID]; m.finished && known != nil && known != m {
+			continue
+		}
+
 		if until := rewrites[i].notBefore; until != 0 {
 			m.notBefore = until                  // now recorded in the deadlines file
 			if m.due == 0 || m.consumer != nil { // it may have been hurried during the write

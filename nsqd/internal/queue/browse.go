@@ -102,6 +102,24 @@ func (br browser) superseded(id MessageID) bool {
 	return suppressed || (b.known[id] != nil && b.known[id].hasUnreadRewrite)
 }
 
+// outdated reports whether a listing must omit a record from eachOnDisk. A consumer may have read the record
+// since the listing began, and the channel has then forgotten that it was superseded.
+func (br browser) outdated(at diskqueue.Position, id MessageID) bool {
+	if br.superseded(id) {
+		return true
+	}
+	if br.channel == nil || br.store.queue.IsUnread(at) {
+		return false
+	}
+
+	b := br.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.acquireDiskUnlocking() // waits for a read in progress, whose messages are not indexed yet
+	b.releaseDiskLocked()
+	return b.known[id] == nil && !b.isParkedLocked(id)
+}
+
 // A Cursor is the place where a listing continues. A listing has the messages in memory first, in
 // the order of their IDs, and then those on disk, in queue order. Neither order changes when other
 // messages are removed. The zero value is the start.
@@ -184,7 +202,7 @@ func (br browser) page(q PageQuery) (*page, error) {
 		return p, err
 	}
 	damaged, err := br.eachOnDisk(q.From.at, func(at diskqueue.Position, m *WaitingMessage) bool {
-		return p.offer(Cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID] && !br.superseded(m.ID))
+		return p.offer(Cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID] && !br.outdated(at, m.ID))
 	})
 	p.damaged = p.damaged || damaged
 	return p, err

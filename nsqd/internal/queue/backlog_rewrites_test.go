@@ -1,0 +1,74 @@
+package queue
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+)
+
+// After a crash, a topic passes messages again that its channel already has.
+func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		r := l.rigOn("t", "c", 1)
+		c, b := r.c, &r.c.backlog
+		l.Publish("t", "repeated")
+		r.sleep(time.Second)
+		d := r.co.Take(nil)[0]
+
+		c.mu.Lock()
+		b.acquireDiskUnlocking()
+		stuck, tail := []*Message{b.known[d.ID]}, b.store.queue.Tail()
+		rewrites := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
+		written := c.rewriteUnlocking(singles(rewrites))
+		c.mu.Unlock()
+
+		r.fin(d)
+		c.topic.mu.Lock()
+		c.topic.lendLocked([]*Channel{c}, singles([]*Message{{ID: d.ID, Body: []byte("repeated")}}))
+		c.topic.mu.Unlock()
+
+		c.mu.Lock()
+		b.markRewrittenLocked(stuck, rewrites[:written], tail)
+		b.releaseDiskLocked()
+		indexed := b.known[d.ID]
+		c.mu.Unlock()
+		if !indexed.borrowed {
+			t.Fatal("the finished message has replaced the borrowed one in the index")
+		}
+
+		r.consume(10, r.fin)
+		l.Publish("t", "next")
+		r.sleep(time.Second)
+		r.expectCounts(1, 0)
+	})
+}
+
+func TestListingOmitsDeletedMessageWhoseRecordIsReadMeanwhile(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		r := l.rigOn("t", "c", 10)
+		l.Publish("t", "first", "deleted", "last")
+		r.sleep(time.Second)
+		query := PageQuery{Limit: 10, MaxBody: 10, Deadline: time.Now().Add(time.Hour)}
+		before, err := r.c.Ref().Page(query)
+		r.check(err)
+		_, err = r.c.change(t.Context(), []MessageID{MessageID([]byte(before.Messages[1].ID))}, r.c.deletion())
+		r.check(err)
+
+		query.selects = func(*WaitingMessage) bool {
+			r.co.Take(nil)
+			return true
+		}
+		after, err := r.c.Ref().Page(query)
+		r.check(err)
+
+		var got []string
+		for _, m := range after.Messages {
+			got = append(got, string(m.Body))
+		}
+		if want := []string{"first", "last"}; !slices.Equal(got, want) {
+			t.Errorf("the listing has %q, want %q", got, want)
+		}
+	})
+}
