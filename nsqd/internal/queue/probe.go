@@ -8,7 +8,7 @@ type Probe struct {
 	CompactThreshold, ParkThreshold int   // weights; 0 keeps the default
 	RedoSize                        int64 // in bytes; 0 keeps the default
 
-	// Reached is called whenever a mechanism runs. A queue's mutex is held.
+	// Reached is called whenever a mechanism runs. A queue's mutex may be held.
 	Reached func(Mechanism)
 }
 
@@ -21,6 +21,7 @@ const (
 	Parking      Mechanism = "parking"
 	Eviction     Mechanism = "eviction of parked messages"
 	StateRestore Mechanism = "restore of a channel's state"
+	Repair       Mechanism = "repair from a replica" // reached after the messages were written
 )
 
 // SetProbe installs p. It must precede Prepare.

@@ -30,7 +30,10 @@ type importPart struct {
 }
 
 // Restore implements replication.Queues.
-func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
+func (q *replicationQueues) Restore(batches []replication.Batch) error {
+	defer q.env.probe.reach(Repair)
+	return q.add(batches, false)
+}
 
 // Import implements replication.Queues.
 func (q *replicationQueues) Import(batches []replication.Batch) error { return q.add(batches, true) }

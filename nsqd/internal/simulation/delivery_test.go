@@ -165,6 +165,9 @@ func (l *ledger) requeue(p *process, c channel, m *message, attempts uint16, del
 	if w := p.host.w; c.topic != ordersA.topic || !w.MaxAttempts && !w.MaxAge {
 		f.attempts = attempts
 	}
+	if p.host.w.production() { // every channel has max-attempts, under which earlier timeouts may not count
+		f.attempts = min(f.attempts, 1)
+	}
 }
 
 // finish records that a consumer has processed a message. Each fault may repeat it once for each of its records:

@@ -15,7 +15,6 @@ import (
 const (
 	rescueFile    queue.Mechanism = "rescue file"
 	failover      queue.Mechanism = "failover"
-	repair        queue.Mechanism = "repair from a replica"
 	copyRelease   queue.Mechanism = "release of a copy"
 	stateRejected queue.Mechanism = "rejection of a channel's state"
 )
@@ -24,14 +23,13 @@ const (
 var logged = map[queue.Mechanism]string{
 	rescueFile:    "loaded the messages that the last shutdown rescued",
 	failover:      "failover complete",
-	repair:        "restoring messages that are missing",
 	copyRelease:   "deleting the copy of another nsqd's messages for lack of disk space",
 	stateRejected: "cannot restore the state of a channel",
 }
 
 // reachedWithin has the number of consecutive seeds that must reach each mechanism.
 var reachedWithin = map[queue.Mechanism]int{
-	queue.Compaction: 40, queue.Parking: 40, queue.Eviction: 40, rescueFile: 40, failover: 40, repair: 200, copyRelease: 500,
+	queue.Compaction: 40, queue.Parking: 40, queue.Eviction: 40, rescueFile: 40, failover: 40, queue.Repair: 200, copyRelease: 500,
 	queue.StateRestore: 40, stateRejected: 200,
 }
 
@@ -56,6 +54,10 @@ func checkReached(t *testing.T, runs int, occurrences map[string]int) {
 // reach records that the run has reached a mechanism.
 func (p *process) reach(m queue.Mechanism) {
 	w := p.host.w
+	if m == queue.Repair { // a crash can leave the second record of a message on the replica only
+		w.ledger.countRecords(p.host.currentDisk())
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p.alive.Err() == nil {
