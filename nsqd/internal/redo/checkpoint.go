@@ -93,7 +93,7 @@ func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
 
 // syncHandle is syncFile with e.syncing held.
 func (l *Log) syncHandle(e *entry, f datadir.File) error {
-	// No append may come between the flush and the note of what this fsync covers.
+	// No append may come between the flush and recording the range that this fsync covers.
 	e.writing.Lock()
 	l.flush(e)
 	l.mu.Lock()

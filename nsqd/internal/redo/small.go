@@ -187,7 +187,7 @@ func (l *Log) bypassSmall(path string) {
 	l.awaitUnlocking(l.lastRetired) // see above for a failure
 }
 
-// retireSmall drops the removed and the long unchanged files from the log. One that cannot be stored stays.
+// retireSmall drops the removed and the long unchanged files from the log. A file that cannot be stored stays.
 func (l *Log) retireSmall() {
 	if l.config.Lost() {
 		return

@@ -122,7 +122,7 @@ func TestCheckpointsDropUnusedSmallFiles(t *testing.T) {
 	})
 }
 
-// The fixture has a torn file, one that was only recorded, and a removed one that a power failure has brought back.
+// The fixture has a torn file, a file that is only in the log, and a file whose removal a power failure has undone.
 func TestFormat2IsRecovered(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/format-2")); err != nil {

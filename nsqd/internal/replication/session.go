@@ -375,7 +375,7 @@ const fewQueues = 64
 // fetchLimit bounds the messages in a response, in bytes, so that a slow link carries it in time.
 const fetchLimit = 1 << 20
 
-// fetch appends some of the wanted messages to response, those of small queues first. copy.mu is held.
+// fetch appends some of the wanted messages to response, starting with small queues. copy.mu is held.
 func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 	wanted := make(ledger)
 	for _, r := range records {

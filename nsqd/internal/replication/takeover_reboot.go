@@ -38,7 +38,7 @@ func (c *heldCopy) checkReboot(s replicaset.Status) {
 	}
 }
 
-// leavesToPrimary reports whether a queue stays in the copy for now. mu is held.
+// leavesToPrimary reports whether the import of a queue is postponed. mu is held.
 func (c *heldCopy) leavesToPrimary(queue string) bool {
 	o := c.r.o
 	if !c.rebooting || c.order.classes[queue] <= largeQueue || o.Now().Sub(c.heard) >= rebootTime || !c.r.leavingSince().IsZero() {

@@ -47,7 +47,7 @@ type message struct {
 type fate struct {
 	delivered bool
 	finishes  []response
-	records   int           // the most that one disk had at a start or after a repair, including those of the topic
+	records   int           // the highest count on one disk at a start or after a repair, including the topic's records
 	requeue   response      // the last REQ
 	delay     time.Duration // of that REQ
 	attempts  uint16        // of the delivery before that REQ; 0 if a policy may lower them

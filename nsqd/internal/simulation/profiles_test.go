@@ -50,7 +50,7 @@ func profileOf(seed uint64) shipped.Profile {
 	return [6]shipped.Profile{0: shipped.Production, 2: shipped.Packaged, 3: shipped.Production}[seed%6]
 }
 
-// applyProfile replaces the random flags with those of c.Profile, and the random policies if it has any.
+// applyProfile replaces the random flags with the flags of c.Profile, and the random policies if it has any.
 func (c *config) applyProfile() {
 	p := profiles[c.Profile]
 	o := &p.options

@@ -35,7 +35,7 @@ const (
 )
 
 // A Reserve keeps enough disk space to write all memory-only messages at shutdown: in a preallocated
-// file, and as free space for what the file does not cover. It estimates the free space from the last
+// file, and as free space for the remainder. It estimates the free space from the last
 // measurement and the writes since, and measures again before it refuses a claim. A nil reserve grants
 // every claim. It is safe for concurrent use.
 //

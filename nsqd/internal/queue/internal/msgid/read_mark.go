@@ -86,7 +86,7 @@ func (r *ReadMark) Load() uint64 {
 	return file.Number
 }
 
-// Cover makes the file cover the number and those of all earlier calls, if the mark is enabled. The
+// Cover raises the stored mark to at least the highest number of any call, if the mark is enabled. The
 // queue's mutex is not held.
 func (r *ReadMark) Cover(number uint64) {
 	r.writing.Lock()

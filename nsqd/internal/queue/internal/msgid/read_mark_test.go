@@ -42,7 +42,7 @@ func TestReadMarkIsExactAgainAfterAFailedCommit(t *testing.T) {
 	const number = 10 * secondOfIDs
 	mark.Cover(number)
 	if got := open().Load(); got <= 2*number {
-		t.Errorf("after a failed commit, the mark is %d, want one that covers all messages", got)
+		t.Errorf("after a failed commit, the mark is %d, want at least the highest message number", got)
 	}
 	failure = nil
 	mark.Cover(2 * number)
