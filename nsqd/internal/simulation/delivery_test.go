@@ -139,6 +139,7 @@ func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*mes
 
 	f := m.fates[c.account()]
 	f.delivered = true
+	f.pending++
 	switch {
 	case c.name == deadLetterChannel, m.mayBeEarly:
 		return m, nil
@@ -162,10 +163,14 @@ func (l *ledger) requeue(p *process, c channel, m *message, attempts uint16, del
 	defer l.mu.Unlock()
 	f := m.fates[c]
 	f.requeue, f.delay = response{p, time.Now()}, delay
+	f.pending--
+	timedOut := f.pending > 0 || attempts > f.attempts+1 // an earlier attempt ended without a REQ
 	if w := p.host.w; c.topic != ordersA.topic || !w.MaxAttempts && !w.MaxAge {
 		f.attempts = attempts
 	}
-	if p.host.w.production() { // every channel has max-attempts, under which earlier timeouts may not count
+
+	// Under max-attempts, a requeue can discount timeouts. See "Dead letters" in docs/reference/policy-settings.md.
+	if timedOut && p.host.w.production() {
 		f.attempts = min(f.attempts, 1)
 	}
 }

@@ -47,6 +47,7 @@ type message struct {
 type fate struct {
 	delivered bool
 	finishes  []response
+	pending   int           // deliveries without a REQ
 	records   int           // the highest count on one disk at a start or after a repair, including the topic's records
 	requeue   response      // the last REQ
 	delay     time.Duration // of that REQ
