@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -130,6 +130,10 @@ interop-compare: LOADS ?= 40
 interop-compare: ## run random operations and loads against upstream NSQ and nsqraft, and compare the results (SEEDS=300 LOADS=40)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -parallel 10 -run '^TestSeeds$$' ./compare -seeds=$(SEEDS)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -run '^TestLoads$$' ./compare -loads=$(LOADS)
+
+interop-limits: SEEDS ?= 50
+interop-limits: ## compare nsqd with upstream's in containers with a memory limit (needs Linux and a Docker Engine; SEEDS=50)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -v ./limits -seeds=$(SEEDS)
 
 SOAK ?= 30m
 soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)

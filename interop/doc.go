@@ -4,6 +4,7 @@
 //
 //	conformance       protocols, APIs and command lines, compared with upstream
 //	compare           random sequences of operations, compared with upstream
+//	limits            workloads in containers with a memory limit, compared with upstream
 //	faults            kills, partitions, full disks and power cuts
 //	compat            stored data, interfaces and upgrades of released versions; docs/reference
 //	ops               advice, alerts, the dashboard and the commands in the manual

@@ -29,6 +29,7 @@ jobs:
           - { name: lint, stages: vet lint, root: false }
           - { name: govulncheck, stages: vulncheck, root: false }
           - { name: manifests, stages: manifests, root: false } # the runner has kubectl
+          - { name: limits, stages: limits, root: false } # the runner has a Docker Engine
           - { name: drill, stages: drill selftest, root: false }
           - { name: privileged, stages: privileged, root: true }
           - { name: generate, stages: generate, root: true }

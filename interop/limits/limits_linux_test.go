@@ -1,0 +1,95 @@
+package limits
+
+import (
+	"cmp"
+	"fmt"
+	"testing"
+)
+
+// The bounds of a seed's memory limit, in MiB.
+const (
+	smallestLimit = 32
+	largestLimit  = 2048
+)
+
+func finishUpstream(t *testing.T, limit int, w workload) outcome {
+	w.Replicated = false
+	return finish(t, "upstream", upstreamDir, limit, w)
+}
+
+// compare requires nsqraft to finish w in limit MiB, and to discard no more than upstream.
+func compare(t *testing.T, limit int, w workload, upstream outcome) outcome {
+	got := finish(t, "nsqraft", *binDir, limit, w)
+	if got.Discarded > upstream.Discarded {
+		t.Errorf("go-nsq discarded %d messages, but %d with upstream", got.Discarded, upstream.Discarded)
+	}
+	return got
+}
+
+func TestWorkloadsThatFitUpstream(t *testing.T) {
+	fanOut := []topic{{Channels: 8, Messages: 200, Size: 200_000}}
+	for _, tt := range []struct {
+		name          string
+		limit         int
+		long, ordered bool
+		workload      workload
+	}{
+		{name: "fan-out", limit: 256, workload: workload{Topics: fanOut, MaxInFlight: 200, FullBatch: true}},
+		{name: "synced", limit: 256, workload: workload{Flags: []string{"--sync-every=1"}, Topics: fanOut, MaxInFlight: 200, FullBatch: true}},
+		{name: "four channels", limit: 150, long: true, workload: workload{
+			Topics: []topic{{Channels: 4, Messages: 500, Size: 100_000}}, MaxInFlight: 500, FullBatch: true,
+		}},
+		{name: "burst", limit: 256, long: true, workload: workload{
+			Topics: []topic{{Channels: 8, Messages: 400, Size: 200_000}}, MaxInFlight: 200, FullBatch: true, Live: true,
+		}},
+		{name: "order", limit: 256, ordered: true, workload: workload{
+			Topics: []topic{{Channels: 4, Messages: 5000, Size: 4000}, {Channels: 1, Messages: 300, Size: 1000}}, MaxInFlight: 10,
+		}},
+		{name: "outage", limit: 64, workload: workload{Topics: []topic{{Channels: 1, Messages: 1, Size: 200}}, MaxInFlight: 50, Outage: true}},
+	} {
+		if tt.long && testing.Short() {
+			continue
+		}
+		t.Run(tt.name, func(t *testing.T) {
+			upstream := finishUpstream(t, tt.limit, tt.workload)
+			got := compare(t, tt.limit, tt.workload, upstream)
+			if tt.ordered && got.Reordered > upstream.Reordered {
+				t.Errorf("%d messages arrived out of order, but %d with upstream", got.Reordered, upstream.Reordered)
+			}
+		})
+	}
+}
+
+// Upstream keeps these backlogs in memory, so it cannot finish them.
+func TestBacklogsLargerThanTheContainer(t *testing.T) {
+	t.Run("unread", func(t *testing.T) {
+		finish(t, "nsqraft", *binDir, 64, workload{Topics: []topic{{Channels: 1, Messages: 2250, Size: 100_000}}, MaxInFlight: 10})
+	})
+	t.Run("ephemeral", func(t *testing.T) {
+		finish(t, "nsqraft", *binDir, 256, workload{Topics: []topic{{Channels: 1, Messages: 3000, Size: 100_000}}, MaxInFlight: 10, Live: true, Tail: true})
+	})
+}
+
+func TestSeeds(t *testing.T) {
+	var compared, tight int
+	for seed := cmp.Or(*onlySeed, 1); seed <= cmp.Or(*onlySeed, *seedCount); seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w, percent := generate(seed)
+			t.Logf("%+v", w)
+			upstream := finishUpstream(t, cmp.Or(*seedLimit, largestLimit), w)
+			limit := cmp.Or(*seedLimit, max(smallestLimit, (upstream.PeakMiB*100+percent-1)/percent))
+			t.Logf("To run it again: go test -C interop -count=1 -v ./limits -run TestSeeds -seed=%d -limit=%d", seed, limit)
+
+			compared++
+			if 2*upstream.PeakMiB >= limit {
+				tight++
+			}
+			compare(t, limit, w, upstream)
+		})
+	}
+
+	t.Logf("upstream used at least half of the limit in %d of %d seeds", tight, compared)
+	if compared >= 20 && 2*tight <= compared {
+		t.Error("most limits are too generous to test anything")
+	}
+}
