@@ -210,6 +210,9 @@ func (s *Server) openReplica() (err error) {
 	s.metrics.Watch(s.member, s.sessions.Len, s.member.Stats)
 	s.metrics.WatchStorage(s.member)
 	s.metrics.WatchReloads(&s.reloads)
+	if s.certificates != nil {
+		s.metrics.WatchClients(s.certificates.Clients)
+	}
 	if s.expiry() > 0 {
 		s.metrics.WatchCertificates(s.expiry)
 	}
@@ -243,7 +246,7 @@ func (s *Server) serveSessions() error {
 		s.metrics.WatchOverlay(o.Len)
 		s.wg.Go(func() { o.Run(s.requests) })
 	}
-	s.tcp = wire.NewServer(wire.ServerOptions{Handler: s.nsqds.Handle, Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
+	s.tcp = wire.NewServer(wire.ServerOptions{Handler: security.ForNSQDs(s.nsqds.Handle), Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
 	s.metrics.WatchConnections(s.tcp.Full)
 	s.log.Info("TCP: listening on " + s.TCPAddr().String())
 	s.wg.Go(func() { s.nsqds.Run(s.requests, maintenance.NewWorker(s.member, s.log).Step) })
@@ -281,6 +284,9 @@ func (s *Server) completeStatus(st *cluster.Status) {
 	st.Open = s.guard == nil && s.operatorHTTP == nil
 	st.MembersOpen = s.raftOpen()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
+	if s.certificates != nil {
+		st.ClientAccess = s.certificates.Clients.Report()
+	}
 }
 
 func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {

@@ -13,8 +13,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/clientwatch"
 	netdial "nsqraft/internal/server/dial"
 	"nsqraft/internal/server/reload"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/httpapi"
@@ -44,6 +46,7 @@ type Server struct {
 	lookupd     *lookup.Client
 	tcp         *tcp.Server
 	http        *httpapi.Listeners
+	clients     *clientwatch.Recorder
 	statsd      metrics.Statsd
 	replication *replicator
 	dialer      netdial.Dialer
@@ -94,7 +97,8 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	})
 	s.replication.queues = s.queues
 	s.tcp = tcp.New(tcp.Config{Options: opts, Log: log, Queues: s.queues, Replication: s.replication, Stopping: s.stopping, Fail: s.fail})
-	s.http = httpapi.NewListeners(opts, log, s.fail)
+	s.clients = clientwatch.New(func() *tlsconfig.Trust { return s.certs.Current().Trust }) // Open loads them
+	s.http = httpapi.NewListeners(opts, log, s.clients, s.fail)
 	s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
@@ -105,10 +109,10 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 func (s *Server) newHTTPAPI() (*httpapi.API, error) {
 	return httpapi.New(httpapi.Config{
 		Options: s.opts, Log: s.log, Queues: s.queues, Stats: s.Stats, Lookupd: s.lookupd, TCP: s.tcp, Listeners: s.http,
-		Replication: s.replication, Guard: s.security.guard, Stopping: s.stopping,
+		Replication: s.replication, Guard: s.security.guard, Clients: s.clients, Stopping: s.stopping,
 		Metrics: metrics.NewRegistry(metrics.Sources{
 			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, Address: s.lookupd.Address, ConnectionsFull: s.tcp.Full,
-			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates }, Fsyncs: s.fsyncs,
+			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates }, Fsyncs: s.fsyncs, Clients: s.clients,
 		}),
 	})
 }
@@ -161,7 +165,7 @@ func (s *Server) openDataPath() (err error) {
 	s.certs = s.security.certs
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.background.Go(func() { s.security.watch(s.stopping) })
-	s.tcp.Secure(tcp.Security{TLS: s.certs.server(), Verify: s.certs.verify, Guard: s.security.guard, Auth: s.auth})
+	s.tcp.Secure(tcp.Security{TLS: s.certs.server(), Verify: s.certs.verify, Guard: s.security.guard, Auth: s.auth, Clients: s.clients})
 	if err := s.queues.Prepare(); err != nil {
 		return err
 	}
@@ -278,6 +282,7 @@ func (s *Server) Stats(f StatsFilter) Stats {
 	snapshot := s.queues.QueueStats(f)
 	snapshot.Copies, snapshot.Kept, snapshot.UnappliedFiles = copies, kept, s.reloads.Unapplied()
 	snapshot.IgnoredFlags = s.ignored
+	snapshot.ClientAccess = s.clients.Report()
 	if f.Clients {
 		snapshot.Producers = s.tcp.Producers()
 	}

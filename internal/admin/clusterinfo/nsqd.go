@@ -40,6 +40,7 @@ type NodeStats struct {
 
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	UnappliedFiles    []cluster.UnappliedFile    `json:"unapplied_files,omitempty"`
+	ClientAccess      *cluster.ClientAccess      `json:"client_access,omitempty"`
 	IgnoredFlags      []string                   `json:"ignored_flags,omitempty"`
 
 	clock time.Time // the response's Date header; zero if it had none
@@ -249,6 +250,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.DiskHung)
 		case "damage":
 			err = dec.Decode(&s.Damage)
+		case "client_access":
+			err = dec.Decode(&s.ClientAccess)
 		case "ignored_flags":
 			err = dec.Decode(&s.IgnoredFlags)
 		case "untrusted_lookupds":

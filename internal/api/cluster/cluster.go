@@ -54,6 +54,9 @@ type Status struct {
 	// SimulatedNSQDs is the number of nsqdrill's connected simulated nsqds, which the other fields,
 	// /nodes and publishers' lookups omit. It is nil if the member's version lists them as real.
 	SimulatedNSQDs *int `json:"simulated_nsqds,omitempty"`
+	// ClientAccess describes the clients that the queried member has refused, and the client certificates
+	// that it has accepted. It is nil if there are none.
+	ClientAccess *ClientAccess `json:"client_access,omitempty"`
 	// UnplannedElections counts the leaders of the last ElectionSpan that no leadership transfer appointed.
 	UnplannedElections int `json:"unplanned_elections,omitempty"`
 }

@@ -30,6 +30,8 @@ type Stats struct {
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	// UnappliedFiles are the files that this nsqd could not reload.
 	UnappliedFiles []cluster.UnappliedFile `json:"unapplied_files,omitempty"`
+	// ClientAccess describes the refused clients and the accepted client certificates. It is nil if there are none.
+	ClientAccess *cluster.ClientAccess `json:"client_access,omitempty"`
 	// IgnoredFlags are the names of the flags that were given but had no effect.
 	IgnoredFlags []string `json:"ignored_flags,omitempty"`
 }

@@ -66,7 +66,7 @@ func (t *Trust) Verify(state tls.ConnectionState) error {
 	}
 	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
 		if t.revoked[revocation{string(c.RawIssuer), c.SerialNumber.String()}] {
-			return &RevokedError{NameOf(c)}
+			return &RevokedError{NameOf(c), state.PeerCertificates}
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package tlsconfig
 
 import (
+	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"math/big"
@@ -53,6 +54,10 @@ type revocation struct{ issuer, serial string }
 
 // A RevokedError reports that the certificate with the subject Name, as NameOf returns it, was
 // revoked.
-type RevokedError struct{ Name string }
+type RevokedError struct {
+	Name string
+
+	presented []*x509.Certificate // the peer's chain
+}
 
 func (e *RevokedError) Error() string { return "the certificate of " + e.Name + " was revoked" }

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/version"
@@ -102,6 +103,11 @@ func (m *Metrics) WatchStorage(n *replica.Member) {
 // WatchCertificates registers the gauge for the earliest certificate expiry, in Unix seconds.
 func (m *Metrics) WatchCertificates(expiry func() int64) {
 	m.gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.", func() float64 { return float64(expiry()) })
+}
+
+// WatchClients registers the metrics of refused clients and of client certificates.
+func (m *Metrics) WatchClients(clients *clientwatch.Recorder) {
+	m.registry.MustRegister(clients.Collector("nsqlookupd"))
 }
 
 // WatchReloads registers the gauge for the files that could not be reloaded.

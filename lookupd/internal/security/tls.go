@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/tlsconfig"
 )
 
@@ -18,9 +19,10 @@ import (
 // verify their certificates.
 type Certificates struct {
 	*tlsconfig.Reloader
+	Clients *clientwatch.Recorder // of all listeners
 
 	mu    sync.Mutex
-	known map[*securedConn]struct{} // open connections whose clients presented a certificate
+	known map[*securedConn]clientwatch.Connection // open connections whose clients presented a certificate
 }
 
 // LoadCertificates reads the files. If ca is empty, clients are not asked for a certificate.
@@ -33,7 +35,8 @@ func LoadCertificates(cert, key, ca string) (*Certificates, error) {
 		files.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	reloader, err := tlsconfig.NewReloader(files)
-	return &Certificates{Reloader: reloader, known: make(map[*securedConn]struct{})}, err
+	clients := clientwatch.New(func() *tlsconfig.Trust { return reloader.Current().Trust })
+	return &Certificates{Reloader: reloader, Clients: clients, known: make(map[*securedConn]clientwatch.Connection)}, err
 }
 
 // CloseRevoked closes the connections whose client certificate has been revoked or whose CA is no
@@ -80,6 +83,16 @@ func RawConn(conn net.Conn) net.Conn {
 	return conn
 }
 
+// ForNSQDs wraps the handler of the TCP port, whose client certificates belong to nsqds.
+func ForNSQDs(handle func(net.Conn)) func(net.Conn) {
+	return func(conn net.Conn) {
+		if secured, ok := conn.(*securedConn); ok {
+			secured.fromNSQD = true
+		}
+		handle(conn)
+	}
+}
+
 // errPlaintext rejects a plaintext connection when TLS is required.
 var errPlaintext = errors.New("the client does not use TLS, but --tls-required is set")
 
@@ -94,9 +107,12 @@ type securedConn struct {
 
 	tls atomic.Pointer[tls.Conn] // nil for plaintext, and before the first byte
 
+	closed bool // guarded by certificates.mu
+
 	// Owned by the reading goroutine.
-	begun   bool
-	pending []byte // the first byte of a plaintext connection, not yet returned by Read
+	fromNSQD bool
+	begun    bool
+	pending  []byte // the first byte of a plaintext connection, not yet returned by Read
 }
 
 func (c *securedConn) Read(p []byte) (int, error) {
@@ -127,6 +143,7 @@ func (c *securedConn) begin() error {
 		secure := tls.Server(tlsconfig.Unread(c.Conn, first[0]), c.config)
 		c.tls.Store(secure)
 		if err := secure.Handshake(); err != nil {
+			c.certificates.Clients.HandshakeFailed(c.RemoteAddr().String(), err)
 			err = withCertificateName(err)
 			if c.refused != nil {
 				c.refused(c.RemoteAddr(), err)
@@ -134,11 +151,7 @@ func (c *securedConn) begin() error {
 			return err
 		}
 
-		if len(secure.ConnectionState().PeerCertificates) > 0 {
-			c.certificates.mu.Lock()
-			c.certificates.known[c] = struct{}{}
-			c.certificates.mu.Unlock()
-		}
+		c.record(secure.ConnectionState())
 		// A revocation since Accept has missed this client.
 		if err := c.certificates.Current().Trust.Recheck(secure.ConnectionState()); err != nil {
 			c.Conn.Close()
@@ -154,6 +167,20 @@ func (c *securedConn) begin() error {
 	return nil
 }
 
+// record adds c to the known connections if its client has presented a certificate.
+func (c *securedConn) record(state tls.ConnectionState) {
+	c.certificates.mu.Lock()
+	defer c.certificates.mu.Unlock()
+	if _, known := c.certificates.known[c]; known || c.closed || len(state.PeerCertificates) == 0 {
+		return
+	}
+	record := c.certificates.Clients.Connected(c.RemoteAddr().String(), &state)
+	if c.fromNSQD {
+		record.FromNSQD()
+	}
+	c.certificates.known[c] = record
+}
+
 func (c *securedConn) Write(p []byte) (int, error) {
 	if secure := c.tls.Load(); secure != nil {
 		return secure.Write(p)
@@ -163,6 +190,8 @@ func (c *securedConn) Write(p []byte) (int, error) {
 
 func (c *securedConn) Close() error {
 	c.certificates.mu.Lock()
+	c.closed = true
+	c.certificates.known[c].Close()
 	delete(c.certificates.known, c)
 	c.certificates.mu.Unlock()
 	if secure := c.tls.Load(); secure != nil {

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/listen"
@@ -48,6 +49,7 @@ type Config struct {
 	Listeners   *Listeners
 	Replication Replication
 	Metrics     *metrics.Registry
+	Clients     *clientwatch.Recorder
 	Guard       *access.Guard   // nil without --auth-file
 	Stopping    context.Context // cancelled when the server begins to close
 }
@@ -71,6 +73,7 @@ type API struct {
 	listeners   *Listeners
 	replication Replication
 	metrics     *metrics.Registry
+	clients     *clientwatch.Recorder
 	guard       *access.Guard
 	stopping    context.Context
 	admins      access.Networks // --allow-config-from-cidr; nil denies all clients
@@ -84,7 +87,7 @@ func New(c Config) (*API, error) {
 	}
 	return &API{
 		opts: c.Options, log: c.Log, queues: c.Queues, snapshot: c.Stats, lookupd: c.Lookupd, tcp: c.TCP, listeners: c.Listeners,
-		replication: c.Replication, metrics: c.Metrics, guard: c.Guard, stopping: c.Stopping, admins: admins,
+		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, guard: c.Guard, stopping: c.Stopping, admins: admins,
 	}, nil
 }
 

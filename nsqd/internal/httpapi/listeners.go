@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
@@ -35,9 +36,10 @@ type Listeners struct {
 	Listen func(address string) (net.Listener, error)
 
 	// Read-only.
-	opts *options.Options
-	log  hclog.Logger
-	fail func(error) // reports the failure of a listener
+	opts    *options.Options
+	log     hclog.Logger
+	clients *clientwatch.Recorder
+	fail    func(error) // reports the failure of a listener
 
 	// Set by Open.
 	plain, secure net.Listener // nil if disabled
@@ -48,12 +50,18 @@ type Listeners struct {
 	check atomic.Pointer[func(tls.ConnectionState) error] // of the latest CloseRejected; nil before
 
 	mu       sync.Mutex
-	tlsConns map[*tls.Conn]tls.ConnectionState // the open HTTPS connections that have sent a request
+	tlsConns map[*tls.Conn]tlsClient // the open HTTPS connections that have sent a request
+}
+
+// A tlsClient is the client of an HTTPS connection.
+type tlsClient struct {
+	state  tls.ConnectionState
+	record clientwatch.Connection
 }
 
 // NewListeners returns Listeners that do not listen yet. fail reports the failure of a listener.
-func NewListeners(opts *options.Options, log hclog.Logger, fail func(error)) *Listeners {
-	return &Listeners{Listen: listen.Listen, opts: opts, log: log, fail: fail}
+func NewListeners(opts *options.Options, log hclog.Logger, clients *clientwatch.Recorder, fail func(error)) *Listeners {
+	return &Listeners{Listen: listen.Listen, opts: opts, log: log, clients: clients, fail: fail, tlsConns: make(map[*tls.Conn]tlsClient)}
 }
 
 // Open opens the configured listeners and starts serving handler. config is nil if there is no
@@ -110,22 +118,39 @@ func (h *Listeners) track(conn net.Conn, state http.ConnState) {
 	}
 	switch state {
 	case http.StateActive:
-		peer := secure.ConnectionState()
-		h.mu.Lock()
-		if h.tlsConns == nil {
-			h.tlsConns = make(map[*tls.Conn]tls.ConnectionState)
-		}
-		_, known := h.tlsConns[secure]
-		h.tlsConns[secure] = peer
-		h.mu.Unlock()
-		// A revocation between the handshake and the first request has missed this connection.
-		if check := h.check.Load(); !known && check != nil {
-			h.closeIfRejected(secure, (*check)(peer))
-		}
+		h.requestBegan(secure)
 	case http.StateClosed, http.StateHijacked:
-		h.mu.Lock()
-		delete(h.tlsConns, secure)
-		h.mu.Unlock()
+		h.closed(secure)
+	}
+}
+
+// requestBegan records conn at its first request.
+func (h *Listeners) requestBegan(conn *tls.Conn) {
+	state := conn.ConnectionState()
+	h.mu.Lock()
+	_, known := h.tlsConns[conn]
+	if !known {
+		h.tlsConns[conn] = tlsClient{state, h.clients.Connected(conn.RemoteAddr().String(), &state)}
+	}
+	h.mu.Unlock()
+
+	// A revocation between the handshake and the first request has missed this connection.
+	if check := h.check.Load(); !known && check != nil {
+		h.closeIfRejected(conn, (*check)(state))
+	}
+}
+
+// closed forgets conn, and records the failure of its handshake.
+func (h *Listeners) closed(conn *tls.Conn) {
+	h.mu.Lock()
+	client := h.tlsConns[conn]
+	delete(h.tlsConns, conn)
+	h.mu.Unlock()
+	client.record.Close()
+
+	// net/http only logs that error. Handshake returns it again, without any I/O.
+	if err := conn.Handshake(); err != nil {
+		h.clients.HandshakeFailed(conn.RemoteAddr().String(), err)
 	}
 }
 
@@ -135,8 +160,8 @@ func (h *Listeners) CloseRejected(check func(tls.ConnectionState) error) {
 	h.mu.Lock()
 	conns := maps.Clone(h.tlsConns)
 	h.mu.Unlock()
-	for conn, peer := range conns {
-		h.closeIfRejected(conn, check(peer))
+	for conn, client := range conns {
+		h.closeIfRejected(conn, check(client.state))
 	}
 }
 

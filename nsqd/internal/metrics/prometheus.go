@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
@@ -39,6 +40,7 @@ type Sources struct {
 	ConnectionsFull func() bool                    // reports whether --max-connections is reached
 	Certificates    func() []tls.Certificate       // those that nsqd presents
 	Fsyncs          Fsyncs
+	Clients         *clientwatch.Recorder
 }
 
 // A scraper collects the metrics that are read from the server's state at scrape time.
@@ -66,7 +68,7 @@ func NewRegistry(sources Sources) *Registry {
 		ConstLabels: prometheus.Labels{"version": version.Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
-	m.registry.MustRegister(m.requests, sources.Fsyncs.histogram, build, &scraper{sources},
+	m.registry.MustRegister(m.requests, sources.Fsyncs.histogram, build, &scraper{sources}, sources.Clients.Collector("nsqd"),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m

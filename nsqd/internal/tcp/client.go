@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/protocol"
@@ -74,6 +75,7 @@ type client struct {
 	coalesce       time.Duration       // see queue.ConsumerConfig
 	replica        *replicationSession // nil until REPLICATE
 	legacy         legacySession
+	certificate    clientwatch.Connection
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
@@ -131,6 +133,7 @@ func (c *client) disconnect(why error) {
 // reason is the result of serve. closeWrite must have been called.
 func (c *client) end(reason error) {
 	close(c.done)
+	c.certificate.Close()
 	c.legacy.close()
 	if c.replica != nil {
 		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))

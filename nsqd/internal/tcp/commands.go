@@ -150,6 +150,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	case "SUB":
 		return c.subscribe(params)
 	case "REPLICATE":
+		c.certificate.FromNSQD()
 		return c.replicate()
 	case "KEEP":
 		return c.keep(params)

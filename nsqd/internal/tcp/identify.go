@@ -230,6 +230,7 @@ func (c *client) upgrade(n negotiated) error {
 	c.flushResponses()
 	if n.TLSv1 {
 		if err := c.upgradeTLS(); err != nil {
+			c.srv.security.Clients.HandshakeFailed(c.conn.RemoteAddr().String(), err)
 			return protocol.Errorf("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
 		}
 		c.writeFrame(protocol.FrameResponse, okText)
@@ -269,6 +270,8 @@ func (c *client) upgradeTLS() error {
 	if err := c.srv.security.Verify(state); err != nil {
 		return err
 	}
+	c.certificate.Close() // of an earlier IDENTIFY
+	c.certificate = c.srv.security.Clients.Connected(c.conn.RemoteAddr().String(), &state)
 	c.layer = conn
 	c.stack(conn, conn, nil)
 	return nil

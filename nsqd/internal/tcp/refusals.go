@@ -14,6 +14,12 @@ func isQueueFull(err error) bool {
 	return ok && marked.Reason == progress.QueueFull
 }
 
+// isShutdown reports whether err ends a connection because nsqd is draining or exiting.
+func isShutdown(err error) bool {
+	marked, ok := errors.AsType[queue.Refusal](err)
+	return ok && marked.Reason == progress.Closing || errors.Is(err, queue.ErrClosing)
+}
+
 // authReasons maps the protocol's error codes to the reasons for failed authentications.
 var authReasons = map[string]string{
 	"E_AUTH_FAILED":  progress.QueryFailed,

@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
@@ -39,6 +40,8 @@ type Security struct {
 	Verify func(tls.ConnectionState) error // checks a client's certificate after the handshake
 	Guard  *access.Guard                   // nil without --auth-file
 	Auth   *auth.Client
+
+	Clients *clientwatch.Recorder
 }
 
 // A Server serves protocol V2 on the TCP port.
@@ -161,6 +164,8 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")
+	case isShutdown(err):
+		s.log.Info("PROTOCOL(V2): ["+remote+"] exiting ioloop", "reason", err.Error())
 	default:
 		s.log.Error("PROTOCOL(V2): ["+remote+"] exiting ioloop", "err", err)
 	}
