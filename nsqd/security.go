@@ -27,6 +27,8 @@ type security struct {
 	holders []tlsHolder
 	// registrations also replaces its connections after a renewal or a CA rotation.
 	registrations *lookup.Client
+	// disconnectDenied ends the subscriptions that --auth-file no longer allows. It is set before watch starts.
+	disconnectDenied func()
 }
 
 // A tlsHolder closes each of its TLS connections for which check returns an error.
@@ -39,7 +41,7 @@ func loadSecurity(o *Options, log hclog.Logger, status *reload.Status, registrat
 		return nil, err
 	}
 	s.certs.warn(log)
-	s.guard, err = access.NewGuard(access.GuardConfig{File: o.AuthFile, Daemon: "nsqd", Log: log})
+	s.guard, err = access.NewGuard(access.GuardConfig{File: o.AuthFile, Daemon: "nsqd", ServesTopics: true, Log: log})
 	return s, err
 }
 
@@ -58,7 +60,10 @@ func (s *security) reloadFiles() error {
 	}
 	s.registrations.CloseRejected(trust.Verify)
 	s.registrations.Renew(trust.Recheck)
-	return errors.Join(err, s.guard.Reload())
+
+	err = errors.Join(err, s.guard.Reload())
+	s.disconnectDenied()
+	return err
 }
 
 // watch calls reload whenever a file changes, until ctx is done.

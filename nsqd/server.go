@@ -163,6 +163,7 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	s.certs = s.security.certs
+	s.security.disconnectDenied = s.tcp.DisconnectDenied
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.tcp.Secure(tcp.Security{TLS: s.certs.server(), Verify: s.certs.verify, Guard: s.security.guard, Auth: s.auth, Clients: s.clients})

@@ -71,10 +71,14 @@ func (c *Client) WithoutTokens() *Client {
 }
 
 // ConsumerTLS returns the TLS configuration for a TCP connection to the nsqd with that HTTP address.
-// It returns nil unless the nsqd reports that it requires TLS there. The result must not be changed.
+// It returns nil unless the nsqd reports that it requires TLS or a client certificate there. The result
+// must not be changed.
 func (c *Client) ConsumerTLS(ctx context.Context, nsqd string) *tls.Config {
 	ports, _ := c.NSQDPorts(ctx, nsqd) // without a report, the connection shows whether plaintext works
-	if !slices.ContainsFunc(ports, func(p access.Port) bool { return p.Name == "tcp" && p.TLS == access.TLSRequired }) {
+	needsTLS := func(p access.Port) bool {
+		return p.Name == "tcp" && (p.TLS == access.TLSRequired || p.TopicPermissions)
+	}
+	if !slices.ContainsFunc(ports, needsTLS) {
 		return nil
 	}
 	return cmp.Or(c.connections.current.Load().TLSClientConfig, new(tls.Config))

@@ -60,20 +60,15 @@ func (s Selector) Compare(other Selector) int {
 
 // MatchesTopic reports whether the selector's name or pattern matches the topic.
 func (s Selector) MatchesTopic(topic string) bool {
-	prefix, isPattern := strings.CutSuffix(s.Topic, "*")
-	return !wire.Ephemeral(topic) && (topic == s.Topic || isPattern && strings.HasPrefix(topic, prefix))
+	return !wire.Ephemeral(topic) && MatchPattern(s.Topic, topic)
 }
 
 // Validate returns an error that wraps ErrInvalid if the selector is malformed.
 func (s Selector) Validate() error {
-	prefix, _ := strings.CutSuffix(s.Topic, "*")
-	switch {
-	case s.Topic == "":
-		return invalid("a topic or pattern is required")
-	case strings.Contains(prefix, "*"):
-		return invalid("pattern %q has a * before its end; only prefixes such as 'logs.*' are supported", s.Topic)
-	case prefix != "" && !wire.ValidTopic(prefix):
-		return invalid("%q is not a topic or pattern; %s", s.Topic, nameRule)
+	if err := ValidatePattern(s.Topic); err != nil {
+		return invalid("%v", err)
+	}
+	switch prefix := strings.TrimSuffix(s.Topic, "*"); {
 	case s.Channel != "" && !wire.ValidChannel(s.Channel):
 		return invalid("%q is not a channel; %s", s.Channel, nameRule)
 	case wire.Ephemeral(prefix) || wire.Ephemeral(s.Channel):

@@ -19,6 +19,9 @@
 // A password is used for HTTP basic authentication, and a token for "Authorization: Bearer
 // TOKEN". A user may have several kinds of credentials, but not every daemon accepts every
 // kind. A token must be long and random, because its hash is fast to compute.
+//
+// If the file sets EnforceKey, nsqd limits each user with the role publisher to the topics in its
+// lists "publish" and "subscribe". Lower roles then have no topics, and higher roles have all.
 package access
 
 import (
@@ -55,6 +58,8 @@ type Users[R any] struct {
 	Anonymous *R                  `toml:"anonymous"` // nil: anonymous clients are rejected
 	Users     map[string]*User[R] `toml:"users"`
 
+	EnforceTopics bool `toml:"enforce_topic_permissions"` // see EnforceKey
+
 	blank        bool                         // the file has no keys: only white space or comments
 	tokens       map[[sha256.Size]byte]string // user names by token hash
 	certificates map[string]string            // user names by certificate name
@@ -67,6 +72,7 @@ type User[R any] struct {
 	Password    string `toml:"password"`
 	Token       string `toml:"token_sha256"`
 	Certificate string `toml:"certificate"`
+	Topics
 }
 
 // Load reads and validates an --auth-file. Unknown keys are an error.
@@ -101,7 +107,7 @@ func Load[R any](file string) (*Users[R], error) {
 	}
 	u.blank = len(meta.Keys()) == 0
 	if keys := meta.Undecoded(); len(keys) > 0 {
-		return nil, fmt.Errorf("read --auth-file %s: unknown key %s%s", file, keys[0], unquoted(meta, keys[0]))
+		return nil, fmt.Errorf("read --auth-file %s: unknown key %s%s", file, keys[0], unknownKeyHint(meta, keys[0]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.Users)) {
 		if err := u.add(name, u.Users[name]); err != nil {
@@ -111,9 +117,12 @@ func Load[R any](file string) (*Users[R], error) {
 	return u, nil
 }
 
-// unquoted returns a hint if the unknown key comes from an unquoted user name with a dot,
-// which TOML reads as a nested table. Otherwise it returns "".
-func unquoted(meta toml.MetaData, key toml.Key) string {
+// unknownKeyHint returns a hint if TOML has read the key as part of an unintended table: it was
+// appended to the file, or comes from an unquoted user name with a dot. Otherwise it returns "".
+func unknownKeyHint(meta toml.MetaData, key toml.Key) string {
+	if key[len(key)-1] == EnforceKey {
+		return "; move " + EnforceKey + " to the first line of the file"
+	}
 	if len(key) < 3 || key[0] != "users" || meta.Type(key...) != "Hash" {
 		return ""
 	}
@@ -171,7 +180,8 @@ func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
 	if token == "" {
 		return "", role, false
 	}
-	name, ok = u.tokens[sha256.Sum256([]byte(token))]
+	buffer := make([]byte, 0, 256) // on the stack; a conversion allocates above 32 bytes
+	name, ok = u.tokens[sha256.Sum256(append(buffer, token...))]
 	if ok {
 		role = *u.Users[name].Role
 	}
@@ -182,7 +192,8 @@ func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
 // ok is false if there is none. An exact match takes precedence over one that differs in case.
 // The caller must have verified c.
 func (u *Users[R]) ByCertificate(c *x509.Certificate) (name string, role R, ok bool) {
-	presented := append(slices.Clone(c.DNSNames), c.Subject.CommonName)
+	presented := make([]string, 0, 8) // on the stack, because every HTTPS request is identified
+	presented = append(append(presented, c.DNSNames...), c.Subject.CommonName)
 	for _, subject := range presented {
 		name, ok = u.certificates[subject]
 		if ok {

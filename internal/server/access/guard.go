@@ -32,6 +32,9 @@ type GuardConfig struct {
 	Daemon string // the program's name, for messages
 	Log    hclog.Logger
 
+	// ServesTopics states that the daemon checks topic permissions, so a reload must not disable them.
+	ServesTopics bool
+
 	// RaftCertificate, if not nil, returns the daemon's own certificate for the Raft port. A file
 	// that lists members without it is rejected, because it would partition the cluster.
 	RaftCertificate func() *x509.Certificate
@@ -84,6 +87,9 @@ func (g *Guard) validate(users *Users[Role]) error {
 		case *u.Role == Member && u.Certificate == "":
 			return fmt.Errorf("user %s has role member, which requires a certificate", name)
 		}
+	}
+	if err := validateTopics(users); err != nil {
+		return err
 	}
 	if g.config.RaftCertificate == nil {
 		return nil

@@ -22,10 +22,13 @@ func CheckReload[R interface {
 	return nil
 }
 
-// checkReload is CheckReload with the rule for the Raft port.
+// checkReload is CheckReload with the rules for topic permissions and the Raft port.
 func (g *Guard) checkReload(before, after *Users[Role]) error {
 	if err := CheckReload(g.config.File, before, after); err != nil {
 		return err
+	}
+	if g.config.ServesTopics && before.EnforceTopics && !after.EnforceTopics {
+		return reload.Unsafe(g.config.File, "stop enforcing topic permissions")
 	}
 	if g.config.RaftCertificate != nil && listsMembers(before) && !listsMembers(after) {
 		return reload.Unsafe(g.config.File, "remove the last member and open the Raft port to every certificate from --raft-tls-ca")

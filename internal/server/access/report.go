@@ -17,6 +17,8 @@ type Port struct {
 	TLS            TLSMode        `json:"tls"`
 	Authentication Authentication `json:"authentication"`
 	Anonymous      string         `json:"anonymous,omitempty"` // with ByRole: the role of clients without credentials, if they have one
+
+	TopicPermissions bool `json:"topic_permissions,omitempty"` // nsqd enforces the topic permissions in its --auth-file
 }
 
 // A TLSMode tells whether the clients of a port use TLS.
@@ -69,8 +71,9 @@ type NSQDListeners struct {
 // Ports describes the ports of an nsqd with the Guard g, which may be nil. It omits an HTTP port
 // that serves only health probes.
 func (l NSQDListeners) Ports(g *Guard) []Port {
+	enforced := g.EnforcesTopics()
 	port := func(name, address string, mode TLSMode) Port {
-		p := Port{Name: name, Address: address, TLS: mode, Authentication: Unauthenticated}
+		p := Port{Name: name, Address: address, TLS: mode, Authentication: Unauthenticated, TopicPermissions: enforced}
 		if mode == TLSRequired && l.VerifiesClients {
 			p.Authentication = ByCA
 		}
@@ -79,6 +82,8 @@ func (l NSQDListeners) Ports(g *Guard) []Port {
 	ports := []Port{port("tcp", l.TCP, ModeOf(l.HasCertificate, l.TCPRequiresTLS))}
 	if l.HasAuthServer {
 		ports[0].Authentication = ByAuthServer
+	} else if enforced {
+		ports[0].Authentication = ByRole
 	}
 	if l.HTTP != "" && !l.HTTPRequiresTLS {
 		ports = append(ports, g.Describe(port("http", l.HTTP, TLSOff)))

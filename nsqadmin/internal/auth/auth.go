@@ -70,7 +70,13 @@ func loadUsers(file string) (*users, error) {
 	if err != nil {
 		return nil, err
 	}
+	if u.EnforceTopics {
+		return nil, fmt.Errorf("read --auth-file %s: nsqadmin does not support %s; set it in nsqd's --auth-file", file, access.EnforceKey)
+	}
 	for name, entry := range u.Users {
+		if entry.Listed() {
+			return nil, fmt.Errorf("read --auth-file %s: user %s has topic permissions, but nsqadmin's roles apply to all topics; remove publish and subscribe", file, name)
+		}
 		if entry.Certificate != "" {
 			return nil, fmt.Errorf("read --auth-file %s: user %s has a certificate, but nsqadmin does not support client certificates; set password or token_sha256 instead", file, name)
 		}

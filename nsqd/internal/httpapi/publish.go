@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"
@@ -73,7 +74,7 @@ func (a *API) publishBody(r *http.Request) (any, error) {
 	}
 	var one queue.Batch
 	copy(one.Reserve(len(body), 0), body)
-	return a.put(params, &one)
+	return a.put(r, params, &one)
 }
 
 // publishBatch publishes the messages in the request body. A request needs memory for its body, for a
@@ -99,7 +100,7 @@ func (a *API) publishBatch(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.put(params, many)
+	return a.put(r, params, many)
 }
 
 // readBinary reads the messages from a request body in MPUB format. Trailing bytes are ignored, as
@@ -130,8 +131,12 @@ func readLines(r *http.Request, o *options.Options) (*queue.Batch, error) {
 }
 
 // put publishes the messages, of which there may be none, with the topic and delay given in params.
-func (a *API) put(params url.Values, s *queue.Batch) (any, error) {
-	if _, err := topicArg(params); err != nil {
+func (a *API) put(r *http.Request, params url.Values, s *queue.Batch) (any, error) {
+	name, err := topicArg(params)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.authorizeTopic(r, name); err != nil {
 		return nil, err
 	}
 	delay, err := deferArg(params, a.opts)
@@ -146,6 +151,15 @@ func (a *API) put(params url.Values, s *queue.Batch) (any, error) {
 		return nil, queue.Refuse(a.publishError(err), queue.RefusalReason(err))
 	}
 	return "OK", nil
+}
+
+// authorizeTopic returns a 403 error unless the sender of r may publish to topic.
+func (a *API) authorizeTopic(r *http.Request, topic string) error {
+	denial := a.guard.CheckPublish(r, tlsconfig.Peer(r.TLS), topic)
+	if denial == nil {
+		return nil
+	}
+	return queue.Refuse(httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+denial.Reason), progress.Unauthorized)
 }
 
 // createReason returns the reason why a topic with a valid name could not be created.

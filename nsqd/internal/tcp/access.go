@@ -9,8 +9,8 @@ import (
 )
 
 // commandRoles declares the role that each TCP command requires with --auth-file. A TCP client is
-// identified by its certificate. Upstream's commands require no role: as in upstream NSQ, they are
-// restricted by --tls-client-auth-policy and the auth servers.
+// identified by its certificate. Upstream's commands require no role here: publishes and
+// subscriptions are checked for their topic, by authorizeTopic.
 var commandRoles = access.Table{
 	"AUTH":     access.Public,
 	"CLS":      access.Public,

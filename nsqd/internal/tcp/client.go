@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/clientwatch"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/iolock"
@@ -76,6 +77,7 @@ type client struct {
 	replica        *replicationSession // nil until REPLICATE
 	legacy         legacySession
 	certificate    clientwatch.Connection
+	topics         access.TopicChecker
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
@@ -103,6 +105,7 @@ type clientInfo struct {
 	tls                 *tls.ConnectionState // nil without TLS
 	auth                *auth.State
 	consumer            *queue.Consumer   // nil until SUB
+	subscription        subscription      // zero until SUB
 	published           map[string]uint64 // by topic
 }
 

@@ -57,7 +57,7 @@ func (c *client) serve() error {
 		c.flushOverdue()
 		line, err := wire.ReadLine(c.in, maxLine)
 		if err != nil {
-			return err
+			return c.reportDenial(err)
 		}
 		response, err := c.run(splitLine(params[:0], line))
 		c.lastCommand = c.now()
@@ -65,7 +65,7 @@ func (c *client) serve() error {
 			c.srv.queues.NoteConsumerCommand()
 		}
 		if err != nil && c.interrupted != nil {
-			return c.interrupted // E_BAD_MESSAGE would tell the client not to retry a valid message
+			return c.reportDenial(c.interrupted) // E_BAD_MESSAGE would tell the client not to retry a valid message
 		}
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.countAuthFailure(refused.Code, err)
@@ -196,7 +196,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if !wire.ValidChannel(channel) {
 		return nil, protocol.Errorf("E_BAD_CHANNEL", "SUB channel name %q is not valid", channel)
 	}
-	if err := c.authorize("SUB", topic, channel); err != nil {
+	if err := c.authorizeSubscription(topic, channel); err != nil {
 		return nil, err
 	}
 	if c.srv.queues.Draining() {

@@ -67,7 +67,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 	if err := one.Read(c.in, int(size), 0); err != nil {
 		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body", command)
 	}
-	if err := c.authorize(command, name, ""); err != nil {
+	if err := c.authorizeTopic(command, name, ""); err != nil {
 		return nil, err
 	}
 	if err := c.put(name, &one, delay); err != nil {
@@ -118,7 +118,7 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		// The code is repeated, as in upstream's text, which clients may match.
 		return nil, protocol.Errorf("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}
-	if err := c.authorize("MPUB", name, ""); err != nil {
+	if err := c.authorizeTopic("MPUB", name, ""); err != nil {
 		return nil, err
 	}
 	if _, err := c.srv.queues.Topic(name); err != nil {
@@ -136,6 +136,9 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	}
 	many, err := queue.ReadBatch(c.in, c.srv.opts)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.checkTopic("MPUB", name, ""); err != nil { // the body may have arrived after a reload
 		return nil, err
 	}
 	if err := c.put(name, many, 0); err != nil {

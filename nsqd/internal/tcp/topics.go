@@ -1,0 +1,83 @@
+package tcp
+
+import (
+	"errors"
+
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/nsqd/internal/protocol"
+)
+
+// A subscription holds the parameters of a SUB.
+type subscription struct{ topic, channel string }
+
+// A topicDenial marks a protocol error as a denial by the topic permissions in --auth-file.
+type topicDenial struct{ error }
+
+func (d topicDenial) Unwrap() error { return d.error }
+
+// authorizeTopic returns an error unless both the auth servers and --auth-file allow the publish or
+// subscription. channel is empty for a publish.
+func (c *client) authorizeTopic(command, topic, channel string) error {
+	if err := c.authorize(command, topic, channel); err != nil {
+		return err
+	}
+	return c.checkTopic(command, topic, channel)
+}
+
+// checkTopic is the part of authorizeTopic that checks --auth-file.
+func (c *client) checkTopic(command, topic, channel string) error {
+	action := access.Subscribe
+	if channel == "" {
+		action = access.Publish
+	}
+	if denial := c.topics.Check(c.srv.security.Guard, c.info.credentials(), action, topic); denial != nil {
+		return c.denyTopic(denial, command, topic, channel)
+	}
+	return nil
+}
+
+func (i *clientInfo) credentials() access.Credentials {
+	return access.Credentials{Certificate: tlsconfig.Peer(i.tls)}
+}
+
+// denyTopic returns the protocol error for a denial. It starts with the text of an auth server's denial.
+func (c *client) denyTopic(denial *access.TopicDenial, command, topic, channel string) error {
+	return topicDenial{protocol.Errorf("E_UNAUTHORIZED", "AUTH failed for %s on %q %q: %s", command, topic, channel, denial.Reason)}
+}
+
+// authorizeSubscription is authorizeTopic for SUB. It records the subscription before the check, so
+// that either the check or DisconnectDenied sees a concurrent reload.
+func (c *client) authorizeSubscription(topic, channel string) error {
+	c.mu.Lock()
+	c.info.subscription = subscription{topic, channel}
+	c.mu.Unlock()
+	return c.authorizeTopic("SUB", topic, channel)
+}
+
+// DisconnectDenied disconnects the consumers whose subscriptions --auth-file no longer allows. It must
+// be called after each reload. Publishers need no such step, because every publish is checked.
+func (s *Server) DisconnectDenied() {
+	for _, c := range s.clients.list() {
+		c.mu.Lock()
+		sub, presented := c.info.subscription, c.info.credentials()
+		c.mu.Unlock()
+		if sub == (subscription{}) {
+			continue
+		}
+		if denial := new(access.TopicChecker).Check(s.security.Guard, presented, access.Subscribe, sub.topic); denial != nil {
+			c.disconnect(c.denyTopic(denial, "SUB", sub.topic, sub.channel))
+		}
+	}
+}
+
+// reportDenial returns the reason why a connection ends whose last read failed with err. If
+// DisconnectDenied has ended the connection, it sends the denial to the client.
+func (c *client) reportDenial(err error) error {
+	denial, ok := errors.AsType[topicDenial](c.interrupted)
+	if !ok {
+		return err
+	}
+	c.respond(protocol.FrameError, []byte(denial.Error()))
+	return denial
+}
