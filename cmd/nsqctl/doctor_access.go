@@ -42,6 +42,7 @@ func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins
 	for _, daemon := range daemons {
 		d.addAccess(daemon)
 	}
+	d.addTopicPermissions(daemons)
 	if distrust := v.Distrust(v.Nodes); len(distrust.NSQDs) > 0 {
 		d.warn("access", "nsqds", "to use policies, pauses in the registry or message replication, "+cluster.TrustAdvice,
 			"%s", distrust.Ignores("the registry's policies and pauses"))

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"os"
 	"path/filepath"
@@ -15,13 +14,12 @@ import (
 	"nsqraft/cmd/nsqctl/internal/ca"
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/format"
-	"nsqraft/internal/server/access"
 )
 
 const day = 24 * time.Hour
 
 func newTLSCommand(con *console) *cobra.Command {
-	dir, roleName, days, years := "", "", 0, 0
+	dir, years := "", 0
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a certificate authority (CA): ca.pem and its private key ca.key",
 		Example: examples("nsqctl tls init --dir=./tls"),
@@ -36,20 +34,7 @@ func newTLSCommand(con *console) *cobra.Command {
 		},
 	}
 	begin.Flags().IntVar(&years, "years", 10, "validity period in `years`")
-	issue := &cobra.Command{
-		Use: "issue NAME [ADDRESS...]", Short: "Issue a host certificate: NAME.pem and NAME.key",
-		Example: examples("nsqctl tls issue lookup1 lookup1.example.com 10.0.0.1 --role=member --dir=./tls"),
-		Long: "Issues a certificate for the host NAME and for each additional host name or IP\n" +
-			"address. The certificate is valid for both server and client authentication.\n\n" +
-			"With --role, the certificate is also added to users.toml in the CA's directory.\n" +
-			"Install that file as the --auth-file of every nsqlookupd and nsqd.",
-		Args: oneOrMore("NAME", "ADDRESS"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return issueCertificate(con, dir, args, time.Duration(days)*day, roleName)
-		},
-	}
-	issue.Flags().StringVar(&roleName, "role", "", "`role` of the certificate in users.toml: viewer, publisher, nsqd, operator, admin or member (default: users.toml is not changed)")
-	issue.Flags().IntVar(&days, "days", 365, "validity period in `days`, limited by the CA's expiry")
+	issue := newTLSIssueCommand(con, &dir)
 	revoke := &cobra.Command{
 		Use: "revoke FILE...", Short: "Revoke certificates by adding them to the revocation list in ca.pem",
 		Example: examples("nsqctl tls revoke ./tls/queue1.pem --dir=./tls"),
@@ -86,51 +71,6 @@ func newTLSCommand(con *console) *cobra.Command {
 	}
 	show.Flags().StringVar(&authority, "ca", "", "`file` with the CA certificates to verify against (default: ca.pem in the directory of FILE, if it exists)")
 	return group("tls", "Create, inspect and revoke TLS certificates for the daemons", begin, issue, revoke, show)
-}
-
-// issueCertificate implements tls issue. hosts starts with the certificate's name. roleName may be
-// empty.
-func issueCertificate(con *console, dir string, hosts []string, lifetime time.Duration, roleName string) error {
-	name := hosts[0]
-	a, err := ca.Open(dir)
-	if err != nil {
-		return caFailure(err)
-	}
-	var role access.Role
-	if roleName != "" {
-		if err := role.UnmarshalText([]byte(roleName)); err != nil {
-			return usageError("", "--role: %w", err)
-		}
-		if _, err := a.HasRole(name, role); err != nil { // before any file is written
-			return err
-		}
-	}
-	cert, err := a.Issue(name, hosts, lifetime)
-	if err != nil {
-		return caFailure(err)
-	}
-	con.note("issued %s for %s, valid until %s", a.Path(name+".pem"), strings.Join(hosts, ", "), cert.NotAfter.Format(time.DateOnly))
-	warnOfNamesakes(con, a, cert)
-	if roleName == "" {
-		return nil
-	}
-	if err := a.Grant(name, role); err != nil {
-		return err
-	}
-	con.note("%s has role %s in %s", name, role, a.Path(ca.UsersFile))
-	return nil
-}
-
-// warnOfNamesakes warns if cert has the role of a user who has another name. Names match regardless of case.
-func warnOfNamesakes(con *console, a *ca.Authority, cert *x509.Certificate) {
-	namesakes, err := a.Namesakes(cert)
-	if err != nil {
-		con.note("warning: cannot check which role the certificate has: %v", err)
-	}
-	for _, n := range namesakes {
-		con.note("warning: the name %s matches user %s in %s, which can give this certificate the role %s; if that is not intended, delete its key and choose another name",
-			n.Name, n.User, a.Path(ca.UsersFile), n.Role)
-	}
 }
 
 // caFailure adds the exit code and the hint to an error of package ca.

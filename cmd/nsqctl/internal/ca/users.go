@@ -18,24 +18,13 @@ import (
 // UsersFile is the name of the --auth-file in the CA's directory.
 const UsersFile = "users.toml"
 
-// HasRole reports whether UsersFile gives role to the certificate called name. It returns an error
-// if the file is invalid or conflicts with that role.
-func (a *Authority) HasRole(name string, role access.Role) (bool, error) {
+// users returns the content of UsersFile. A missing file has no users.
+func (a *Authority) users() (*access.Users[access.Role], error) {
 	users, err := access.Load[access.Role](a.Path(UsersFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return new(access.Users[access.Role]), nil
 	}
-	if err != nil {
-		return false, err
-	}
-	user, has, known := users.ByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: name}})
-	switch {
-	case known && has != role:
-		return false, fmt.Errorf("user %s already has role %s in %s; edit that file to change the role", user, has, a.Path(UsersFile))
-	case !known && users.Users[name] != nil:
-		return false, fmt.Errorf("user %s already has other credentials in %s; edit that file to add the certificate", name, a.Path(UsersFile))
-	}
-	return known, nil
+	return users, err
 }
 
 // A Namesake is a user in UsersFile whom a certificate matches through one of its names.
@@ -47,10 +36,7 @@ type Namesake struct {
 // Namesakes returns the users that cert matches, other than the one for exactly its common name. A daemon
 // may give cert the role of any of them.
 func (a *Authority) Namesakes(cert *x509.Certificate) (found []Namesake, err error) {
-	users, err := access.Load[access.Role](a.Path(UsersFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	users, err := a.users()
 	if err != nil {
 		return nil, err
 	}
@@ -66,20 +52,91 @@ func (a *Authority) Namesakes(cert *x509.Certificate) (found []Namesake, err err
 // Grant appends a user with role for the certificate called name to UsersFile, unless it is there
 // already. It creates the file if necessary.
 func (a *Authority) Grant(name string, role access.Role) error {
-	if has, err := a.HasRole(name, role); has || err != nil {
+	grant, err := a.PlanGrant(name, role, access.Topics{})
+	if err != nil {
 		return err
 	}
-	text, err := typed.ReadFile(a.Path(UsersFile))
+	return grant.Write()
+}
+
+// A Grant is a planned change of one user in UsersFile.
+type Grant struct {
+	Changed  bool          // the file needs a change
+	Topics   access.Topics // the user's permissions after the change
+	Enforced bool          // the file enforces topic permissions
+
+	file, text string
+}
+
+// PlanGrant returns the change that gives role and the valid topics to the certificate called name. A
+// nil list keeps the user's list. It fails if the file is invalid or conflicts with the role.
+func (a *Authority) PlanGrant(name string, role access.Role, topics access.Topics) (*Grant, error) {
+	users, err := a.users()
+	if err != nil {
+		return nil, err
+	}
+	file := a.Path(UsersFile)
+	before, err := typed.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return nil, err
 	}
-	if len(text) > 0 {
-		text = append(text, '\n')
+	g := &Grant{Enforced: users.EnforceTopics, file: file, text: string(before)}
+
+	user, has, known := users.ByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: name}})
+	switch {
+	case known && has != role:
+		return nil, fmt.Errorf("user %s already has role %s in %s; edit that file to change the role to %s", user, has, file, role)
+	case known && topics.Listed() && users.Users[user].Certificate != name:
+		return nil, fmt.Errorf("the name %s matches user %s in %s; to change that user's topics, write the name as %s", name, user, file, users.Users[user].Certificate)
+	case known:
+		g.Topics = users.Users[user].Topics
+	case users.Users[name] != nil:
+		return nil, fmt.Errorf("user %s already has other credentials in %s; edit that file to add the certificate", name, file)
+	default:
+		user = name
+		if err := g.addUser(name, role); err != nil {
+			return nil, err
+		}
 	}
+
+	if err := g.setList(user, access.Publish, &g.Topics.Publish, topics.Publish); err != nil {
+		return nil, err
+	}
+	if err := g.setList(user, access.Subscribe, &g.Topics.Subscribe, topics.Subscribe); err != nil {
+		return nil, err
+	}
+	g.Changed = g.text != string(before)
+	return g, nil
+}
+
+func (g *Grant) addUser(name string, role access.Role) error {
 	certificate, err := toml.Marshal(map[string]string{"certificate": name})
 	if err != nil {
 		return err
 	}
-	text = fmt.Appendf(text, "[%s]\nrole = %q\n%s", toml.Key{"users", name}, role, certificate)
-	return fsutil.WriteFile(a.Path(UsersFile), text)
+	if g.text != "" {
+		g.text += "\n"
+	}
+	g.text += fmt.Sprintf("[%s]\nrole = %q\n%s", toml.Key{"users", name}, role, certificate)
+	return nil
+}
+
+// setList replaces the user's list for an action with patterns, unless that is nil.
+func (g *Grant) setList(user string, action access.Action, list *[]string, patterns []string) (err error) {
+	if patterns == nil || slices.Equal(*list, patterns) {
+		return nil
+	}
+	*list = patterns
+	if g.text, err = setList(g.text, toml.Key{"users", user}, string(action), patterns); err != nil {
+		return fmt.Errorf("set the topics of user %s in %s: %w; edit that file", user, g.file, err)
+	}
+	return nil
+}
+
+// Write replaces the file atomically, if it needs a change.
+func (g *Grant) Write() error {
+	if !g.Changed {
+		return nil
+	}
+	return fsutil.WriteFile(g.file, []byte(g.text))
 }
