@@ -317,3 +317,26 @@ func TestReloadKeepsEnforcingTopicPermissions(t *testing.T) {
 	}
 	s.wantSubscribe(true, "shop", "payments")
 }
+
+func TestDenialsByTopicPermissionsAreRecordedOnceByName(t *testing.T) {
+	s := openTopicServer(t, topicUsers(enforceTopics, shopTopics), nil)
+	s.command("shop", testkit.Pub("a", "x"))
+	s.httpClient("https", "viewer", "shop").Call("POST /pub?topic=b", strings.NewReader("x"))
+	s.httpClient("https", "publisher", "removed").Call("POST /pub?topic=c", strings.NewReader("x"))
+	s.command("public", testkit.Sub("d", "c"))
+	s.command("", testkit.Sub("e", "c"))
+
+	stats := s.Stats(StatsFilter{})
+	var got []string
+	for _, r := range stats.ClientAccess.Refused {
+		got = append(got, fmt.Sprintf("%s %q %t %s %d", r.Topic, r.Name, r.Verified, r.Reason, r.Count))
+	}
+	slices.Sort(got)
+	want := []string{`b "shop" true publish_denied 2`, `c "publisher" true publish_denied 1`, `d "public" true subscribe_denied 1`, `e "" false subscribe_denied 1`}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if r := stats.Refusals; len(r.Auths)+len(r.Publishes) > 0 {
+		t.Errorf("the denials also count as failures of the nsqd: %+v", r)
+	}
+}

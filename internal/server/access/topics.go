@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"slices"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/tlsconfig"
 )
 
@@ -23,8 +25,7 @@ const (
 	Subscribe Action = "subscribe"
 )
 
-// Actions lists the values of Action.
-var Actions = []Action{Publish, Subscribe}
+var actions = []Action{Publish, Subscribe}
 
 // Topics holds a user's topic permissions as patterns; see policy.MatchPattern. A nil list is absent
 // from the file.
@@ -53,7 +54,7 @@ func (t Topics) Validate(role Role) error {
 	case t.Listed() && role > Publisher:
 		return fmt.Errorf("role %s has access to all topics; topic permissions require role publisher", role)
 	}
-	for _, action := range Actions {
+	for _, action := range actions {
 		for _, pattern := range t.Patterns(action) {
 			if err := policy.ValidatePattern(pattern); err != nil {
 				return fmt.Errorf("%s: %w", action, err)
@@ -81,8 +82,20 @@ func (g *Guard) EnforcesTopics() bool { return g != nil && g.users.Load().Enforc
 
 // A TopicDenial is the refusal of a publish or a subscription.
 type TopicDenial struct {
-	Name   string // of the user, or else of the certificate; "" if the client has neither
-	Reason string
+	Reason string // the explanation for the client
+
+	name   string // of the user, or else of the certificate; "" if the client has neither
+	action Action
+	topic  string
+}
+
+// Refusal returns the record of the denial for the client at address.
+func (d *TopicDenial) Refusal(address string) clientwatch.Refusal {
+	reason := cluster.PublishDenied
+	if d.action == Subscribe {
+		reason = cluster.SubscribeDenied
+	}
+	return clientwatch.Refusal{Name: d.name, Verified: d.name != "", Reason: reason, Topic: d.topic, Address: address}
 }
 
 // A TopicChecker checks the topic permissions of one connection. It identifies the client only once
@@ -129,17 +142,25 @@ func (c *TopicChecker) identify(users *Users[Role], presented Credentials) {
 }
 
 func (c *TopicChecker) denial(action Action, topic string) *TopicDenial {
-	switch certificate := c.presented.Certificate; {
-	case c.user != nil && *c.user.Role < Publisher:
-		return &TopicDenial{c.name, fmt.Sprintf("role publisher is required, but %s has role %s", c.name, c.user.Role)}
-	case c.user != nil:
-		return &TopicDenial{c.name, fmt.Sprintf("user %s may not %s to topic %s", c.name, action, topic)}
-	case c.presented.Token != "":
-		return &TopicDenial{"", "the token is unknown"}
-	case certificate != nil:
-		return &TopicDenial{tlsconfig.NameOf(certificate), errUnknownCertificate(certificate).Error()}
+	d := &TopicDenial{name: c.name, action: action, topic: topic}
+	certificate := c.presented.Certificate
+	if c.user == nil && certificate != nil {
+		d.name = tlsconfig.NameOf(certificate)
 	}
-	return &TopicDenial{"", "a verified client certificate is required"}
+
+	switch {
+	case c.user != nil && *c.user.Role < Publisher:
+		d.Reason = fmt.Sprintf("role publisher is required, but %s has role %s", c.name, c.user.Role)
+	case c.user != nil:
+		d.Reason = fmt.Sprintf("user %s may not %s to topic %s", c.name, action, topic)
+	case c.presented.Token != "":
+		d.Reason = "the token is unknown"
+	case certificate != nil:
+		d.Reason = errUnknownCertificate(certificate).Error()
+	default:
+		d.Reason = "a verified client certificate is required"
+	}
+	return d
 }
 
 // CheckPublish returns nil if the sender of r may publish to topic, and logs a denial. c is the

@@ -102,7 +102,7 @@ func TestTopicCheckerFollowsRandomReloads(t *testing.T) {
 		}
 
 		for range 20 {
-			who, action, topic := random.IntN(3), Actions[random.IntN(2)], pick(topics)
+			who, action, topic := random.IntN(3), actions[random.IntN(2)], pick(topics)
 			matches, _ := path.Match(applied[action], topic)
 			if denial := checker.Check(g, Credentials{Certificate: certificates[who]}, action, topic); (denial == nil) != (who == 0 && matches) {
 				t.Fatalf("%s to %s with certificate %d and %v: denial %v", action, topic, who, applied, denial)

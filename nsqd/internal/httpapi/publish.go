@@ -48,6 +48,9 @@ func (a *API) countRefusal(r *http.Request, handle httpapi.Handler) (any, error)
 	if err == nil {
 		return response, nil
 	}
+	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusForbidden {
+		return nil, err // authorizeTopic has recorded it under the client's name
+	}
 	reason := progress.Invalid
 	if marked, ok := errors.AsType[queue.Refusal](err); ok {
 		reason, err = marked.Reason, marked.Unwrap()
@@ -159,7 +162,8 @@ func (a *API) authorizeTopic(r *http.Request, topic string) error {
 	if denial == nil {
 		return nil
 	}
-	return queue.Refuse(httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+denial.Reason), progress.Unauthorized)
+	a.clients.Refuse(denial.Refusal(r.RemoteAddr))
+	return httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+denial.Reason)
 }
 
 // createReason returns the reason why a topic with a valid name could not be created.

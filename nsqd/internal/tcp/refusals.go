@@ -34,7 +34,7 @@ func (d roleDenial) Unwrap() error { return d.error }
 
 // countAuthFailure counts err, a protocol error with the given code, if it is a failed authentication.
 func (c *client) countAuthFailure(code string, err error) {
-	if reason, ok := authReasons[code]; ok {
+	if reason, ok := authReasons[code]; ok && !errors.As(err, new(topicDenial)) {
 		c.srv.queues.CountAuthFailure(reason, c.conn.RemoteAddr().String(), errors.As(err, new(roleDenial)))
 	}
 }
@@ -45,6 +45,9 @@ func (c *client) countRefusal(response []byte, err error) ([]byte, error) {
 	c.target = ""
 	if err == nil {
 		return response, nil
+	}
+	if errors.As(err, new(topicDenial)) {
+		return nil, err
 	}
 	reason := progress.Invalid
 	if marked, ok := errors.AsType[queue.Refusal](err); ok {

@@ -11,7 +11,8 @@ import (
 // A subscription holds the parameters of a SUB.
 type subscription struct{ topic, channel string }
 
-// A topicDenial marks a protocol error as a denial by the topic permissions in --auth-file.
+// A topicDenial marks a protocol error as a denial by the topic permissions in --auth-file. It is
+// recorded under the client's name, and does not count as a failure of this nsqd.
 type topicDenial struct{ error }
 
 func (d topicDenial) Unwrap() error { return d.error }
@@ -41,8 +42,9 @@ func (i *clientInfo) credentials() access.Credentials {
 	return access.Credentials{Certificate: tlsconfig.Peer(i.tls)}
 }
 
-// denyTopic returns the protocol error for a denial. It starts with the text of an auth server's denial.
+// denyTopic records a denial and returns its protocol error, which starts like an auth server's denial.
 func (c *client) denyTopic(denial *access.TopicDenial, command, topic, channel string) error {
+	c.srv.security.Clients.Refuse(denial.Refusal(c.conn.RemoteAddr().String()))
 	return topicDenial{protocol.Errorf("E_UNAUTHORIZED", "AUTH failed for %s on %q %q: %s", command, topic, channel, denial.Reason)}
 }
 
