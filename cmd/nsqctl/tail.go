@@ -105,6 +105,8 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	if err != nil {
 		return err
 	}
+	ctx, deny := context.WithCancelCause(ctx)
+	defer deny(nil)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if l.during > 0 {
@@ -115,6 +117,7 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	options.Lookupds, options.Asker = lookupds, p.daemons.client
 	options.Config.TlsConfig, options.Config.TlsV1 = p.daemons.credentials.TLS, p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
+	options.Denied = deny
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
 	show := &messagePrinter{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel}
@@ -127,6 +130,10 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	shown, err := show.result()
 	if err != nil {
 		return fmt.Errorf("write to stdout: %w", err)
+	}
+	if denial, ok := errors.AsType[*wire.Error](context.Cause(ctx)); ok {
+		return &failure{exitFailed, fmt.Errorf("subscribe to %s: %w", l.topic, denial),
+			"use a --tls-cert that has the role operator or may subscribe to this topic; a token cannot authorize a subscription"}
 	}
 	if l.during > 0 && shown < l.most {
 		p.console.note("received %s in %s; only messages published during that time are shown", format.Count(shown, "message"), l.during)

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
 )
 
 // steady is how long a connection must last to reset the reconnect backoff.
@@ -139,11 +140,18 @@ func (l *losses) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // logger forwards go-nsq's log, except for lines about the fake nsqlookupd.
-type logger struct{ *log.Logger }
+type logger struct {
+	*log.Logger
+	denied func(error) // see Options.Denied
+}
 
 func (l logger) Output(depth int, line string) error {
 	if strings.Contains(line, lossAddress) {
 		return nil
+	}
+	// A go-nsq Consumer reports error frames only in its log.
+	if _, text, ok := strings.Cut(line, "protocol error - E_UNAUTHORIZED "); ok && l.denied != nil {
+		l.denied(&wire.Error{Code: "E_UNAUTHORIZED", Text: text})
 	}
 	return l.Logger.Output(depth+1, line)
 }

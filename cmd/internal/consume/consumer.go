@@ -61,7 +61,7 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 	if err != nil {
 		return nil, fmt.Errorf("consume %s/%s: %w", topic, channel, err)
 	}
-	consumer.SetLogger(logger{o.log}, nsq.LogLevelInfo)
+	consumer.SetLogger(logger{o.log, o.Denied}, nsq.LogLevelInfo)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Consumer{

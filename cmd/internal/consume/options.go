@@ -34,6 +34,10 @@ type Options struct {
 
 	Asker *clusterinfo.Client // client for nsqlookupd queries; if nil, one is created from Config
 
+	// Denied, if not nil, receives a *wire.Error whenever an nsqd denies the subscription. Calls may be
+	// concurrent. The consumer keeps reconnecting.
+	Denied func(error)
+
 	// Timeouts for nsqlookupd requests. 0 selects lookupd_poll_timeout, capped at 5 s.
 	ConnectTimeout, RequestTimeout time.Duration
 
