@@ -35,8 +35,8 @@ func newDoctorCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl doctor", "nsqctl doctor --data-path=/var/lib/nsqlookupd"),
 		Long: "Checks the daemons from this host: the reachability of their advertised\n" +
 			"addresses, their clocks, versions and disks, their unauthenticated ports, their\n" +
-			"failed reloads, and the cluster's failure tolerance. Each result is ok, warn or\n" +
-			"fail; problems come with a suggested fix.\n\n" +
+			"topic permissions, their failed reloads, and the cluster's failure tolerance.\n" +
+			"Each result is ok, warn or fail; problems come with a suggested fix.\n\n" +
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

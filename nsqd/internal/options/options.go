@@ -33,7 +33,7 @@ type Options struct {
 	EnableExperiments   []string      `flag:"enable-experiment" cfg:"enable_experiment" usage:"experimental feature to enable: topology-aware-consumption"`
 	AuthHTTPAddresses   []string      `flag:"auth-http-address" cfg:"auth_http_addresses" usage:"<addr>:<port> or URL of an auth server"`
 	AuthHTTPMethod      string        `flag:"auth-http-request-method" usage:"HTTP method for requests to the auth server: get or post"`
-	AuthFile            string        `flag:"auth-file" usage:"file that assigns roles to tokens and client certificates, in the format of nsqlookupd; it applies to the HTTP API and to message replication, and is reloaded when it changes (default: no access control)"`
+	AuthFile            string        `flag:"auth-file" usage:"file that assigns roles to tokens and client certificates, in the format of nsqlookupd; it applies to the HTTP API and to message replication, with enforce_topic_permissions also to every publish and subscription, and is reloaded when it changes (default: no access control)"`
 	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with every member of the cluster that the configured nsqlookupds belong to, and follow membership changes"`
 	LookupdTLS          bool          `flag:"lookupd-tls" usage:"connect to nsqlookupds over TLS, verifying them with --tls-root-ca-file and presenting --tls-cert if it is set"`
 	LookupdToken        string        `flag:"lookupd-token" usage:"token that authenticates this nsqd to nsqlookupds that use --auth-file; prefer setting it in the environment or the configuration file"`
