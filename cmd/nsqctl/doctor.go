@@ -154,6 +154,7 @@ var checks = map[string]string{
 	"member-down": "member", "member-behind": "member", "link-broken": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
 	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
+	"client-certificate": "certificates", "client-refused": "certificates", "client-revoked": "certificates", "client-denied": "access", "unknown-clients": "access",
 	"reload-failed": "reload", "restart-required": "reload", "flags-ignored": "flags", "bad-files": "disk",
 	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "disk-hung": "health", "nsqd-full": "health",
 }

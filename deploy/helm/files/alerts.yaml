@@ -655,6 +655,50 @@ groups:
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} has expired.
           description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
 
+  - name: nsq-clients # only verified names have these series, so unidentified clients cause no alert
+    rules:
+      - alert: NSQClientRefused
+        expr: |
+          max by (job, client, reason) ({__name__=~"nsq(d|lookupd)_client_refused", reason=~"expired|not_yet_valid|ca_removed"}) == 1
+        labels: {severity: down, problem: client-refused}
+        annotations:
+          summary: Client {{ $labels.client }} cannot connect with its certificate.
+          description: Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.
+
+      - alert: NSQClientRevoked
+        expr: |
+          max by (job, client) ({__name__=~"nsq(d|lookupd)_client_refused", reason="revoked"}) == 1
+        labels: {severity: degraded, problem: client-revoked}
+        annotations:
+          summary: Client {{ $labels.client }} keeps presenting a revoked certificate.
+          description: If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address.
+
+      - alert: NSQClientDenied
+        expr: |
+          max by (job, client, reason) (nsqd_client_refused{reason=~"publish_denied|subscribe_denied"}) == 1
+        labels: {severity: degraded, problem: client-denied}
+        annotations:
+          summary: Client {{ $labels.client }} is denied access to a topic.
+          description: Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.
+
+      - record: nsq:client_certificate_expiry # after a renewal, a client may connect to another daemon
+        expr: |
+          (min by (job, client) ({__name__=~"nsq(d|lookupd)_client_certificate_expiry_timestamp_seconds", certificate="in_use"})
+            or max by (job, client) ({__name__=~"nsq(d|lookupd)_client_certificate_expiry_timestamp_seconds", certificate="newest"}))
+            unless on (job, client) {__name__=~"nsq(d|lookupd)_client_refused", reason="expired"} == 1
+
+      - alert: NSQClientCertificateExpiresSoon # within 30 days
+        expr: nsq:client_certificate_expiry - time() < 30 * 86400 >= 7 * 86400
+        labels: {severity: note, problem: client-certificate}
+        annotations: &renew
+          summary: The certificate of client {{ $labels.client }} needs renewal.
+          description: Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.
+
+      - alert: NSQClientCertificateExpires # within 7 days, or expired on an open connection
+        expr: nsq:client_certificate_expiry - time() < 7 * 86400
+        labels: {severity: degraded, problem: client-certificate}
+        annotations: *renew
+
   - name: nsq-reloads
     rules:
       - alert: NSQReloadFailed # a certificate and its key are replaced one after the other

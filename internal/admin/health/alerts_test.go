@@ -69,6 +69,9 @@ func TestAlertsUseTheSameThresholds(t *testing.T) {
 		"NSQTopicWithoutChannel":    {"for " + span(discoveryGrace)},
 		"NSQCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},
 		"NSQCertificateExpires":     {"< " + days(certificateLate)},
+
+		"NSQClientCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},
+		"NSQClientCertificateExpires":     {"< " + days(certificateLate)},
 	} {
 		condition := all[name].Expr + "\nfor " + all[name].For
 		for _, limit := range limits {

@@ -34,6 +34,7 @@ type Problem struct {
 	Topic, Channel string
 	NSQD           string // HTTP address
 	Lookupd        string // member ID or HTTP address
+	Client         string // name of a certificate or user
 
 	What    string        // summary: one sentence that does not change while the problem lasts
 	Why     string        // current evidence and consequences; may be empty
@@ -51,7 +52,16 @@ type Problem struct {
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.
 func (p *Problem) ID() string {
-	return strings.Join([]string{p.Kind, p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
+	id := strings.Join([]string{p.Kind, p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
+	if p.Client != "" { // the stored keys of other subjects have five parts
+		id += "|" + p.Client
+	}
+	return id
+}
+
+// OfClients reports whether the subject is one client or the unidentified clients.
+func (p *Problem) OfClients() bool {
+	return p.Client != "" || p.Kind == unknownClients
 }
 
 // Subject returns the problem's subject as text, such as "topic orders" or "cluster".
@@ -65,6 +75,10 @@ func (p *Problem) Subject() string {
 		return "nsqd " + p.NSQD
 	case p.Lookupd != "":
 		return "nsqlookupd " + p.Lookupd
+	case p.Client != "":
+		return "client " + p.Client
+	case p.Kind == unknownClients:
+		return "clients"
 	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind):
 		return "nsqds"
 	case p.Kind == reloadFailed, p.Kind == restartRequired:
@@ -146,6 +160,7 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	l.runningDrill()
 	l.nsqds()
 	l.reloads()
+	l.clients()
 	l.topics()
 	l.unlistedTopics()
 	l.setStartTimes()
@@ -172,9 +187,9 @@ func (p *Problem) rank() int {
 		return -2
 	case p.Kind == "queue-full" && p.Severity == Down:
 		return -1
-	case p.Kind == "elections": // they do not affect the delivery of messages
+	case p.Kind == "elections", p.Kind == clientCertificate, p.Kind == unknownClients: // they do not affect the delivery of messages
 		return 5
-	case p.Topic == "" && p.NSQD == "":
+	case p.Topic == "" && p.NSQD == "" && p.Client == "":
 		return 0
 	case p.Topic == "", p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
 		return 1

@@ -42,7 +42,7 @@ func (l *evaluation) defaultCommand(p *Problem) string {
 		return l.nsqctl("channel "+verb, p.Topic, p.Channel)
 	case p.Topic != "":
 		return l.nsqctl("topic "+verb, p.Topic)
-	case p.Kind == reloadFailed, p.Kind == restartRequired:
+	case p.Kind == reloadFailed, p.Kind == restartRequired, p.OfClients():
 		return l.nsqctl("doctor")
 	case p.Kind == "no-copies":
 		return l.nsqctl("nsqd replication")

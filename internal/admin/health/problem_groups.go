@@ -27,6 +27,10 @@ var groupSummaries = map[string]string{
 	"replication-untrusted":  "nsqds do not use the registry for message replication",
 	"replica-not-replicated": "nsqds have a replica that runs with --copies=1",
 	"auth-fails":             "nsqds have clients that fail to authenticate",
+	clientRefused:            "clients cannot connect with their certificates",
+	clientRevoked:            "clients keep presenting revoked certificates",
+	clientDenied:             "clients are denied access to topics",
+	clientCertificate:        "client certificates need renewal",
 	"consumers-fail":         "channels have failing consumers",
 	"time-outs":              "channels have messages that time out",
 	"not-ready":              "channels have consumers that are not ready to receive messages",
@@ -111,6 +115,8 @@ func (p *Problem) name() string {
 		return p.Topic
 	case p.NSQD != "":
 		return p.NSQD
+	case p.Client != "":
+		return p.Client
 	}
 	return p.Lookupd
 }

@@ -120,11 +120,12 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue
 		}
+		lookupd, client, _ := strings.Cut(key[4], "|")
 		what := "The silence of " + key[0] + " does not currently apply."
 		if key[0] == plannedKind {
 			what = "Future problems are silenced, up to the severity " + string(n.Severity) + "."
 		}
-		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
+		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: lookupd, Client: client,
 			Severity: n.Severity, Since: n.Since, What: what}, n, id})
 	}
 	return dormant

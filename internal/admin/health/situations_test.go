@@ -319,6 +319,8 @@ func (w *deployment) setCluster(args []string) error {
 		c.Taken = append(c.Taken, f)
 	case "failover": // changes the latest one, as JSON
 		return json.Unmarshal([]byte(args[1]), &c.Taken[len(c.Taken)-1])
+	case "clients": // as JSON
+		return json.Unmarshal([]byte(args[1]), &c.ClientAccess)
 	case "earlier": // the failovers are older than a day
 		c.Taken, c.Earlier = nil, c.Taken
 	case "clones":

@@ -7,6 +7,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
 )
 
 const (
@@ -41,10 +42,13 @@ func (r *refusals) ongoing(now time.Time) bool { return r.count >= manyAttempts 
 
 type refusalTable map[refusalKey]*refusals
 
-// Refuse records a refusal.
+// Refuse records a refusal. It omits an invalid topic name.
 func (r *Recorder) Refuse(refusal Refusal) {
 	if r == nil {
 		return
+	}
+	if !wire.ValidTopic(refusal.Topic) {
+		refusal.Topic = ""
 	}
 	refusal.Name, refusal.Topic = printable(refusal.Name), printable(refusal.Topic)
 

@@ -28,6 +28,7 @@ type problemJSON struct {
 	Channel string        `json:"channel,omitempty"`
 	Node    string        `json:"node,omitempty"` // an nsqd
 	Lookupd string        `json:"nsqlookupd,omitempty"`
+	Client  string        `json:"client,omitempty"`
 	Known   bool          `json:"known,omitempty"` // the problem is silenced
 	Command string        `json:"command"`         // fixes the problem or shows its details
 	Check   string        `json:"check"`
@@ -40,7 +41,7 @@ func newVerdictJSON(w *backend.Verdict) *verdictJSON {
 	}
 	for i, p := range w.Ungrouped {
 		known := slices.ContainsFunc(w.Known, func(k backend.SilencedProblem) bool { return k.ID() == p.ID() })
-		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, known, p.Command, p.Check()}
+		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, p.Client, known, p.Command, p.Check()}
 	}
 	return out
 }

@@ -184,7 +184,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 		}
 	case one.NSQD != "":
 		p.Path = []string{"nodes", one.NSQD}
-	case one.Subject() == "nsqds":
+	case one.Subject() == "nsqds", one.OfClients():
 		p.Path = []string{"nodes"}
 	case health.Replicated(v):
 		p.Path = []string{"cluster"}
@@ -313,14 +313,14 @@ func (w *Verdict) OfNSQD(address string) []Problem {
 	return filter(w.Ungrouped, func(p Problem) bool { return p.NSQD == address })
 }
 
-// OfNSQDs returns the problems that concern the nsqds as a whole.
+// OfNSQDs returns the problems that concern the nsqds as a whole, or their clients.
 func (w *Verdict) OfNSQDs() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.Subject() == "nsqds" })
+	return filter(w.Ungrouped, func(p Problem) bool { return p.Subject() == "nsqds" || p.OfClients() })
 }
 
 // OfCluster returns the problems that concern the nsqlookupds.
 func (w *Verdict) OfCluster() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" })
+	return filter(w.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" && !p.OfClients() })
 }
 
 func filter[T any](all []T, keep func(T) bool) (out []T) {

@@ -1,0 +1,145 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/progress"
+)
+
+// The kinds of problems with the credentials of clients.
+const (
+	clientRefused     = "client-refused"
+	clientRevoked     = "client-revoked"
+	clientDenied      = "client-denied"
+	clientCertificate = "client-certificate"
+	unknownClients    = "unknown-clients"
+)
+
+const renewClient = "Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy."
+
+// refusalKinds describes the problem of each kind. what contains %s for the client's name.
+var refusalKinds = map[string]struct {
+	severity Severity
+	what, do string
+}{
+	clientRefused: {Down, "Client %s cannot connect with its certificate.", renewClient},
+	clientRevoked: {Degraded, "Client %s keeps presenting a revoked certificate.", "If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address."},
+	clientDenied:  {Degraded, "Client %s is denied access to a topic.", "Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials."},
+}
+
+// refusalReasons has the explanation of each reason, and the kind of its problem if the name is verified.
+var refusalReasons = map[cluster.RefusalReason]struct{ kind, because string }{
+	cluster.CertificateExpired:     {clientRefused, "the certificate has expired"},
+	cluster.CertificateNotYetValid: {clientRefused, "the certificate is not yet valid by the daemon's clock"},
+	cluster.CertificateCARemoved:   {clientRefused, "the certificate's CA is no longer trusted"},
+	cluster.CertificateRevoked:     {clientRevoked, "the certificate was revoked"},
+	cluster.PublishDenied:          {clientDenied, "the client may not publish"},
+	cluster.SubscribeDenied:        {clientDenied, "the client may not subscribe"},
+	cluster.CertificateUnknownCA:   {"", "no trusted CA signed the certificate"},
+	cluster.CertificateInvalid:     {"", "the certificate is not valid for a client"},
+	cluster.CertificateMissing:     {"", "the client presented no certificate"},
+}
+
+// A clientReport holds the records of one daemon, whose name includes its program.
+type clientReport struct {
+	daemon string
+	*cluster.ClientAccess
+}
+
+// A refusedAt is one daemon's record of a refused client.
+type refusedAt struct {
+	daemon string
+	cluster.RefusedClient
+}
+
+// clients reports the refused clients and the expiring client certificates. Each client has one problem for
+// all daemons, because a proxy spreads its attempts over them.
+func (l *evaluation) clients() {
+	var nsqds, lookupds []clientReport
+	for _, n := range l.view.Nodes {
+		if !n.Stale() && n.Stats != nil && n.Stats.ClientAccess != nil {
+			nsqds = append(nsqds, clientReport{"nsqd " + n.Address, n.Stats.ClientAccess})
+		}
+	}
+	for _, u := range l.view.Lookupds {
+		if c := u.Status(); c != nil && c.ClientAccess != nil {
+			lookupds = append(lookupds, clientReport{"nsqlookupd " + u.Address, c.ClientAccess})
+		}
+	}
+
+	l.refusedClients(slices.Concat(nsqds, lookupds))
+	l.clientCertificates(nsqds, lookupds)
+}
+
+// refusedClients reports the ongoing refusals.
+func (l *evaluation) refusedClients(reports []clientReport) {
+	type key struct{ kind, client string }
+	verified := make(map[key][]refusedAt)
+	var unverified []refusedAt
+	for _, report := range reports {
+		for _, r := range report.Refused {
+			switch {
+			case !r.Ongoing:
+			case r.Verified:
+				k := key{cmp.Or(refusalReasons[r.Reason].kind, clientDenied), r.Name} // a newer daemon may have other reasons
+				verified[k] = append(verified[k], refusedAt{report.daemon, r})
+			default:
+				unverified = append(unverified, refusedAt{report.daemon, r})
+			}
+		}
+	}
+
+	byName := func(a, b key) int { return cmp.Or(cmp.Compare(a.client, b.client), cmp.Compare(a.kind, b.kind)) }
+	for _, k := range slices.SortedFunc(maps.Keys(verified), byName) {
+		kind := refusalKinds[k.kind]
+		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client, What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
+	}
+	if unverified != nil {
+		l.addRefusals(Problem{Kind: unknownClients, Severity: Note, What: "Unidentified clients are being refused.",
+			Do: "If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed."}, unverified)
+	}
+}
+
+// addRefusals adds p with the evidence and the start time of its records.
+func (l *evaluation) addRefusals(p Problem, records []refusedAt) {
+	byReason := make(map[cluster.RefusalReason][]refusedAt)
+	var longest float64
+	for _, r := range records {
+		byReason[r.Reason] = append(byReason[r.Reason], r)
+		longest = max(longest, r.SinceFirst)
+	}
+
+	var evidence []string
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		evidence = append(evidence, describeRefusals(byReason[reason]))
+	}
+	p.Why, p.Since = strings.Join(evidence, " "), l.ago(progress.Duration(longest))
+	l.add(p)
+}
+
+// describeRefusals summarizes records that have the same reason and are grouped by daemon.
+func describeRefusals(records []refusedAt) string {
+	var count int64
+	var daemons []string
+	for _, r := range records {
+		count += int64(r.Count)
+		daemons = append(daemons, r.daemon)
+	}
+
+	last := slices.MinFunc(records, func(a, b refusedAt) int { return cmp.Compare(a.SinceLast, b.SinceLast) })
+	because := cmp.Or(refusalReasons[last.Reason].because, "of the reason "+string(last.Reason))
+	text := fmt.Sprintf("%s failed at %s because %s. The last came from %s", format.Count(count, "attempt"), format.List(slices.Compact(daemons)), because, last.Address)
+	if last.Topic != "" {
+		text += " for topic " + last.Topic
+	}
+	if !last.Verified && last.Name != "" {
+		text += fmt.Sprintf(" with the unverified name %q", last.Name)
+	}
+	return text + "."
+}
