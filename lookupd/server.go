@@ -224,11 +224,16 @@ func (s *Server) operatorAddress() string {
 	if s.operatorHTTP == nil {
 		return net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.HTTPAddr())))
 	}
-	host, _, _ := net.SplitHostPort(s.opts.OperatorHTTPAddress) // valid, because Listen accepted it
+	return net.JoinHostPort(s.operatorHost(), strconv.Itoa(portOf(s.operatorHTTP.Addr())))
+}
+
+// operatorHost returns the host of operatorAddress.
+func (s *Server) operatorHost() string {
+	host, _, _ := net.SplitHostPort(s.opts.OperatorHTTPAddress) // Listen reports an invalid address
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = s.opts.BroadcastAddress
+		return s.opts.BroadcastAddress
 	}
-	return net.JoinHostPort(host, strconv.Itoa(portOf(s.operatorHTTP.Addr())))
+	return host
 }
 
 // serveSessions starts serving nsqd connections.

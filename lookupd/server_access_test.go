@@ -346,7 +346,7 @@ func TestTLSRequiredRejectsPlaintextExceptProbes(t *testing.T) {
 
 // A certificate that peers will reject still loads without an error.
 func TestUnusableServerCertificateLogsAWarning(t *testing.T) {
-	s := startSecured(t, nil)
+	s := startSecured(t, func(o *Options) { o.BroadcastAddress = "localhost" }) // in no certificate, so that no reload loses it
 	const warning = "peers that verify this certificate will reject the connection"
 	if log := s.log.String(); strings.Contains(log, warning) {
 		t.Errorf("the log warns about a valid certificate: %s", log)

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"net"
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
@@ -18,13 +19,15 @@ func (s *Server) loadSecurity() (err error) {
 	o := s.opts
 	s.files = filewatch.New(&s.reloads, o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
 	if o.ClientTLSCert != "" {
-		if s.certificates, err = security.LoadCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA); err != nil {
+		if s.certificates, err = security.LoadCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.BroadcastAddress, s.operatorHost()); err != nil {
 			return err
 		}
 	}
 	config := access.GuardConfig{File: o.AuthFile, Daemon: "nsqlookupd", Log: s.log}
 	if o.TLSCert != "" {
 		files := tlsconfig.RaftOptions(o.TLSCert, o.TLSKey, o.TLSCA)
+		raftHost, _, _ := net.SplitHostPort(o.RaftAdvertise) // Validate has checked it
+		files.Advertised = []string{raftHost}
 		files.CheckReload = s.checkRaftCA
 		if s.tls, err = tlsconfig.NewReloader(files); err != nil {
 			return err

@@ -2,6 +2,8 @@ package nsqadmin
 
 import (
 	"crypto/tls"
+	"net"
+	"os"
 	"strings"
 
 	"nsqraft/internal/server/tlsconfig"
@@ -13,12 +15,23 @@ type certificate struct{ *tlsconfig.Reloader }
 
 // loadCertificate reads a certificate and its key. flags is the prefix of the flag names in errors.
 // ca, which may be empty, names a file with its issuers, whose expiry is then monitored too.
-func loadCertificate(flags, cert, key, ca string) (*certificate, error) {
+// For advertised, see tlsconfig.Options.
+func loadCertificate(flags, cert, key, ca string, advertised ...string) (*certificate, error) {
 	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
-		Cert: cert, Key: key, CA: ca,
+		Cert: cert, Key: key, CA: ca, Advertised: advertised,
 		PairError: "load --" + flags + "tls-cert and --" + flags + "tls-key: %w", CAError: "load --" + flags + "tls-root-ca-file: %w",
 	})
 	return &certificate{reloader}, err
+}
+
+// advertisedHost returns the host of a listen address. For all interfaces, it returns the host name, which
+// the other daemons advertise by default.
+func advertisedHost(address string) string {
+	host, _, _ := net.SplitHostPort(address) // Listen reports an invalid address
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host, _ = os.Hostname() // without one, a reload requires no name
+	}
+	return host
 }
 
 // pair returns the most recently loaded certificate with its issuers, for inspection.

@@ -49,6 +49,10 @@ func TestServerCertificateIsReloaded(t *testing.T) {
 	if got := serial(); got != 3 {
 		t.Errorf("certificate %d after a reload, want 3", got)
 	}
+	a.Leaf("nsqadmin", func(c *x509.Certificate) { c.IPAddresses = nil })
+	if err := in.Reload(); !strings.Contains(fmt.Sprint(err), "does not include 127.0.0.1") {
+		t.Errorf("reload of a certificate without the listen address: %v", err)
+	}
 	if err := os.Remove(a.File("nsqadmin.key")); err != nil {
 		t.Fatal(err)
 	}

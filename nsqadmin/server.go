@@ -106,7 +106,7 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 	if s.opts.TLSCert != "" {
-		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey, ""); err != nil {
+		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey, "", advertisedHost(s.opts.HTTPAddress)); err != nil {
 			return err
 		}
 	}

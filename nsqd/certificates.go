@@ -19,6 +19,7 @@ type certificates struct {
 func loadCertificates(o *Options) (*certificates, error) {
 	files := tlsconfig.Options{
 		Cert: o.TLSCert, Key: o.TLSKey, CA: o.TLSRootCAFile, MinVersion: uint16(o.TLSMinVersion),
+		Advertised: []string{o.BroadcastAddress},
 		// Both errors start with upstream's text.
 		PairError: "failed to build TLS config - %w (--tls-cert, --tls-key)",
 		CAError:   "failed to build TLS config - %w (--tls-root-ca-file)",

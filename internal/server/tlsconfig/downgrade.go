@@ -9,8 +9,12 @@ import (
 )
 
 // checkReload returns an error if the files of after look like truncated or outdated versions of
-// those of before.
+// those of before, or lose an advertised host.
 func (o *Options) checkReload(before, after *Configs) error {
+	if err := o.checkAdvertised(before, after); err != nil {
+		return err
+	}
+
 	const truncated = "%s has a malformed PEM block; it may be truncated"
 	switch {
 	case after.malformed > before.malformed:

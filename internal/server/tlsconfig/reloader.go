@@ -16,6 +16,9 @@ type Options struct {
 
 	RequireFiles bool // an empty path is an error
 
+	// Advertised lists the hosts at which peers connect. A reload refuses a certificate that loses one.
+	Advertised []string
+
 	MinVersion uint16
 	ClientAuth tls.ClientAuthType
 

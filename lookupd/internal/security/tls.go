@@ -26,9 +26,10 @@ type Certificates struct {
 }
 
 // LoadCertificates reads the files. If ca is empty, clients are not asked for a certificate.
-func LoadCertificates(cert, key, ca string) (*Certificates, error) {
+// For advertised, see tlsconfig.Options.
+func LoadCertificates(cert, key, ca string, advertised ...string) (*Certificates, error) {
 	files := tlsconfig.Options{
-		Cert: cert, Key: key, CA: ca, MinVersion: tls.VersionTLS12,
+		Cert: cert, Key: key, CA: ca, MinVersion: tls.VersionTLS12, Advertised: advertised,
 		PairError: "--tls-cert, --tls-key: %w", CAError: "--tls-root-ca-file: %w",
 	}
 	if ca != "" {
