@@ -192,7 +192,7 @@ func additionFailure(address string, err error) error {
 		case "NODE_UNREACHABLE":
 			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "start the new member with --join=wait; ADDRESS must be where the other members can reach its --raft-address"}
 		case "MEMBER_OF_ANOTHER_CLUSTER":
-			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait"}
+			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait, without --initial-cluster"}
 		}
 	}
 	return clusterFailure(what, err)

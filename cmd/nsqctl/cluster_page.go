@@ -38,7 +38,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	case c.Voters == 0:
 		return render.Bad, "No cluster: this nsqlookupd reports no voters."
 	case c.RecoveredBy != "" && c.Leader == "":
-		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
+		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s, without --initial-cluster.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
 		return render.Bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
 			health.Answering(c), format.Count(c.Voters, "voter"), health.Quorum(c.Voters), service, registry.Text)

@@ -25,7 +25,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 			"cluster with all of its data. The command is refused while a quorum is\n" +
 			"reachable.\n\n" +
 			"Afterwards, start the other members with an empty --data-path so that they join.\n" +
-			"Add --join=ADDRESS if their --initial-cluster does not list the survivor.",
+			"If their --initial-cluster lacks the survivor, replace it with --join=ADDRESS.",
 		Args:              between(0, "MEMBER"),
 		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,7 +67,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 				return err
 			}
 			if m, err := memberOf(recovered, survivor.ID); err == nil && join != "--join="+m.Address {
-				cc.console.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s", survivor.ID, others, m.Address)
+				cc.console.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s, without --initial-cluster", survivor.ID, others, m.Address)
 			}
 			return nil
 		},
@@ -128,7 +128,7 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 // it.
 func leftBehind(c *clusterinfo.Cluster) error {
 	return &failure{exitFailed, fmt.Errorf("the cluster was already recovered without %s and now runs at %s", c.NodeID, c.RecoveredBy),
-		fmt.Sprintf("start %s with an empty --data-path and --join=%s", c.NodeID, c.RecoveredBy)}
+		fmt.Sprintf("start %s with an empty --data-path and --join=%s, without --initial-cluster", c.NodeID, c.RecoveredBy)}
 }
 
 // othersThan lists the members other than survivor, as in "n1, n2 and n3".

@@ -56,7 +56,7 @@ func TestRecoverySelectsTheMostRecentVoter(t *testing.T) {
 		{lost(), "", "n2"},
 		{lost(), "n1", "n2 has a more recent log than n1; hint: nsqctl cluster recover n2"},
 		{lost(), "n3", "cannot recover from n3: it is not a reachable voter; hint: nsqctl cluster recover n2"},
-		{behind, "", "the cluster was already recovered without n1 and now runs at n2:4162; hint: start n1 with an empty --data-path and --join=n2:4162"},
+		{behind, "", "the cluster was already recovered without n1 and now runs at n2:4162; hint: start n1 with an empty --data-path and --join=n2:4162, without --initial-cluster"},
 		{members("n1 leader up", "n2 follower up", "n3 unreachable"), "", "2 of 3 voters reachable, and the quorum is 2: there is nothing to recover; hint: see nsqctl cluster status"},
 		{members("n1 leader up"), "", "n1 is the only voter and is reachable: there is nothing to recover; hint: see nsqctl cluster status"},
 		{members("n1 unreachable", "n2 unreachable", "n3 unreachable", "n4 nonvoter"), "",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -166,6 +167,9 @@ func unreachableError(answers []statusResponse) error {
 		}
 		if errors.As(a.err, new(*tls.CertificateVerificationError)) {
 			hint = "pass the CA that signed the server's certificate to --tls-root-ca-file, and connect with a host name listed in the certificate; nsqctl tls show FILE checks a certificate"
+		}
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](a.err); ok && invalid.Reason == x509.Expired {
+			hint = "the nsqlookupd is running, but its certificate or CA has expired or is not yet valid; check this host's clock, then renew the certificate with nsqctl tls issue and install it; the daemon reloads it"
 		}
 		if refusesCertificate(a.err) {
 			problem = errDenied

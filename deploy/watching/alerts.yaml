@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "1 member of the cluster does not respond: {{ $labels.instance }}."
           description: >-
-            Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
+            Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. Keep its --initial-cluster if that lists a running member; otherwise use --join instead. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
 
       - alert: NSQLookupdLinkBroken # the peer runs if a scraped member has no series for it: that member is the peer
         expr: |

@@ -22,10 +22,15 @@ func adviceOnMembers(o *harness.Operator) {
 	o.AwaitHealthy()
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 
-	const again = "Start n3 again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
+	const again = "Start n3 again. To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. Keep its --initial-cluster if that lists a running member; otherwise use --join instead. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 	n3.Kill()
 	o.AwaitProblem("1 member of the cluster does not respond: n3.", again)
 	o.Restart(n3.Process)
+	o.AwaitHealthy()
+
+	n3.Kill()
+	o.AwaitProblem("1 member of the cluster does not respond: n3.", again)
+	o.Restart(n3.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n3"))
 	o.AwaitHealthy()
 
 	n3.Kill()
@@ -131,7 +136,7 @@ func adviceOnGrowing(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	o.NSQCtl("cluster remove n4 --yes")
-	const removed = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
+	const removed = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	o.AwaitProblem("nsqlookupd "+waiting.HTTP+" was removed from its cluster, but is still running.", removed)
 	o.Restart(waiting.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n4"), "--join="+first.Raft)
 	o.AwaitHealthy()

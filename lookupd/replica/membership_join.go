@@ -100,7 +100,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 			}
 			leaderless = id
 		default:
-			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; use --join to join that cluster", id, st.Initial, m.initialKey())
+			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; to join that cluster, use --join instead", id, st.Initial, m.initialKey())
 		}
 	}
 
@@ -108,7 +108,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
 	if joined != "" {
-		return fmt.Errorf("%s already belongs to a cluster, and no reachable member can confirm that it was formed with this --initial-cluster; use --join to join that cluster", joined)
+		return fmt.Errorf("%s already belongs to a cluster, and no reachable member can confirm that it was formed with this --initial-cluster; to join that cluster, use --join instead", joined)
 	}
 
 	// A member that does not respond may already belong to a cluster, and a bootstrap would then form a second

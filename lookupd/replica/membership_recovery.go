@@ -45,7 +45,7 @@ func (m *membership) recover(ctx context.Context) error {
 
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
-		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; restart this member with an empty --data-path and --join=" + successor)
+		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; restart this member with an empty --data-path and --join=" + successor + ", without --initial-cluster")
 	}
 	voters := len(m.quorum.voterIDs())
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {

@@ -2,6 +2,7 @@ package health
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"strings"
@@ -18,6 +19,7 @@ func TestCertificateFailuresHaveTheirOwnAdvice(t *testing.T) {
 		why, do string
 	}{
 		{&tlsconfig.RevokedError{Name: "queue2"}, "queue2 was revoked", "install a new certificate"},
+		{&tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Reason: x509.Expired}}, "has expired", "renew"},
 		{&net.OpError{Op: "remote error", Err: tls.AlertError(certificateRequired)}, "requires a client certificate", "--tls-cert"},
 		{&clusterinfo.StatusError{Status: 403, Text: "FORBIDDEN: the token is unknown"}, "it is running", "--auth-file"},
 	} {

@@ -181,7 +181,7 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
 		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
-		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
+		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	case errors.As(u.Err, new(*tlsconfig.RevokedError)): // whatever the other members report
 	case m != nil && m.Healthy:
 		p.Kind, p.Severity = "not-reached-here", Note
@@ -247,6 +247,9 @@ func explainFailure(err error, otherwise string) (why, do string) {
 		do = "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name."
 		if errors.As(err, new(x509.UnknownAuthorityError)) {
 			do = "The daemon may be running normally. Specify the CA that signed its certificate: use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin."
+		}
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+			do = "Check this host's clock. If it is correct, renew the daemon's certificate, for example with `nsqctl tls issue`."
 		}
 		return "its certificate failed verification (" + certificate.Err.Error() + ")", do
 	case errors.As(err, &waiting) && waiting.Tries():

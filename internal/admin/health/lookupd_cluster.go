@@ -211,7 +211,7 @@ func notAnswering(missing []string) string {
 }
 
 func restartOrReplace(missing []string) string {
-	return "Start " + format.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
+	return "Start " + format.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. Keep its --initial-cluster if that lists a running member; otherwise use --join instead. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 }
 
 // ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
