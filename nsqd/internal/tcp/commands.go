@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
@@ -200,7 +201,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	if c.srv.queues.Draining() {
-		return nil, protocol.Errorf("E_SUB_FAILED", "SUB failed %v", queue.ErrClosing)
+		return nil, queue.Refuse(protocol.Errorf("E_SUB_FAILED", "SUB failed %v", queue.ErrClosing), progress.Closing)
 	}
 	consumer, err := c.srv.queues.Subscribe(topic, channel, queue.ConsumerConfig{
 		Timeout:    c.timeout,
