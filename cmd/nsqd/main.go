@@ -11,9 +11,11 @@ package main
 
 import (
 	"fmt"
+	"os"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/cpuquota"
 	"nsqraft/internal/server/daemon"
 	"nsqraft/nsqd"
 )
@@ -34,7 +36,10 @@ var program = daemon.Program{
 	New:      newServer,
 }
 
-func main() { daemon.Main(program.Run) }
+func main() {
+	cpuquota.Load(os.DirFS("/"))
+	daemon.Main(program.Run)
+}
 
 func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 	opts := &o.(*options).Options

@@ -35,8 +35,9 @@ type container struct {
 }
 
 // startContainer starts the nsqd of dir with limit MiB of memory and no swap, and waits until it
-// answers. It calls exited when the nsqd exits. The container is removed at the end of the test.
-func startContainer(t *testing.T, dir string, limit int, flags []string, exited context.CancelCauseFunc) *container {
+// answers. cpus is its CPU quota, or 0.
+// It calls exited when the nsqd exits. The container is removed at the end of the test.
+func startContainer(t *testing.T, dir string, limit int, cpus float64, flags []string, exited context.CancelCauseFunc) *container {
 	c := &container{name: "nsqraft-limits-" + rand.Text(), tcp: harness.FreeAddr(t), http: harness.FreeAddr(t)}
 	log, err := os.Create(filepath.Join(t.TempDir(), "nsqd.log"))
 	if err != nil {
@@ -46,7 +47,7 @@ func startContainer(t *testing.T, dir string, limit int, flags []string, exited 
 
 	// The data is in a volume, because a temporary directory may be on tmpfs, which counts as memory.
 	cmd := exec.Command("docker", "run", "--rm", "--pull=never", "--name="+c.name, "--network=host",
-		fmt.Sprintf("--memory=%dm", limit), fmt.Sprintf("--memory-swap=%dm", limit),
+		fmt.Sprintf("--memory=%dm", limit), fmt.Sprintf("--memory-swap=%dm", limit), fmt.Sprint("--cpus=", cpus),
 		"--volume=/data", "--mount=type=bind,readonly,target=/nsqd,source="+filepath.Join(dir, "nsqd"), image,
 		"/nsqd", "--data-path=/data", "--broadcast-address=127.0.0.1", "--tcp-address="+c.tcp, "--http-address="+c.http)
 	cmd.Args = append(cmd.Args, flags...)
@@ -77,22 +78,29 @@ func startContainer(t *testing.T, dir string, limit int, flags []string, exited 
 	return c
 }
 
-// peak returns the highest resident memory of the running nsqd, in MiB. The peak of the cgroup would
-// include the page cache, which grows to any limit.
-func (c *container) peak() (int, error) {
+// usage returns the highest resident memory of the running nsqd in MiB. The peak of the cgroup would
+// include the page cache, which grows to any limit. Counting the write calls requires root.
+func (c *container) usage(countWrites bool) (peak, writes int, err error) {
 	pid, err := docker(nil, "inspect", "--format={{.State.Pid}}", c.name)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	status, err := os.ReadFile(filepath.Join("/proc", pid, "status"))
+	kib, err := readField(filepath.Join("/proc", pid, "status"), "VmHWM:")
+	if err == nil && countWrites {
+		writes, err = readField(filepath.Join("/proc", pid, "io"), "syscw:")
+	}
+	return (kib + 1023) / 1024, writes, err
+}
+
+// readField returns the number that follows label in a file.
+func readField(file, label string) (n int, err error) {
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return 0, err
 	}
-
-	var kib int
-	_, value, _ := strings.Cut(string(status), "VmHWM:")
-	if _, err := fmt.Sscan(value, &kib); err != nil {
-		return 0, fmt.Errorf("read the peak memory of process %s: %w", pid, err)
+	_, value, _ := strings.Cut(string(text), label)
+	if _, err := fmt.Sscan(value, &n); err != nil {
+		return 0, fmt.Errorf("read %s in %s: %w", label, file, err)
 	}
-	return (kib + 1023) / 1024, nil
+	return n, nil
 }

@@ -8,7 +8,7 @@
 //
 // The tests need Linux and a local Docker Engine, but no registry. From the repository's root:
 //
-//	go test -C interop -count=1 -v ./limits -short                    the cases of standard CI
+//	go test -C interop -count=1 -v ./limits -short -skip Throttled    the cases of standard CI
 //	go test -C interop -count=1 -v ./limits -run TestSeeds -seeds=50
 //	go test -C interop -count=1 -v ./limits -run TestSeeds -seed=17 -limit=96
 //	go test -C interop -count=1 -v ./limits -bin-dir=/opt/nsq/bin     other static binaries

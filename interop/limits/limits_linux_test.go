@@ -3,6 +3,7 @@ package limits
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"testing"
 )
 
@@ -68,6 +69,18 @@ func TestBacklogsLargerThanTheContainer(t *testing.T) {
 	t.Run("ephemeral", func(t *testing.T) {
 		finish(t, "nsqraft", *binDir, 256, workload{Topics: []topic{{Channels: 1, Messages: 3000, Size: 100_000}}, MaxInFlight: 10, Live: true, Tail: true})
 	})
+}
+
+func TestThrottledNSQDBatchesDeliveries(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("counting the writes of a container requires root")
+	}
+	const channels, messages = 4, 10_000
+	w := workload{Topics: []topic{{Channels: channels, Messages: messages, Size: 200}}, MaxInFlight: 200, CPUs: 0.1, Singles: true, Live: true}
+	got := compare(t, 64, w, finishUpstream(t, 64, w))
+	if writes := got.Writes - messages; writes > channels*messages/5 { // each publish has a response
+		t.Errorf("%d deliveries took %d writes", channels*messages, writes)
+	}
 }
 
 func TestSeeds(t *testing.T) {

@@ -30,6 +30,7 @@ const (
 // An outcome describes a finished run.
 type outcome struct {
 	PeakMiB   int
+	Writes    int   // system calls; counted only under a CPU quota
 	Discarded int64 // by go-nsq
 	Reordered int64 // first attempts that followed a later message
 }
@@ -71,9 +72,9 @@ func finish(t *testing.T, name, dir string, limit int, w workload) (o outcome) {
 			r.outage()
 		}
 
-		peak, err := r.nsqd.peak()
+		peak, writes, err := r.nsqd.usage(w.CPUs > 0)
 		r.must(err)
-		o = outcome{peak, r.discarded.Load(), r.reordered.Load()}
+		o = outcome{peak, writes, r.discarded.Load(), r.reordered.Load()}
 		t.Logf("in %d MiB: %+v", limit, o)
 	})
 	if !finished {
@@ -97,10 +98,10 @@ func (r *run) start(dir string, limit int) {
 		harness.NewProcess(r.t, "nsqlookupd", filepath.Join(dir, "nsqlookupd"),
 			"--broadcast-address=127.0.0.1", "--tcp-address="+address, "--http-address="+harness.FreeAddr(r.t)).MustStart()
 		flags = append(flags, "--lookupd-tcp-address="+address, "--copies=2", "--copies-required=2")
-		startContainer(r.t, dir, limit, slices.Concat(flags, []string{"--node-id=2", "--failure-domain=replica"}), r.fail)
+		startContainer(r.t, dir, limit, r.CPUs, slices.Concat(flags, []string{"--node-id=2", "--failure-domain=replica"}), r.fail)
 		flags = append(flags, "--node-id=1", "--failure-domain=primary")
 	}
-	r.nsqd = startContainer(r.t, dir, limit, flags, r.fail)
+	r.nsqd = startContainer(r.t, dir, limit, r.CPUs, flags, r.fail)
 
 	config := nsq.NewConfig()
 	config.WriteTimeout = stallTimeout
@@ -167,6 +168,9 @@ func (r *run) setReady() {
 func (r *run) publish() {
 	for i, t := range r.Topics {
 		perBatch := max(1, publishBytes/t.Size)
+		if r.Singles {
+			perBatch = 1
+		}
 		for first := 0; first < t.Messages; first += perBatch {
 			var bodies [][]byte
 			for n := first; n < min(first+perBatch, t.Messages); n++ {

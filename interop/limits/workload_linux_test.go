@@ -13,8 +13,10 @@ type workload struct {
 	Replicated  bool // nsqraft has a replica, in a second container with the same limit
 	Topics      []topic
 	MaxInFlight int
+	CPUs        float64 // the CPU quota; 0 for none
 	Failure     failure
 
+	Singles   bool // small messages are published one at a time too
 	Live      bool // the consumers are ready during the publishes; otherwise they find a backlog
 	FullBatch bool // no consumer answers until all have as many messages in flight as they can
 	Ephemeral bool // the channels are ephemeral

@@ -73,10 +73,10 @@ type Options struct {
 	// Clients.
 	MaxHeartbeatInterval   time.Duration `flag:"max-heartbeat-interval" usage:"maximum heartbeat interval that a client can request"`
 	MaxRdyCount            int64         `flag:"max-rdy-count" usage:"maximum RDY count: the number of messages that a client can have in flight"`
-	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"maximum output buffer size that a client can request, in bytes; a requested size has no effect, except that -1 disables buffering"`
-	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; nsqd never buffers for more than 40ms"`
-	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; nsqd never buffers for more than 40ms"`
-	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only under load, and never for more than 40ms"`
+	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"maximum output buffer size that a client can request, in bytes"`
+	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request"`
+	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request"`
+	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout of a client; a message that is requeued without a delay can wait this long, and other messages wait only under load, for at most 40ms"`
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
 	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a publish to a full queue; only safe if all publishers match responses to commands in order, which pynsq does not"`

@@ -590,7 +590,7 @@ func TestConsumersShareFairly(t *testing.T) {
 		}
 		for range rounds {
 			l.Publish("t", slices.Repeat([]string{"m"}, each)...)
-			time.Sleep(MaxCoalesce)
+			time.Sleep(maxCoalesce)
 			synctest.Wait()
 			for i, p := range peers {
 				for range l.Channel("t", "c").Clients[i].InFlightCount {

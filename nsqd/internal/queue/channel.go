@@ -268,6 +268,10 @@ func (c *Channel) onTimer() {
 
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
+			if !m.awaitsAnswer() {
+				c.endRequeuePauseLocked(m)
+				continue
+			}
 			c.noteTimeoutLocked(m, now)
 			c.countTimeoutLocked(m)
 			c.endFlightLocked(m)

@@ -278,7 +278,7 @@ func (c *Channel) endFlightLocked(m *Message) {
 func (c *Channel) inFlightLocked(co *Consumer, id MessageID) (*Message, error) {
 	m := c.backlog.known[id]
 	switch {
-	case m == nil || m.consumer == nil:
+	case m == nil || !m.awaitsAnswer():
 		return nil, errNotInFlight
 	case m.consumer != co:
 		return nil, errNotOwner
@@ -354,6 +354,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	case !c.retainLocked(m):
 	case delay > 0:
 		c.deferUntilLocked(m, now+int64(delay))
+	case c.pauseRequeueLocked(co, m, now):
 	default:
 		c.backlog.pushBackLocked(m)
 		c.wakeConsumersLocked(1)

@@ -221,7 +221,7 @@ func (c *Channel) stateOfLocked(m *Message, t stateClock) chanstate.Change {
 	attempts, due := m.Attempts, m.due
 	if m.consumer != nil {
 		due = 0
-		if !c.closing { // otherwise close has applied storedAttempts
+		if m.awaitsAnswer() && !c.closing { // close applies storedAttempts
 			attempts--
 		}
 	}

@@ -6,10 +6,17 @@ import (
 	"nsqraft/internal/api/stats"
 )
 
+// An OutputBuffer holds a client's output_buffer_size and output_buffer_timeout. They limit the coalescing
+// of writes and the pause after a requeue. The zero value disables both.
+type OutputBuffer struct {
+	Size    int64 // in bytes
+	Timeout time.Duration
+}
+
 // ConsumerConfig holds the settings of a subscription.
 type ConsumerConfig struct {
 	Timeout      time.Duration // for finishing a message
-	Coalesce     time.Duration // longest pause for coalescing writes, up to MaxCoalesce; 0 disables it
+	Buffer       OutputBuffer  // as negotiated
 	SampleRate   int32         // percentage of messages to deliver, dropping the rest; 0 delivers all
 	Zone, Region string        // for topology-aware consumption
 
@@ -25,7 +32,7 @@ type ConsumerConfig struct {
 // The names must be valid. The consumer receives nothing until SetReady.
 func (b *Broker) Subscribe(topic, channel string, c ConsumerConfig) (*Consumer, error) {
 	co := &Consumer{
-		timeout: int64(c.Timeout), coalesce: int64(c.Coalesce), sampleRate: c.SampleRate, zone: c.Zone, region: c.Region,
+		timeout: int64(c.Timeout), buffer: c.Buffer, sampleRate: c.SampleRate, zone: c.Zone, region: c.Region,
 		evict: c.Evict, describe: c.Describe, wake: make(chan struct{}, 1),
 	}
 	if err := b.topics.subscribe(topic, channel, co); err != nil {
@@ -40,14 +47,17 @@ type Consumer struct {
 	// Read-only once it has subscribed.
 	channel    *Channel // set by Channel.subscribe
 	timeout    int64    // message timeout, in nanoseconds
-	coalesce   int64    // longest pause for coalescing writes, in nanoseconds; 0 disables it
 	sampleRate int32    // percentage of messages to deliver, dropping the rest; 0 delivers all
+	buffer     OutputBuffer
 	zone       string
 	region     string
 	evict      func()              // disconnects the client when the channel is deleted; does not block
 	describe   func() stats.Client // client statistics without the counts below; may be nil without stats.Filter.Clients; must not lock the channel
 	distance   distance            // from the server; set by Channel.subscribe
 	subscribed int64               // by queueEnv.clock; set by Channel.subscribe
+
+	// placeholder is true if it has no client, and only holds requeued messages; see consumer_requeue.go.
+	placeholder bool
 
 	// closing is true if the client sent CLS. Its goroutine sets it just before it unsubscribes.
 	closing bool
@@ -72,6 +82,7 @@ type Consumer struct {
 	countedIn    int64 // the last deliveryLoad.windowEnd that includes it
 	unsubscribed bool  // unsubscribed; only its in-flight messages still refer to it
 	isolation    isolation
+	requeuePause requeuePause
 	evidence
 
 	delivered, finished, requeued uint64
@@ -101,7 +112,8 @@ func (co *Consumer) Finish(ids []MessageID, failed func(MessageID, error)) {
 	co.channel.finish(co, ids, failed)
 }
 
-// Requeue returns an in-flight message to the channel, to be delivered again after delay.
+// Requeue returns an in-flight message to the channel, to be delivered again after delay. Without a
+// delay, the message may wait for the timeout of the output buffer.
 func (co *Consumer) Requeue(id MessageID, delay time.Duration) error {
 	return co.channel.requeue(co, id, delay)
 }

@@ -1,9 +1,10 @@
 package queue
 
 import (
-	"runtime"
 	"sync/atomic"
 	"time"
+
+	"nsqraft/internal/server/cpuquota"
 )
 
 // Single publishes would cost one write for each delivery, and system calls dominate the CPU time of such a
@@ -16,8 +17,8 @@ import (
 // A pause counts from the consumer's previous write, so a rarely used consumer never waits.
 
 const (
-	// MaxCoalesce is the longest pause between two writes that coalescing may cause.
-	MaxCoalesce = 40 * time.Millisecond
+	// maxCoalesce is the longest pause between two writes that coalescing may cause.
+	maxCoalesce = 40 * time.Millisecond
 
 	// minCoalesce is the shortest pause, and that of a busy consumer. Shorter timers are imprecise.
 	minCoalesce = time.Millisecond
@@ -25,9 +26,8 @@ const (
 	// coalesceInFlight is the number of in-flight messages from which a consumer counts as busy.
 	coalesceInFlight = 4
 
-	// A write is small if it is below both of these limits.
+	// A write is small if it has fewer than coalesceMessages messages and fits in the client's output buffer.
 	coalesceMessages = 32
-	coalesceBytes    = 16 << 10
 
 	// writesPerCPU is the budget of small writes per second and CPU. With their wake-ups, they take less than a
 	// tenth of that CPU.
@@ -56,7 +56,7 @@ func (l *deliveryLoad) add(co *Consumer, n int, now int64) {
 	if now >= end && l.windowEnd.CompareAndSwap(end, now+int64(loadWindow)) {
 		elapsed := time.Duration(now-end) + loadWindow
 		rate := float64(l.messages.Swap(0)) / elapsed.Seconds()
-		l.pause.Store(int64(pauseFor(rate, l.consumers.Swap(0), runtime.GOMAXPROCS(0))))
+		l.pause.Store(int64(pauseFor(rate, l.consumers.Swap(0), cpuquota.CPUs())))
 	}
 	l.messages.Add(int64(n))
 	if end := l.windowEnd.Load(); co.countedIn != end {
@@ -67,13 +67,13 @@ func (l *deliveryLoad) add(co *Consumer, n int, now int64) {
 
 // pauseFor returns the pause that keeps the consumers within the budget, if they receive rate messages per
 // second together.
-func pauseFor(rate float64, consumers int64, cpus int) time.Duration {
+func pauseFor(rate float64, consumers int64, cpus float64) time.Duration {
 	budget := writesPerCPU * cpus
-	pause := time.Duration(consumers) * time.Second / time.Duration(budget)
-	if rate <= float64(loadedPerCPU*cpus) || pause < minCoalesce {
+	pause := time.Duration(float64(consumers) * float64(time.Second) / budget)
+	if rate <= loadedPerCPU*cpus || pause < minCoalesce {
 		return 0
 	}
-	return min(pause, MaxCoalesce)
+	return min(pause, maxCoalesce)
 }
 
 // coalesceDelayLocked returns how long the consumer should wait for more messages before its next write,
@@ -83,7 +83,7 @@ func (c *Channel) coalesceDelayLocked(co *Consumer) time.Duration {
 	if co.inFlight >= coalesceInFlight {
 		pause = max(pause, int64(minCoalesce))
 	}
-	pause = min(pause, co.coalesce)
+	pause = min(pause, int64(co.buffer.Timeout))
 	if pause == 0 || !c.writeIsSmallLocked(co) {
 		return 0
 	}
@@ -117,7 +117,8 @@ func (c *Channel) writeIsSmallLocked(co *Consumer) bool {
 	if b.limit > 0 { // a pause must not make a small memory queue overflow
 		full = min(full, int64(b.limit/2))
 	}
-	return queued.messages > 0 && queued.messages < full && queued.bytes < coalesceBytes
+	onWire := queued.bytes + 4*queued.messages // a frame also has a type
+	return queued.messages > 0 && queued.messages < full && onWire < min(co.buffer.Size, MaxTakeBytes)
 }
 
 // wakePausingLocked wakes up to n pausing consumers if the queued messages fill a write.

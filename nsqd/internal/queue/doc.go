@@ -76,7 +76,7 @@
 //	broker       the set of topics, drain and registration
 //	topic        fan-out, channel creation, the pump and the registry's channels
 //	channel      delivery, timeouts, deferral, compaction and the stored state
-//	consumer     subscriptions, write coalescing and zones
+//	consumer     subscriptions, write coalescing, the pause after a requeue, and zones
 //	publish      batches, their disk space and refusals
 //	message      the encoding of messages, and packed chunks
 //	backlog      the queued messages of one topic or channel, in memory and on disk, and their places

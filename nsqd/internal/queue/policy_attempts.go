@@ -96,7 +96,7 @@ func (c *Channel) countTimeoutLocked(m *Message) {
 // storedAttemptsLocked returns the attempts to write to disk for a message. Under max-attempts, they omit a
 // delivery in progress, because nsqd's exit is not a failure of the message.
 func (b *backlog) storedAttemptsLocked(m *Message) uint16 {
-	if m.consumer != nil && m.Attempts > 0 && b.limitsAttemptsLocked() {
+	if m.awaitsAnswer() && m.Attempts > 0 && b.limitsAttemptsLocked() {
 		return m.Attempts - 1
 	}
 	return m.Attempts

@@ -73,7 +73,7 @@ type client struct {
 	lastErrorLog   time.Time // when logProtocolError last logged
 	sampleRate     int32
 	timeout        time.Duration       // message timeout
-	coalesce       time.Duration       // see queue.ConsumerConfig
+	outputBuffer   queue.OutputBuffer  // as negotiated
 	replica        *replicationSession // nil until REPLICATE
 	legacy         legacySession
 	certificate    clientwatch.Connection

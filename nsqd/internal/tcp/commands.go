@@ -205,7 +205,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	}
 	consumer, err := c.srv.queues.Subscribe(topic, channel, queue.ConsumerConfig{
 		Timeout:    c.timeout,
-		Coalesce:   c.coalesce,
+		Buffer:     c.outputBuffer,
 		SampleRate: c.sampleRate,
 		Zone:       c.info.zone,
 		Region:     c.info.region,

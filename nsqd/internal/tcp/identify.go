@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -171,7 +172,7 @@ func (c *client) applyIdentify(f *features) {
 	if f.MsgTimeout != 0 {
 		c.timeout = time.Duration(f.MsgTimeout) * time.Millisecond
 	}
-	c.sampleRate, c.coalesce = f.SampleRate, f.coalesceLimit(c.srv.opts)
+	c.sampleRate, c.outputBuffer = f.SampleRate, f.outputBuffer(c.srv.opts)
 	c.matchesInOrder = f.matchesInOrder()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,19 +188,7 @@ func (c *client) negotiate(f *features) negotiated {
 	if f.Deflate && o.DeflateEnabled && f.DeflateLevel > 0 {
 		level = f.DeflateLevel
 	}
-	size, timeout := f.OutputBufferSize, int64(f.OutputBufferTimeout)
-	switch size {
-	case 0:
-		size = defaultOutputBuffer
-	case -1:
-		size = 1
-	}
-	switch {
-	case timeout == -1, f.OutputBufferSize == -1: // without a buffer, there is no buffer timeout
-		timeout = 0
-	case timeout == 0:
-		timeout = o.OutputBufferTimeout.Milliseconds()
-	}
+	buffer := f.outputBuffer(o)
 	return negotiated{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             version.Version,
@@ -212,8 +201,8 @@ func (c *client) negotiate(f *features) negotiated {
 		Snappy:              f.Snappy && o.SnappyEnabled,
 		SampleRate:          f.SampleRate,
 		AuthRequired:        c.srv.security.Auth.Enabled(),
-		OutputBufferSize:    size,
-		OutputBufferTimeout: timeout,
+		OutputBufferSize:    int(buffer.Size),
+		OutputBufferTimeout: buffer.Timeout.Milliseconds(),
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
 
@@ -359,14 +348,16 @@ func (l baseConn) SetDeadline(t time.Time) error      { return l.c.conn.SetDeadl
 func (l baseConn) SetReadDeadline(t time.Time) error  { return l.c.conn.SetReadDeadline(t) }
 func (l baseConn) SetWriteDeadline(t time.Time) error { return l.c.conn.SetWriteDeadline(t) }
 
-// coalesceLimit returns the longest pause for a client with these settings. It is 0 if the client has
-// disabled output buffering.
-func (f *features) coalesceLimit(o *options.Options) time.Duration {
+// outputBuffer returns the requested output buffer, with defaults for the omitted settings. Its timeout is 0
+// if the client has disabled output buffering.
+func (f *features) outputBuffer(o *options.Options) queue.OutputBuffer {
+	size := int64(cmp.Or(f.OutputBufferSize, defaultOutputBuffer))
 	switch {
-	case f.OutputBufferSize == -1 || f.OutputBufferTimeout == -1:
-		return 0
-	case f.OutputBufferTimeout == 0:
-		return min(queue.MaxCoalesce, o.OutputBufferTimeout)
+	case size == -1:
+		return queue.OutputBuffer{Size: 1} // as upstream reports it
+	case f.OutputBufferTimeout == -1:
+		return queue.OutputBuffer{Size: size}
 	}
-	return min(queue.MaxCoalesce, time.Duration(f.OutputBufferTimeout)*time.Millisecond)
+	timeout := time.Duration(f.OutputBufferTimeout) * time.Millisecond
+	return queue.OutputBuffer{Size: size, Timeout: cmp.Or(timeout, o.OutputBufferTimeout)}
 }

@@ -133,13 +133,13 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	remote := conn.RemoteAddr().String()
 	s.log.Info("TCP: new client(" + remote + ")")
 	c := &client{
-		srv:         s,
-		conn:        conn,
-		connected:   time.Now(),
-		lastCommand: time.Now(),
-		timeout:     s.opts.MsgTimeout,
-		coalesce:    new(features).coalesceLimit(s.opts),
-		done:        make(chan struct{}),
+		srv:          s,
+		conn:         conn,
+		connected:    time.Now(),
+		lastCommand:  time.Now(),
+		timeout:      s.opts.MsgTimeout,
+		outputBuffer: new(features).outputBuffer(s.opts),
+		done:         make(chan struct{}),
 	}
 	c.lastFlush = c.lastCommand
 	host := hostOf(remote)
