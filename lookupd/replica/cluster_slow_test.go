@@ -88,6 +88,28 @@ func (c *testCluster) runInSlowEnvironment(w slowEnvironment) {
 	c.awaitEqualRegistries(10 * time.Second)
 }
 
+// With LAN timing, a follower whose disk completes two writes per second keeps up with 200 log
+// entries per second.
+func TestFollowerWithASlowDiskKeepsUp(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		const perSecond = 200
+		leader, slow := c.leader(), c.followers()[0]
+		slow.disk.slow.Store(int64(500 * time.Millisecond))
+		defer slow.disk.slow.Store(0)
+
+		tick := time.Tick(time.Second / perSecond)
+		for i := range 8 * perSecond {
+			<-tick
+			c.createTopic(leader.id, fmt.Sprintf("topic-%d", i))
+		}
+
+		if lag := leader.raft.LastIndex() - slow.raft.LastIndex(); lag > 2*perSecond {
+			t.Errorf("the follower is %d entries behind, want at most %d", lag, 2*perSecond)
+		}
+	})
+}
+
 // createTopic creates a topic through the member id and returns how long that took. Like an HTTP
 // client, it retries after a timeout of 3 s.
 func (c *testCluster) createTopic(id, topic string) time.Duration {

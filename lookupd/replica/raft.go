@@ -17,13 +17,12 @@ const (
 	snapshotBytes = 8 << 20
 	// logCache is the number of decoded entries cached for replication.
 	logCache = 512
+	// maxEntries is the maximum number of entries in one AppendEntries request. It determines how
+	// fast a peer with a slow disk or a high-latency link catches up. raftguard shortens requests
+	// that are too large for a peer. Raft allocates space for the maximum in every request, even
+	// when idle.
+	maxEntries = 256
 )
-
-// maxEntries is the maximum number of entries in one AppendEntries request, by --raft-timing.
-// raftguard shortens requests that are too large for a peer. On a high-latency link, this limit
-// determines how fast a peer catches up. Raft allocates space for the maximum in every request,
-// even when idle.
-var maxEntries = map[string]int{"lan": 64, "wan": 256}
 
 // openRaft starts Raft on the stored state. If only is true and there is no state, it first
 // bootstraps a single-member cluster.
@@ -82,7 +81,7 @@ func (m *Member) raftConfig() *raft.Config {
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t[0], t[1], t[2]
 	}
 	c.CommitTimeout = 5 * time.Millisecond // the lag of a follower after the last write
-	c.MaxAppendEntries = maxEntries[m.opts.RaftTiming]
+	c.MaxAppendEntries = maxEntries
 	// Frequent snapshots shorten restarts, which read the later entries twice more and apply
 	// them.
 	c.SnapshotInterval = 10 * time.Second
