@@ -33,17 +33,26 @@ const (
 
 // Crowd enlarges the registry by registering the given number of ephemeral topics from
 // simulated nsqds. Calling leave disconnects the nsqds, which removes the topics. Only the
-// connections are recorded in the history. leave is never nil.
+// connections are recorded in the history. No further nsqd starts after one has failed. leave is
+// never nil.
 func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err error) {
 	all := make([]*session, (topics+crowdTopicsPerNSQD-1)/crowdTopicsPerNSQD)
-	errs := make([]error, len(all))
+	registering, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	var coming sync.WaitGroup
 	places := make(chan struct{}, crowdComing)
 	for i := range all {
 		coming.Go(func() {
 			places <- struct{}{}
-			all[i], errs[i] = w.connectWithTopics(ctx, min(topics-i*crowdTopicsPerNSQD, crowdTopicsPerNSQD))
-			<-places
+			defer func() { <-places }()
+			if registering.Err() != nil {
+				return
+			}
+			s, err := w.connectWithTopics(ctx, min(topics-i*crowdTopicsPerNSQD, crowdTopicsPerNSQD))
+			if err != nil {
+				fail(err)
+			}
+			all[i] = s
 		})
 	}
 	coming.Wait()
@@ -54,7 +63,7 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 				ctxtime.Sleep(ctx, crowdDisconnectPause)
 			}
 		}
-	}, errors.Join(errs...)
+	}, context.Cause(registering)
 }
 
 // connectWithTopics connects a new simulated nsqd, registers the given number of topics, and returns its
