@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,6 +19,15 @@ func (t *runFlags) registerCustom(f *pflag.FlagSet) {
 	f.StringSliceVar(&t.custom.Targets, "fault-target", []string{"leader"}, "node that the drill custom affects: leader, follower, members (all), nsqd (a random one) or a node's name (repeatable)")
 }
 
+// warnOfPlaceholders prints a warning for each likely misspelt placeholder in the commands of flag.
+func (t *runFlags) warnOfPlaceholders(flag string, commands map[env.Kind]string) {
+	for _, kind := range slices.Sorted(maps.Keys(commands)) {
+		for _, warning := range env.PlaceholderWarnings(kind, commands[kind]) {
+			t.place.say(fmt.Sprintf("warning: %s=%s: %s", flag, kind, warning))
+		}
+	}
+}
+
 // readCustom validates the flags of the drill custom, and sets t.opts.Custom if it is selected.
 func (t *runFlags) readCustom(f *pflag.FlagSet) error {
 	begin, err := commands("--exec-begin", t.place.begin)
@@ -28,6 +38,9 @@ func (t *runFlags) readCustom(f *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
+	t.warnOfPlaceholders("--exec-begin", begin)
+	t.warnOfPlaceholders("--exec-end", end)
+
 	c := &t.custom
 	c.Begin, c.End = begin[env.Custom], end[env.Custom]
 	selected := slices.Contains(t.opts.Drills, drill.Custom.Name)

@@ -5,24 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// pidPlaceholder stands for the process ID of the target. It needs no quoting.
-const pidPlaceholder = "{pid}"
+const (
+	// pidPlaceholder stands for the process ID of the target. It needs no quoting.
+	pidPlaceholder = "{pid}"
+	// dataPlaceholder stands for the absolute path of the target's data directory.
+	dataPlaceholder = "{data-path}"
+)
+
+// localPlaceholders are available to a Custom fault in a Processes environment.
+var localPlaceholders = []string{pidPlaceholder, dataPlaceholder}
 
 // Commands are the shell commands that begin and end a Custom fault on one target. They may contain
-// the placeholders of HooksOptions and, in a Processes environment, {pid}.
+// the placeholders of HooksOptions and, in a Processes environment, {pid} and {data-path}.
 type Commands struct{ Begin, End string }
 
 // Check returns an error if a command is invalid. local reports whether the environment is a Processes.
 func (c Commands) Check(local bool) error {
 	for _, command := range []string{c.Begin, c.End} {
-		err := checkCommand(command)
-		if err == nil && !local && strings.Contains(command, pidPlaceholder) {
-			err = errors.New("{pid} requires a cluster that nsqdrill starts as local processes; use {node}")
+		err := checkCommand(command, dataPlaceholder)
+		for _, p := range localPlaceholders {
+			if err == nil && !local && strings.Contains(command, p) {
+				err = fmt.Errorf("%s requires a cluster that nsqdrill starts as local processes; use {node}", p)
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("command for fault %s: %w", Custom, err)
@@ -97,8 +107,25 @@ func (e *CustomEnv) commandsFor(target string) (Commands, error) {
 	if n.PID == 0 && strings.Contains(e.commands.Begin+e.commands.End, pidPlaceholder) {
 		return Commands{}, fmt.Errorf("%s has no {pid}, because it is not running", target) // kill 0 would signal nsqdrill
 	}
-	pid := strings.NewReplacer(pidPlaceholder, strconv.Itoa(n.PID))
-	return Commands{fill(pid.Replace(e.commands.Begin), n, ""), fill(pid.Replace(e.commands.End), n, "")}, nil
+
+	local := []string{pidPlaceholder, strconv.Itoa(n.PID)}
+	if strings.Contains(e.commands.Begin+e.commands.End, dataPlaceholder) {
+		dir, err := e.dataPath(target)
+		if err != nil {
+			return Commands{}, err
+		}
+		local = append(local, dataPlaceholder, quote(dir))
+	}
+	return Commands{fill(e.commands.Begin, n, "", local...), fill(e.commands.End, n, "", local...)}, nil
+}
+
+// dataPath returns the absolute path of target's data directory, or an error if it has none.
+func (e *CustomEnv) dataPath(target string) (string, error) {
+	local, ok := e.Env.(*Processes)
+	if !ok || local.cluster.Process(target).Data == "" {
+		return "", fmt.Errorf("%s has no %s, because it stores no data", target, dataPlaceholder)
+	}
+	return filepath.Abs(local.cluster.Process(target).Data)
 }
 
 // End implements Env. It runs the end command for each target, and then restarts the local

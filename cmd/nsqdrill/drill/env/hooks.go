@@ -254,23 +254,40 @@ func runCommand(ctx context.Context, filled string) error {
 	return nil
 }
 
-// fill replaces the placeholders in command with shell-quoted values.
-func fill(command string, n Node, other string) string {
-	return strings.NewReplacer("{node}", quote(n.Name), "{http}", quote(n.HTTP), "{tcp}", quote(n.TCP), "{other}", quote(other)).Replace(command)
+// fill replaces the placeholders in command with shell-quoted values. more has further pairs of a
+// placeholder and its replacement.
+func fill(command string, n Node, other string, more ...string) string {
+	pairs := []string{"{node}", quote(n.Name), "{http}", quote(n.HTTP), "{tcp}", quote(n.TCP), "{other}", quote(other)}
+	return strings.NewReplacer(append(pairs, more...)...).Replace(command)
 }
 
 // quote returns s as a single-quoted shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // checkCommand rejects an empty command, an unclosed quote, and a placeholder inside quotes,
-// which quoting cannot make safe.
-func checkCommand(command string) error {
+// which quoting cannot make safe. more are placeholders besides the common ones.
+func checkCommand(command string, more ...string) error {
 	if strings.TrimSpace(command) == "" {
 		return errors.New("the command is empty")
 	}
+	for i := range command {
+		for _, p := range slices.Concat(placeholders, more) {
+			if strings.HasPrefix(command[i:], p) && endsInQuotes(command[:i]) {
+				return fmt.Errorf("%s must not be inside quotes, because nsqdrill quotes its value", p)
+			}
+		}
+	}
+	if endsInQuotes(command) {
+		return errors.New("a quote is not closed")
+	}
+	return nil
+}
+
+// endsInQuotes reports whether a quote is open at the end of a shell command.
+func endsInQuotes(command string) bool {
 	var open rune // the quote that is open
 	escaped := false
-	for i, c := range command {
+	for _, c := range command {
 		switch {
 		case escaped:
 			escaped = false
@@ -280,18 +297,9 @@ func checkCommand(command string) error {
 			open = 0
 		case open == 0 && (c == '\'' || c == '"'):
 			open = c
-		case open != 0 && c == '{':
-			for _, p := range placeholders {
-				if strings.HasPrefix(command[i:], p) {
-					return fmt.Errorf("%s must not be inside quotes, because nsqdrill quotes its value", p)
-				}
-			}
 		}
 	}
-	if open != 0 {
-		return errors.New("a quote is not closed")
-	}
-	return nil
+	return open != 0
 }
 
 // End implements Env. It runs the undo command for each target.
