@@ -81,7 +81,7 @@ drill: build $(if $(DRILL_STOCK),stock) ## run the standard drills, with a repor
 	bin/nsqdrill run --profile=standard --out=$(DRILL_OUT)/standard $(if $(DRILL_STOCK),--stock-bin-dir=bin/stock) $(DRILL)
 
 drill-copies: build ## run the message replication drills, with a report in artefacts/drill (two minutes)
-	bin/nsqdrill run --profile=copies --out=$(DRILL_OUT)/copies $(GATE)
+	bin/nsqdrill run --profile=copies --out=$(DRILL_OUT)/copies $(call GATE,copies)
 
 stock: ## build upstream NSQ's nsqlookupd and nsqd into bin/stock
 	cd interop && go build -o $(CURDIR)/bin/stock/ github.com/nsqio/nsq/apps/nsqlookupd github.com/nsqio/nsq/apps/nsqd
@@ -90,19 +90,19 @@ REPORT ?= $(DRILL_OUT)/standard
 drill-figures: ## copy a report's summary and screenshot into the manual (needs Chromium; REPORT=DIRECTORY)
 	docs/drill-figures.sh $(REPORT)
 
-# Exit code 2 is a missed time bound, which a shared machine can cause. A violated invariant, a
-# refused request and an inconclusive run all fail.
-GATE := || [ $$? -eq 2 ]
+# Exit code 2 is a missed time bound, which a shared machine can cause. It is 3 if nsqdrill has
+# measured that cause. A violated invariant, a refused request and any other inconclusive run fail.
+GATE = || case $$? in 2) ;; 3) grep -q 'Inconclusive because the machine was busy' $(DRILL_OUT)/$(1)/report.json ;; *) false ;; esac
 drill-smoke: drill-smoke-processes drill-smoke-auto ## run a minute of drills without root, and another in network namespaces if permitted
 
 drill-smoke-processes: build
-	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=$(DRILL_OUT)/processes $(GATE)
+	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=$(DRILL_OUT)/processes $(call GATE,processes)
 
 drill-smoke-auto: build
-	bin/nsqdrill run --profile=smoke --env=auto --out=$(DRILL_OUT)/auto $(GATE)
+	bin/nsqdrill run --profile=smoke --env=auto --out=$(DRILL_OUT)/auto $(call GATE,auto)
 
 drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
-	go test $(TESTFLAGS) -count=1 -timeout 10m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
+	go test $(TESTFLAGS) -count=1 -timeout 15m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
 
 # -count=1: the test cache does not notice that a started binary has changed. The tests mostly
 # wait, so six run at once; with more, members lose elections. The timing tests run alone, even

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -47,6 +48,8 @@ func TestInvalidUsage(t *testing.T) {
 		{custom + "--fault-target=", "must not be empty"},
 		{custom + "--exec-end=custom='", "a quote is not closed"},
 		{custom + "--exec-end=custom={pid} --lookupd-http-address=127.0.0.1:1", "{pid} requires"},
+		{custom + "--exec-end=custom={data-path} --lookupd-http-address=127.0.0.1:1", "{data-path} requires"},
+		{custom + "--exec-end=custom='{data-path}'", "must not be inside quotes"},
 		{"explain moon-landing", `unknown drill "moon-landing"`},
 		{"check /nowhere", "/nowhere"},
 		{"break-everything", "break-everything"},
@@ -140,7 +143,7 @@ func TestRunAndCheck(t *testing.T) {
 	recheckWithBaseline(t, dir)
 	// Missed bounds and availability failures are accepted, because the machine may be slow.
 	for _, claim := range result.Claims {
-		slow := claim.Status == history.Missed || strings.HasPrefix(claim.ID, "available/")
+		slow := claim.Status == history.Missed || len(claim.Starved) > 0 || strings.HasPrefix(claim.ID, "available/")
 		if claim.Status != history.Holds && claim.Status != history.NotTested && !slow {
 			t.Errorf("%s: %s: %s %q", claim.ID, claim.Status, claim.Evidence, claim.Violations)
 		}
@@ -150,13 +153,20 @@ func TestRunAndCheck(t *testing.T) {
 func TestCustomFaultThatKillsItsTargetsIsSafe(t *testing.T) {
 	dir := nsqtest.DrillDir(t)
 	code, stdout, stderr := call(t.Context(), "run", "custom", "--env=processes", "--no-disks", "--sessions=10", "--messages=10", binDir(t), "--out="+dir,
-		"--fault-target=leader,nsqd1", "--fault-duration=1s", "--exec-begin=custom=kill -9 {pid}", "--exec-end=custom=true")
-	if code != 0 && code != 2 || !strings.Contains(stdout, "custom, 1 time: the longest write outage was") {
-		t.Fatalf("exit code %d, want 0, or 2 on a slow machine, and a write outage:\n%s\n%s", code, stdout, stderr)
+		"--fault-target=leader,nsqd1", "--fault-duration=1s", "--exec-begin=custom=test -d {data-path} && kill -9 {pid}", "--exec-end=custom=echo {data} | grep -q ^.data.$")
+	busy := code == 2 || strings.Contains(stdout, "Inconclusive because the machine was busy")
+	if code != 0 && !busy || !strings.Contains(stdout, "custom, 1 time: the longest write outage was") {
+		t.Fatalf("exit code %d, want 0, or a missed bound on a slow machine, and a write outage:\n%s\n%s", code, stdout, stderr)
+	}
+	if !strings.Contains(stderr, "did you mean {data-path}?") || !strings.Contains(stdout, "nsqd1 exited") {
+		t.Errorf("want a warning about {data}, and the exit as an effect:\n%s\n%s", stdout, stderr)
 	}
 	run, err := history.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if runtime.GOOS == "linux" && len(run.Contention) == 0 {
+		t.Error("the history has no record of CPU contention")
 	}
 	if len(run.Header.Exits) != 2 || strings.Join(run.Faults[0].KeptRunning, ",") != "nsqd2" {
 		t.Errorf("%d exits and the fault %+v; want 2 exits, and only nsqd2 to keep running", len(run.Header.Exits), run.Faults[0])

@@ -9,17 +9,17 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/report"
 )
 
-// repeatNarrowMisses repeats the drills of r that narrowly missed a time bound, on a new cluster,
-// and adds the result to r. It repeats nothing on a cluster that is not made of local processes,
-// where the user has chosen exactly which faults to inject. It does not repeat an upgrade either,
-// which needs a new cluster for each repetition.
+// repeatNarrowMisses repeats the drills of r that missed a time bound narrowly or on a busy machine,
+// on a new cluster, and adds the result to r. It repeats nothing where the user has chosen exactly
+// which faults to inject: a custom fault, or a cluster that is not made of local processes. It does
+// not repeat an upgrade either, which needs a new cluster for each repetition.
 func (p *program) repeatNarrowMisses(ctx context.Context, t *runFlags, r *report.Report) error {
 	drills := r.NarrowMisses()
-	if len(drills) == 0 || !t.place.local() || t.place.olderBinDir != "" || ctx.Err() != nil {
+	if len(drills) == 0 || !t.place.local() || t.opts.Custom != nil || t.place.olderBinDir != "" || ctx.Err() != nil {
 		return nil
 	}
 	names := strings.Join(drills, ", ")
-	fmt.Fprintf(p.stderr, "a time bound was narrowly missed; repeating %s %d times\n", names, report.Repetitions)
+	fmt.Fprintf(p.stderr, "a time bound was missed narrowly or on a busy machine; repeating %s %d times\n", names, report.Repetitions)
 	again := *t
 	again.opts.Drills, again.opts.Times = drills, report.Repetitions
 	dir := filepath.Join(t.out, report.RepetitionDir)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
 // lateClock starts two followers with wrong clocks, corrects the clocks, and then creates
@@ -121,7 +122,7 @@ func (b *injector) registerExtraTopics(topics int) (leave func()) {
 func slowCatchUp(slow env.Fault) func(*injector) {
 	return func(b *injector) {
 		node := b.follower()
-		// At 500 ms per fsync, a follower stores 128 log entries per second. The full workload writes more.
+		// At 500 ms per fsync, a follower stores at most 512 log entries per second. It needs most of them to catch up.
 		defer b.load.ReduceWrites()()
 		defer b.registerExtraTopics(b.crowd)()
 		empty := b.begin(env.Fault{Kind: env.Wipe}, node)
@@ -133,9 +134,27 @@ func slowCatchUp(slow env.Fault) func(*injector) {
 			x = b.begin(slow, node)
 			b.end(empty)
 		}
-		b.awaitRecoveryWithin(recoveryTimeout * time.Duration(1+b.crowd/defaultCrowd))
+		b.awaitPromotion(x, node, recoveryTimeout*time.Duration(1+b.crowd/defaultCrowd))
 		b.endAll(x)
 	}
+}
+
+// awaitPromotion waits up to limit until node is a voter again, and records the wait with x.
+func (b *injector) awaitPromotion(x *injectedFault, node string, limit time.Duration) {
+	b.do(func(ctx context.Context) error {
+		probe := history.Probe{Name: node + " promoted to voter", CatchUp: true, Bound: limit, Begin: b.rec.Now()}
+		if !await(ctx, limit, func(ctx context.Context) bool { return b.health.promoted(ctx, node) }) {
+			probe.Error = "the member is not a ready voter"
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+
+		probe.End = b.rec.Now()
+		x.record.Probes = append(x.record.Probes, probe)
+		b.rec.Fault(x.record)
+		return nil
+	})
 }
 
 // snapshotRoom requests a snapshot of a large registry when the leader's disk has too little

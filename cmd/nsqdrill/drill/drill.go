@@ -197,6 +197,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 
 	head := o.Header
 	meanRunnable := sampleRunnable(o.Runnable)
+	stopContention := recordContention(e, rec)
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {
 		b.ctx = ctx
 		if o.Watch {
@@ -216,7 +217,8 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		}
 		return err
 	})
-	head.Runnable, head.Ran = meanRunnable(), b.ran
+	stopContention()
+	head.Runnable, head.Ran, head.Starts = meanRunnable(), b.ran, b.starts
 	if o.GoesOn && !o.Watch {
 		runErr = errors.Join(runErr, remove(ctx, load, scr))
 	}
@@ -236,10 +238,15 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	return run, errors.Join(runErr, err)
 }
 
-// announce prints the skipped drills and any topics left by earlier runs.
+// announce prints the skipped drills, a warning about the custom fault, and any topics left by earlier runs.
 func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 	for _, name := range Skipped(p.skipped) {
 		scr.say("skipping %s: %s", name, p.skipped[name])
+	}
+	if o.Custom != nil {
+		if warning := o.Custom.NetworkWarning(h.env); warning != "" {
+			scr.say("warning: %s", warning)
+		}
 	}
 	if o.Watch {
 		scr.say("observing the cluster for %s without injecting faults, registering or publishing", watchFor)
@@ -326,6 +333,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 		b.drill, b.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		b.screen.drill(d)
 		b.ran[d.Name]++
+		b.starts = append(b.starts, history.Start{Drill: d.Name, At: b.rec.Now()})
 		d.script(b)
 		if b.stopped() {
 			err := b.err

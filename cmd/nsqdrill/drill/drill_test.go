@@ -259,6 +259,9 @@ func TestRunRecordsFaults(t *testing.T) {
 		if len(run.Faults) != 4 || len(m.broken) > 0 || m.removed {
 			t.Fatalf("%d faults, still active %v, topics removed %v; want 4, none, false", len(run.Faults), m.broken, m.removed)
 		}
+		if s := run.Header.Starts; len(s) != 4 || s[1] != (history.Start{Drill: "nsqd-crash", At: run.Faults[1].Begin}) {
+			t.Errorf("drill starts %+v, want 4, with nsqd-crash at its fault", s)
+		}
 		f := run.Faults[0]
 		if f.OldLeader != "n1" || f.NewLeader != "n2" || !f.Verified || f.End-f.Begin < brief || f.Healed < f.End {
 			t.Errorf("first fault %+v, want a verified and healed fault with a leader change from n1 to n2", f)

@@ -92,6 +92,14 @@ func (h *health) voters(ctx context.Context) int {
 	return n
 }
 
+// promoted reports whether node is ready, and it and the leader count every member as a voter. The
+// leader alone may still count the instance that node had before it lost its disk. node may lag.
+func (h *health) promoted(ctx context.Context, node string) bool {
+	all := len(h.env.Nodes())
+	c := h.ask(ctx)[node]
+	return c != nil && c.Ready && c.Role != "nonvoter" && c.Voters >= all && h.voters(ctx) >= all
+}
+
 // await polls ok until it returns true, ctx is done or limit has passed. It reports whether ok
 // returned true.
 func await(ctx context.Context, limit time.Duration, ok func(context.Context) bool) bool {

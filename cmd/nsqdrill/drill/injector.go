@@ -49,8 +49,9 @@ type injector struct {
 	open  []*injectedFault
 	done  []*injectedFault // ended, but the cluster has not recovered yet
 
-	ran    map[string]int // how often each drill was started
-	failed []string       // failed drills, in the format of history.Header.Failed
+	ran    map[string]int  // how often each drill was started
+	starts []history.Start // in order
+	failed []string        // failed drills, in the format of history.Header.Failed
 }
 
 // An injectedFault is an injected fault and its history record.
@@ -294,14 +295,18 @@ func (b *injector) endAll(all ...*injectedFault) {
 	b.awaitRecovery()
 }
 
-// awaitRecovery waits until the cluster is healthy, and records that time in the ended faults.
-func (b *injector) awaitRecovery() { b.awaitRecoveryWithin(recoveryTimeout) }
-
-func (b *injector) awaitRecoveryWithin(limit time.Duration) {
+// awaitRecovery waits until the cluster is healthy, and records that time in the ended faults. All
+// faults must have ended, because the health check applies the limits of a cluster without faults.
+func (b *injector) awaitRecovery() {
 	if b.stopped() {
 		return
 	}
-	ok := await(b.ctx, limit, b.health.healthy)
+	if len(b.open) > 0 {
+		b.err = fmt.Errorf("cannot check the recovery while the fault %s is active", b.open[0].fault)
+		return
+	}
+
+	ok := await(b.ctx, recoveryTimeout, b.health.healthy)
 	if b.stopped() {
 		return
 	}
@@ -310,13 +315,13 @@ func (b *injector) awaitRecoveryWithin(limit time.Duration) {
 		if ok {
 			x.record.Healed = now
 		} else {
-			x.record.Note = fmt.Sprintf(history.NotWell+"%s after the fault ended", limit)
+			x.record.Note = fmt.Sprintf(history.NotWell+"%s after the fault ended", recoveryTimeout)
 		}
 		b.rec.Fault(x.record)
 	}
 	b.done = nil
 	if !ok {
-		b.err = fmt.Errorf("the cluster is still unhealthy %s after the last fault ended", limit)
+		b.err = fmt.Errorf("the cluster is still unhealthy %s after the last fault ended", recoveryTimeout)
 	}
 }
 

@@ -84,6 +84,9 @@ type finding struct {
 	seen       int      // number of observations that could have revealed a violation
 	doubt      string   // reason for an inconclusive result despite the observations; "": none
 	untested   string   // reason why the invariant could not be tested
+
+	starved     int    // number of missed bounds that starvation explains; violations excludes them
+	starvedText string // describes the first of them
 }
 
 // newFinding returns the finding of a safety invariant or, if safety is false, of a bound whose
@@ -108,12 +111,29 @@ func (f *finding) violate(format string, args ...any) {
 }
 
 // exceed records that a time bound was exceeded. If slow is true, a slow machine can explain
-// this, and it makes the invariant at most Missed.
-func (f *finding) exceed(slow bool, format string, args ...any) {
-	if !slow {
+// this, and exceed is like miss. Otherwise it records a violation, whatever s is.
+func (f *finding) exceed(slow bool, s *starvation, format string, args ...any) {
+	if slow {
+		f.miss(s, format, args...)
+	} else {
 		f.violate(format, args...)
+	}
+}
+
+// miss records a missed time bound. It makes the invariant Missed, or Inconclusive if the
+// starvation s explains it. s may be nil.
+func (f *finding) miss(s *starvation, format string, args ...any) {
+	if s != nil && s.drill != "" {
+		if f.starved == 0 {
+			f.starvedText = fmt.Sprintf("%s (%s)", s, fmt.Sprintf(format, args...))
+		}
+		f.starved++
+		if !slices.Contains(f.Starved, s.drill) {
+			f.Starved = append(f.Starved, s.drill)
+		}
 		return
 	}
+
 	f.violations++
 	f.missed++
 	if f.missed <= maxViolations {
@@ -131,6 +151,7 @@ func (f *finding) markInconclusive(format string, args ...any) {
 func (f *finding) onlyMeasure(why string) {
 	f.untested = why
 	f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
+	f.starved, f.Starved = 0, nil
 }
 
 // setEvidence sets the evidence, which describes the observations that were checked.
@@ -149,7 +170,10 @@ func (f *finding) claim() Claim {
 	case f.untested != "":
 		c.Status, c.Evidence = NotTested, f.untested
 	case f.doubt != "":
+		c.Status, c.Starved = Inconclusive, nil
+	case f.starved > 0:
 		c.Status = Inconclusive
+		f.doubt = fmt.Sprintf("missed %s on a busy machine: %s", numbered(f.starved, "time"), f.starvedText)
 	case f.seen == 0:
 		c.Status = Inconclusive
 		f.doubt = "the history contains nothing to check"
@@ -199,6 +223,9 @@ func checkRecord(e *evidence) []*finding {
 		if !f.Verified {
 			effective.markInconclusive("fault %d, %s of %s, had no observable effect", f.ID, f.Kind, f.Target)
 		}
+	}
+	if len(e.customs) > 0 {
+		e.checkCustomEffects(effective)
 	}
 	made := newFinding("faults/made", true, "Every drill ran to completion.")
 	made.seen = len(e.run.Faults)

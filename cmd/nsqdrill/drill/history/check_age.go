@@ -35,7 +35,7 @@ func checkAge(e *evidence) []*finding {
 	var counts []string
 	longest := time.Duration(0)
 	for _, node := range e.run.Header.Nodes {
-		seen, most := checkAgeStreaks(node, byNode[node], calm, known)
+		seen, most := e.checkAgeStreaks(node, byNode[node], calm, known)
 		longest = max(longest, most)
 		counts = append(counts, fmt.Sprintf("%d on %s", seen, node))
 		known.seen += seen
@@ -71,7 +71,7 @@ func (e *evidence) faultFreeIntervals() intervals {
 // checkAgeStreaks records a violation in f for each streak of node's responses without a fresh age that
 // lasts longer than maxUnknownAge within one calm interval. seen counts the lookups that were late
 // enough in their interval to reveal such a streak. most is the length of the longest streak.
-func checkAgeStreaks(node string, lookups []*Op, calm intervals, f *finding) (seen int, most time.Duration) {
+func (e *evidence) checkAgeStreaks(node string, lookups []*Op, calm intervals, f *finding) (seen int, most time.Duration) {
 	lookups = slices.SortedStableFunc(slices.Values(lookups), func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	var row interval // the current streak; to is 0 if the last response had a fresh age
 	told := false    // the current streak has been reported
@@ -95,7 +95,7 @@ func checkAgeStreaks(node string, lookups []*Op, calm intervals, f *finding) (se
 		row.to = l.Call
 		most = max(most, l.Call-row.from)
 		if l.Call-row.from > maxUnknownAge && !told {
-			f.violate("unknown or excessive age: %s has not reported fresh data since %s: at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
+			f.miss(e.starvedTimeout(row), "unknown or excessive age: %s has not reported fresh data since %s: at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
 			told = true
 		}
 	}

@@ -41,9 +41,9 @@ func checkAvailable(e *evidence) []*finding {
 		}
 		if since, out := longest.addFailure(op); out {
 			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
-			serves.exceed(slow, "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
+			serves.exceed(slow, e.starvedTimeout(interval{since, op.Return}), "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
 		}
-		answered.violate("failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
+		answered.miss(e.starvedCall(op), "failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
 	answered.setEvidence("%d default lookups on members that were up", answered.seen)
 	if unknown > 0 {

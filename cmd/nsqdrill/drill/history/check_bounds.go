@@ -54,7 +54,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			gap.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
-			gap.exceedBound(fig.WriteGap, b.WriteGap, "slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
+			gap.exceedBound(e.starvedOutages(what.gaps, b.WriteGap), fig.WriteGap, b.WriteGap, "slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
 		}
 		recovery.seen++
 		if fig.Writes < minWrites {
@@ -64,7 +64,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			recoveries.add(fig.Recovery)
 		}
 		if b.Recovery > 0 && fig.Recovery > b.Recovery {
-			recovery.exceedBound(fig.Recovery, b.Recovery, "slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
+			recovery.exceedBound(e.starvedPast(what.recovery, b.Recovery), fig.Recovery, b.Recovery, "slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
 		}
 		changes.seen++
 		if !e.sampled(what) {
@@ -75,18 +75,19 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			leaders.add(fig.NewLeader)
 		}
 		if promised && b.LeaderChanges >= 0 && fig.LeaderChanges > b.LeaderChanges+fig.Freezes {
-			changes.violate("unstable: %s: %s", what, numbered(fig.LeaderChanges, "new leader"))
+			starved := starvedAtLeast(len(what.elections)-b.LeaderChanges, what.elections, e.starvedElection)
+			changes.miss(starved, "unstable: %s: %s", what, numbered(fig.LeaderChanges, "new leader"))
 		}
 		made += fig.Lookups
-		failures := fig.LookupsFailed - fig.LookupsRestarting
+		failures := slices.Concat(what.failures, what.lagging)
 		restarting += fig.LookupsRestarting
 		if b.EachMember > maxLag || b.RandomLoss { // the bound allows a member to lag
-			failures -= fig.LookupsLagging
+			failures = what.failures
 			lagging += fig.LookupsLagging
 		}
-		failed += failures
-		if failures > 0 {
-			lookups.violate("failed: %s: %d of %d lookups failed, for up to %s", what, failures, fig.Lookups, seconds(fig.LookupGap))
+		failed += len(failures)
+		if len(failures) > 0 {
+			lookups.miss(starvedAtLeast(len(failures), failures, e.starvedCall), "failed: %s: %d of %d lookups failed, for up to %s", what, len(failures), fig.Lookups, seconds(fig.LookupGap))
 		}
 	}
 	if len(recoveries.values) == 0 {
@@ -132,10 +133,11 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 			continue
 		}
 		in.seen++
-		d := e.elapsedWithoutPauses(what.faults[0].Begin, what.faults[0].End)
+		span := interval{what.faults[0].Begin, what.faults[0].End}
+		d := e.elapsedWithoutPauses(span.from, span.to)
 		took.add(d)
 		if d > within {
-			in.exceedBound(d, within, "slow: %s: registering all nsqds took %s", what, seconds(d))
+			in.exceedBound(e.starvedPast(span, within), d, within, "slow: %s: registering all nsqds took %s", what, seconds(d))
 		}
 	}
 	in.Observed = took.String()
@@ -147,10 +149,12 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 // maxNarrowExcess limits a narrow miss of a long time bound.
 const maxNarrowExcess = time.Second
 
-// exceedBound records that a drill took longer than its bound.
-func (f *finding) exceedBound(took, bound time.Duration, format string, args ...any) {
-	f.violate(format, args...)
-	f.Narrow = f.violations == 1 && took-bound <= min(bound, maxNarrowExcess)
+// exceedBound records that a drill took longer than its bound. s is as in miss.
+func (f *finding) exceedBound(s *starvation, took, bound time.Duration, format string, args ...any) {
+	f.miss(s, format, args...)
+	if s == nil {
+		f.Narrow = f.violations == 1 && took-bound <= min(bound, maxNarrowExcess)
+	}
 }
 
 // sampled reports whether any member responded to a status sample during ep.

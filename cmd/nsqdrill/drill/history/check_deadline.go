@@ -40,21 +40,21 @@ func checkDeadline(e *evidence) []*finding {
 			d := e.waited(op)
 			took.add(d)
 			if d > deadline+schedulingAllowance {
-				inTime.violate("late: %s took %s%s", op, seconds(d), during(e.run, op.Call, op.Return))
+				inTime.miss(e.starvedFor(interval{op.Call, op.Return}, d-deadline), "late: %s took %s%s", op, seconds(d), during(e.run, op.Call, op.Return))
 			}
 		case Lost:
 			if e.sessionLossTolerated(e.sessions[op.Session], op.Return) {
 				excused++
 				continue
 			}
-			stays.violate("lost: session %d of %s at %s closed unexpectedly at %s: %s%s", op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
+			stays.miss(e.starvedSession(e.sessions[op.Session], op.Return), "lost: session %d of %s at %s closed unexpectedly at %s: %s%s", op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
 		}
 	}
 	stays.seen = len(sessions)
 	inTime.setEvidence("%d commands%s", inTime.seen, e.pauseNote())
 	inTime.Observed = took.String()
 	stays.setEvidence("%d sessions; %d session losses were tolerated because the member was down, partitioned from the leader or without a quorum, or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.pauseNote())
-	stays.Observed = numbered(stays.violations, "session") + " lost"
+	stays.Observed = numbered(stays.violations+stays.starved, "session") + " lost"
 	return []*finding{inTime, stays}
 }
 

@@ -34,17 +34,18 @@ const (
 
 // A task is one linearizability search, for a topic or for one producer in it.
 type task struct {
-	topic  *topic
-	what   string
-	file   string // name of its visualization, without the extension
-	whole  bool
-	sets   bool // each producer registers once, so checkRegistry covers an unfinished search
-	model  porcupine.Model
-	calls  []porcupine.Operation
-	result verdict
-	info   porcupine.LinearizationInfo
-	late   bool // the calls are linearizable only if a PENDING command was committed late
-	took   time.Duration
+	topic   *topic
+	what    string
+	file    string // name of its visualization, without the extension
+	whole   bool
+	sets    bool // each producer registers once, so checkRegistry covers an unfinished search
+	model   porcupine.Model
+	calls   []porcupine.Operation
+	result  verdict
+	info    porcupine.LinearizationInfo
+	late    bool // the calls are linearizable only if a PENDING command was committed late
+	starved bool // starvation explains the late commits
+	took    time.Duration
 }
 
 // checkLinear checks that the writes and consistent lookups of each topic are linearizable. It
@@ -65,6 +66,7 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 	tasks, wide, unsearched := e.linearTasks()
 	e.searchAll(ctx, tasks)
 	e.allowLateCommits(ctx, tasks)
+	e.findStarvedCommits(ctx, tasks)
 	wide = append(wide, e.verdicts(ctx, tasks, whole, each)...)
 	if n := len(unsearched); n > 0 {
 		whole.Evidence += fmt.Sprintf("; %d topics were not checked for linearizability, for example: %s", n, unsearched[0].tooWide)
@@ -216,6 +218,43 @@ func (e *evidence) allowLateCommits(ctx context.Context, tasks []*task) {
 	}
 }
 
+// findStarvedCommits repeats the searches of the late tasks with each deadline extended by the
+// starvation before it, and marks the tasks that are then linearizable.
+func (e *evidence) findStarvedCommits(ctx context.Context, tasks []*task) {
+	extended := *e
+	extended.starvedCommits = true
+	for _, t := range tasks {
+		if !t.late || len(e.run.Contention) == 0 {
+			continue
+		}
+		extended.topics = []*topic{t.topic}
+		again, _, _ := extended.linearTasks()
+		again = slices.DeleteFunc(again, func(other *task) bool { return other.what != t.what })
+		extended.searchAll(ctx, again)
+		t.starved = len(again) == 1 && again[0].result == linear
+	}
+}
+
+// missCommits records the late task t in f. The search does not reveal which command was late, so a
+// starved task counts once for each drill that extended a deadline.
+func (e *evidence) missCommits(t *task, f *finding) {
+	const format = "late commit: %s is linearizable only if a PENDING command was committed after its deadline"
+	var drills []string
+	for _, op := range t.topic.ops {
+		by := e.committedBy(op)
+		if !t.starved || !op.Pending || by == never {
+			continue
+		}
+		if s := e.starvedChange(by, by); s != nil && !slices.Contains(drills, s.drill) {
+			drills = append(drills, s.drill)
+			f.miss(s, format, t.what)
+		}
+	}
+	if len(drills) == 0 {
+		f.miss(nil, format, t.what)
+	}
+}
+
 // verdicts records the results of the searches in whole and each, and writes visualizations. It
 // returns a reason for each topic that is left to other checkers.
 func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *finding) (left []string) {
@@ -245,7 +284,7 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
 		case t.late:
 			f.seen++
-			f.exceed(true, "late commit: %s is linearizable only if a PENDING command was committed after its deadline", t.what)
+			e.missCommits(t, f)
 		case t.result == notLinear:
 			f.seen++
 			e.shorten(ctx, t)

@@ -42,15 +42,20 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 		}
 		for _, node := range e.connected(ep) {
 			for _, service := range services {
-				outage, tried := e.longestWithoutSuccess(interval{ep.begin, ep.end}, func(op *Op) bool { return op.Node == node && service.is(op) })
+				gaps, tried := e.withoutSuccess(interval{ep.begin, ep.end}, func(op *Op) bool { return op.Node == node && service.is(op) })
 				if tried == 0 {
 					each.markInconclusive("%s: no %s was attempted on %s", ep, service.name, node)
 					continue
 				}
 				each.seen++
+				outage := e.longest(gaps)
 				outages.add(outage)
 				if outage > limit {
-					each.violate("slow: %s: no %s succeeded on %s for %s", ep, service.name, node, seconds(outage))
+					starved := e.starvedOutages(gaps, limit)
+					if e.longest(gaps[len(gaps)-1:]) > limit {
+						starved = nil // the member never recovered during the fault
+					}
+					each.miss(starved, "slow: %s: no %s succeeded on %s for %s", ep, service.name, node, seconds(outage))
 				}
 			}
 		}
@@ -61,9 +66,9 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 	return each
 }
 
-// longestWithoutSuccess returns the longest part of span in which no selected call succeeded,
-// excluding machine pauses, and the number of selected calls that started in span.
-func (e *evidence) longestWithoutSuccess(span interval, selected func(*Op) bool) (longest time.Duration, tried int) {
+// withoutSuccess divides span at each success of a selected call. It also returns
+// the number of selected calls that started in span.
+func (e *evidence) withoutSuccess(span interval, selected func(*Op) bool) (gaps []interval, tried int) {
 	successes := []time.Duration{span.from, span.to}
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
@@ -77,7 +82,15 @@ func (e *evidence) longestWithoutSuccess(span interval, selected func(*Op) bool)
 	}
 	slices.Sort(successes)
 	for i := 1; i < len(successes); i++ {
-		longest = max(longest, e.elapsedWithoutPauses(successes[i-1], successes[i]))
+		gaps = append(gaps, interval{successes[i-1], successes[i]})
 	}
-	return longest, tried
+	return gaps, tried
+}
+
+// longest returns the length of the longest of spans, excluding machine pauses.
+func (e *evidence) longest(spans []interval) (d time.Duration) {
+	for _, span := range spans {
+		d = max(d, e.elapsedWithoutPauses(span.from, span.to))
+	}
+	return d
 }

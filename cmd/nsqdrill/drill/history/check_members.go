@@ -74,6 +74,6 @@ func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
 	}
 	late := !serving || !e.overdue(by, accepted[len(accepted)-1].Call)
 	for _, op := range accepted {
-		knows.exceed(late, "still serving: %s has been out of the cluster since %s, but accepted this call: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
+		knows.exceed(late, e.starvedChange(by, op.Call), "still serving: %s has been out of the cluster since %s, but accepted this call: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
 	}
 }

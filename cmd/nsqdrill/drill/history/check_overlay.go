@@ -96,7 +96,7 @@ func (e *evidence) expectCommit(f *finding, t *topic, op *Op, until time.Duratio
 		switch {
 		case op.reflectedIn(l):
 		case commit.late(l):
-			f.exceed(true, "late commit: %s does not yet reflect %s", l, op)
+			f.miss(e.starvedChange(deadline, l.Call), "late commit: %s does not yet reflect %s", l, op)
 		default:
 			f.violate("not reflected: %s ignores %s", l, op)
 		}
@@ -185,7 +185,7 @@ func (e *evidence) marks(unmarked, committed *finding) {
 	}
 	for _, node := range e.run.Header.Nodes {
 		if deadline := e.afterStalls(max(healed, e.confirmedBy(node)), sessionEndDeadline); !emptied[node] && last[node] > deadline {
-			committed.exceed(!e.overdue(deadline, last[node]), "overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
+			committed.exceed(!e.overdue(deadline, last[node]), e.starvedChange(deadline, last[node]), "overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
 		}
 	}
 }

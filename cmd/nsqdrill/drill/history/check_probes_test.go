@@ -11,6 +11,7 @@ func probeHistories() []smallHistory {
 	frozen.Faults[0].Probes = []Probe{{Order: true, Bound: 10_000 * ms, End: 11_000 * ms}}
 	return []smallHistory{
 		{"frozen nsqd listed last too late", frozen, "available/silent-last", Missed, "slow"},
+		{"slow member is never promoted", probed(Probe{CatchUp: true, End: 2_000 * ms, Error: "no voter"}), "cluster/slow-member-catches-up", Missed, "no voter"},
 		{"probe in time", probed(Probe{End: 2_000 * ms}), "available/discovery", Holds, "1 probe"},
 		{"probe late", probed(Probe{End: 2_001 * ms}), "available/discovery", Missed, "slow: one-survivor"},
 		{"probe of discovery only", probed(Probe{End: 2_001 * ms}), "messages/fair-delivery", NotTested, ""},

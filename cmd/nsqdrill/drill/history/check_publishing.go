@@ -34,13 +34,13 @@ func checkPublishing(e *evidence) []*finding {
 			goes.markInconclusive("publishes failed when the run was interrupted")
 			continue
 		}
-		goes.violate("failed: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
+		goes.miss(e.starvedCall(op), "failed: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
 	}
 	if published == 0 {
 		goes.untested = "nothing was published"
 	}
 	goes.setEvidence("%d messages published to nsqds without an active fault", goes.seen)
-	goes.Observed = numbered(goes.violations, "failure")
+	goes.Observed = numbered(goes.violations+goes.starved, "failure")
 	return []*finding{goes}
 }
 

@@ -101,7 +101,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 			fresh.seen++
 			if !shown {
 				oldest.add(since)
-				fresh.violate("too stale: %s had leader contact %v earlier, but omitted %s from topic %s at %s, acknowledged %s earlier", l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
+				fresh.miss(e.starvedPast(interval{from, l.Call}, replication), "too stale: %s had leader contact %v earlier, but omitted %s from topic %s at %s, acknowledged %s earlier", l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
 			}
 		}
 	}

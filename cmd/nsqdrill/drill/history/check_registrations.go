@@ -120,7 +120,7 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 			if row.slow {
 				what = "slow: " + op.Node + " did not acknowledge"
 			}
-			f.exceed(row.slow, "%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
+			f.exceed(row.slow, e.starvedTimeout(interval{row.first.Call, op.Return}), "%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
 			delete(rows, key) // a streak that continues is reported again
 		}
 	}

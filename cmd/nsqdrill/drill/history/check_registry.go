@@ -130,7 +130,7 @@ func (e *evidence) checkPhantoms(t *topic, phantom *finding) {
 				continue
 			}
 			if p := ps.awaitingRemoval(l.Call, l.Return); p != nil && removalOf(p).late(l) {
-				phantom.exceed(true, "late removal: %s", phantomMessage(t, l, producer, ps))
+				phantom.miss(e.starvedChange(p.gone, l.Call), "late removal: %s", phantomMessage(t, l, producer, ps))
 			} else {
 				phantom.violate("phantom: %s", phantomMessage(t, l, producer, ps))
 			}

@@ -121,7 +121,7 @@ func TestSmallHistories(t *testing.T) {
 		s.Faults[0].Began = killedBy
 		return s.see("n2", true, 30, 40, "p1:1")
 	}
-	tests := slices.Concat(overlayHistories(), customHistories(), probeHistories(), refusalHistories(), lateChanges(), lostChanges(), laggingHistories(), []smallHistory{
+	tests := slices.Concat(overlayHistories(), customHistories(), probeHistories(), refusalHistories(), lateChanges(), lostChanges(), laggingHistories(), starvationHistories(), []smallHistory{
 		// Registry.
 		{"registered and listed", registered(), "registry/no-lost-registration", Holds, ""},
 		{"missing from the final lookup", quietRun().session(Register, 1, 10, 20, Done).see("n2", true, 30, 40, "p1:1").see("n3", true, 100_000, 100_010),
@@ -452,6 +452,9 @@ func TestSmallHistories(t *testing.T) {
 			}
 			if c.Status == Violated || c.Status == Missed {
 				failed[genericID(c.ID)] = true
+			}
+			if c.Status == Violated && claims(starvedThroughout(tt.run.done()))[tt.id].Status != Violated {
+				t.Errorf("a busy machine excuses the violation of %s", tt.id)
 			}
 			if c.Status == Inconclusive {
 				inconclusive[c.ID] = true

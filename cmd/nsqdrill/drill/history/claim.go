@@ -7,7 +7,7 @@ const (
 	Holds        Status = "holds"
 	Violated     Status = "violated"     // an invariant failed for another reason than slowness
 	Missed       Status = "missed"       // safe, but a performance or availability bound was exceeded
-	Inconclusive Status = "inconclusive" // too few observations, a fault without effect, a checker that ran out of time or memory
+	Inconclusive Status = "inconclusive" // too few observations, a fault without effect, a checker that ran out of time or memory, a busy machine
 	NotTested    Status = "not tested"
 )
 
@@ -28,4 +28,9 @@ type Claim struct {
 	// Narrow reports that a drill exceeded its time bound only once, by no more than the bound
 	// itself and no more than 1 s. A scheduling delay can cause this.
 	Narrow bool `json:"narrow,omitempty"`
+
+	// Starved lists the drills in which the bound was missed because other programs held the CPUs.
+	// Such misses alone make the invariant Inconclusive. The list is empty if it is also
+	// Inconclusive for another reason.
+	Starved []string `json:"starved,omitempty"`
 }

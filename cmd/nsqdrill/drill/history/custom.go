@@ -37,8 +37,6 @@ func (f *Fault) mayLoseMemory(nsqd string, t time.Duration) bool {
 // measurements. The safety invariants, the recovery and the exits of other processes remain.
 func (f *finding) limitToSafety() {
 	switch {
-	case f.ID == "faults/effective":
-		f.onlyMeasure("the intended effect of a custom fault is unknown")
 	case f.Safety, f.ID == "faults/healed", f.ID == "cluster/no-process-ends-by-itself":
 		return
 	case f.Observed != "":

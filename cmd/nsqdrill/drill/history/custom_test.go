@@ -24,6 +24,9 @@ func customHistories() []smallHistory {
 		{"custom fault kills its target", exited("n1"), "cluster/no-process-ends-by-itself", Holds, ""},
 		{"custom fault kills another member", exited("n2"), "cluster/no-process-ends-by-itself", Violated, ""},
 		{"custom fault fails a lookup", on("n1").op(2_000, 2_001, Op{Kind: Lookup, Node: "n2", Outcome: Refused}), "available/lookups", NotTested, "measured: 1 failures"},
-		{"custom fault has an unknown effect", on("n1"), "faults/effective", NotTested, ""},
+		{"custom fault has no effect", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_004), "faults/effective", NotTested, "no effect was observed"},
+		{"custom fault slows its target", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_050), "faults/effective", Holds, ""},
+		{"custom fault ends its target", exited("n1"), "faults/effective", Holds, ""},
+		{"custom fault partitions its target", on("n1").sample(2_000, Sample{Node: "n1"}), "faults/effective", Holds, ""},
 	}
 }

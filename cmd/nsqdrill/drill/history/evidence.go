@@ -21,6 +21,8 @@ type evidence struct {
 	// lateCommits is set in a copy that is used to repeat failed linearizability searches without
 	// the deadline of PENDING commands.
 	lateCommits bool
+	// starvedCommits is set in a copy that extends this deadline by the starvation before it.
+	starvedCommits bool
 
 	topics    []*topic // sorted by name; excludes the topics of real nsqds
 	sessions  map[int64]*session

@@ -50,7 +50,7 @@ func (e *evidence) expectOnEachMember(f *finding, lookups []*Op, deadline time.D
 	for _, l := range lookups {
 		f.seen++
 		if !reflects(l) {
-			f.exceed(arrivals[l.Node].late(l), "%s", describe(l))
+			f.exceed(arrivals[l.Node].late(l), e.starvedChange(deadline, l.Call), "%s", describe(l))
 		}
 	}
 }

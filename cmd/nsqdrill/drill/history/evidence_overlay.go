@@ -82,6 +82,9 @@ func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
 		return returned(op)
 	}
 	by := e.committedBy(op)
+	if e.starvedCommits && by < never {
+		by += e.starvationIn(interval{by - sessionEndDeadline, by}).lost
+	}
 	if e.lateCommits && by < never {
 		by = e.afterStalls(by, maxOverdue)
 		if n := len(t.consistent); n > 0 {

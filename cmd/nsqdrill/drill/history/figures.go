@@ -51,6 +51,13 @@ type episode struct {
 	next      time.Duration // start of the next episode, which is measured separately; never: there is none
 	oldLeader string
 	verified  bool // every fault had an observable effect
+
+	// The observations behind the episode's Figure; set by figures.
+	gaps      []interval      // the times without an acknowledged write
+	recovery  interval        // from end until writes resumed
+	elections []time.Duration // the leader changes that no machine pause explains
+	failures  []*Op           // the failed lookups that no restart or lag explains
+	lagging   []*Op           // the failed lookups that lag explains
 }
 
 // episodes groups the faults into episodes, sorted by start time.
@@ -185,6 +192,8 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		fig.LeaderChanges++
 		if e.elections(l.at-electedWithin, l.at) > 0 {
 			fig.Freezes++
+		} else {
+			ep.elections = append(ep.elections, l.at)
 		}
 		if fig.NewLeader == 0 && l.node != ep.oldLeader {
 			fig.NewLeader = l.at - ep.begin
@@ -205,10 +214,14 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		} else {
 			fig.LookupsFailed++
 			failing.addFailure(op)
-			if restarting {
+			switch {
+			case restarting:
 				fig.LookupsRestarting++
-			} else if c.lag.explains(op) {
+			case c.lag.explains(op):
 				fig.LookupsLagging++
+				ep.lagging = append(ep.lagging, op)
+			default:
+				ep.failures = append(ep.failures, op)
 			}
 		}
 	}
@@ -275,13 +288,15 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 			if until == never {
 				until = tried[len(tried)-1].Return // the history ends here
 			}
-			fig.WriteGap = max(fig.WriteGap, e.elapsedWithoutPauses(max(since, ep.begin), min(until, ep.next)))
+			ep.gaps = append(ep.gaps, interval{max(since, ep.begin), min(until, ep.next)})
 			if ep.end > 0 && since < ep.end && until > ep.end && ep.end-since > time.Second {
+				ep.recovery = interval{ep.end, until}
 				fig.Recovery = e.elapsedWithoutPauses(ep.end, until)
 			}
 		}
 		last = next
 	}
+	fig.WriteGap = e.longest(ep.gaps)
 }
 
 // tryingSince returns the earliest time between the acknowledgements at from and to at which a

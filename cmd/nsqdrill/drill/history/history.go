@@ -97,6 +97,15 @@ type Sample struct {
 	Ready     bool          `json:"ready,omitempty"`
 }
 
+// A Contention records how other programs competed for the CPUs with nsqdrill and the processes
+// that it started.
+type Contention struct {
+	From    time.Duration `json:"t0"`
+	To      time.Duration `json:"t1"`
+	Waited  time.Duration `json:"waited"`  // longest wait of one thread for a CPU; it may have begun before From
+	Foreign time.Duration `json:"foreign"` // mean time per CPU that other programs and the hypervisor used
+}
+
 // NotWell is the prefix of a Fault's Note if nsqdrill waited for the cluster to recover from
 // the fault and it did not. The prefix is stored in histories and must not change.
 const NotWell = "not well "
@@ -197,6 +206,8 @@ type Run struct {
 	Ops     []Op     // by Call
 	Samples []Sample // by At
 	Faults  []Fault  // by Begin
+
+	Contention []Contention // by From; empty if it was not measured
 }
 
 // A Header describes the configuration and environment of a Run, and how it ended.
@@ -225,6 +236,8 @@ type Header struct {
 
 	// Ran is how often each drill was started. One run of a drill may have several episodes.
 	Ran map[string]int `json:"ran,omitempty"`
+	// Starts lists the drills in the order in which they ran.
+	Starts []Start `json:"starts,omitempty"`
 
 	// Runnable is the mean number of threads that ran or waited for one of the machine's Cores.
 	// Both are 0 if unknown.
@@ -245,6 +258,12 @@ type Header struct {
 	// Ended is the reason why the run ended early or failed. The final reads may be missing.
 	Ended       string `json:"ended,omitempty"`
 	Interrupted bool   `json:"interrupted,omitempty"` // the user interrupted the run
+}
+
+// A Start is the beginning of a drill, which may prepare the cluster long before its first fault.
+type Start struct {
+	Drill string        `json:"drill"`
+	At    time.Duration `json:"t"`
 }
 
 // An Exit is an unexpected exit of a process.

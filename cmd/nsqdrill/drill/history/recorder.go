@@ -39,6 +39,7 @@ type Recorder struct {
 	sessions int64
 	ops      chunkedList[Op]
 	samples  chunkedList[Sample]
+	cpu      chunkedList[Contention]
 	faults   []Fault
 	dropped  int64
 	names    lists
@@ -120,6 +121,18 @@ func (r *Recorder) Sample(s Sample) {
 	})
 }
 
+// Contention records c, which must follow the previous one in time.
+func (r *Recorder) Contention(c Contention) {
+	r.record(line{Contention: &c}, func() bool {
+		if r.cpu.n >= maxSamples {
+			r.dropped++
+			return false
+		}
+		r.cpu.add(c)
+		return true
+	})
+}
+
 // Fault records a fault. Recording the same ID again replaces the earlier record.
 func (r *Recorder) Fault(f Fault) {
 	r.record(line{Fault: &f}, func() bool {
@@ -171,7 +184,7 @@ func (r *Recorder) Close(h Header) (*Run, error) {
 	if err != nil {
 		err = fmt.Errorf("history: %w", err)
 	}
-	run := &Run{Header: h, Ops: r.ops.all(), Samples: r.samples.all(), Faults: r.faults}
+	run := &Run{Header: h, Ops: r.ops.all(), Samples: r.samples.all(), Faults: r.faults, Contention: r.cpu.all()}
 	run.Sort()
 	return run, err
 }

@@ -25,6 +25,8 @@ type line struct {
 	Sample *Sample `json:"sample,omitempty"`
 	Fault  *Fault  `json:"fault,omitempty"`
 	Header *Header `json:"header,omitempty"`
+
+	Contention *Contention `json:"contention,omitempty"`
 }
 
 // A writer writes gzip-compressed lines. It is not safe for concurrent use.
@@ -88,7 +90,7 @@ func read(r io.Reader) (*Run, error) {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		case n == 1 && l.Schema == 0:
 			return nil, errors.New("not a history file: the first line has no schema version")
-		case len(run.Ops) > maxOps || len(run.Samples) > maxSamples:
+		case len(run.Ops) > maxOps || max(len(run.Samples), len(run.Contention)) > maxSamples:
 			return nil, fmt.Errorf("the file exceeds the limit of %d operations or %d samples", maxOps, maxSamples)
 		case l.Op != nil:
 			names.share(l.Op)
@@ -96,6 +98,8 @@ func read(r io.Reader) (*Run, error) {
 			run.Ops = append(run.Ops, *l.Op)
 		case l.Sample != nil:
 			run.Samples = append(run.Samples, *l.Sample)
+		case l.Contention != nil:
+			run.Contention = append(run.Contention, *l.Contention)
 		case l.Fault != nil:
 			run.Faults = latest(run.Faults, *l.Fault)
 		case l.Header != nil:

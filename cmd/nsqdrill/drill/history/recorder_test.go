@@ -37,6 +37,7 @@ func TestRecordedRunRoundTrips(t *testing.T) {
 		})
 	}
 	clients.Wait()
+	r.Contention(Contention{From: 1, To: 9, Waited: 3, Foreign: 4})
 	r.Fault(Fault{ID: 1, Kind: "kill", Target: "n1", Begin: 1})
 	r.Fault(Fault{ID: 2, Kind: "pause", Target: "n2,n3", Begin: 2})
 	r.Fault(Fault{ID: 1, Kind: "kill", Target: "n1", Begin: 1, End: 5, Healed: 6, Verified: true})

@@ -222,6 +222,11 @@ func cards(j *JSON, noLeader []window) []card {
 			}
 			card := card{Label: x.label, Value: "0", Note: fmt.Sprintf("of %s acknowledged", count(n))}
 			switch c.Status {
+			case history.Holds:
+				if c.Stated > 0 {
+					card.Value, card.Class = count(c.Stated), "warn"
+					card.Note = fmt.Sprintf("tolerated: deliveries from the memory of a killed nsqd; %s messages acknowledged", count(n))
+				}
 			case history.Violated:
 				card.Value, card.Class = count(len(c.Violations)), "bad"
 				if len(c.Violations) >= 20 {

@@ -39,13 +39,14 @@ const (
 //
 // A violation takes precedence over everything else, such as a checker that ran out of time. A
 // missed bound yields 2 only if safety is established. A run is inconclusive if it did not
-// finish normally, a safety invariant could not be verified, or no invariant was tested.
+// finish normally, a safety invariant could not be verified, no invariant was tested, or a busy
+// machine caused every missed bound.
 func (r *Report) ExitCode() int {
 	count := make(map[history.Status]int)
 	undecided := false // a safety invariant, or the recovery from a fault, is inconclusive
 	for _, c := range r.Claims {
 		count[c.Status]++
-		undecided = undecided || (c.Safety || c.ID == "faults/healed") && c.Status == history.Inconclusive
+		undecided = undecided || (c.Safety || c.ID == "faults/healed") && c.Status == history.Inconclusive && !starved(c)
 	}
 	switch {
 	case count[history.Violated] > 0:

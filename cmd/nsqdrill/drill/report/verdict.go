@@ -17,8 +17,21 @@ func sentence(r *Report, j *JSON) string {
 
 // ruling returns the result with the circumstances that qualify it.
 func ruling(r *Report) string {
-	parts := []string{seriesText(r), verdictText(r), repetitionText(r), overloadText(&r.Run.Header)}
+	parts := []string{seriesText(r), verdictText(r), customText(r), repetitionText(r), overloadText(&r.Run.Header)}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
+}
+
+// customText states whether the custom faults had an effect. It returns "" for other drills.
+func customText(r *Report) string {
+	i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == "faults/effective" })
+	if i < 0 || !slices.ContainsFunc(r.Run.Faults, func(f history.Fault) bool { return f.Kind == "custom" }) {
+		return ""
+	}
+	c := r.Claims[i]
+	if c.Status == history.NotTested {
+		return fmt.Sprintf("Warning: %s; check that the commands reach their targets.", oneLine(c.Evidence))
+	}
+	return fmt.Sprintf("The custom fault had an effect: %s.", oneLine(c.Observed))
 }
 
 // overloadFactor is the mean number of runnable threads per core above which a machine is
@@ -97,6 +110,8 @@ func undecided(r *Report, claims []string) string {
 		return "Interrupted: no safety violation was found before the interruption."
 	case r.Broken != "":
 		return "Inconclusive: the run did not finish normally. No safety violation was found up to that point."
+	case r.onlyStarved():
+		return starvedText(r, claims)
 	case len(claims) == 0:
 		return "Inconclusive: no invariant was tested."
 	}
@@ -104,8 +119,16 @@ func undecided(r *Report, claims []string) string {
 }
 
 // headline returns the title of c without its final period and without any details after a
-// colon.
+// colon. If a safety invariant has only missed a deadline, it names the late change instead.
 func headline(c history.Claim) string {
+	switch {
+	case c.Safety && starved(c):
+		return "late change in " + oneLine(c.ID)
+	case c.Safety && c.Status == history.Missed && len(c.Violations) > 0:
+		cause, _, _ := strings.Cut(c.Violations[0], ":")
+		return oneLine(cause + " in " + c.ID)
+	}
+
 	text := strings.TrimSuffix(oneLine(c.Title), ".")
 	if strings.HasPrefix(c.ID, "drill/") {
 		return strings.TrimSuffix(title(c), ".")

@@ -15,12 +15,15 @@ const (
 	Repetitions = 3
 	// maxNarrowMisses is the number of drills with a narrow miss that chance can explain.
 	maxNarrowMisses = 3
+	// maxRepeated limits the repeated drills. A machine that starves more of them would also starve
+	// the repetition.
+	maxRepeated = 8
 )
 
-// NarrowMisses returns the drills to repeat. It returns nil unless narrow misses (see
-// history.Claim) in a few drills are the only reason why the run did not pass.
+// NarrowMisses returns the drills to repeat. It returns nil unless narrow misses and starvation
+// (see history.Claim) in a few drills are the only reason why the run did not pass.
 func (r *Report) NarrowMisses() (drills []string) {
-	if r.ExitCode() != exitMissed {
+	if r.ExitCode() != exitMissed && !r.onlyStarved() {
 		return nil
 	}
 	for _, c := range r.Claims {
@@ -37,15 +40,32 @@ func (r *Report) NarrowMisses() (drills []string) {
 	if len(drills) > maxNarrowMisses {
 		return nil
 	}
+
+	for _, drill := range r.starvedDrills() {
+		if !slices.Contains(drills, drill) {
+			drills = append(drills, drill)
+		}
+	}
+	if len(drills) > maxRepeated {
+		return nil
+	}
 	return drills
 }
 
-// AddRepetition adds the result of repeating the drills of NarrowMisses. A narrowly missed bound
+// firstResult describes the miss for which the drills of c are repeated.
+func firstResult(c history.Claim) string {
+	if c.Narrow {
+		return "narrowly missed once"
+	}
+	return "missed on a busy machine"
+}
+
+// AddRepetition adds the result of repeating the drills of NarrowMisses. A missed bound
 // holds if the repetition finished, established safety and met the bound every time. An invariant
 // that the repetition violates is violated in r too. It must be called before r is written.
 func (r *Report) AddRepetition(again *Report) {
 	r.Claims = slices.Clone(r.Claims)
-	finished := again.ExitCode() == exitHolds || again.ExitCode() == exitMissed
+	finished := again.ExitCode() == exitHolds || again.ExitCode() == exitMissed || again.onlyStarved()
 	for _, repeated := range again.Claims {
 		i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == repeated.ID })
 		if i < 0 {
@@ -55,11 +75,14 @@ func (r *Report) AddRepetition(again *Report) {
 		case repeated.Status == history.Violated:
 			c.Status, c.Observed = history.Violated, repeated.Observed
 			c.Violations = append(slices.Clone(c.Violations), "violated in the repetition; see "+RepetitionDir+"/report.html")
-		case !c.Narrow:
+		case !c.Narrow && !starved(*c):
 		case repeated.Status == history.Holds && finished:
 			c.Status, c.Violations = history.Holds, nil
-			c.Evidence += fmt.Sprintf("; narrowly missed once, then met in %d repetitions: %s", Repetitions, repeated.Observed)
+			c.Evidence += fmt.Sprintf("; %s, then met in %d repetitions: %s", firstResult(*c), Repetitions, repeated.Observed)
 			c.Observed = "met when repeated; first run: " + c.Observed
+		case starved(*c) && repeated.Status == history.Missed:
+			c.Status, c.Observed = history.Missed, repeated.Observed
+			c.Violations = []string{"missed in the repetition: the machine does not explain it; see " + RepetitionDir + "/report.html"}
 		default:
 			c.Evidence += fmt.Sprintf("; %d repetitions did not clear the miss: %s", Repetitions, repeated.Observed)
 		}
@@ -67,7 +90,7 @@ func (r *Report) AddRepetition(again *Report) {
 	r.repeated = true
 }
 
-// repetitionText names the bounds that were narrowly missed and gives the result of their
+// repetitionText names the bounds that were repeated and gives the result of their
 // repetition. It returns "" if nothing was repeated.
 func repetitionText(r *Report) string {
 	if !r.repeated {
@@ -76,11 +99,11 @@ func repetitionText(r *Report) string {
 	var all []string
 	for _, c := range r.Claims {
 		switch {
-		case !c.Narrow:
+		case !c.Narrow && len(c.Starved) == 0:
 		case c.Status == history.Holds:
-			all = append(all, fmt.Sprintf("%s was narrowly missed once, and then met in %d repetitions", oneLine(c.ID), Repetitions))
+			all = append(all, fmt.Sprintf("%s was %s, and then met in %d repetitions", oneLine(c.ID), firstResult(c), Repetitions))
 		default:
-			all = append(all, fmt.Sprintf("%s was narrowly missed, and %d repetitions did not clear it", oneLine(c.ID), Repetitions))
+			all = append(all, fmt.Sprintf("%s was %s, and %d repetitions did not clear it", oneLine(c.ID), firstResult(c), Repetitions))
 		}
 	}
 	return fmt.Sprintf("The bound %s (see %s/report.html).", strings.Join(all, "; the bound "), RepetitionDir)

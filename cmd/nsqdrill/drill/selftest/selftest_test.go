@@ -210,8 +210,8 @@ func requireSafe(t *testing.T, normal string, copies bool) time.Duration {
 		}
 	}
 	d := drill(t, normal, normal, "", names...)
-	if d.code != 0 && d.code != 2 {
-		t.Errorf("exit code %d, want 0, or 2 on a slow machine:\n%s\n%s", d.code, d.stdout, d.stderr)
+	if d.code != 0 && d.code != 2 && !strings.Contains(d.stdout, "Inconclusive because the machine was busy") {
+		t.Errorf("exit code %d, want 0, or a missed bound on a slow machine:\n%s\n%s", d.code, d.stdout, d.stderr)
 	}
 	return d.took
 }
@@ -228,7 +228,7 @@ type drillResult struct {
 // defect d enabled.
 func drill(t *testing.T, tool, daemons string, d defect.Defect, names ...string) drillResult {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute) // includes the repetition of missed bounds
 	defer cancel()
 	out := nsqtest.DrillDir(t)
 	args := append([]string{"run", "--env=processes", "--bin-dir=" + daemons, "--out=" + out}, names...)

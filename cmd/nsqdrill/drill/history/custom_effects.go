@@ -1,0 +1,83 @@
+package history
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A target is slowed if the median duration of its calls is at least slowedFactor times, and
+// slowedBy more than, the median before the first fault.
+const (
+	slowedFactor = 3
+	slowedBy     = 10 * time.Millisecond
+)
+
+// checkCustomEffects sets the result of faults/effective for a run of custom faults. A fault
+// without an effect leaves it untested, because the cluster may be expected to hide the fault.
+func (e *evidence) checkCustomEffects(effective *finding) {
+	var all []string
+	without := 0
+	for _, f := range e.customs {
+		effects := e.effectsOf(f)
+		if len(effects) == 0 {
+			without++
+		}
+		all = append(all, effects...)
+	}
+	slices.Sort(all)
+	effective.Observed = strings.Join(slices.Compact(all), ", ")
+
+	if without > 0 {
+		effective.onlyMeasure(fmt.Sprintf("no effect was observed in %d of %s", without, numbered(len(e.customs), "custom fault")))
+	}
+}
+
+// effectsOf returns the effects that were observed during f. They may contain duplicates.
+func (e *evidence) effectsOf(f *Fault) (effects []string) {
+	if f.OldLeader != "" && e.changedLeader(f.Begin, f.lasted().to) {
+		effects = append(effects, "a leader was elected")
+	}
+	for _, x := range e.run.Header.Exits {
+		if f.hits(x.Node) && f.lasts(x.At) {
+			effects = append(effects, x.Node+" exited")
+		}
+	}
+	for _, node := range f.Targets() {
+		leaderless := func(s Sample) bool { return s.Node == node && f.lasts(s.At) && s.Answered && s.Leader == "" }
+		if e.ours && slices.ContainsFunc(e.run.Samples, leaderless) {
+			effects = append(effects, node+" had no leader")
+		}
+		for _, kind := range []Kind{Lookup, TimedWrite, Publish} {
+			if effect := e.effectOnCalls(f, node, kind); effect != "" {
+				effects = append(effects, "requests to "+node+" "+effect)
+			}
+		}
+	}
+	return effects
+}
+
+// effectOnCalls returns "failed", "were slow" or "" for the calls of one kind to node during f.
+func (e *evidence) effectOnCalls(f *Fault, node string, kind Kind) string {
+	var before, during spread
+	for i := range e.run.Ops {
+		op := &e.run.Ops[i]
+		switch {
+		case op.Node != node || op.Kind != kind:
+		case op.Return < e.customs[0].Begin:
+			before.add(op.Return - op.Call)
+		case op.Return < f.Begin || op.Call > f.lasted().to:
+		case op.Outcome != Done:
+			return "failed"
+		default:
+			during.add(e.elapsedWithoutPauses(op.Call, op.Return))
+		}
+	}
+
+	usual := before.quantile(0.5)
+	if during.quantile(0.5) >= max(slowedFactor*usual, usual+slowedBy) || during.quantile(1) >= before.quantile(1)+shortestStall {
+		return "were slow"
+	}
+	return ""
+}

@@ -1,0 +1,159 @@
+package history
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// minForeignShare is the share of the CPUs that other programs must use to delay the cluster. A
+// smaller share may be the kernel's work for the cluster's own disks.
+const minForeignShare = 0.25
+
+// A machine is saturated if saturatedShare of the time is lost, from saturationMargin before a miss
+// until saturationMargin after it. The workload then queues up, so that a delay can be any multiple
+// of the time that was lost during it.
+const (
+	saturatedShare   = 2.0 / 3
+	saturationMargin = 5 * time.Second
+)
+
+// A starvation is time that the cluster and its clients lost to other programs on the machine. See
+// "Busy machines" in docs/reference/drills.md.
+type starvation struct {
+	span  interval
+	lost  time.Duration
+	share float64 // of the CPUs, used by other programs
+	drill string  // the drill that ran at the end of span; "": the run has no drill
+}
+
+func (s *starvation) String() string {
+	return fmt.Sprintf("other programs used %.0f %% of the CPUs, and delayed the cluster by %s within %s",
+		100*s.share, seconds(s.lost), seconds(s.span.to-s.span.from))
+}
+
+// starvationIn returns the time lost in span: the wait for a CPU, multiplied by the share of other
+// programs. A daemon that sleeps does not wait for a CPU, and one that spins lowers that share.
+// Machine pauses do not count, because measured times already exclude them.
+func (e *evidence) starvationIn(span interval) starvation {
+	all := e.run.Contention
+	first, _ := slices.BinarySearchFunc(all, span.from+1, func(c Contention, t time.Duration) int { return cmp.Compare(c.To, t) })
+	var waited, foreign, covered time.Duration
+	for _, c := range all[first:] {
+		if c.From >= span.to {
+			break
+		}
+		begin := max(span.from, min(c.From, c.To-c.Waited))
+		waited += min(c.Waited, min(c.To, span.to)-begin)
+		foreign += c.Foreign
+		covered += c.To - c.From
+	}
+
+	s := starvation{span: span, share: min(1, float64(foreign)/float64(max(1, covered)))}
+	if s.share >= minForeignShare {
+		waited = min(waited, span.to-span.from) - e.frozen.during(span.from, span.to).sum()
+		s.lost = time.Duration(s.share * float64(max(0, waited)))
+		s.drill = e.drillAt(span.to)
+	}
+	return s
+}
+
+// drillAt returns the last drill that started before t, or the first drill.
+func (e *evidence) drillAt(t time.Duration) string {
+	starts := e.run.Header.Starts
+	if len(starts) == 0 {
+		return ""
+	}
+	next, _ := slices.BinarySearchFunc(starts, t, func(s Start, t time.Duration) int { return cmp.Compare(s.At, t) })
+	return starts[max(0, next-1)].Drill
+}
+
+// saturated returns the starvation around span if the machine was saturated, and otherwise nil.
+func (e *evidence) saturated(span interval) *starvation {
+	around := interval{span.from - saturationMargin, span.to + saturationMargin}
+	s := e.starvationIn(around)
+	paused := s.share * float64(e.frozen.during(around.from, around.to).sum()) // the workload also queues up in a pause
+	if s.lost == 0 || float64(s.lost)+paused < saturatedShare*float64(around.to-around.from) {
+		return nil
+	}
+	s.drill = e.drillAt(span.to)
+	return &s
+}
+
+// starvedFor returns the starvation in span if it lasted at least excess or the machine was
+// saturated, and otherwise nil.
+func (e *evidence) starvedFor(span interval, excess time.Duration) *starvation {
+	s := e.starvationIn(span)
+	if s.lost == 0 || s.lost < excess {
+		return e.saturated(span)
+	}
+	return &s
+}
+
+// starvedPast returns the starvation without which span would have been within bound, or nil.
+func (e *evidence) starvedPast(span interval, bound time.Duration) *starvation {
+	return e.starvedFor(span, e.elapsedWithoutPauses(span.from, span.to)-bound)
+}
+
+// starvedTimeout returns the starvation that explains a wait without a result, or nil. The time
+// that the wait would have needed is unknown, so half of it must have been lost.
+func (e *evidence) starvedTimeout(span interval) *starvation {
+	return e.starvedFor(span, e.elapsedWithoutPauses(span.from, span.to)/2)
+}
+
+// starvedCall returns the starvation that explains why op failed, or nil.
+func (e *evidence) starvedCall(op *Op) *starvation {
+	if op.failedFast() {
+		return e.saturated(interval{op.Call, op.Return})
+	}
+	return e.starvedTimeout(interval{op.Call, op.Return})
+}
+
+// starvedSession returns the starvation that explains the loss of s at t, or nil.
+func (e *evidence) starvedSession(s *session, t time.Duration) *starvation {
+	if s.waited < closesAfter {
+		return e.saturated(interval{t, t})
+	}
+	return e.starvedTimeout(interval{t - s.waited, t})
+}
+
+// starvedChange returns the starvation that explains why a change due by deadline was still missing
+// at t, or nil.
+func (e *evidence) starvedChange(deadline, t time.Duration) *starvation {
+	return e.starvedFor(interval{deadline - sessionEndDeadline, t}, t-deadline)
+}
+
+// starvedElection returns a starvation that can have cost the lease of the leader that was replaced
+// at t, or nil.
+func (e *evidence) starvedElection(t time.Duration) *starvation {
+	for end := t; end >= t-electedWithin; end -= electionBy / 3 {
+		if s := e.starvedFor(interval{end - 2*electionBy, end}, electionBy); s != nil {
+			return s
+		}
+	}
+	return nil
+}
+
+// starvedAtLeast returns the first starvation of failures if at least n of them have one, and
+// otherwise nil.
+func starvedAtLeast[T interval | time.Duration | *Op](n int, failures []T, explain func(T) *starvation) *starvation {
+	var first *starvation
+	for _, failure := range failures {
+		if s := explain(failure); s != nil {
+			first = cmp.Or(first, s)
+			n--
+		}
+	}
+	if n > 0 {
+		return nil
+	}
+	return first
+}
+
+// starvedOutages returns a starvation if one explains each of outages that exceeds bound, and
+// otherwise nil.
+func (e *evidence) starvedOutages(outages []interval, bound time.Duration) *starvation {
+	long := slices.DeleteFunc(slices.Clone(outages), func(i interval) bool { return e.elapsedWithoutPauses(i.from, i.to) <= bound })
+	return starvedAtLeast(len(long), long, func(i interval) *starvation { return e.starvedPast(i, bound) })
+}

@@ -1,0 +1,45 @@
+package report
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"nsqraft/cmd/nsqdrill/drill/history"
+)
+
+func starvedIn(c history.Claim, drills ...string) history.Claim {
+	c.Status, c.Starved = history.Inconclusive, drills
+	return c
+}
+
+func TestVerdictOnABusyMachine(t *testing.T) {
+	const busy = "Inconclusive because the machine was busy"
+	a := starvedIn(writes("a", "", false), "a")
+	for name, tt := range map[string]struct {
+		r, again *Report
+		repeat   string
+		code     int
+		text     string
+	}{
+		"starved":                {reportOf(a), nil, "a", exitInconclusive, busy},
+		"met when repeated":      {reportOf(a), reportOf(writes("a", history.Holds, false)), "a", exitHolds, "missed on a busy machine, and then met"},
+		"starved again":          {reportOf(a), reportOf(a), "a", exitInconclusive, busy},
+		"missed when repeated":   {reportOf(a), reportOf(writes("a", history.Missed, false)), "a", exitMissed, "did not clear it"},
+		"also a narrow miss":     {reportOf(a, writes("b", history.Missed, true)), nil, "b a", exitMissed, "b: Writes"},
+		"also a wide miss":       {reportOf(starvedIn(linearizable(""), "a"), writes("b", history.Missed, false)), nil, "", exitMissed, "b: Writes"},
+		"also a violation":       {reportOf(a, linearizable(history.Violated)), nil, "", exitViolated, "Safety is violated"},
+		"safety is unknown":      {reportOf(a, linearizable(history.Inconclusive)), nil, "", exitInconclusive, "could not be verified"},
+		"starved in many drills": {reportOf(starvedIn(a, strings.Split("abcdefghi", "")...)), nil, "", exitInconclusive, busy},
+	} {
+		if got := tt.r.NarrowMisses(); !slices.Equal(got, strings.Fields(tt.repeat)) {
+			t.Errorf("%s: repeats %q, want %q", name, got, tt.repeat)
+		}
+		if tt.again != nil {
+			tt.r.AddRepetition(tt.again)
+		}
+		if v := tt.r.document().Verdict; v.ExitCode != tt.code || !strings.Contains(v.Sentence, tt.text) {
+			t.Errorf("%s: got %+v, want exit code %d and %q", name, v, tt.code, tt.text)
+		}
+	}
+}
