@@ -29,14 +29,21 @@ func (e *evidence) checkCustomEffects(effective *finding) {
 	slices.Sort(all)
 	effective.Observed = strings.Join(slices.Compact(all), ", ")
 
-	if without > 0 {
-		effective.onlyMeasure(fmt.Sprintf("no effect was observed in %d of %s", without, numbered(len(e.customs), "custom fault")))
+	if without == 0 {
+		return
 	}
+	why := fmt.Sprintf("no effect was observed in %d of %s", without, numbered(len(e.customs), "custom fault"))
+	if e.starvedTimeout(interval{0, e.run.Header.Length}) != nil {
+		why += ", but the machine was busy enough to hide one"
+	}
+	effective.onlyMeasure(why)
 }
 
-// effectsOf returns the effects that were observed during f. They may contain duplicates.
+// effectsOf returns the effects that were observed during f, and that starvation does not explain.
+// They may contain duplicates.
 func (e *evidence) effectsOf(f *Fault) (effects []string) {
-	if f.OldLeader != "" && e.changedLeader(f.Begin, f.lasted().to) {
+	elected := func(c leaderChange) bool { return f.lasts(c.at) && e.starvedElection(c.at) == nil }
+	if f.OldLeader != "" && slices.ContainsFunc(e.leaders, elected) {
 		effects = append(effects, "a leader was elected")
 	}
 	for _, x := range e.run.Header.Exits {
@@ -45,7 +52,9 @@ func (e *evidence) effectsOf(f *Fault) (effects []string) {
 		}
 	}
 	for _, node := range f.Targets() {
-		leaderless := func(s Sample) bool { return s.Node == node && f.lasts(s.At) && s.Answered && s.Leader == "" }
+		leaderless := func(s Sample) bool {
+			return s.Node == node && f.lasts(s.At) && s.Answered && s.Leader == "" && e.starvedElection(s.At) == nil
+		}
 		if e.ours && slices.ContainsFunc(e.run.Samples, leaderless) {
 			effects = append(effects, node+" had no leader")
 		}
@@ -68,10 +77,11 @@ func (e *evidence) effectOnCalls(f *Fault, node string, kind Kind) string {
 		case op.Return < e.customs[0].Begin:
 			before.add(op.Return - op.Call)
 		case op.Return < f.Begin || op.Call > f.lasted().to:
+		case e.starvedCall(op) != nil:
 		case op.Outcome != Done:
 			return "failed"
 		default:
-			during.add(e.elapsedWithoutPauses(op.Call, op.Return))
+			during.add(e.elapsedWithoutPauses(op.Call, op.Return) - e.starvationIn(interval{op.Call, op.Return}).lost)
 		}
 	}
 

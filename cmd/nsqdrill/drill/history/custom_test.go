@@ -26,6 +26,7 @@ func customHistories() []smallHistory {
 		{"custom fault fails a lookup", on("n1").op(2_000, 2_001, Op{Kind: Lookup, Node: "n2", Outcome: Refused}), "available/lookups", NotTested, "measured: 1 failures"},
 		{"custom fault has no effect", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_004), "faults/effective", NotTested, "no effect was observed"},
 		{"custom fault slows its target", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_050), "faults/effective", Holds, ""},
+		{"busy machine fails a request during a custom fault", on("n1").contended(2_000, 4_000, 90, 90).op(2_000, 4_000, Op{Kind: Lookup, Node: "n1", Outcome: Unknown}), "faults/effective", NotTested, "no effect"},
 		{"custom fault ends its target", exited("n1"), "faults/effective", Holds, ""},
 		{"custom fault partitions its target", on("n1").sample(2_000, Sample{Node: "n1"}), "faults/effective", Holds, ""},
 	}

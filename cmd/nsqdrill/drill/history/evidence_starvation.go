@@ -34,7 +34,7 @@ func (s *starvation) String() string {
 }
 
 // starvationIn returns the time lost in span: the wait for a CPU, multiplied by the share of other
-// programs. A daemon that sleeps does not wait for a CPU, and one that spins lowers that share.
+// programs. A blocked daemon does not wait for a CPU, and a spinning daemon lowers that share.
 // Machine pauses do not count, because measured times already exclude them.
 func (e *evidence) starvationIn(span interval) starvation {
 	all := e.run.Contention
@@ -71,7 +71,7 @@ func (e *evidence) drillAt(t time.Duration) string {
 
 // saturated returns the starvation around span if the machine was saturated, and otherwise nil.
 func (e *evidence) saturated(span interval) *starvation {
-	around := interval{span.from - saturationMargin, span.to + saturationMargin}
+	around := interval{max(0, span.from-saturationMargin), min(e.run.Header.Length, span.to+saturationMargin)}
 	s := e.starvationIn(around)
 	paused := s.share * float64(e.frozen.during(around.from, around.to).sum()) // the workload also queues up in a pause
 	if s.lost == 0 || float64(s.lost)+paused < saturatedShare*float64(around.to-around.from) {
