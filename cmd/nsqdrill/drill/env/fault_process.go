@@ -110,7 +110,7 @@ func pauseProcess(ctx context.Context, p *localcluster.Process) (undo, bool, err
 		}
 		return nil
 	}
-	return resume, stopped(p.PID()) || silent(ctx, nodeOf(p)), nil
+	return resume, stopped(p.PID()) || fallsSilent(ctx, nodeOf(p)), nil
 }
 
 // wipe kills p and empties its data directory, if it has one. It returns the undo function of kill,

@@ -46,6 +46,10 @@ var (
 
 const maxStraceOutput = 4 << 10 // bytes of strace output to keep
 
+// injectedWithin is the timeout for the first affected system call. A member that is starting under
+// strace on a busy machine can need several seconds to reach it.
+const injectedWithin = 10 * time.Second
+
 // injectSyscallFault attaches strace to a process to inject m. The undo stops strace, which detaches from
 // the process.
 func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, bool, error) {
@@ -83,7 +87,7 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 	case said := <-over:
 		cmd.Wait() // strace's output is the better explanation
 		return nil, false, fmt.Errorf("strace exited: %s", strings.TrimSpace(said))
-	case <-time.After(2 * seenWithin): // the process made no such system call
+	case <-time.After(injectedWithin): // the process made no such system call
 	case <-ctx.Done():
 	}
 	return end, false, nil

@@ -151,9 +151,10 @@ func starvedAtLeast[T interval | time.Duration | *Op](n int, failures []T, expla
 	return first
 }
 
-// starvedOutages returns a starvation if one explains each of outages that exceeds bound, and
-// otherwise nil.
+// starvedOutages returns the starvation of the longest of outages if starvation explains all that
+// exceed bound, and otherwise nil.
 func (e *evidence) starvedOutages(outages []interval, bound time.Duration) *starvation {
 	long := slices.DeleteFunc(slices.Clone(outages), func(i interval) bool { return e.elapsedWithoutPauses(i.from, i.to) <= bound })
+	slices.SortFunc(long, func(a, b interval) int { return cmp.Compare(b.to-b.from, a.to-a.from) })
 	return starvedAtLeast(len(long), long, func(i interval) *starvation { return e.starvedPast(i, bound) })
 }
