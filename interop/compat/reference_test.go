@@ -230,7 +230,7 @@ func declaredMetrics(t *testing.T) (names []string) {
 }
 
 // startOptionalFeatures starts daemons that export the metrics missing from startDaemonSet:
-// certificate expiry, failed reloads, pauses, ready consumers, absences, follower lag, message replication and notifications.
+// certificate expiry, refused clients, failed reloads, pauses, ready consumers, absences, follower lag, message replication and notifications.
 func startOptionalFeatures(t *testing.T) []*daemonSet {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
@@ -280,7 +280,11 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 		t.Fatal(err)
 	}
 
+	clients := harness.StartClientFixture(t)
+	clients.ExportAllMetrics()
+
 	return []*daemonSet{
+		{http: map[string]string{"nsqlookupd": clients.Lookupd.HTTP, "nsqd": clients.NSQD.HTTP}},
 		{http: map[string]string{"nsqlookupd": members[0].HTTP, "nsqd": d.HTTP, "nsqadmin": admin}},
 		{http: map[string]string{"nsqlookupd": members[1].HTTP}},
 	}

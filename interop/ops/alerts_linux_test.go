@@ -38,6 +38,7 @@ func TestAlerts(t *testing.T) {
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
+		"credentials":  alertsOnCredentials,
 		"damage":       alertsOnDamage,
 		"reloads":      alertsOnReloads,
 		"policies":     alertsOnPolicies,

@@ -38,6 +38,8 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	harness.MustSend(t, "POST", d.HTTP, "/topic/pause?topic=paused", "")
 	harness.MustSend(t, "POST", d.HTTP, "/channel/pause?topic=paused&channel=c", "")
 	p.addTargets("nsqd", startWithUnappliedFiles(t).HTTP)
+	clients := harness.StartClientFixture(t)
+	p.addTargets("nsqd", clients.NSQD.HTTP)
 	killed := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
 	killed.Publish("stranded", "x")
 	harness.Eventually(t, harness.ReadyTimeout, "the topic is registered", func() error {
@@ -58,6 +60,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 		for topic := range trouble { // a rate needs activity between two scrapes
 			d.Publish(topic, "x")
 		}
+		clients.ExportAllMetrics()
 		time.Sleep(20 * time.Millisecond)
 		harness.Request("GET", c.Nodes[0].HTTP, "/lookup?topic=late", "")
 	}
