@@ -66,7 +66,7 @@ func newSilenceSubjectCommand(p *program) *cobra.Command {
 			"for an nsqd, and requires an expiry or a limit.\n\n" +
 			"SUBJECT is the subject of a problem in nsqctl status, such as \"nsqd\n" +
 			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
-			"lookup1:4161\" or \"cluster\".",
+			"lookup1:4161\" or \"cluster\". Quote a client's subject: 'client shop'.",
 		Example: examples(
 			"nsqctl silence channel orders/archive --for=2h --reason='consumer upgrade'",
 			"nsqctl silence channel orders/nightly --for=0 --max-age=26h",
@@ -115,7 +115,8 @@ func newSilenceSubjectCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// subjectKinds are the first words of health.Problem.Subject.
+// subjectKinds are the first words of health.Problem.Subject. "client" is omitted, because the two
+// arguments "client NAME" are a released way to name a channel of the topic client.
 var subjectKinds = []string{"channel", "topic", "nsqd", "nsqds", "nsqlookupd", "cluster"}
 
 // subjectArgument returns the subject that args and --channel name, in the spelling of
