@@ -61,9 +61,10 @@ add() {
 # variables that make nsqctl present IDENTITY.pem.
 add_credentials() {
     local archive=$1 identity=$2 file
-    # Without this entry, the directory's mode would depend on the umask at extraction.
-    mkdir -p "$work/etc/nsq"
-    tar -rf "$work/config/$archive.tar" -C "$work" --owner=root:0 --group=root:0 --mode=755 --no-recursion etc/nsq
+    # Without this entry, the directory's mode would depend on the umask at extraction. It is made
+    # from an existing directory, because on fuse-overlayfs a new one changes while tar reads it.
+    tar -rf "$work/config/$archive.tar" -C "$templates" --owner=root:0 --group=root:0 --mode=755 \
+        --no-recursion --transform='s,.*,etc/nsq,' .
     for file in "${@:3}"; do
         add "$archive" nsq "etc/nsq/$file" <"$tls/$file"
     done

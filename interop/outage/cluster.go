@@ -92,6 +92,8 @@ func (c *cluster) setUpApplicationHost() error {
 		cat "$dir/tls/app.pem" "$dir/tls/app.key" >/etc/haproxy/nsq-client.pem
 		echo '127.0.0.1 localhost' >"$dir/hosts"
 		mount --bind "$dir/hosts" /etc/hosts
+		echo 'nameserver 127.0.0.1' >"$dir/resolv.conf"
+		mount --bind "$dir/resolv.conf" /etc/resolv.conf
 		ip link set lo up
 		ip link add site type bridge
 		ip addr add "$3" dev site

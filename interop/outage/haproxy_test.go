@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -72,17 +73,20 @@ func startProxy(t *testing.T, file, name string) *proxy {
 
 	edits := []string{"user haproxy", "", "group haproxy", "", proxyTCP, p.tcp, proxyHTTP, p.http,
 		"/etc/haproxy/nsq-ca.pem", cert, "/etc/haproxy/nsq-client.pem", harness.WriteFile(t, "client.pem", read(t, cert)+read(t, key)),
-		"port 4151", "port " + harness.PortOf(p.nsqd.HTTP),
+		"port 4151", "port " + harness.PortOf(p.nsqd.HTTP), "port 4152", "port " + harness.PortOf(https),
+		"parse-resolv-conf", "nameserver unused " + harness.FreeAddr(t),
 		"queue1.example.com:4150", p.nsqd.TCP, "queue1.example.com:4151", p.nsqd.HTTP, "queue1.example.com:4152", https}
 	absent := harness.FreeAddr(t)
 	for _, server := range []string{"queue2.example.com", "queue3.example.com"} {
-		edits = append(edits, server+":4150", absent+" port "+harness.PortOf(absent), server+":4151", absent, server+":4152", absent)
+		edits = append(edits, server+":4150", absent, server+":4151", absent, server+":4152", absent)
 	}
 	edited := strings.NewReplacer(edits...).Replace(read(t, proxyConfigs+file))
 	p.Process = harness.NewProcess(t, "haproxy", "haproxy", "-dW", "-f", harness.WriteFile(t, file, edited)) // -dW: a warning is fatal
 	p.MustStart()
 	for _, server := range []string{"queue2", "queue3"} {
-		harness.Eventually(t, limit, "HAProxy removes "+server, p.Logs("nsqd-http/"+server+" is DOWN", 0))
+		for _, list := range []string{"nsqd-tcp/", "nsqd-http/"} {
+			harness.Eventually(t, limit, "HAProxy removes "+list+server, p.Logs(list+server+" is DOWN", 0))
+		}
 	}
 	return p
 }
@@ -90,7 +94,7 @@ func startProxy(t *testing.T, file, name string) *proxy {
 func forEachConfig(t *testing.T, test func(*testing.T, *proxy)) {
 	t.Parallel()
 	for _, file := range []string{plainConfig, tlsConfig} {
-		t.Run(file, func(t *testing.T) { test(t, startProxy(t, file, "queue1.example.com")) })
+		t.Run(file, func(t *testing.T) { test(t, startProxy(t, file, "queue1")) })
 	}
 }
 
@@ -173,7 +177,7 @@ func TestHAProxyClosesConnectionsToAFrozenNSQD(t *testing.T) {
 }
 
 func TestHAProxyRemovesADrainingNSQD(t *testing.T) {
-	p := startProxy(t, plainConfig, "queue1.example.com")
+	p := startProxy(t, plainConfig, "queue1")
 	consumer, err := harness.DialV2(p.nsqd.TCP)
 	must(t, err)
 	defer consumer.Close()
@@ -187,7 +191,7 @@ func TestHAProxyRemovesADrainingNSQD(t *testing.T) {
 }
 
 func TestHAProxyWithAViewerCertificateRequiresAToken(t *testing.T) {
-	p := startProxy(t, tlsConfig, "queue1.example.com")
+	p := startProxy(t, tlsConfig, "queue1")
 	must(t, p.expect("POST /pub?topic=orders", "", http.StatusForbidden, "publisher"))
 }
 
@@ -196,10 +200,10 @@ func TestHAProxyRejectsTheCertificateOfAnotherHost(t *testing.T) {
 	must(t, p.expect("POST /pub?topic=orders", adminToken, http.StatusServiceUnavailable, ""))
 }
 
-func TestHAProxyConfigurationsDifferOnlyInTheHTTPServers(t *testing.T) {
+func TestHAProxyConfigurationsDifferOnlyInTLS(t *testing.T) {
+	onlyTLS := regexp.MustCompile(`(?m)^ *#.*\n|^.*\bssl\b.*\n| verifyhost \w+`)
 	shared := func(file string) string {
-		text := read(t, proxyConfigs+file)
-		return text[strings.Index(text, "\nglobal\n"):strings.Index(text, "http-request deny")]
+		return strings.ReplaceAll(onlyTLS.ReplaceAllString(read(t, proxyConfigs+file), ""), ":4152", ":4151")
 	}
 	if shared(plainConfig) != shared(tlsConfig) {
 		t.Errorf("%s and %s have different settings; change both", plainConfig, tlsConfig)

@@ -5,5 +5,5 @@
 //
 // The tests need Linux, root, HAProxy and Prometheus. Each one runs in private network, mount and
 // PID namespaces, so it neither changes the machine nor leaves a process behind.
-// Names are resolved by /etc/hosts.
+// Names are resolved by /etc/hosts, unless a test starts its own DNS server.
 package production

@@ -41,12 +41,16 @@ func isolated(t *testing.T, scenario func(*site)) {
 	t.Parallel()
 	self, err := os.Executable()
 	must(t, err)
+	var timeout time.Duration
+	if deadline, ok := t.Deadline(); ok { // the copy times out first, so that its stacks are printed
+		timeout = time.Until(deadline) * 19 / 20
+	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
-		self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=9m")
+		self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout="+timeout.String())
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), insideVariable+"=1"), host.DieWithParent()
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	must(t, err)
+	cmd.Stdout = t.Output()
+	cmd.Stderr = cmd.Stdout
+	must(t, cmd.Run())
 }
 
 func must(t *testing.T, err error) {
@@ -57,7 +61,8 @@ func must(t *testing.T, err error) {
 }
 
 // machineNames lists the names of each machine. Its address is 10.0.0.1 plus its index. A member
-// and an nsqd share each of the first three.
+// and an nsqd share each of the first three. The machine app1 instead shares the network of the test
+// process, whose clients can therefore use its HAProxy.
 var machineNames = [][]string{
 	{"lookup1", "queue1", "nsq1"}, {"lookup2", "queue2", "nsq2"}, {"lookup3", "queue3", "nsq3"}, {"lookup4"}, {"admin"}, {"app1"},
 }
@@ -153,12 +158,18 @@ func (s *site) addMachine(number int, names []string) {
 			must(s.t, os.Symlink(m.root, filepath.Join(s.dir, name)))
 		}
 	}
-	m.holder = &host.Process{Name: names[0], Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--net", "--mount", "--uts", "bash", "-ec", `
+	s.write(names[0]+"/etc/nsswitch.conf", "hosts: files dns\n")
+	s.write(names[0]+"/etc/resolv.conf", "nameserver 127.0.0.1\n")
+	m.holder = &host.Process{Name: names[0], Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--mount", "--uts", "bash", "-ec", `
 		mkdir -p "$0"/etc/{default,haproxy,prometheus} "$0/lib" "$0/root" && cp /etc/hosts "$0/etc/" && chmod -R a+rX "$0"
 		echo "$1" > /proc/sys/kernel/hostname
 		mount --bind "$2" /usr/local/bin && mount --bind "$0/../share" /usr/share
 		mount --bind "$0/lib" /var/lib && mount --bind "$0/root" /root && mount --bind "$0/etc" /etc
 		echo ready && exec sleep infinity`, m.root, names[0], harness.NSQRaftBin("")}}
+	ownNetwork := names[0] != "app1"
+	if ownNetwork {
+		m.holder.Args = append([]string{"--net"}, m.holder.Args...)
+	}
 	must(s.t, m.holder.Start())
 	s.t.Cleanup(m.close)
 	s.write(names[0]+"/pid", fmt.Sprint(m.holder.PID()))
@@ -168,8 +179,17 @@ func (s *site) addMachine(number int, names []string) {
 		}
 		return nil
 	})
+	if !ownNetwork {
+		return
+	}
 	s.shell(fmt.Sprintf("ip link add to%d type veth peer name eth0 netns %d && ip link set to%[1]d master site up", number, m.holder.PID()))
 	m.run(fmt.Sprintf("ip link set lo up && ip addr add 10.0.0.%d/24 dev eth0 && ip link set eth0 up", number))
+}
+
+// iptables changes the firewall of m. It runs outside m's /etc, which lacks the link to the program.
+func (m *machine) iptables(arguments string) {
+	m.t.Helper()
+	m.shell(fmt.Sprintf("nsenter --target=%d --net iptables -w %s", m.holder.PID(), arguments))
 }
 
 func (m *machine) close() {

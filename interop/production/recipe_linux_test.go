@@ -49,13 +49,17 @@ func TestRecipeHasAtMost20Commands(t *testing.T) {
 	}
 }
 
-// TestRecipeSurvivesAHostFailure runs the recipe as written, and then uses each feature that it sets up.
-func TestRecipeSurvivesAHostFailure(t *testing.T) {
+func requireDebianServices(t *testing.T) {
 	for program := range debianServices {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(err)
 		}
 	}
+}
+
+// TestRecipeSurvivesAHostFailure runs the recipe as written, and then uses each feature that it sets up.
+func TestRecipeSurvivesAHostFailure(t *testing.T) {
+	requireDebianServices(t)
 	isolated(t, func(s *site) {
 		for n := 1; n <= 3; n++ { // doctor would report the latency of a disk that other tests share
 			s.machines[fmt.Sprint("nsq", n)].run("mount -t tmpfs -o size=16G,mode=755 data /var/lib")

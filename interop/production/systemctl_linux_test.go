@@ -94,7 +94,9 @@ func stopService(service *host.Process) error {
 
 // debianServices holds the scripts that start other programs with the users and paths of Debian's units.
 var debianServices = map[string]string{
-	"haproxy": "exec haproxy -db -f /etc/haproxy/haproxy.cfg",
+	// Debian's unit accepts an exit by SIGTERM. Without the pipe, HAProxy would clear O_APPEND of its log.
+	"haproxy": `haproxy -db -f /etc/haproxy/haproxy.cfg > >(cat) 2>&1 &
+		trap 'kill $!; wait; exit 0' TERM; wait $!`,
 	"prometheus": `install -d -o prometheus /var/lib/prometheus; cd /
 		exec setpriv --reuid=prometheus --regid=prometheus --clear-groups prometheus --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/var/lib/prometheus`,
 }
