@@ -5,6 +5,7 @@
 #   tls/     the CA, the certificates and their roles
 #   config/  an archive of files in /etc for each HOST, admin.tar and app.tar
 #
+# app.tar has the certificate app, which may use every topic. application.sh creates restricted ones.
 # The archives have the configuration files that are installed beside this script. In those files,
 # lookup1.example.com and queue1.example.com stand for HOST1, and N for the host's own number.
 # The script requires nsqctl and the GNU tools.
@@ -75,11 +76,12 @@ add_credentials() {
 }
 
 pki init
-echo 'anonymous = "viewer"' >"$tls/users.toml" # go-nsq presents no certificate for lookups
+echo 'enforce_topic_permissions = true' >"$tls/users.toml"
+echo 'anonymous = "viewer"' >>"$tls/users.toml" # go-nsq presents no certificate for lookups
 pki issue operator --role=admin
 pki issue nsqadmin --role=admin
 pki issue prometheus --role=viewer
-pki issue app --role=publisher
+pki issue app --publish='*' --subscribe='*'
 for n in 1 2 3; do
     # Publishers reach an nsqd through HAProxy, at 127.0.0.1.
     pki issue "queue$n" "${hosts[n - 1]}" 127.0.0.1 --role=nsqd

@@ -15,7 +15,9 @@ const (
 	// recipeFiles are the files of share/nsqraft/production. deploy/package/test-files.sh checks
 	// that directory in the packages.
 	recipeFiles = "../deploy/production/* ../deploy/haproxy/haproxy-tls.cfg ../deploy/watching/alerts.yaml"
-	packageFile = "nsqraft-0-linux-amd64.deb"
+	// applicationSection is the only section with commands that is not a step of the recipe.
+	applicationSection = "Add an application"
+	packageFile        = "nsqraft-0-linux-amd64.deb"
 )
 
 var recipeSteps = []string{
@@ -28,7 +30,7 @@ func TestRecipeHasAtMost20Commands(t *testing.T) {
 	s := &site{t: t}
 	hostLoop := regexp.MustCompile(`^\w+# for host in \$\w+; do\n`)
 	separator := regexp.MustCompile(`&&|\|\|?|;|\n|\$\(`)
-	blocks, commands := 0, 0
+	blocks, commands := len(s.blocks(recipePage, applicationSection)), 0
 	for _, step := range recipeSteps {
 		for _, b := range s.blocks(recipePage, step) {
 			blocks++
@@ -83,6 +85,7 @@ func TestRecipeSurvivesAHostFailure(t *testing.T) {
 		alertsAreQuiet(s)
 		failingMessageIsRedriven(s)
 		keysArePrivate(s)
+		applicationsHaveTheirOwnTopics(s)
 	})
 }
 
@@ -125,6 +128,31 @@ func failingMessageIsRedriven(s *site) {
 	member.expect(true, []expectation{{redrive, "1 message"}, {"nsqctl peek orders billing", "poison"}})
 }
 
+// applicationsHaveTheirOwnTopics adds an application, and tries each certificate on the topic orders.
+func applicationsHaveTheirOwnTopics(s *site) {
+	s.follow(recipePage, applicationSection)
+	admin := s.machines["admin"]
+	tail := func(name string) string {
+		return "timeout 5 nsq_tail -n 1 --topic=orders --channel=billing --nsqd-tcp-address=nsq{1,2,3}.example.com:4150 " +
+			fmt.Sprintf(`--consumer-opt={tls_v1\,true,tls_root_ca_file\,tls/ca.pem,tls_cert\,tls/%s.pem,tls_key\,tls/%[1]s.key}`, name)
+	}
+	admin.await(tail("shop"), "E_UNAUTHORIZED")
+	admin.await(tail("prometheus"), "E_UNAUTHORIZED")
+	admin.await(tail("billing"), "(?m)^poison$")
+
+	for name, allowed := range map[string]bool{"shop": true, "app": true, "billing": false, "prometheus": false} {
+		producer := s.proxiedProducer(s.clientTLS("tls/ca.pem", "tls/"+name))
+		if err := producer.Publish(topic, []byte("hello")); (err == nil) != allowed {
+			s.t.Errorf("a TCP publish of %s returned %v; want success %t", name, err, allowed)
+		}
+		producer.Stop()
+	}
+	s.machines["app1"].expect(true, []expectation{
+		{"curl -sd hello " + proxyHTTP + "/pub?topic=orders", "^OK$"},
+		{"curl -sd hello " + proxyHTTP + "/pub?topic=payments", "FORBIDDEN.*shop"},
+	})
+}
+
 // keysArePrivate checks that each host has only its own keys, and that only their users can read them.
 func keysArePrivate(s *site) {
 	for name, want := range map[string]string{
@@ -135,6 +163,30 @@ func keysArePrivate(s *site) {
 		s.machines[name].expect(true, []expectation{{"grep -rl 'PRIVATE KEY' /etc | sort | xargs stat -c '%n %U %a'", "^" + want + "$"}})
 	}
 	s.machines["admin"].expect(true, []expectation{{"stat -c %a tls config", "^700\n700\n$"}})
+}
+
+func TestApplicationScriptIsRepeatableAndRefusesBadInput(t *testing.T) {
+	isolated(t, func(s *site) {
+		const application = "/usr/share/nsqraft/production/application.sh "
+		admin := s.machines["admin"]
+		admin.expect(false, []expectation{{application + "shop", "in which configure.sh ran"}})
+		admin.run("/usr/share/nsqraft/production/configure.sh a.test b.test c.test && mkdir before && cp -r tls config before/")
+		admin.expect(false, []expectation{
+			{application, "usage"},
+			{application + "shop --role=admin", "unexpected argument"},
+			{application + "a.test", "not a name"},
+			{application + "operator --publish=orders", "already has role admin"},
+			{application + "ca --publish=orders", "ca"},
+			{application + "shop --publish=orders!", "orders!"},
+		})
+		admin.expect(true, []expectation{
+			{"diff -r before/tls tls && diff -r before/config config && ls -A", "^before\nconfig\ntls\n$"},
+			{application + "shop --publish=orders --subscribe=payments && cat tls/shop.{pem,key} >first.pem", "app-shop.tar"},
+			{application + "shop --publish='logs.*' && tar -xOf config/app-shop.tar etc/haproxy/nsq-client.pem | cmp first.pem", ""},
+			{"tar -xOf config/b.test.tar etc/nsq/users.toml | cmp tls/users.toml && cat tls/users.toml", `(?s)^enforce_topic_permissions = true.*"logs\.\*"`},
+			{"grep -c payments tls/users.toml && ! grep orders tls/users.toml", "^1\n$"},
+		})
+	})
 }
 
 func TestConfigureRefusesBadInput(t *testing.T) {
