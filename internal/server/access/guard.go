@@ -154,7 +154,12 @@ func (g *Guard) Check(c Credentials, required Role) error {
 	case role == Public:
 		return errors.New("a token or a client certificate is required")
 	}
-	return fmt.Errorf("role %s is required, but %s has role %s", required, name, role)
+
+	err := fmt.Errorf("role %s is required, but %s has role %s", required, name, role)
+	if _, _, ok := users.ByToken(c.Token); !ok && c.Token != "" { // the certificate may be a proxy's
+		return fmt.Errorf("%w, and the token is unknown", err)
+	}
+	return err
 }
 
 func errUnknownCertificate(c *x509.Certificate) error {

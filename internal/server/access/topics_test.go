@@ -110,3 +110,14 @@ func TestTopicCheckerFollowsRandomReloads(t *testing.T) {
 		}
 	}
 }
+
+func TestDenialNamesAnUnknownTokenBehindAProxy(t *testing.T) {
+	g, err := topicGuard(t, enforce+"[users.proxy]\ncertificate = 'proxy'\nrole = 'viewer'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "role publisher is required, but proxy has role viewer, and the token is unknown"
+	if err := g.Check(Credentials{"mistyped", &x509.Certificate{DNSNames: []string{"proxy"}}}, Publisher); err == nil || err.Error() != want {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}

@@ -17,7 +17,7 @@ type statement struct {
 }
 
 // statements splits a valid TOML file. A statement ends at the first line with which it parses, so
-// the parser decides what belongs to a string or an array.
+// multi-line strings and arrays stay whole.
 func statements(text string) (all []statement) {
 	pending := ""
 	for line := range strings.Lines(text) {
