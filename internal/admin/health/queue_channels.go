@@ -268,6 +268,9 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		if d.HungConsumers > 0 {
 			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s", d.HungConsumers, format.Count(d.Consumers, "consumer"), d.HungConsumer)
 		}
+		if d.LateAnswers > 0 {
+			p.Why += "; " + format.Count(d.LateAnswers, "response") + " (FIN or REQ) arrived after the timeout"
+		}
 		if d.Discarding() {
 			p.Why += "; " + s.loss(c)
 		}

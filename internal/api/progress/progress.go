@@ -83,10 +83,12 @@ type Channel struct {
 	// subscribing, until Window passes without any. AbandonsFor is the time since the first.
 	Abandons    int     `json:"abandon_count,omitempty"`
 	AbandonsFor float64 `json:"abandon_seconds,omitempty"`
-	// HungConsumers counts the connected consumers that finished nothing during a whole message timeout
-	// or since. HungConsumer is the address of one of them.
+	// HungConsumers counts the connected consumers that finished nothing during a whole message timeout,
+	// and nothing in time since. HungConsumer is the address of one of them. LateAnswers counts their FINs and
+	// REQs that arrived after a timeout.
 	HungConsumers int    `json:"hung_consumers,omitempty"`
 	HungConsumer  string `json:"hung_consumer,omitempty"`
+	LateAnswers   int    `json:"late_answers,omitempty"`
 
 	// Growth is the sustained growth of the backlog in messages per second, and GrowingFor its duration.
 	// Both are 0 from the time that the backlog shrinks. Bursts that consumers work off do not count.

@@ -303,6 +303,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		m, err := c.inFlightLocked(co, id)
 		if err != nil {
 			co.noteLateAnswer()
+			co.timeliness.answeredLate(now)
 			failed(id, err)
 			continue
 		}
@@ -314,6 +315,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		c.backlog.doneLocked(m)
 		co.finished++
 		co.lastFinish = now
+		co.timeliness.finished(m.Attempts)
 		meter.Finished(time.Duration(now), 1, m.Attempts)
 		c.finished++
 		if c.latency != nil {
@@ -333,6 +335,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	m, err := c.inFlightLocked(co, id)
 	if err != nil {
 		co.noteLateAnswer()
+		co.timeliness.answeredLate(c.env.clock())
 		return err
 	}
 

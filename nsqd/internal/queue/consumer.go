@@ -86,7 +86,8 @@ type Consumer struct {
 	evidence
 
 	delivered, finished, requeued uint64
-	lastFinish, hungAt            int64 // by queueEnv.clock; 0 for never; see hung
+	lastFinish                    int64 // by queueEnv.clock; 0 for never
+	timeliness                    timeliness
 }
 
 // SetReady sets how many messages the consumer may have in flight.

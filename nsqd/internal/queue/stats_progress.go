@@ -78,9 +78,7 @@ func (c *Channel) noteDepartureLocked(co *Consumer) {
 func (c *Channel) noteTimeoutLocked(m *Message, now int64) {
 	c.meterAtLocked(now, 0).Failed(time.Duration(now), 0, 1, m.Attempts)
 	c.backlog.retries.failed(m)
-	if m.consumer.lastFinish <= m.sent {
-		m.consumer.hungAt = now
-	}
+	m.consumer.timeliness.timedOut(now, m.consumer.lastFinish <= m.sent)
 }
 
 // noteDroppedLocked counts n messages that leave the channel without being finished.
@@ -89,12 +87,6 @@ func (c *Channel) noteDroppedLocked(n int) {
 		c.dropped += uint64(n)
 		c.meterAtLocked(c.env.clock(), 0).Dropped(n)
 	}
-}
-
-// hung reports whether the consumer recently let a message time out, and has finished nothing since
-// that message was sent. A consumer that takes no more messages does no harm.
-func (co *Consumer) hung(now int64) bool {
-	return co.ready+co.inFlight > 0 && co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
 }
 
 // measureLocked returns the channel's measurements. inTopic is the result of dueSince for its topic.
@@ -134,6 +126,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 		}
 		if co.hung(now) {
 			p.HungConsumers++
+			p.LateAnswers += co.timeliness.late
 			if p.HungConsumers == 1 && co.describe != nil {
 				p.HungConsumer = co.describe().RemoteAddress
 			}
