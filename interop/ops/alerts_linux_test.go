@@ -46,6 +46,9 @@ func TestAlerts(t *testing.T) {
 		"size limits":  alertsOnSizeLimits,
 		"copies":       alertsOnCopies,
 		"hung disk":    alertsOnHungDisk,
+		"no replica":   alertsOnMissingReplica,
+		"one full":     alertsOnStuckPublisher,
+		"hung primary": alertsOnHungPrimary,
 		"reboot":       alertsOnReboot,
 		"disks":        alertsOnDisks,
 	}

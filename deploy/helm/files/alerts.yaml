@@ -198,6 +198,23 @@ groups:
           description: >-
             A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
 
+      - record: nsq:topic_publishers_stuck # other nsqds have room, but receive no publishes
+        expr: |
+          max by (job, topic) (nsqd_topic_publishes_failing == 1 unless on (job, instance) nsqd_draining == 1)
+            and on (job, topic) (nsqd_topic_refusing_publishes == 0 unless on (job, instance) nsqd_draining == 1)
+            unless on (job, topic) (nsqd_topic_messages_total > 0
+              unless nsqd_topic_messages_total == nsqd_topic_messages_total offset 1m
+              unless nsqd_topic_refusing_publishes == 1)
+            unless on (job, topic) nsqd_policy_dead_letter_topic
+
+      - alert: NSQTopicRefusesPublishes
+        expr: nsq:topic_publishers_stuck
+        labels: {severity: down, problem: queue-full, cause: publishers}
+        annotations:
+          summary: All publishes to topic {{ $labels.topic }} fail.
+          description: >-
+            The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
+
       - alert: NSQDGone # the last condition covers removed targets if no scraped nsqlookupd records absences
         expr: |
           (max by (job, instance) (nsq:nsqd_state{state="stranded"}) > 0
@@ -260,9 +277,18 @@ groups:
         labels: {severity: degraded, problem: disk-hung}
         annotations: *hung
 
+      - alert: NSQDRefusesAllPublishes # also when a proxy sends it no more publishes; a new replica is found sooner
+        expr: nsqd_publish_ready == 0 unless nsqd_draining == 1 unless nsqd_healthy == 0
+        for: 30s
+        labels: {severity: down, problem: publishes-refused, reason: not_replicated, cause: not-ready}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is refusing publishes. It runs with --copies-required=2, and no replica has all of its messages.
+          description: Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica.
+
       - alert: NSQDRefusesAllPublishes
         expr: |
           nsqd_publishes_failing == 2
+            unless (nsqd_publishes_failing{reason="not_replicated"} and on (job, instance) nsqd_publish_ready == 0)
             unless on (job, instance) (nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0)
             unless (nsqd_publishes_failing{reason="write_failed"} and on (job, instance) (nsqd_healthy == 0 or nsqd_disk_free_bytes < 107374182.4))
         labels: {severity: down, problem: publishes-refused}
@@ -376,8 +402,16 @@ groups:
 
   - name: nsq-channels
     rules:
+      - record: nsq:nsqd_left_to_replica # its queues still list the messages, and NSQDDiskHung reports it
+        expr: nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0 and nsqd_copies_complete == 0
+
+      - record: nsq:channel_not_ready
+        expr: nsqd_channel_problem{kind="not-ready"} unless on (job, instance) nsq:nsqd_left_to_replica
+
       - record: nsq:channel_waiting_messages # a topic keeps the messages of a channel that was copied from the registry
-        expr: nsqd_channel_depth_messages + ignoring (channel) group_left nsqd_topic_depth_messages * (1 - nsqd_topic_paused)
+        expr: |
+          nsqd_channel_depth_messages + ignoring (channel) group_left nsqd_topic_depth_messages * (1 - nsqd_topic_paused)
+            unless on (job, instance) nsq:nsqd_left_to_replica
 
       - alert: NSQTopicWithoutChannel
         expr: |
@@ -460,7 +494,7 @@ groups:
 
       - alert: NSQConsumersTakeNothing
         expr: |
-          max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+          max by (job, topic, channel) (nsq:channel_not_ready)
             unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck"}
             unless (count by (job, topic, channel) (nsqd_channel_consumers) > 1
               and on (job, topic, channel) nsqd_channel_condition{kind="receiving"})
@@ -485,7 +519,7 @@ groups:
 
       - alert: NSQConsumersTakeNothing
         expr: |
-          max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+          max by (job, topic, channel) (nsq:channel_not_ready)
             and (count by (job, topic, channel) (nsqd_channel_consumers) > 1
               and on (job, topic, channel) nsqd_channel_condition{kind="receiving"})
             unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck|grows|delayed"}
@@ -570,6 +604,7 @@ groups:
       - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires; version 0.6.0 exports only nsqd_policy_full
         expr: |
           max by (job, topic, channel) (nsqd_policy_full == 1 or nsqd_policy_problem{kind="queue-full"} == 1)
+          unless on (job, topic) nsq:topic_publishers_stuck
           unless on (job, topic) (
             count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
               == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)

@@ -74,7 +74,7 @@ func (n *Node) DataID() string {
 	if n.Copies != nil {
 		return n.Copies.ID
 	}
-	return ""
+	return n.recordedID
 }
 
 // Is reports whether n is the nsqd with that data directory ID and HTTP address. The address decides

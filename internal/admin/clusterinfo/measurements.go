@@ -1,7 +1,6 @@
 package clusterinfo
 
 import (
-	"slices"
 	"time"
 
 	"nsqraft/internal/api/cluster"
@@ -66,27 +65,6 @@ func (c *Channel) Delay() (delay time.Duration) {
 		}
 	}
 	return delay
-}
-
-// withoutObsolete returns nodes without the last known values that are certainly wrong by now. An nsqd
-// that has exited has no consumers, and after a failover its messages are counted on the replica. It
-// does not modify its arguments.
-func withoutObsolete(nodes []*Node, c *Cluster) []*Node {
-	nodes = slices.Clone(nodes)
-	for i, n := range nodes {
-		if n.GoneSince.IsZero() || !n.Stale() || n.Stats == nil {
-			continue
-		}
-		gone := *n
-		gone.Clients = 0
-		at := func(r cluster.Copy) bool { return r.NSQD == n.Address }
-		gone.failedOver = c != nil && slices.ContainsFunc(c.Taken, at) && !slices.ContainsFunc(c.Kept, at)
-		if gone.failedOver {
-			gone.Depth, gone.InFlight = 0, 0
-		}
-		nodes[i] = &gone
-	}
-	return nodes
 }
 
 // consumers returns the number of consumers of a channel on n.

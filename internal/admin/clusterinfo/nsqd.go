@@ -72,6 +72,7 @@ type TopicStats struct {
 	BackendDepth int64           `json:"backend_depth"`
 	MessageCount int64           `json:"message_count"`
 	MessageBytes int64           `json:"message_bytes"`
+	LastPublish  int64           `json:"last_publish_ts,omitempty"` // in Unix seconds; 0 if there was none, or if it is not reported
 	Paused       bool            `json:"paused"`
 	PausedTime   int64           `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none, or if it is not reported
 	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`

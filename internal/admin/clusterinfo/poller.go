@@ -178,6 +178,7 @@ func (p *Poller) update(now time.Time) {
 	p.reconcile(now)
 	s := p.snapshot(now)
 	next := &published{view: NewView(s.at, s.lookupds, s.nodes), generation: s.generation, superseded: make(chan struct{})}
+	p.rememberFailovers(next.view)
 	close(p.published.Swap(next).superseded)
 }
 

@@ -317,7 +317,8 @@ type nodePoll struct {
 	gauges      gauges
 	enforcement Enforcement
 	goneSince   time.Time
-	listed      *listed // nil if no nsqlookupd has ever listed it
+	failover    *cluster.Copy // see rememberFailovers
+	listed      *listed       // nil if no nsqlookupd has ever listed it
 }
 
 // A nodeResponse holds an nsqd's responses from one round.
@@ -363,7 +364,7 @@ func (n *nodePoll) tcpAddress() string {
 // none, and sets the state to Draining if the nsqd is draining. Poller.mu must be held.
 func (n *nodePoll) apply(a nodeResponse) {
 	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
-	n.enforcement = a.enforcement
+	n.enforcement, n.failover = a.enforcement, nil
 	if a.self != nil {
 		n.self = a.self
 	}

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
 	"nsqraft/internal/admin/format"
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/ctxtime"
 )
@@ -93,11 +91,4 @@ func (c *Client) redriveOnce(ctx context.Context, nsqd string, r Redrive, queue 
 		return batch, invalid(fmt.Errorf("it reports %d moved messages for a limit of %d", batch.Moved, limit))
 	}
 	return batch, messagesError(err)
-}
-
-// FailedOver reports whether n is absent and its replica has taken over all its messages.
-func (v *View) FailedOver(n *Node) bool {
-	c, _ := v.Cluster()
-	at := func(r cluster.Copy) bool { return r.NSQD == n.Address }
-	return n.Stale() && !n.GoneSince.IsZero() && c != nil && slices.ContainsFunc(c.Taken, at) && !slices.ContainsFunc(c.Kept, at)
 }

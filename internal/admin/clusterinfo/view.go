@@ -157,7 +157,12 @@ type Node struct {
 
 	Enforcement Enforcement // at StatsAt; zero if its nsqlookupds never had a policy
 
-	failedOver bool // a replica delivers its messages, so Stats is left out of all sums
+	// Failover is the registry's record of the failover of this data directory. It is nil if there was none,
+	// or if the nsqd serves its messages again. After a complete failover, the queues in Stats are empty.
+	Failover *cluster.Copy
+
+	recordedID string // of its data directory, according to the registry; only set while it does not respond
+	failedOver bool   // it has departed and a replica delivers its messages, so Stats is left out of all sums
 }
 
 // Stale reports whether the nsqd is not responding, so that its numbers are the last known values.

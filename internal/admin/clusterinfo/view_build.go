@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"nsqraft/internal/api/replicaset"
 )
 
 // A listed is an nsqd merged from all nsqlookupds' listings, with the nsqlookupds that list it.
@@ -95,7 +97,8 @@ func (p *Poller) reconcile(now time.Time) {
 		}
 		alive := n.state == Up || n.state == Draining
 		retention := time.Duration(goneFor)
-		if n.stats != nil && n.stats.Left() > 0 {
+		delivered := n.failover != nil && n.failover.Completeness == string(replicaset.Complete)
+		if n.stats != nil && n.stats.Left() > 0 && !delivered {
 			retention = goneWithMessagesFor
 		}
 		if !alive && !strays[address] && absent[address].IsZero() && now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
@@ -180,6 +183,7 @@ func (n *nodePoll) node() *Node {
 		Finished:  n.sums.finished,
 
 		Enforcement: n.enforcement,
+		Failover:    n.failover,
 
 		DiskFreeBytes: n.gauges.diskFree, DiskGrowth: n.gauges.growth, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
 		Deaf: n.gauges.refusedAt != "" && n.gauges.refusedAt == n.tcpAddress(),
@@ -257,11 +261,12 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 // OnNode returns the View of n alone, which must be one of v.Nodes. It has no nsqlookupds, and only the topics
 // that n has reported statistics for.
 func (v *View) OnNode(n *Node) *View {
-	// NewView would forget a failover of n, because it learns that from the nsqlookupds.
 	if n.Stats == nil || n.failedOver {
 		return &View{At: v.At, Nodes: []*Node{n}}
 	}
-	return NewView(v.At, nil, []*Node{n})
+	alone := *n
+	alone.Failover = nil // v has applied it, and only the nsqlookupds know whether it was interrupted
+	return NewView(v.At, nil, []*Node{&alone})
 }
 
 // A builder aggregates topics. It allocates its many small values from a few large slices, because

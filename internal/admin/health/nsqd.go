@@ -126,7 +126,7 @@ func (l *evaluation) departed(n *clusterinfo.Node) bool {
 	case l.moved(n), notice.permanent() && l.isSilenced(n):
 		return true
 	case l.delivered(n):
-		return latestCopy(n.Address, l.cluster.Taken).HandedOver
+		return n.Failover.HandedOver
 	}
 	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
 }
@@ -314,22 +314,23 @@ func remoteHost(address string) string {
 // failoverTarget returns the address of the nsqd that the registry assigned to deliver the messages of n. That
 // nsqd may itself be down. If there was a chain of failovers, failoverTarget returns the last nsqd in it.
 func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
-	if l.cluster == nil || l.replica(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
+	if n.Failover == nil || l.replica(n) != "" { // a recorded failover did not complete
 		return "", false
 	}
-	f := latestCopy(n.Address, l.cluster.Taken)
-	if f.ID != "" && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool {
-		return a.NSQD == n.Address && a.ID != "" && a.ID != f.ID && a.Since.After(f.Since)
-	}) {
-		return "", false // a replacement at the same address has disappeared since
+	f := *n.Failover
+	if l.cluster == nil {
+		return f.Keeper, true
 	}
-	address, ok = f.Keeper, f.Keeper != ""
 	for range l.cluster.Taken {
-		if next, more := replicaOf(address, l.cluster.Taken); more && !l.isRegistered(address) {
-			address = next
+		next := slices.IndexFunc(l.cluster.Taken, func(c cluster.Copy) bool {
+			return c.NSQD == f.Keeper && (f.KeeperID == "" || c.ID == f.KeeperID)
+		})
+		if next < 0 || l.isRegistered(f.Keeper) && l.view.Node(f.Keeper).Is(f.KeeperID, f.Keeper) {
+			break
 		}
+		f = l.cluster.Taken[next]
 	}
-	return address, ok
+	return f.Keeper, true
 }
 
 // delivered reports whether a registered nsqd has taken over the messages of n.
@@ -346,23 +347,15 @@ func (l *evaluation) replica(n *clusterinfo.Node) string {
 	if l.cluster == nil {
 		return ""
 	}
-	address, ok := replicaOf(n.Address, l.cluster.Kept)
+	kept, ok := n.Record(l.cluster.Kept)
 	if !ok {
 		return ""
 	}
-	k := l.view.Node(address)
-	if k != nil && !k.Stale() && k.Copies != nil && !slices.ContainsFunc(k.Copies.Kept, func(c cluster.Kept) bool { return c.Owner == n.Address }) {
+	k := l.view.Node(kept.Keeper)
+	if k != nil && !k.Stale() && k.Copies != nil && keptBy(k, n) == nil {
 		return ""
 	}
-	return address
-}
-
-func replicaOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
-	i := slices.IndexFunc(all, func(c cluster.Copy) bool { return c.NSQD == nsqd })
-	if i < 0 {
-		return "", false
-	}
-	return all[i].Keeper, true
+	return kept.Keeper
 }
 
 // isRegistered reports whether an nsqd is currently registered at address.
@@ -374,7 +367,7 @@ func (l *evaluation) isRegistered(address string) bool {
 // holdsReplica reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
 // messages.
 func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
-	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address })
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address && n.Is(c.KeeperID, c.Keeper) })
 }
 
 // gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd that left
@@ -431,6 +424,9 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 // recordedMessages returns the message count that the registry recorded for the departed nsqd n.
 func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
 	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
+	if !n.Is(a.ID, a.NSQD) {
+		return 0, false
+	}
 	return a.Messages, a.Messages > 0
 }
 
@@ -467,7 +463,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	default:
 		p.Do = "Check its process and its log."
 	}
-	f, failedOver := l.failoverWhileRegistered(n)
+	f, failedOver := n.Failover, n.Failover != nil
 	holder := l.holderOf(n)
 	// The severity must not depend on how long this process has been polling.
 	switch {
@@ -497,7 +493,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 // holderOf returns the address of a responding nsqd that stores a copy of the messages of n, or "".
 func (l *evaluation) holderOf(n *clusterinfo.Node) string {
 	for _, other := range l.view.Nodes {
-		if !other.Stale() && keptBy(other, n.Address) != nil {
+		if !other.Stale() && keptBy(other, n) != nil {
 			return other.Address
 		}
 	}

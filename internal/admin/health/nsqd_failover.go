@@ -106,7 +106,7 @@ func (l *evaluation) orphanedCopies() {
 		if c.Bytes > 0 && !c.PrimaryDown && n != nil && n.GoneSince.IsZero() && n.Stale() {
 			continue
 		}
-		if n != nil && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
+		if n != nil && n.Is(c.ID, c.Owner) && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
 			continue
 		}
 		l.add(Problem{Kind: "copies-left", Severity: l.waitSeverity(&c.Kept), NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
@@ -160,17 +160,6 @@ func failoverOutlook(delay time.Duration, stopped bool, elapsed time.Duration) s
 	}
 }
 
-// failoverWhileRegistered returns the failover of an nsqd that is still registered, because it is frozen
-// or partitioned or its disk has failed.
-func (l *evaluation) failoverWhileRegistered(n *clusterinfo.Node) (f cluster.Copy, found bool) {
-	if l.cluster == nil || !n.GoneSince.IsZero() {
-		return f, false
-	}
-	f = latestCopy(n.Address, l.cluster.Taken)
-	replaced := !n.Is(f.ID, f.NSQD) || n.DataID() == "" && n.Stats != nil && n.Stats.StartTime > f.Since.Unix()
-	return f, f.Completeness != "" && !replaced
-}
-
 // diskFailure reports a responding primary that leaves its messages to its replica.
 func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 	if n.DiskFailure() == "" {
@@ -182,7 +171,7 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 		Do:   "Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd failover` with its address."}
 	copies := l.disconnectedCopies()
 	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
-	switch f, failedOver := l.failoverWhileRegistered(n); {
+	switch f, failedOver := n.Failover, n.Failover != nil; {
 	case i >= 0 && l.importing(copies[i]):
 		p.Why += "nsqd " + copies[i].holder.Address + " is taking over its messages."
 	case failedOver && !f.Imported:

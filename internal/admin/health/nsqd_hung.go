@@ -23,6 +23,9 @@ func (l *evaluation) hungDisk(n *clusterinfo.Node) {
 	} else {
 		p.Why += "The nsqd still accepts messages into memory."
 	}
+	if f := n.Failover; f != nil {
+		p.What += " Its messages have failed over to nsqd " + f.Keeper + "."
+	}
 	l.add(p)
 }
 

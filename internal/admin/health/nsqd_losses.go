@@ -23,7 +23,6 @@ type nsqdCounters struct {
 // A loss records messages that were missing after an nsqd restarted.
 type loss struct {
 	at       time.Time // time of the restart
-	before   time.Time // time of the previous start; equals at for a loss taken from the registry
 	messages int64
 }
 
@@ -32,7 +31,7 @@ func (l *evaluation) recordedLosses() map[string]loss {
 	told := make(map[string]loss)
 	if l.cluster != nil {
 		for _, lost := range l.cluster.Lost {
-			told[lost.NSQD] = loss{lost.Since, lost.Since, lost.Messages}
+			told[lost.NSQD] = loss{lost.Since, lost.Messages}
 		}
 	}
 	return told
@@ -41,6 +40,8 @@ func (l *evaluation) recordedLosses() map[string]loss {
 // losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
 // finished no message between its last two responses before the restart. Otherwise consumers may have
 // finished the missing messages. The same holds for messages that a policy removes.
+//
+// The counters of a primary prove nothing, because its replica may have delivered the messages.
 func (l *evaluation) losses() {
 	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
 	for _, n := range l.view.Nodes {
@@ -54,17 +55,21 @@ func (l *evaluation) losses() {
 			}
 			continue
 		}
+		if n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
+			l.lostWithReplica(n)
+			continue
+		}
 		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left() - inCopies(n.Stats)}
 		now.dropped, now.removed = droppedMessages(n)
 		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
 		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
-			lost[n.Address] = loss{time.Unix(now.start, 0), time.Unix(before.start, 0), missing}
+			lost[n.Address] = loss{time.Unix(now.start, 0), missing}
 		}
 		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
 			lost[n.Address] = other
 		}
-		if gone, ok := lost[n.Address]; ok && !l.failedOverSince(n.Address, gone.before) {
+		if gone, ok := lost[n.Address]; ok {
 			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 				Why:  format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
@@ -72,6 +77,26 @@ func (l *evaluation) losses() {
 		}
 	}
 	l.checker.counters, l.checker.lost = accounts, lost
+}
+
+// lostWithReplica reports the messages that the registry recorded for the predecessor of n, if they have not
+// failed over and the replica's data directory was replaced too.
+func (l *evaluation) lostWithReplica(n *clusterinfo.Node) {
+	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
+	if a.Messages == 0 || a.WrittenOff || n.Is(a.ID, a.NSQD) || l.view.At.Sub(a.Since) >= lossReportedFor {
+		return
+	}
+	replaced := slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
+		keeper := l.view.Node(c.Keeper)
+		return c.ID == a.ID && !c.Taken && keeper != nil && !keeper.Is(c.KeeperID, c.Keeper)
+	})
+	if !replaced || slices.ContainsFunc(l.disconnectedCopies(), func(c heldCopy) bool { return c.ID == a.ID }) {
+		return
+	}
+	l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: a.Since, Size: a.Messages,
+		What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
+		Why:  "It and its replica have new data directories, and there was no failover. It last reported " + format.Count(a.Messages, "message") + ".",
+		Do:   "Check that both use the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 }
 
 // inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a
@@ -85,14 +110,6 @@ func inCopies(s *clusterinfo.NodeStats) (messages int64) {
 		}
 	}
 	return messages
-}
-
-// failedOverSince reports whether a replica took over the messages of the nsqd at address at or after
-// since. In that case, the missing messages are being delivered and are not lost.
-func (l *evaluation) failedOverSince(address string, since time.Time) bool {
-	return l.cluster != nil && slices.ContainsFunc(slices.Concat(l.cluster.Taken, l.cluster.Returned), func(c cluster.Copy) bool {
-		return c.NSQD == address && !c.Since.Before(since)
-	})
 }
 
 // droppedMessages returns the number of messages that left the queues of n without being finished since

@@ -55,15 +55,20 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 			worst = reason
 		}
 	}
+	// A proxy sends nothing to an nsqd that is not ready, so its state counts before its latest refusals.
+	unready := n.Replication() != nil && n.Replication().Refusing && !l.young(n)
+	if unready && !progress.ServerFault(worst) {
+		worst = ""
+	}
 	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address), reason: cmp.Or(worst, progress.NotReplicated)}
-	if _, total := all.PublishProblem(worst); total {
+	if _, total := all.PublishProblem(worst); total || unready {
 		p.Severity = Down
 	}
 	if worst != "" {
 		report(p, all.Publishes[worst], "publish request", "failed", publishCauses[worst])
-	} else if own := n.Replication(); own != nil && own.Refusing && !l.young(n) {
+	} else if unready {
 		c := publishCauses[progress.NotReplicated]
-		p.Severity, p.NSQD, p.Why, p.Do = Down, n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
+		p.NSQD, p.Why, p.Do = n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
 		l.add(p)
 	}
 

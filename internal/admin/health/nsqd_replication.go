@@ -111,7 +111,7 @@ func (l *evaluation) clones() {
 // replica was in sync and the failover was planned, or is left to unfinishedFailovers. A failover is
 // harmless only if it is known to be complete.
 func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
-	f := latestCopy(n.Address, l.cluster.Taken)
+	f := *n.Failover
 	p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
 	p.Command = l.nsqctl("nsqd replication")
 	counts := ""
@@ -141,11 +141,11 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 
 // awaitingFailover completes p for the departed nsqd n, whose replica is running and has not taken over.
 func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
-	f := latestCopy(n.Address, l.cluster.Kept)
+	f, _ := n.Record(l.cluster.Kept)
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
 	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd failover", n.Address)
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
-	k := keptBy(l.view.Node(keeper), n.Address)
+	k := keptBy(l.view.Node(keeper), n)
 	p.Severity = l.waitSeverity(k)
 	if !known && k != nil {
 		delay, stopped, known = k.TakeoverAfter, k.Left, true
@@ -167,25 +167,15 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 	}
 }
 
-// keptBy returns what the replica keeper reports about the primary at owner, or nil. keeper may be nil.
-func keptBy(keeper *clusterinfo.Node, owner string) *cluster.Kept {
+// keptBy returns what the replica keeper reports about primary, or nil. keeper may be nil.
+func keptBy(keeper, primary *clusterinfo.Node) *cluster.Kept {
 	if keeper == nil || keeper.Copies == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(keeper.Copies.Kept, func(k cluster.Kept) bool { return k.Owner == owner }); i >= 0 {
+	if i := slices.IndexFunc(keeper.Copies.Kept, func(k cluster.Kept) bool { return k.Owner == primary.Address && primary.Is(k.ID, k.Owner) }); i >= 0 {
 		return &keeper.Copies.Kept[i]
 	}
 	return nil
-}
-
-// latestCopy returns the last record of nsqd in all, or the zero value.
-func latestCopy(nsqd string, all []cluster.Copy) (latest cluster.Copy) {
-	for _, c := range all {
-		if c.NSQD == nsqd && !c.Since.Before(latest.Since) {
-			latest = c
-		}
-	}
-	return latest
 }
 
 // stranded reports whether a replica stores messages that it will not deliver by itself, of a primary

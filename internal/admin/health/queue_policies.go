@@ -83,26 +83,6 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	}
 }
 
-// refusesPublishes reports whether full queues refuse every publish to t on all nsqds that have it, apart
-// from those that accept none anyway. A full dead-letter topic is no outage: its sources keep their messages.
-func (l *evaluation) refusesPublishes(t *clusterinfo.Topic) bool {
-	refusing := false
-	for _, on := range t.Nodes {
-		if on.Node.State != clusterinfo.Up {
-			continue
-		}
-		now := on.Node.Clock()
-		blocks := func(c *clusterinfo.ChannelStats) bool {
-			return c.Policy != nil && new(c.State()).BlocksTopic(c.Policy, now)
-		}
-		refusing = progress.BlocksTopic(on.Stats.Policy, now) || slices.ContainsFunc(on.Stats.Channels, blocks)
-		if !refusing {
-			break
-		}
-	}
-	return refusing && !l.deadLetterTopics[t.Name]
-}
-
 // topicPolicy reports what a policy does to the topic's own queue. It returns st, or a worse state.
 func (l *evaluation) topicPolicy(t *clusterinfo.Topic, st State) State {
 	if t.Policy == nil {
@@ -150,10 +130,9 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
 		p := Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
-		if l.refusesPublishes(l.view.Topic(queue.Topic)) {
-			p.Severity, p.What = Down, "No nsqd accepts publishes for topic "+queue.Topic+"."
+		if what, do := l.publishOutage(l.view.Topic(queue.Topic)); what != "" {
+			p.Severity, p.What, p.Do = Down, what, do
 			p.Why = name + strings.TrimPrefix(why, "it")
-			p.Do = "A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`."
 		}
 		if e.copyRejects {
 			p.Do += " " + stopCopying

@@ -321,6 +321,8 @@ func (w *deployment) setCluster(args []string) error {
 		return json.Unmarshal([]byte(args[1]), &c.Taken[len(c.Taken)-1])
 	case "clients": // as JSON
 		return json.Unmarshal([]byte(args[1]), &c.ClientAccess)
+	case "reports": // additional keys of /cluster, as JSON
+		return json.Unmarshal([]byte(args[1]), c)
 	case "earlier": // the failovers are older than a day
 		c.Taken, c.Earlier = nil, c.Taken
 	case "clones":
@@ -511,6 +513,10 @@ func (w *deployment) topic(name string, settings []string) error {
 			w.pausedOn[name] = value
 		case "policy":
 			if err := w.policyStatus(value, &t.Policy); err != nil {
+				return err
+			}
+		case "reports": // additional keys, as JSON
+			if err := json.Unmarshal([]byte(value), t); err != nil {
 				return err
 			}
 		case "unlisted-on":

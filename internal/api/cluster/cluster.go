@@ -46,6 +46,10 @@ type Status struct {
 	Disconnected []Copy      `json:"disconnected,omitempty"`      // like Kept, for primaries that disconnected unexpectedly and are not Absent yet
 	Strays       []string    `json:"strays,omitempty"`            // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
 
+	// NSQDIDs has the data directory ID of the latest nsqd at each address in Absent, Taken, Kept and
+	// Disconnected. A record with another ID concerns a predecessor. Versions up to 0.7.0 omit it.
+	NSQDIDs map[string]string `json:"nsqd_ids,omitempty"`
+
 	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").
 	// It is set only in answers to GET /cluster?paused=true.
 	Paused []string `json:"paused,omitempty"`

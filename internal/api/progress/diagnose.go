@@ -115,6 +115,16 @@ func (s *State) BlocksTopic(status *policy.Status, now int64) bool {
 	return s.Consumers == 0 || s.Paused || max(s.KnownDelay(), time.Duration(now-status.Rejected.Since)*time.Second) >= Window
 }
 
+// KeepsRejecting reports whether publishers keep sending to a full queue. now is in Unix seconds of nsqd's
+// clock.
+func KeepsRejecting(s *policy.Status, now int64) bool {
+	var oversized uint64
+	if s.Oversized.Last >= s.Rejected.Since {
+		oversized = s.Oversized.Burst
+	}
+	return now-s.LastFull < policy.BurstGap && s.LastFull-s.Rejected.Since >= failingFor && s.Rejected.Burst >= manyRefusals+oversized
+}
+
 // Diagnose returns the channel's trouble, and for how long it has lasted. The duration is 0 if it is
 // unknown. Diagnose needs no history, because the measurements contain the hysteresis.
 //

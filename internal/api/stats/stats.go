@@ -54,6 +54,7 @@ type Topic struct {
 	BackendDepth int64     `json:"backend_depth"`
 	MessageCount uint64    `json:"message_count"`
 	MessageBytes uint64    `json:"message_bytes"`
+	LastPublish  int64     `json:"last_publish_ts,omitempty"` // when MessageCount last rose, in Unix seconds
 	Paused       bool      `json:"paused"`
 	PausedTime   int64     `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none
 	E2ELatency   Latency   `json:"e2e_processing_latency"`

@@ -18,8 +18,8 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept and Disconnected of st. missing is
-// the result of Missing, plus any absences that are not committed yet.
+// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept, Disconnected and NSQDIDs of st.
+// missing is the result of Missing, plus any absences that are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
 	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
 	roster := RosterOf(v)
@@ -53,6 +53,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		a.WrittenOff = silencedAsLost(v, a)
 		st.Absent = append(st.Absent, a)
 	}
+	st.NSQDIDs = latestIDs(st, v, roster)
 }
 
 // Awaited returns the result of Missing without the nsqds that have handed over their messages. Such an

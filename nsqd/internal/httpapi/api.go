@@ -85,10 +85,12 @@ func New(c Config) (*API, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--allow-config-from-cidr: %w", err)
 	}
-	return &API{
+	a := &API{
 		opts: c.Options, log: c.Log, queues: c.Queues, snapshot: c.Stats, lookupd: c.Lookupd, tcp: c.TCP, listeners: c.Listeners,
 		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, guard: c.Guard, stopping: c.Stopping, admins: admins,
-	}, nil
+	}
+	c.Metrics.ExportReadiness(a.acceptsPublishes)
+	return a, nil
 }
 
 // Routes returns the handler of the HTTP ports.

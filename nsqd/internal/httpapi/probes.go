@@ -67,3 +67,6 @@ func (a *API) replicationRefusal() string {
 	}
 	return ""
 }
+
+// acceptsPublishes reports whether /readyz?publish=true succeeds.
+func (a *API) acceptsPublishes() bool { return a.localRefusal() == "" && a.replicationRefusal() == "" }

@@ -27,7 +27,7 @@ import (
 // in name order, get their own series. Ephemeral ones never do, because their names are
 // short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
 //
-// A topic has 7 series. A channel has 21 to 24, plus one for each --e2e-processing-latency-percentile. A
+// A topic has 9 series. A channel has 21 to 24, plus one for each --e2e-processing-latency-percentile. A
 // policy adds 11 to either. In addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
@@ -72,6 +72,15 @@ func NewRegistry(sources Sources) *Registry {
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
+}
+
+// ExportReadiness adds the gauge nsqd_publish_ready, which calls ready at each scrape. It must be called
+// at most once.
+func (m *Registry) ExportReadiness(ready func() bool) {
+	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "nsqd_publish_ready",
+		Help: "1 while /readyz?publish=true succeeds. At 0, a proxy sends this nsqd no publishes.",
+	}, func() float64 { return boolValue(ready()) }))
 }
 
 // Timed returns a handler that records the durations of h under the given route and method.
@@ -273,7 +282,7 @@ func (g gatherer) topic(t *stats.Topic) {
 	g.pause(descTopicPausedFor, t.PausedTime, t.Name)
 	g.gauge(descTopicAge, t.Progress.OldestAge, t.Name)
 	g.gauge(descTopicQueued, float64(t.Progress.Bytes), t.Name)
-	g.gauge(descTopicRefusing, boolValue(refusesPublishes(t)), t.Name)
+	g.topicRefusals(t)
 	g.policy(t.Policy, t.Name, "")
 }
 

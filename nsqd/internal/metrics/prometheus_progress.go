@@ -20,6 +20,7 @@ var (
 	descTopicAge      = describe("topic_oldest_message_age_seconds", "Age of the oldest message queued in the topic.", "topic")
 	descTopicQueued   = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
 	descTopicRefusing = describe("topic_refusing_publishes", "1 while a full queue that does not shrink refuses every publish to the topic.", "topic")
+	descTopicFailing  = describe("topic_publishes_failing", "1 while nsqd_topic_refusing_publishes is 1 and publishers keep trying.", "topic")
 
 	descChannelProblem   = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
 	descChannelCondition = describe("channel_condition", "1 while a condition holds that qualifies the channel's problem: receiving (a consumer is ready or has just finished messages), wait-accepted (within a delay limit that a policy sets), starved (not-ready does harm), or dead-lettering (failures cause high-loss).", "topic", "channel", "kind", "dead_letter_topic")
@@ -49,7 +50,7 @@ func channelGauge(name, help string) *prometheus.Desc {
 }
 
 func describeProgress(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descChannelCondition, descTopicAge, descTopicQueued, descTopicRefusing, descChannelDropped} {
+	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descChannelCondition, descTopicAge, descTopicQueued, descTopicRefusing, descTopicFailing, descChannelDropped} {
 		ch <- d
 	}
 	for _, gauge := range progressGauges {
@@ -78,15 +79,19 @@ func stateOf(t *stats.Topic, c *stats.Channel, now int64) *progress.State {
 	return state
 }
 
-// refusesPublishes reports whether one of the topic's queues refuses every publish.
-func refusesPublishes(t *stats.Topic) bool {
+// topicRefusals emits whether one of the topic's queues refuses every publish, and whether publishers keep trying.
+func (g gatherer) topicRefusals(t *stats.Topic) {
 	now := time.Now().Unix()
+	refusing := progress.BlocksTopic(t.Policy, now)
+	failing := refusing && progress.KeepsRejecting(t.Policy, now)
 	for i := range t.Channels {
 		if c := &t.Channels[i]; c.Policy != nil && stateOf(t, c, now).BlocksTopic(c.Policy, now) {
-			return true
+			refusing = true
+			failing = failing || progress.KeepsRejecting(c.Policy, now)
 		}
 	}
-	return progress.BlocksTopic(t.Policy, now)
+	g.gauge(descTopicRefusing, boolValue(refusing), t.Name)
+	g.gauge(descTopicFailing, boolValue(failing), t.Name)
 }
 
 func (g gatherer) channelProgress(t *stats.Topic, c *stats.Channel) {

@@ -189,6 +189,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 
 	copied := receipt.Wait()
 	if d.channel == nil {
+		t.lastPublish.Store(time.Now().Unix())
 		t.messages.Add(uint64(s.count))
 		t.bytes.Add(uint64(s.size))
 	}

@@ -88,6 +88,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 		BackendDepth: t.backlog.backendDepthLocked(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),
+		LastPublish:  t.lastPublish.Load(),
 		Paused:       t.paused,
 		PausedTime:   int64(t.pausedAt),
 		E2ELatency:   latency,

@@ -30,6 +30,7 @@ type Topic struct {
 	subscription *lookup.Subscription // changes of channels are reported to it under mu
 
 	messages, bytes atomic.Uint64 // published
+	lastPublish     atomic.Int64  // Unix seconds; 0 for never
 	packer          packer
 
 	// publishing counts the publishes in progress. None starts once closing is set.
@@ -228,6 +229,9 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 		receipt = new(t.replicate(queues, batch, nil))
 	}
 	kept, err := t.fanOut(channels, batch)
+	if err == nil && t.lastPublish.Load() != now.Unix() { // publishers do not contend for a value that they only read
+		t.lastPublish.Store(now.Unix())
+	}
 	if err == nil && !kept {
 		s.recycle()
 	}
