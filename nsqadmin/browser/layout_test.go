@@ -91,6 +91,24 @@ func troubledStack(t *testing.T) *stack {
 	return s
 }
 
+func TestTableOfNSQDsFitsALaptopDuringAnOutage(t *testing.T) {
+	needBrowser(t)
+	s := newStack(t)
+	s.channel("orders/billing")
+	s.publish("orders", 50)
+	tb := newTab(t, s.base)
+	tb.do(chromedp.EmulateViewport(laptopWidth, laptopHeight))
+	tb.open("/nodes")
+	const table = "table[aria-label=nsqds]"
+	tb.until("both nsqds respond", "document.body.innerText.split('responds in').length === 3")
+
+	s.NSQDs()[0].Kill()
+	tb.freezeWhen("an nsqd is gone", "document.body.innerText.includes('not registered with any nsqlookupd for')")
+	eval[string](tb, "document.querySelector('"+table+" .name a').textContent = 'queue1.example.com:4151'")
+	tb.shots("nsqds-outage-1280")
+	tb.uncut(table)
+}
+
 func TestChecksProblemsAndTablesFitTheFirstScreen(t *testing.T) {
 	s := troubledStack(t)
 	tb := newTab(t, s.base)

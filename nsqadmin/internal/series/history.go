@@ -55,7 +55,7 @@ const (
 	// minIdleToEvict is how long a key must be constant before its history may be evicted for a
 	// changing key.
 	minIdleToEvict = time.Minute
-	// maxGap is how long the last rate of an unresponsive nsqd remains in use. It is also the
+	// maxGap is how long the last rate of a rarely polled nsqd remains in use. It is also the
 	// longest gap between samples that is filled with the previous value.
 	maxGap = 15 * time.Second
 	// deletedRetention is how long the history of a deleted topic or channel is kept.

@@ -136,6 +136,19 @@ func TestRatesSurviveHangsAndRestarts(t *testing.T) {
 	s.want("a recreated topic", topic, 3, 0)
 }
 
+func TestClientsThatLeaveAnUnresponsiveNSQDCountOnce(t *testing.T) {
+	s := newScene(t, "a", "b")
+	for second := range int64(2) {
+		s.report("a", 1, 10*second, 0)
+		s.report("b", 1, 0, 0)
+		s.observe()
+	}
+	s.nodes["a"].State = clusterinfo.Suspect
+	s.report("b", 1, 10, 0)
+	s.observe()
+	s.want("after the clients have moved", Key{}, 10, 10)
+}
+
 func TestEmptiedMessagesDoNotCountAsFinished(t *testing.T) {
 	s := newScene(t, "a")
 	s.report("a", 1, 1000, 1000)

@@ -38,7 +38,8 @@ type rateTracker struct {
 //
 // An nsqd's rate is the increase of its counters between its last two responses, however far
 // apart they are. An nsqd that was silent for a minute returns with the mean of that minute.
-// Until then, its last rate is used for up to maxGap.
+// Its last rate is used for up to maxGap, but not after a failed poll: its clients move to other
+// nsqds, and would count twice.
 func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time.Time) (sums map[Key]Rates, nodes map[string]Rates) {
 	sums, nodes = make(map[Key]Rates), make(map[string]Rates)
 	listed := make(map[string]bool, len(v.Nodes))
@@ -52,7 +53,7 @@ func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time
 		if n.Stats != nil && n.StatsAt.Sub(nr.at) >= minRateInterval {
 			nr.update(n.Stats, n.StatsAt, emptied)
 		}
-		if !nr.valid || n.State == clusterinfo.Down || now.Sub(nr.at) > maxGap {
+		if !nr.valid || n.Stale() || now.Sub(nr.at) > maxGap {
 			continue
 		}
 		var all Rates
