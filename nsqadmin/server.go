@@ -118,6 +118,7 @@ func (s *Server) Open() (err error) {
 		UserAgent:      "nsqadmin/" + Version,
 		LookupdToken:   s.opts.LookupdToken,
 		NSQDToken:      s.opts.NSQDToken,
+		UseOrigins:     true,
 	})
 	s.newComponents()
 	handler, err := s.newRouter().handler()

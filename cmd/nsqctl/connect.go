@@ -38,7 +38,6 @@ type daemonClient struct {
 	// Set by program.configure.
 	credentials credentials.Credentials
 	client      *clusterinfo.Client
-	http        *http.Client
 }
 
 // newClient returns the client for requests to the daemons.
@@ -51,6 +50,7 @@ func (dc *daemonClient) newClient() *clusterinfo.Client {
 		LookupdToken:   dc.credentials.LookupdToken,
 		NSQDToken:      dc.credentials.NSQDToken,
 		Hosts:          dc.hosts(),
+		UseOrigins:     true,
 	})
 }
 

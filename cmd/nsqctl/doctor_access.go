@@ -98,7 +98,7 @@ func (d *doctor) addAccess(p *daemonPorts) {
 	for _, port := range p.ports {
 		switch gap := gapOf(p.program, port); {
 		case gap == accessGap{}:
-		case loopback(hostOf(port.Address)) || strings.Contains(port.Address, "/"): // or a Unix socket
+		case clusterinfo.Loopback(hostOf(port.Address)) || strings.Contains(port.Address, "/"): // or a Unix socket
 			local = append(local, portName(port))
 		default:
 			if !slices.Contains(gaps, gap) {

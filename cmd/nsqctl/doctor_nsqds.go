@@ -18,9 +18,19 @@ import (
 // checkBroadcast checks that each nsqd's advertised TCP address is reachable.
 func (d *doctor) checkBroadcast(ctx context.Context, v *clusterinfo.View) {
 	dialled := make([]error, len(v.Nodes))
-	forEachConcurrently(len(v.Nodes), func(i int) { dialled[i] = d.daemons.dial(ctx, v.Nodes[i].TCPAddress()) })
+	origins := make([]string, len(v.Nodes))
+	forEachConcurrently(len(v.Nodes), func(i int) {
+		n := v.Nodes[i]
+		dialled[i] = d.daemons.dial(ctx, n.TCPAddress())
+		if !n.Stale() {
+			origins[i] = d.daemons.client.Origin(ctx, n.Address)
+		}
+	})
 	for i, n := range v.Nodes {
-		if n.GoneSince.IsZero() || !n.Stale() {
+		if origins[i] != "" {
+			d.warn("broadcast", "nsqd "+n.Address, "no action is needed if all consumers run on the host that publishes its ports; otherwise, change its --broadcast-address",
+				"consumers are sent to %s, a loopback address that does not lead to it from this host; nsqctl reached the nsqd at %s", n.TCPAddress(), origins[i])
+		} else if n.GoneSince.IsZero() || !n.Stale() {
 			d.address(v, n, dialled[i])
 		}
 	}
@@ -55,16 +65,11 @@ func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 		// nsqd still accepts connections.
 	case err != nil:
 		d.fail("broadcast", subject, hint, "consumers are sent to %s: %v", n.TCPAddress(), err)
-	case loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return loopback(hostOf(l.Address)) }):
+	case clusterinfo.Loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return clusterinfo.Loopback(hostOf(l.Address)) }):
 		d.warn("broadcast", subject, hint, "consumers are sent to %s, a loopback address that other hosts cannot reach", n.TCPAddress())
 	default:
 		d.ok("broadcast", subject, "consumers reach it at %s", n.TCPAddress())
 	}
-}
-
-func loopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 // hostOf returns the host of a host:port or URL.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -27,6 +26,7 @@ type fetched struct {
 // fetch sends a GET request for a path that package clusterinfo does not cover. If the body
 // exceeds most bytes, it returns the truncated response and errTruncated.
 func (dc *daemonClient) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
+	client := http.Client{Transport: dc.client.Transport(address), CheckRedirect: httpclient.NoRedirect} // no daemon redirects
 	authorization := dc.client.Authorization(address)
 	address = dc.client.Asked(address)
 	if !strings.Contains(address, "://") {
@@ -40,7 +40,7 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 	if authorization != "" {
 		req.Header.Set("Authorization", authorization)
 	}
-	resp, err := httpclient.Fetch(dc.http.Do, req, most)
+	resp, err := httpclient.Fetch(client.Do, req, most)
 	switch {
 	case resp == nil:
 		return nil, err
@@ -53,13 +53,4 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 		return f, errTruncated
 	}
 	return f, nil
-}
-
-// newHTTP returns the HTTP client for fetch. It does not follow redirects, because no daemon
-// sends them.
-func newHTTP(config *tls.Config) *http.Client {
-	return &http.Client{
-		Transport:     &http.Transport{TLSClientConfig: config.Clone(), MaxResponseHeaderBytes: 64 << 10, IdleConnTimeout: 10 * time.Second},
-		CheckRedirect: httpclient.NoRedirect,
-	}
 }

@@ -203,7 +203,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 // findNSQD is like nsqdOf, but name may also be a loopback address of the nsqd.
 func (p *program) findNSQD(ctx context.Context, v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	n, err := nsqdOf(v, name)
-	if err == nil || !loopback(hostOf(name)) {
+	if err == nil || !clusterinfo.Loopback(hostOf(name)) {
 		return n, err
 	}
 	if advertised, unknown := p.daemons.client.Advertised(ctx, name); unknown == nil {

@@ -233,7 +233,7 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 	if p.daemons.credentials, err = p.credentialFlags.Read(p.console.env); err != nil {
 		return usageError("", "%w", err)
 	}
-	p.daemons.client, p.daemons.http = p.daemons.newClient(), newHTTP(p.daemons.credentials.TLS)
+	p.daemons.client = p.daemons.newClient()
 	return nil
 }
 

@@ -31,7 +31,7 @@ func TestHealthWithoutLookupd(t *testing.T) {
 		{"no nsqd", true, nil, errNoLookupd},
 	} {
 		p := newProgram(new(console))
-		*p.daemons = daemonClient{lookupds: []string{stopped.HTTP}, assumed: tt.assumed, timeout: waitTimeout, http: newHTTP(nil)}
+		*p.daemons = daemonClient{lookupds: []string{stopped.HTTP}, assumed: tt.assumed, timeout: waitTimeout}
 		p.daemons.client = p.daemons.newClient()
 		v, err := p.healthView(t.Context(), tt.nsqds)
 		if !errors.Is(err, tt.want) {

@@ -53,11 +53,22 @@ func (c *Consumer) list(ctx context.Context, addrs []string) {
 
 // keep connects to the nsqd at addr and reconnects with backoff until ctx is canceled.
 func (c *Consumer) keep(ctx context.Context, addr string) {
+	dialled, release, err := c.opts.Client().Tunnel(ctx, addr)
+	if err != nil {
+		c.opts.log.Printf("ERROR: topic %s: %v", c.topic, err)
+		return
+	}
+	defer release()
+	if dialled != addr {
+		c.tunnels.Store(dialled, addr)
+		defer c.tunnels.Delete(dialled)
+	}
+
 	var since time.Time // when the last connection was established
 	pause := c.pause
 	for ctx.Err() == nil {
 		lost := c.losses.next()
-		err := c.nsq.ConnectToNSQD(addr)
+		err := c.nsq.ConnectToNSQD(dialled)
 		connected := err == nil || errors.Is(err, nsq.ErrAlreadyConnected)
 		if err == nil {
 			c.shareOut()
@@ -78,6 +89,16 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 			pause = min(2*pause, max(c.pause, c.opts.Config.LookupdPollInterval))
 		}
 	}
+}
+
+// naming wraps handler so that a message from a tunnel has the advertised address of its nsqd.
+func (c *Consumer) naming(handler nsq.Handler) nsq.Handler {
+	return nsq.HandlerFunc(func(m *nsq.Message) error {
+		if advertised, ok := c.tunnels.Load(m.NSQDAddress); ok {
+			m.NSQDAddress, _ = advertised.(string)
+		}
+		return handler.HandleMessage(m)
+	})
 }
 
 // shareOut redistributes max-in-flight after a new connection. go-nsq lowers the RDY counts of

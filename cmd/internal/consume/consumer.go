@@ -41,6 +41,7 @@ type Consumer struct {
 
 	losses  losses
 	keeping sync.WaitGroup // watch and keep
+	tunnels sync.Map       // the advertised TCP address, by the address of its tunnel
 
 	sharing     sync.Mutex // serializes RDY updates, which can block for write_timeout per nsqd
 	maxInFlight int        // guarded by sharing
@@ -69,7 +70,7 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 		maxInFlight: config.MaxInFlight, listed: make(map[string]context.CancelFunc),
 	}
 	c.losses.init()
-	consumer.AddConcurrentHandlers(c.refusing(handler), concurrency)
+	consumer.AddConcurrentHandlers(c.naming(c.refusing(handler)), concurrency)
 	consumer.SetLookupdHttpClient(&http.Client{Transport: &c.losses})
 	if err := consumer.ConnectToNSQLookupd(lossAddress); err != nil {
 		c.Stop()

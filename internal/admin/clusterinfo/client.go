@@ -30,6 +30,7 @@ type Options struct {
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
 	NSQDToken      string   // bearer token, sent only to nsqds that ask for credentials; "": none
 	Hosts          []string // fallback hosts for daemons whose names do not resolve: see client_fallback.go
+	UseOrigins     bool     // look for an nsqd with a loopback address where it registered from: see origin.go
 
 	// Dial opens the connections; nil: TCP. Simulations set it.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -61,6 +62,7 @@ type discoveryCache struct {
 	tokens     map[string]bool      // addresses known to be nsqlookupds
 	secrecy    map[string]tlsPolicy // by host:port of nsqlookupds: see client_secure.go
 	challenged map[string]bool      // by host:port: nsqds that have asked for credentials
+	origins    map[string]*origin   // by HTTP address; nil if several nsqds advertise it
 }
 
 // NewClient returns a Client.
@@ -74,7 +76,7 @@ func NewClient(opts Options) *Client {
 	t := newConnections(opts)
 	return &Client{
 		opts:           opts,
-		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy), challenged: make(map[string]bool)},
+		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy), challenged: make(map[string]bool), origins: make(map[string]*origin)},
 		http:           &http.Client{Transport: t},
 		connections:    t,
 	}
@@ -266,7 +268,7 @@ func (c *Client) do(ctx context.Context, address string, q *request) error {
 		q.timeout = c.opts.RequestTimeout
 	}
 	q.token = c.isLookupd(address, q.path) && c.opts.LookupdToken != ""
-	asked, cancel := context.WithCancelCause(ctx)
+	asked, cancel := context.WithCancelCause(context.WithValue(ctx, originKey{}, c.originOf(address)))
 	defer cancel(nil)
 	t := &decodePermit{ctx: asked, turns: c.turns, deadline: time.Now().Add(q.timeout)}
 	t.timer = time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })

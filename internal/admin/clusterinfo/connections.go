@@ -23,7 +23,9 @@ func newConnections(opts Options) *connections {
 
 func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	transport := t.current.Load()
-	if r.Context().Value(fromLoopbackKey{}) != nil {
+	if o, _ := r.Context().Value(originKey{}).(*origin); o != nil {
+		transport = o.transport()
+	} else if r.Context().Value(fromLoopbackKey{}) != nil {
 		transport = transport.Clone()
 		transport.DialContext, transport.DisableKeepAlives = dialFromLoopback, true
 	}

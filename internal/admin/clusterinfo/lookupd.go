@@ -184,7 +184,9 @@ func (c *Client) nodesOf(ctx context.Context, address string) ([]*Producer, http
 	if err != nil {
 		return nil, nil, err
 	}
-	return producersOf(address, answer.Producers), header, nil
+	producers := producersOf(address, answer.Producers)
+	c.noteOrigins(address, producers, true)
+	return producers, header, nil
 }
 
 // producersOf returns the nsqds that the nsqlookupd at address lists for topic. An unknown topic
@@ -205,7 +207,9 @@ func (c *Client) producersOf(ctx context.Context, address, topic string, w wait)
 	if err != nil {
 		return nil, nil, err
 	}
-	return producersOf(address, answer.Producers), header, nil
+	producers := producersOf(address, answer.Producers)
+	c.noteOrigins(address, producers, false)
+	return producers, header, nil
 }
 
 // mergeProducers returns the distinct producers in all responses. If entries differ, the first

@@ -37,7 +37,7 @@ func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREF
 // forPolling returns a Client like c that gives up on an unresponsive daemon after timeout. It reads
 // large responses one at a time, so that the cost of each can be measured.
 func (c *Client) forPolling(timeout time.Duration) *Client {
-	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: timeout, discoveryCache: c.discoveryCache}
+	return &Client{http: c.http, connections: c.connections, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: timeout, discoveryCache: c.discoveryCache}
 }
 
 // A lookupdPoll is the polling state of an nsqlookupd.
@@ -166,6 +166,7 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 	if err != nil {
 		return a, 0, err
 	}
+	p.client.noteOrigins(l.address, l.nodes.value, true)
 	if newTopics || newNodes {
 		start := time.Now()
 		l.inactive = inactiveTopics(l.topics.value, l.nodes.value)
@@ -460,7 +461,7 @@ var unknownGauges = gauges{diskFree: -1, copied: -1}
 func (c *Client) refusesTCP(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	conn, err := c.opts.dial(ctx, "tcp", address)
+	conn, err := c.dialTCP(ctx, address)
 	if err == nil {
 		conn.Close()
 	}

@@ -258,6 +258,8 @@ func explainFailure(err error, otherwise string) (why, do string) {
 		return waiting.Error(), "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`."
 	case errors.As(err, &notReady):
 		return NotReady(notReady.Cluster)
+	case errors.As(err, new(*clusterinfo.LoopbackError)):
+		return clusterinfo.Cause(err), "If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. Otherwise, correct its --broadcast-address."
 	case errors.As(err, &dns):
 		return "the host name " + dns.Name + " cannot be resolved", "Correct the host name in the configuration, or make it resolvable from this host."
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -453,6 +453,8 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
 		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
+	case !known && errors.As(n.Err, new(*clusterinfo.LoopbackError)):
+		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 	case do != "": // the cause may be local to this host
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:

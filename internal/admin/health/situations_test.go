@@ -427,6 +427,8 @@ func (w *deployment) nsqd(name string, args []string) error {
 		n.State, n.Err = clusterinfo.Down, &clusterinfo.StatusError{Status: 404, Text: "NOT_FOUND"}
 	case "never":
 		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, syscall.ECONNREFUSED, time.Time{}, nil
+	case "loopback":
+		n.State, n.Err = clusterinfo.Down, &clusterinfo.LoopbackError{Origins: []string{"192.0.2.1"}, Err: syscall.ECONNREFUSED}
 	case "never-and-gone":
 		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Down, syscall.ECONNREFUSED, w.now, nil
 	case "never-in-time":

@@ -115,7 +115,12 @@ func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic
 		wg.Go(func() {
 			pc := &peekConn{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
 			pc.tls = mr.client.ConsumerTLS(ctx, node.Address)
-			if err := pc.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
+			address, release, err := mr.client.Tunnel(ctx, node.TCPAddress())
+			if err == nil {
+				defer release()
+				err = pc.run(address, t.Name, channel, n, mr.connectTimeout)
+			}
+			if err != nil {
 				select {
 				case failed <- "nsqd " + node.Address + ": " + err.Error():
 				case <-ctx.Done():
