@@ -83,7 +83,10 @@ func replaceAll(b *injector) {
 		if b.stopped() {
 			return
 		}
-		x.record.Voters = b.health.voters(b.ctx)
+		b.await("the leader to report the voters", func(ctx context.Context) bool {
+			x.record.Voters = b.health.voters(ctx)
+			return x.record.Voters > 0
+		})
 		b.rec.Fault(x.record)
 		b.awaitRecovery()
 		if n := len(b.nodes()); !b.stopped() && x.record.Voters < n {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
@@ -57,6 +58,21 @@ func TestSlowCatchUpChecksRecoveryAfterTheFault(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestReplaceAllCountsTheVotersOnceALeaderResponds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		m.onBegin = func(env.Fault) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.since = time.Now().Add(time.Second)
+		}
+		got := m.must(t, Options{Drills: []string{"replace-all"}})
+		if len(got.Header.Failed) > 0 || got.Faults[0].Voters != 3 {
+			t.Errorf("failed drills %q and %d voters, want none and 3", got.Header.Failed, got.Faults[0].Voters)
+		}
+	})
 }
 
 func TestRecoveryIsNeverCheckedDuringAFault(t *testing.T) {
