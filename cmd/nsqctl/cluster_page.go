@@ -24,6 +24,10 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	if links := health.BrokenLinks(c); len(links) > 0 {
 		registry.Text = strings.TrimSpace("Broken links: " + health.LinkNames(links) + ". " + registry.Text)
 	}
+	lost := membersWithLostData(c)
+	if len(lost) > 0 {
+		registry.Text = strings.TrimSpace("The --data-path of " + format.List(lost) + " was deleted or replaced; run nsqctl doctor before any restart. " + registry.Text)
+	}
 	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
 		service = health.Uncommitted
@@ -60,7 +64,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	switch {
 	case split != "":
 		state, mood = "Split", render.Warning
-	case up < c.Voters, len(health.BrokenLinks(c)) > 0, registry.Tone == render.Bad:
+	case up < c.Voters, len(lost) > 0, len(health.BrokenLinks(c)) > 0, registry.Tone == render.Bad:
 		state, mood = "Degraded", render.Warning
 	case !c.Whole():
 		state, mood = "Joining", render.Warning
@@ -70,6 +74,17 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	}
 	return mood, fmt.Sprintf("%s: %d of %s%s, leader %s (%s), %s. %s",
 		state, up, format.Count(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
+}
+
+// membersWithLostData returns the members whose data path was deleted or replaced. A member of version 0.7.0
+// or earlier reports that only in its own status.
+func membersWithLostData(c *clusterinfo.Cluster) (ids []string) {
+	for _, m := range c.Members {
+		if m.DataPathLost || m.ID == c.NodeID && c.DataPathLost {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 // joiningMembers returns the members that will vote once they have caught up.

@@ -73,6 +73,28 @@ func TestLaggingMemberIsReportedOnlyIfItDoesNotCatchUp(t *testing.T) {
 	}
 }
 
+func TestClusterWithALostDataPathIsNotHealthy(t *testing.T) {
+	t.Parallel()
+	for member, report := range map[string]string{
+		"n1": `{"node_id":"n1","data_path_lost":true}`,
+		"n3": `{"members":[{},{},{"data_path_lost":true}]}`,
+	} {
+		c := lagging(100, 100)
+		c.Members[2].RegistryHash = c.Members[0].RegistryHash
+		if err := json.Unmarshal([]byte(report), c); err != nil {
+			t.Fatal(err)
+		}
+		address := serveClusterStatus(t, func(uint64) *clusterinfo.Cluster { return c })
+		for command, want := range map[string]int{"cluster status": exitFailed, "cluster wait --timeout 500ms": exitFailed, "cluster wait --for=leader": exitOK} {
+			var out bytes.Buffer
+			code := run(t.Context(), append(strings.Fields(command), "--lookupd-http-address", address), strings.NewReader(""), &out, &out, noEnvironment)
+			if text := "The --data-path of " + member + " was deleted"; code != want || !strings.Contains(out.String(), text) {
+				t.Errorf("%s: code %d, want %d with %q:\n%s", command, code, want, text, &out)
+			}
+		}
+	}
+}
+
 func TestSignalInterruptsClusterWait(t *testing.T) {
 	t.Parallel()
 	ctx, end := context.WithCancel(t.Context())

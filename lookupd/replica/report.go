@@ -51,7 +51,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
 		AppliedIndex: v.Index(), LastLogIndex: r.quorum.raft.LastIndex(), LastLogTerm: r.quorum.lastTerm(), Hash: v.Hash(),
 		Ready: r.healthy(), Role: r.quorum.raft.State().String(), Lineage: r.membership.lineage.current.Load(),
-		BrokenLinks: r.quorum.links.brokenOutbound(), IgnoredFlags: r.ignored,
+		BrokenLinks: r.quorum.links.brokenOutbound(), IgnoredFlags: r.ignored, DataPathLost: r.store.Dir.Lost(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
 		SnapshotIndex: snapshotIndex(r.quorum.raft), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),

@@ -30,7 +30,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		ClusterID: r.store.ClusterID(), NodeID: r.quorum.node, Instance: r.quorum.instance,
 		Role: strings.ToLower(own.Role), Leader: nodeOf(leader), Term: own.Term, Ready: own.Ready,
 		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
-		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.Dir.Lost(),
+		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: own.DataPathLost,
 		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
 		UnplannedElections: len(r.duties.elections.ages()),
 	}
@@ -137,7 +137,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	m.SlowWriteMS = milliseconds(time.Duration(st.SlowWrite))
 	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.roundTrip), st.skew.Milliseconds(), st.LeaderSince
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
-	m.IgnoredFlags = st.IgnoredFlags
+	m.IgnoredFlags, m.DataPathLost = st.IgnoredFlags, st.DataPathLost
 	for _, f := range st.UnappliedFiles {
 		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{File: f.File, Reason: cluster.UnappliedReason(f.Reason), Cause: f.Cause, Since: f.Since})
 	}

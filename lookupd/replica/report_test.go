@@ -129,7 +129,7 @@ func TestClusterStatusReportsDiskUsageAndFsyncLatency(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.maintenance.measureDisk()
-	if !lost() {
+	if !lost() || !n.ClusterStatus(t.Context()).Members[0].DataPathLost {
 		t.Error("DataPathLost is false after the directory was moved")
 	}
 }

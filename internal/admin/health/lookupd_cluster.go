@@ -54,6 +54,8 @@ func MemberState(m *clusterinfo.Member) State {
 		return State{Degraded, false, "not ready", "it is not in sync with the leader"}
 	case !m.Healthy:
 		return State{Degraded, false, "no leader", "it responds, but follows no leader"}
+	case m.DataPathLost:
+		return State{Degraded, false, "data lost", "its --data-path was deleted or replaced"}
 	}
 	return diskState(m)
 }
@@ -277,6 +279,7 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 	case st.Word == "down", (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == "no leader" || st.Word == "not ready"):
 		// Already reported for the cluster as a whole. Without a working leader, no member is ready.
 	case linkBroken && st.Word != "catching up": // the link is the cause
+	case st.Word == "data lost": // reported as data-path-lost
 	case st.Word == "slow disk": // reported below, whatever else is wrong
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,

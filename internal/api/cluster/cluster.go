@@ -143,5 +143,6 @@ type Member struct {
 	// not applied the entries that another member had applied at the first request.
 	Behind bool `json:"behind,omitempty"`
 
-	IgnoredFlags []string `json:"ignored_flags,omitempty"` // the names of the flags that had no effect
+	IgnoredFlags []string `json:"ignored_flags,omitempty"`  // the names of the flags that had no effect
+	DataPathLost bool     `json:"data_path_lost,omitempty"` // see Status.DataPathLost; 0.7.0 and earlier do not report it
 }
