@@ -23,13 +23,15 @@ func LatestAbsence(c *Cluster, address string) (latest cluster.Absence, found bo
 	return latest, found
 }
 
-// retired reports whether the registry expects no more messages from n: it exited without any, failed over,
-// or was written off.
+// retired reports whether the registry expects no more messages from n: it exited without any, handed them
+// over, or is absent and no longer awaited; see cluster.MayReturn.
 func (v *View) retired(n *Node) bool {
 	c, _ := v.Cluster()
 	if c == nil || !n.Stale() || n.GoneSince.IsZero() {
 		return false
 	}
-	a, absent := LatestAbsence(c, n.Address)
-	return !absent && v.At.Sub(n.GoneSince) > absenceDelay || a.WrittenOff || v.FailedOver(n)
+	if a, absent := LatestAbsence(c, n.Address); absent {
+		return !cluster.MayReturn(c, a)
+	}
+	return v.At.Sub(n.GoneSince) > absenceDelay || v.FailedOver(n)
 }

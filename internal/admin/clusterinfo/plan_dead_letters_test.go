@@ -19,7 +19,8 @@ func TestOnlyAnNSQDThatMayReturnFailsADeadLetterPlan(t *testing.T) {
 		{"upstream nsqlookupd", nil, time.Hour, 1},
 		{"killed a moment ago", &Cluster{}, time.Second, 1},
 		{"scaled down", &Cluster{}, time.Hour, 0},
-		{"failed over", &Cluster{Absent: absent, Taken: []cluster.Copy{{NSQD: "a"}}}, time.Hour, 0},
+		{"failed over", &Cluster{Absent: absent, Taken: []cluster.Copy{{NSQD: "a", Completeness: "complete"}}}, time.Hour, 0},
+		{"failed over in part", &Cluster{Absent: absent, Taken: []cluster.Copy{{NSQD: "a", Completeness: "incomplete"}}}, time.Hour, 1},
 		{"permanently lost", &Cluster{Absent: []cluster.Absence{{NSQD: "a", WrittenOff: true}}}, time.Hour, 0},
 	} {
 		now := time.Now()

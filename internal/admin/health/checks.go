@@ -39,7 +39,7 @@ var checks = []struct {
 	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked client-denied unknown-clients draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
 	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
-	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals channel-expiring"), (*evaluation).durabilityBasis},
+	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals channel-expiring nsqd-awaited"), (*evaluation).durabilityBasis},
 	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate client-certificate reload-failed restart-required flags-ignored policies-not-enforced"), (*evaluation).resourceBasis},
 }
 

@@ -91,6 +91,7 @@ func (l *evaluation) nsqds() {
 			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
 		}
 	}
+	l.awaitedNSQDs()
 	l.unfinishedFailovers()
 	l.undeliveredReplicas()
 	l.orphanedCopies()

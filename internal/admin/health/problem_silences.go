@@ -58,7 +58,7 @@ func (n Silence) Limits() string {
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
 func (n *Silence) covers(p *Problem, at time.Time) bool {
-	again := (p.Kind == "nsqd-gone" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
+	again := (p.Kind == "nsqd-gone" || p.Kind == "nsqd-awaited" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
 	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
 }
 

@@ -83,7 +83,7 @@ func (a *abandonments) review(confirmed time.Time) (changed []string) {
 }
 
 // reviewAbandonments sends the abandonments that have become final. None does on a lagging member, or while an
-// nsqd is absent, because the registry does not know its channels.
+// absent nsqd may return, because the registry does not know its channels.
 func (s *subscriber) reviewAbandonments(ctx context.Context) error {
 	confirmed := time.Now()
 	read, cancel := context.WithTimeout(ctx, time.Second)

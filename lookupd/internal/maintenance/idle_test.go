@@ -95,7 +95,7 @@ func (w *idleWorld) disturb(r *rand.Rand) {
 	case 8:
 		w.repair(n)
 	case 9:
-		w.handOverWithoutBye(n)
+		w.failOver(n, r.IntN(2) == 0)
 	case 10:
 		w.loseTopic()
 	}
@@ -116,9 +116,8 @@ func (w *idleWorld) loseTopic() {
 	}
 }
 
-// handOverWithoutBye records that a further nsqd has drained and handed over to replica, and that it
-// could not send BYE.
-func (w *idleWorld) handOverWithoutBye(replica *idleNSQD) {
+// failOver records that a further nsqd is absent, and that replica has taken over all its messages.
+func (w *idleWorld) failOver(replica *idleNSQD, handedOver bool) {
 	w.serial++
 	now := time.Now()
 	from := replicaset.Member{ID: fmt.Sprint("H", w.serial), Address: fmt.Sprint("retired", w.serial, ":4151")}
@@ -126,7 +125,7 @@ func (w *idleWorld) handOverWithoutBye(replica *idleNSQD) {
 	w.reg.Apply(w.t, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Kind: fsmpb.Incident_ABSENCE, DataId: from.ID, Address: from.Address, Since: now.UnixNano()}}}))
 	w.reg.Apply(w.t, stored.Mutation(from.ID, 0, replicaset.Config{
 		Primary: from, Replica: to, Epoch: 1, State: replicaset.FailedOver, Changed: now,
-		Failover: replicaset.Failover{By: to, At: now, Completeness: replicaset.Complete, HandedOver: true},
+		Failover: replicaset.Failover{By: to, At: now, Completeness: replicaset.Complete, HandedOver: handedOver},
 	}))
 }
 

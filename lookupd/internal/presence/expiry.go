@@ -38,7 +38,7 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 	roster, missing := RosterOf(v), Missing(v, now)
 	// An absent nsqd was registered within the retention period.
 	recent := func(id, address string) bool {
-		return roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, id, address) })
+		return roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
 	}
 
 	for set := range v.ReplicaSets() {

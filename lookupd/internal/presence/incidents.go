@@ -60,7 +60,7 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 	absent := Absences(v, now)
 	for _, s := range v.Strays() {
 		stray := cluster.Absence{NSQD: Address(s.Producer), ID: s.Producer.GetDataId(), Since: s.Since.UTC()}
-		if now.Sub(s.Since) < AbsenceRetention && !Simulated(s.Producer) && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return About(a, stray.ID, stray.NSQD) }) {
+		if now.Sub(s.Since) < AbsenceRetention && !Simulated(s.Producer) && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return cluster.About(a, stray.ID, stray.NSQD) }) {
 			absent = append(absent, stray)
 		}
 	}
@@ -69,15 +69,6 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 	}
 	roster := RosterOf(v)
 	return slices.DeleteFunc(absent, func(a cluster.Absence) bool { return roster.Has(a.ID, a.NSQD) })
-}
-
-// About reports whether a is the absence of the nsqd with that data directory ID and HTTP address.
-// The address decides only if one of the IDs is empty.
-func About(a cluster.Absence, id, address string) bool {
-	if a.ID != "" && id != "" {
-		return a.ID == id
-	}
-	return a.NSQD == address
 }
 
 // Import returns the update that converts the audit log entries after v.ImportedThrough to

@@ -31,7 +31,7 @@ func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all
 	recorded := Absences(v, now)
 	for _, c := range entries {
 		last := v.Copy(c.ID)
-		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool { return About(a, c.ID, c.NSQD) && a.Since.After(c.Since) })
+		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool { return cluster.About(a, c.ID, c.NSQD) && a.Since.After(c.Since) })
 		all = append(all, failover{
 			Copy:        c,
 			returned:    absentAgain || last.Index > 0 && !last.Taken || stored.Load(v, c.ID).Started.After(c.Since),
@@ -46,7 +46,7 @@ func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all
 func legacyReplicaOf(v *fsm.View, a cluster.Absence) (_ cluster.Copy, found bool) {
 	var newest fsm.Copy
 	for c := range v.Copies() {
-		if c.Index > newest.Index && About(a, c.Owner, c.Nsqd) {
+		if c.Index > newest.Index && cluster.About(a, c.Owner, c.Nsqd) {
 			newest = c
 		}
 	}

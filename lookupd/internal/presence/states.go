@@ -62,27 +62,27 @@ func registeredState(v *fsm.View, id string) State {
 }
 
 func absentState(st *cluster.Status, roster Roster, a cluster.Absence) State {
-	about := func(c cluster.Copy) bool { return About(a, c.ID, c.NSQD) }
+	about := func(c cluster.Copy) bool { return cluster.About(a, c.ID, c.NSQD) }
 	kept, taken := slices.IndexFunc(st.Kept, about), slices.IndexFunc(st.Taken, about)
 	switch {
 	case a.WrittenOff:
 		return writtenOff
+	case !cluster.MayReturn(st, a):
+		return failedOver
 	case kept >= 0 && roster.Has(st.Kept[kept].KeeperID, st.Kept[kept].Keeper):
 		return awaitingFailover
 	case kept >= 0, taken < 0 && a.Messages > 0, taken >= 0 && st.Taken[taken].Completeness == string(replicaset.Incomplete):
 		return stranded
-	case taken >= 0 && st.Taken[taken].Completeness == string(replicaset.Complete):
-		return failedOver
 	}
 	return stateUnknown
 }
 
-// silencedAsLost reports whether the problem nsqd-gone of a has a silence without an expiry or a limit.
-// Package health defines the key and the fields.
+// silencedAsLost reports whether the problem nsqd-gone or nsqd-awaited of a has a silence without an expiry
+// or a limit. Package health defines the keys and the fields.
 func silencedAsLost(v *fsm.View, a cluster.Absence) bool {
 	// sameAbsence is the tolerated difference between the times that the registry and an observer recorded.
 	const sameAbsence = 10 * time.Second
-	key := "nsqd-gone|||" + a.NSQD + "|"
+	keys := []string{"nsqd-gone|||" + a.NSQD + "|", "nsqd-awaited|||" + a.NSQD + "|"}
 	return slices.ContainsFunc(v.Notices(), func(n fsm.Note) bool {
 		var silence struct {
 			Since       time.Time `json:"since"`
@@ -90,7 +90,7 @@ func silencedAsLost(v *fsm.View, a cluster.Absence) bool {
 			MaxMessages int64     `json:"max_messages"`
 			MaxAge      int64     `json:"max_age"`
 		}
-		if n.ID != key || json.Unmarshal(n.Text, &silence) != nil {
+		if !slices.Contains(keys, n.ID) || json.Unmarshal(n.Text, &silence) != nil {
 			return false
 		}
 		permanent := silence.Until.IsZero() && silence.MaxMessages == 0 && silence.MaxAge == 0

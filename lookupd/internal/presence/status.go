@@ -56,24 +56,21 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	st.NSQDIDs = latestIDs(st, v, roster)
 }
 
-// Awaited returns the result of Missing without the nsqds that have handed over their messages. Such an
-// nsqd was decommissioned, and has an absence only because its BYE did not reach a member.
+// Awaited returns the absent nsqds that may return; see cluster.MayReturn.
 func Awaited(v *fsm.View, now time.Time) []cluster.Absence {
 	missing := Missing(v, now)
 	if len(missing) == 0 {
 		return nil
 	}
-	all := failovers(v, RosterOf(v), missing, now)
-	return slices.DeleteFunc(missing, func(a cluster.Absence) bool {
-		f := failoverOf(a, all)
-		return f != nil && f.HandedOver && !f.interrupted
-	})
+	var st cluster.Status
+	Fill(&st, v, missing, now)
+	return cluster.Awaited(&st)
 }
 
 // failoverOf returns the failover that resolves a, or nil.
 func failoverOf(a cluster.Absence, all []failover) (latest *failover) {
 	for i, f := range all {
-		if !f.returned && About(a, f.ID, f.NSQD) && (latest == nil || f.Since.After(latest.Since)) {
+		if !f.returned && cluster.About(a, f.ID, f.NSQD) && (latest == nil || f.Since.After(latest.Since)) {
 			latest = &all[i]
 		}
 	}
@@ -85,7 +82,7 @@ func failoverOf(a cluster.Absence, all []failover) (latest *failover) {
 func disconnected(v *fsm.View, roster Roster, missing []cluster.Absence) (all []cluster.Copy) {
 	for s := range v.ReplicaSets() {
 		id, address := s.Primary.Id, s.Primary.Address
-		if s.Stopped || roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, id, address) }) {
+		if s.Stopped || roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) }) {
 			continue
 		}
 		if c, ok := replicaOf(v, roster, cluster.Absence{ID: id, NSQD: address}); ok {
@@ -116,7 +113,7 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 		f := failover{Copy: describe(c, c.Failover.By, roster), returned: c.State != replicaset.FailedOver}
 		f.Taken, f.Since, f.Completeness = true, c.Failover.At, string(c.Failover.Completeness)
 		f.Messages, f.Imported, f.Replicated, f.HandedOver = c.Failover.Messages, c.Failover.Imported, c.Failover.Replicated, c.Failover.HandedOver
-		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, f.KeeperID, f.Keeper) })
+		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, f.KeeperID, f.Keeper) })
 		all = append(slices.DeleteFunc(all, func(legacy failover) bool { return legacy.ID == f.ID }), f)
 	}
 	slices.SortStableFunc(all, func(a, b failover) int { return a.Since.Compare(b.Since) })

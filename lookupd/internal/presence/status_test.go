@@ -1,6 +1,7 @@
 package presence
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -58,7 +59,7 @@ func absence(id, host string, at time.Time) *fsmpb.Mutation {
 func record(state replicaset.State, at time.Time, f replicaset.Failover) *fsmpb.Mutation {
 	c := replicaset.Config{Primary: replicaset.Member{ID: "A", Address: "a:4151"}, Replica: replicaset.Member{ID: "B", Address: "b:4151"}, Epoch: 1, State: state, Changed: at}
 	if state == replicaset.FailedOver || state == replicaset.Resuming {
-		f.By, f.At, f.Completeness = c.Replica, at, replicaset.Complete
+		f.By, f.At, f.Completeness = c.Replica, at, cmp.Or(f.Completeness, replicaset.Complete)
 		c.Failover = f
 	}
 	return stored.Mutation("A", 0, c)
@@ -125,18 +126,29 @@ func TestStatusReportsAbsencesLossesAndFailovers(t *testing.T) {
 	}
 }
 
-func TestOnlyAHandOverEndsTheWaitForAMissingNSQD(t *testing.T) {
+func TestMissingNSQDIsAwaitedUntilItIsWrittenOffOrHasFailedOver(t *testing.T) {
 	now := time.Now()
 	old := now.Add(-48 * time.Hour)
 	gone, handedOver := absence("A", "a", now), replicaset.Failover{HandedOver: true}
+	silence := func(kind, field string, at time.Time) *fsmpb.Mutation {
+		text, _ := json.Marshal(map[string]time.Time{field: at})
+		return fsm.Acknowledge(kind+"|||a:4151|", text)
+	}
 	for _, tt := range []struct {
 		name string
 		log  log
 		want string // the IDs
 	}{
 		{"crash", log{gone}, "A"},
-		{"failover", log{gone, record(replicaset.FailedOver, now, replicaset.Failover{Replicated: true})}, "A"},
-		{"an old failover", log{absence("A", "a", old), record(replicaset.FailedOver, old, replicaset.Failover{Replicated: true})}, "A"},
+		{"written off", log{gone, silence("nsqd-gone", "since", now)}, ""},
+		{"silenced for an hour", log{gone, silence("nsqd-gone", "until", now.Add(time.Hour))}, "A"},
+		{"an earlier absence was written off", log{gone, silence("nsqd-gone", "since", old)}, "A"},
+		{"replaced", log{gone, fsm.OpenSession(1, nsqd("N", "a"))}, "A"},
+		{"replaced and written off", log{gone, fsm.OpenSession(1, nsqd("N", "a")), silence("nsqd-awaited", "since", now)}, ""},
+		{"before the failover", log{gone, record(replicaset.InSync, now, replicaset.Failover{})}, "A"},
+		{"incomplete failover", log{gone, record(replicaset.FailedOver, now, replicaset.Failover{Completeness: replicaset.Incomplete})}, "A"},
+		{"failover", log{gone, record(replicaset.FailedOver, now, replicaset.Failover{Replicated: true})}, ""},
+		{"an old failover", log{absence("A", "a", old), record(replicaset.FailedOver, old, replicaset.Failover{Replicated: true})}, ""},
 		{"hand-over", log{gone, record(replicaset.FailedOver, now, handedOver)}, ""},
 		{"a crash after the return from a hand-over", log{gone, record(replicaset.Resuming, now, handedOver)}, "A"},
 		{"another disk at that address", log{gone, absence("N", "a", now), record(replicaset.FailedOver, now, handedOver)}, "N"},

@@ -169,7 +169,7 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 	defer a.mu.Unlock()
 	known = slices.DeleteFunc(slices.Clone(known), func(k cluster.Absence) bool {
 		for _, m := range a.missed {
-			if presence.About(k, m.ID, m.NSQD) && k.Since.Before(m.Since) {
+			if cluster.About(k, m.ID, m.NSQD) && k.Since.Before(m.Since) {
 				return true
 			}
 		}
@@ -180,7 +180,7 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 		facts := a.factsLocked(m, view)
 		facts.Registered = m.registered(view, roster)
 		if liveness.Decide(facts).ShowAbsent &&
-			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return presence.About(k, m.ID, m.NSQD) }) {
+			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return cluster.About(k, m.ID, m.NSQD) }) {
 			known = append(known, m.Absence)
 		}
 	}

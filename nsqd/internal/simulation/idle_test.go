@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
@@ -105,8 +106,10 @@ type idleHistory struct {
 
 // An idleUse is an event that restarts the idle period.
 type idleUse struct {
-	at   time.Time
-	what string
+	at        time.Time
+	what      string
+	host      *host
+	connected bool // the nsqd could reach the registry
 }
 
 // observeIdle adds the current state of all hosts to the history.
@@ -136,7 +139,7 @@ func (w *world) observeIdle(history *idleHistory) {
 			history.reachable[d] = now
 		}
 		if what := w.idleUseOn(p); what != "" {
-			history.uses = append(history.uses, idleUse{now, what + " on " + h.name})
+			history.uses = append(history.uses, idleUse{now, what + " on " + h.name, h, connected})
 		}
 	}
 }
@@ -162,13 +165,27 @@ func (w *world) idleUseOn(p *process) string {
 
 // checkExpiry checks a deletion that the registry has just decided, in a check that began after the given time.
 func (w *world) checkExpiry(history *idleHistory, began time.Time) error {
+	status, err := w.admin.Cluster(w.running, lookupds[0])
+	if err != nil {
+		return fmt.Errorf("idle: %w", err)
+	}
+	// policy-settings.md: an nsqd that "has failed over completely" postpones nothing.
+	failedOver := func(h *host, at time.Time) bool {
+		return slices.ContainsFunc(slices.Concat(status.Taken, status.Returned), func(c cluster.Copy) bool {
+			return c.NSQD == h.httpAddress() && c.Completeness == "complete" && !c.Since.After(at)
+		})
+	}
+
 	for _, use := range history.uses {
+		if !use.connected && failedOver(use.host, use.at) {
+			continue
+		}
 		if time.Since(use.at) < w.MaxIdle && !use.at.After(began) {
 			return fmt.Errorf("idle: %v was deleted, although %s at %s", eventsIdle, use.what, clock(use.at))
 		}
 	}
 	for _, h := range w.hosts {
-		if last, known := history.reachable[h.currentDisk()]; known && last.Before(began) && !w.idle.expired.Load() {
+		if last, known := history.reachable[h.currentDisk()]; known && last.Before(began) && !failedOver(h, began) && !w.idle.expired.Load() {
 			return fmt.Errorf("idle: %v was deleted, although %v has been unreachable since %s", eventsIdle, h, clock(last))
 		}
 	}
@@ -265,13 +282,13 @@ func (w *world) idleCheck(transport *http.Transport, cluster string, index uint6
 	return check, json.NewDecoder(response.Body).Decode(&check)
 }
 
-// missesLostHost reports whether the registry lists a lost nsqd as absent, which prevents all expiry for 30 days.
+// missesLostHost reports whether the registry waits for a lost nsqd, which prevents all expiry until it is written off.
 func (w *world) missesLostHost() bool {
 	w.mu.Lock()
 	lost := !w.dataLoss.IsZero()
 	w.mu.Unlock()
 	status, err := w.admin.Cluster(w.running, lookupds[0])
-	return lost && err == nil && len(status.Absent) > 0
+	return lost && err == nil && len(cluster.Awaited(status)) > 0
 }
 
 // checkExpires abandons events/idle, and checks that it disappears from the registry and from all nsqds.
