@@ -65,6 +65,14 @@ func (s *state) fencedOut(topic, channel string, fence uint64) bool {
 	return fence <= s.deleted.evicted && !s.exists(topic, channel)
 }
 
+// WasDeleted reports whether a request to delete the channel is among the recorded deletions. The channel may
+// have been created again since.
+func (v *View) WasDeleted(topic, channel string) bool { return v.wasDeleted(topic, channel) }
+
+func (s *state) wasDeleted(topic, channel string) bool {
+	return s.deleted.byName.Len() > 0 && s.deleted.byName.Contains(pairKey(topic, channel))
+}
+
 // exists reports whether the registry has the channel, or the topic if channel is empty.
 func (s *state) exists(topic, channel string) bool {
 	t, known := s.topics.Get(topic)

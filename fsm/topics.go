@@ -257,6 +257,9 @@ func (r *Registry) addHeldChannel(t *Topic, name string, s *session) *Topic {
 	if c.usage.abandoned() {
 		r.cancelExpiry(queue{t.name, name})
 	}
+	if r.wasDeleted(t.name, name) { // its holders decide whether nsqds copy it
+		r.settingsChanged(t.name, name)
+	}
 	h.channels = insertSorted(h.channels, c.name)
 	r.facts += registrationFact(t.name, name, s.id)
 	r.counts.Registrations++

@@ -76,8 +76,9 @@ type ChannelSettings struct {
 	Pending  bool   `json:"pending,omitempty"`  // registered at this member, but not committed as of the event's index
 	Declared uint64 `json:"declared,omitempty"` // index at which /channel/create added it; 0: an nsqd registered it, or unknown
 
-	// Abandoned reports that the last connected nsqd that had the channel has deleted it. A new topic still
-	// starts with the channel, as in upstream NSQ, but no nsqd keeps a copy.
+	// Abandoned reports that the last connected nsqd that had the channel has deleted it, or that it has returned
+	// after a deletion without evidence of use. A new topic still starts with the channel, as in upstream NSQ,
+	// but does not register it, and no nsqd keeps a copy.
 	Abandoned bool `json:"abandoned,omitempty"`
 	// Provisional reports that the abandonment may still be cancelled, so existing copies must stay.
 	Provisional bool `json:"provisional,omitempty"`

@@ -280,6 +280,7 @@ func (s *subscriber) confirm(ctx context.Context) bool {
 func (s *subscriber) send(topic string, e wire.SubscriptionEvent) {
 	e.Topic = topicSettings(s.committed, s.merged, topic)
 	s.abandonments.mark(s.committed, e.Topic)
+	markRevived(s.merged, e.Topic)
 	encoded, _ := json.Marshal(e.Topic) // plain data
 	sum := maphash.Bytes(s.seed, encoded)
 	if last, ok := s.sent[topic]; !ok || last != sum {

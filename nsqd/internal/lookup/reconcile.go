@@ -39,6 +39,9 @@ type State struct {
 	Clusters []clusterState `json:"clusters,omitempty"` // least recently heard first
 
 	Listings map[string][]listing `json:"listings,omitempty"` // by copied channel
+
+	InUse    []string `json:"in_use,omitempty"`   // channels that the registry last listed as committed and not abandoned
+	Withheld []string `json:"withheld,omitempty"` // ordinary channels that are not registered
 }
 
 // An answer is an event about one topic, with the facts about its source.
@@ -71,11 +74,12 @@ type clusterState struct {
 
 // An Update lists the changes that a topic must apply to match the registry.
 type Update struct {
-	Create  []string        // missing channels
-	Remove  []string        // copies that the registry no longer lists, or lists as abandoned
-	Paused  map[string]bool // new pause state by existing channel; "" is the topic
-	Skipped []string        // channels that are newly assumed to have been deleted here
-	Save    bool            // State has changed and must be stored
+	Create   []string        // missing channels
+	Remove   []string        // copies that the registry no longer lists, or lists as abandoned
+	Register []string        // existing channels that are no longer withheld
+	Paused   map[string]bool // new pause state by existing channel; "" is the topic
+	Skipped  []string        // channels that are newly assumed to have been deleted here
+	Save     bool            // State has changed and must be stored
 }
 
 // A reconciler turns the answers about one topic into Updates. It deletes no channel except a copy.
@@ -98,6 +102,10 @@ type reconciler struct {
 	doubted map[string]bool      // by address; see doubt
 	latest  map[string]listed    // by address; kept only while there are deletions to prune
 
+	inUse    []string               // sorted; see wasInUse
+	withheld map[string]withholding // the local and missing ordinary channels that are not registered
+	released []string               // for the next Update.Register
+
 	// An event that was in transit during a local pause or unpause may be older than that
 	// request. The registry's pause of the name is ignored until a later question is answered.
 	overridden map[string]uint64 // by channel, "" for the topic: the value of overrides at that time
@@ -114,6 +122,10 @@ func newReconciler(s State, mode ChannelMode) *reconciler {
 	r := &reconciler{mode: mode, phase: s.Phase, clusters: slices.Clone(s.Clusters), copies: make(map[string][]listing),
 		local: make(map[string]bool), missing: make(map[string]bool), deleted: make(map[string]uint64)}
 	maps.Copy(r.copies, s.Listings)
+	r.inUse = slices.Sorted(slices.Values(s.InUse))
+	for _, name := range s.Withheld {
+		r.withhold(name)
+	}
 	for _, name := range s.Deleted {
 		r.exclude(name)
 	}
@@ -123,6 +135,8 @@ func newReconciler(s State, mode ChannelMode) *reconciler {
 func (r *reconciler) state() *State {
 	s := &State{Phase: r.phase, Deleted: r.deletedByAge(), Clusters: slices.Clone(r.clusters), Listings: maps.Clone(r.copies)}
 	maps.DeleteFunc(s.Listings, func(name string, _ []listing) bool { return !r.local[name] })
+	s.InUse = r.localInUse()
+	s.Withheld = slices.DeleteFunc(slices.Sorted(maps.Keys(r.withheld)), func(name string) bool { return !r.local[name] })
 	return s
 }
 
@@ -159,6 +173,7 @@ func (r *reconciler) forget(name string) {
 	delete(r.local, name)
 	delete(r.missing, name)
 	delete(r.copies, name)
+	delete(r.withheld, name)
 	delete(r.overridden, name)
 }
 
@@ -249,6 +264,9 @@ func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
 	}
 	if index < m.index { // the whole cluster was rolled back, for example to disk snapshots
 		c.Index, r.unsaved = index, true
+		for name := range r.withheld {
+			r.release(name)
+		}
 	}
 	if c.NeedsFence && m.deletions == r.deletions {
 		c.Fence, c.NeedsFence, r.unsaved = index, false, true
@@ -273,6 +291,7 @@ func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 		r.pruneUnlisted(answers, addresses)
 	}
 	u.Create = slices.Sorted(maps.Keys(r.missing))
+	u.Register, r.released = r.released, nil
 	u.Save, r.unsaved = r.unsaved, false
 	return u
 }
@@ -292,6 +311,7 @@ func (r *reconciler) startFollowing() {
 func (r *reconciler) apply(a answer, u *Update) {
 	known := r.cluster(a.Cluster)
 	lagging := known != nil && a.Index < known.Index
+	unaware := a.Cluster == "" || known == nil && r.phase != phaseNew
 	if !lagging {
 		known = r.followPauses(a, known, u)
 	}
@@ -315,6 +335,9 @@ func (r *reconciler) apply(a answer, u *Update) {
 		case c.Abandoned && !ordinary:
 		default:
 			if _, wanted := r.missing[c.Name]; ordinary {
+				if !wanted || r.copies[c.Name] != nil {
+					r.withhold(c.Name) // reviewWithheld releases it if this answer confirms it
+				}
 				delete(r.copies, c.Name)
 			} else if !wanted {
 				r.copies[c.Name] = []listing{}
@@ -322,6 +345,11 @@ func (r *reconciler) apply(a answer, u *Update) {
 			delete(r.deleted, c.Name)
 			r.missing[c.Name] = r.missing[c.Name] || c.Paused
 		}
+	}
+
+	if !lagging {
+		r.noteInUse(a)
+		r.reviewWithheld(a, unaware)
 	}
 }
 
@@ -342,5 +370,5 @@ func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterS
 // member of the cluster.
 func (r *reconciler) unconfirmed(address, cluster string) bool {
 	c := r.cluster(cluster)
-	return r.phase == phaseAdopting || (c != nil && c.NeedsFence) || r.doubted[address]
+	return r.phase == phaseAdopting || (c != nil && c.NeedsFence) || r.doubted[address] || r.needsConfirmation()
 }

@@ -177,9 +177,12 @@ func (s *Subscription) next() Update {
 	defer s.topics.mu.Unlock()
 	s.topic.StateChanged()
 	before := s.rules.deletions
-	u := s.rules.reconcile(slices.Collect(maps.Values(s.answers)), s.topics.addresses)
+	answers := slices.Collect(maps.Values(s.answers))
+	// An unconfirmed answer to a request is retried with the heartbeat, because the cluster may have no quorum.
+	pushed := slices.ContainsFunc(answers, func(a answer) bool { return !a.Requested })
+	u := s.rules.reconcile(answers, s.topics.addresses)
 	s.answers = nil
-	if s.rules.deletions != before {
+	if s.rules.deletions != before || pushed && s.rules.needsConfirmation() {
 		s.topics.confirm(s)
 	}
 	return u

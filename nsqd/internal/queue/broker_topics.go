@@ -74,7 +74,7 @@ func (tt *topicTable) registrations() []lookup.Registration {
 		all = append(all, lookup.Registration{Topic: t.name})
 		t.mu.Lock()
 		for _, c := range byName(t.channels) {
-			if !c.copied {
+			if t.registersLocked(c) {
 				all = append(all, lookup.Registration{Topic: t.name, Channel: c.name})
 			}
 		}
@@ -335,7 +335,7 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 			tt.env.log.Warn("skipping creation of invalid channel " + sc.Name)
 			continue
 		}
-		origin := byRequest
+		origin := savedOrdinary
 		if sc.Copied {
 			origin = savedCopy
 		}
@@ -346,6 +346,9 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 		c.mu.Lock()
 		c.pausedAt.restore(sc.PausedAt)
 		c.mu.Unlock()
+		if !sc.Copied && c.unfinished() == 0 && t.Ref().unfinished() == 0 {
+			t.subscription.ChannelLoadedEmpty(sc.Name)
+		}
 	}
 	return nil
 }

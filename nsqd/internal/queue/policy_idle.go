@@ -99,11 +99,11 @@ func (t *Topic) deleteIfIdle(name string) {
 	}
 }
 
-// registerAgain registers the named channel, if it exists and is not a copy.
+// registerAgain registers the named channel, if it exists and is neither a copy nor withheld.
 func (t *Topic) registerAgain(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock() // orders the registration before that of a deletion
-	if c := t.channels[name]; c != nil && !c.copied {
+	if c := t.channels[name]; c != nil && !t.closing && t.registersLocked(c) {
 		t.env.metadata.Changed(t.name, name, true)
 	}
 }
@@ -157,6 +157,17 @@ func (r *idleReporter) poll(ctx context.Context) {
 	}
 	if r.check.Index == 0 && !latest.Finished && latest.Revision == enforced.Revision {
 		r.check, r.cluster, r.began = latest, enforced.Cluster, r.env.clock()
+	}
+	r.expireUnlisted()
+}
+
+// expireUnlisted applies max-idle to the withheld channels that the registry has already removed. No check
+// includes them.
+func (r *idleReporter) expireUnlisted() {
+	for _, c := range r.env.lookupd.UnlistedChannels() {
+		if t := r.topics.find(c.Topic); t != nil {
+			t.deleteIfIdle(c.Channel)
+		}
 	}
 }
 

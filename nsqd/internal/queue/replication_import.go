@@ -87,6 +87,11 @@ func (p *importPart) open(q *replicationQueues) (err error) {
 	}
 	p.topic, p.channel = q.find(p.queue)
 	switch {
+	case p.channel != nil:
+		p.topic.mu.Lock()
+		defer p.topic.mu.Unlock()
+		p.topic.noteRequestLocked(channel)
+		return nil
 	case p.topic != nil:
 		return nil
 	case isChannel:

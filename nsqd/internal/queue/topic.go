@@ -355,7 +355,7 @@ func (t *Topic) start() {
 	t.updateDestinationsLocked()
 }
 
-// addChannels creates the channels that are missing. It holds the topic's queued messages until
+// addChannels creates the missing channels of a replica. It holds the topic's queued messages until
 // all of them exist.
 func (t *Topic) addChannels(channels []datapath.SavedChannel) error {
 	t.mu.Lock()
@@ -364,7 +364,7 @@ func (t *Topic) addChannels(channels []datapath.SavedChannel) error {
 	t.mu.Unlock()
 	defer t.start()
 	for _, c := range channels {
-		_, made, err := t.channel(c.Name, c.Paused, byRequest)
+		_, made, err := t.channel(c.Name, c.Paused, byReplica)
 		if err != nil {
 			return err
 		}

@@ -12,19 +12,38 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 	return c, err
 }
 
-// announce logs, stores and registers a new ordinary channel.
+// announce logs, stores and registers a new ordinary channel. A withheld one is registered later.
 func (t *Topic) announce(channel string) {
 	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
+	if t.subscription.Withheld(channel) {
+		t.env.metadata.SaveSoon()
+		return
+	}
 	t.env.metadata.Changed(t.name, channel, true)
+}
+
+// registersLocked reports whether the nsqd registers c, a channel of t.
+func (t *Topic) registersLocked(c *Channel) bool {
+	return !c.copied && !t.subscription.Withheld(c.name)
+}
+
+// noteRequestLocked registers the named channel, if it exists and was withheld.
+func (t *Topic) noteRequestLocked(name string) {
+	if t.subscription.ChannelRequested(name) && t.channels[name] != nil && !t.closing {
+		t.noteUnsaved()
+		t.env.metadata.Changed(t.name, name, true)
+	}
 }
 
 // A channelOrigin is the reason for creating a channel.
 type channelOrigin int
 
 const (
-	byRequest  channelOrigin = iota // overrides an earlier deletion, and makes a copy ordinary
-	byRegistry                      // fails with ErrClosing after a deletion; the subscription decides whether it is a copy
-	savedCopy                       // nsqd.dat lists it as a copy
+	byRequest     channelOrigin = iota // overrides an earlier deletion, and makes a copy ordinary
+	byRegistry                         // fails with ErrClosing after a deletion; the subscription decides whether it is a copy
+	byReplica                          // like byRequest, but no evidence that the channel is still used
+	savedOrdinary                      // nsqd.dat lists it as an ordinary channel
+	savedCopy                          // nsqd.dat lists it as a copy
 )
 
 // channel is Channel without announce. made reports that the topic has a new ordinary channel.
@@ -38,8 +57,15 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		return nil, false, ErrClosing
 	}
 
-	if c, ok := t.channels[name]; ok {
-		made = c.copied && origin == byRequest
+	c = t.channels[name]
+	switch {
+	case origin == byRequest:
+		t.noteRequestLocked(name)
+	case origin == byReplica && (c == nil || c.copied):
+		t.subscription.ChannelInherited(name)
+	}
+	if c != nil {
+		made = c.copied && origin != byRegistry && origin != savedCopy
 		if made {
 			t.adoptLocked(c)
 		}
@@ -70,6 +96,9 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		c.listedFrom = version
 	}
 	t.channels[name], c.copied = c, copied
+	if origin == byRequest { // the topic's first answer may have arrived while the files were opened
+		t.subscription.ChannelRequested(name)
+	}
 	c.Ref().followPolicy()
 	if t.subscription.ChannelCreated(name, copied) {
 		t.followPauseLocked(name, true)

@@ -118,6 +118,9 @@ func (f follower) Apply(next func() lookup.Update) error {
 	for _, c := range unlisted {
 		t.removeCopy(c)
 	}
+	for _, name := range u.Register {
+		t.registerAgain(name)
+	}
 	var errs []error
 	for _, name := range u.Create {
 		errs = append(errs, t.createListed(name))

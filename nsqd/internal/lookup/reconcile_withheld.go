@@ -1,0 +1,108 @@
+package lookup
+
+import (
+	"slices"
+
+	"nsqraft/internal/api/wire"
+)
+
+// A registration undoes the deletion of a channel, and makes the other nsqds copy it. An nsqd therefore
+// withholds the registration of an ordinary channel whose name it has only inherited: from the registry, from
+// nsqd.dat or from a replica. The channel receives messages as in upstream NSQ. It is registered when a
+// request uses it, or when the registry confirms that it was not deleted.
+
+// A withholding is the reason why a channel is not registered.
+type withholding int
+
+const (
+	awaitsConfirmation withholding = iota + 1 // it may have been deleted, and a consistent answer must decide
+	listedAsAbandoned
+	notListed
+)
+
+// withhold withholds the registration of a channel, except under upstream's rule.
+func (r *reconciler) withhold(name string) {
+	if r.mode == CopyNone {
+		return
+	}
+	if r.withheld == nil {
+		r.withheld = make(map[string]withholding)
+	}
+	r.withheld[name] = awaitsConfirmation
+}
+
+// release ends the withholding of a channel, and adds it to the next Update.Register if it exists.
+func (r *reconciler) release(name string) {
+	delete(r.withheld, name)
+	if r.local[name] {
+		r.released = append(r.released, name)
+		r.unsaved = true
+	}
+}
+
+// wasInUse reports whether the newest answer of a cluster listed the channel as committed and not abandoned.
+func (r *reconciler) wasInUse(name string) bool {
+	_, found := slices.BinarySearch(r.inUse, name)
+	return found
+}
+
+// localInUse returns the topic's channels for which wasInUse is true, sorted.
+func (r *reconciler) localInUse() (names []string) {
+	for _, name := range r.inUse {
+		if r.local[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// noteInUse records the channels that a lists as in use. a does not lag.
+func (r *reconciler) noteInUse(a answer) {
+	if a.Cluster == "" || r.mode == CopyNone {
+		return
+	}
+	before := r.localInUse()
+	r.inUse = nil
+	for _, c := range a.Topic.Channels {
+		if !c.Pending && !c.Abandoned {
+			r.inUse = append(r.inUse, c.Name)
+		}
+	}
+	slices.Sort(r.inUse)
+	r.unsaved = r.unsaved || !slices.Equal(before, r.localInUse())
+}
+
+// reviewWithheld applies a, which does not lag, to the withheld channels. unaware reports that its registry
+// cannot know of a deletion, so that a missing name may have been lost and must be registered.
+func (r *reconciler) reviewWithheld(a answer, unaware bool) {
+	if len(r.withheld) == 0 {
+		return
+	}
+	channels := make(map[string]wire.ChannelSettings, len(a.Topic.Channels))
+	for _, c := range a.Topic.Channels {
+		channels[c.Name] = c
+	}
+
+	for name := range r.withheld {
+		switch c, listed := channels[name]; {
+		case c.Abandoned:
+			r.withheld[name] = listedAsAbandoned
+		case listed && a.current(), !listed && unaware:
+			r.release(name)
+		case listed:
+			r.withheld[name] = awaitsConfirmation
+		default:
+			r.withheld[name] = notListed
+		}
+	}
+}
+
+// needsConfirmation reports whether a consistent answer could release a withheld channel.
+func (r *reconciler) needsConfirmation() bool {
+	for _, reason := range r.withheld {
+		if reason == awaitsConfirmation {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,192 @@
+package queue
+
+import (
+	"encoding/binary"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// another starts a further nsqd with the same nsqlookupd.
+func (s *subscribedServer) another() *subscribedServer {
+	s.markers += 100
+	other := &subscribedServer{t: s.t, lookupd: s.lookupd, dir: s.t.TempDir(), markers: s.markers * 100}
+	other.restart()
+	return other
+}
+
+// hasRegistration reports whether any nsqd has registered the channel of topic t.
+func (s *subscribedServer) hasRegistration(channel string) bool {
+	s.t.Helper()
+	resp, err := http.Get("http://" + s.lookupd.HTTP + "/debug")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return strings.Contains(string(body), `"channel:t:`+channel+`":[{`)
+}
+
+// wantRegistration checks hasRegistration after the registry has applied the earlier commands of this nsqd.
+func (s *subscribedServer) wantRegistration(channel string, want bool) {
+	s.t.Helper()
+	s.markers++
+	marker := "zz" + strconv.Itoa(s.markers)
+	s.onNSQD("/channel/create", marker)
+	testkit.Eventually(s.t, "the marker is registered", func() bool { return s.hasRegistration(marker) })
+	if want {
+		testkit.Eventually(s.t, channel+" is registered", func() bool { return s.hasRegistration(channel) })
+	} else if s.hasRegistration(channel) {
+		s.t.Fatalf("the deleted channel %s is registered", channel)
+	}
+}
+
+// newServerWithChannel returns an nsqd that has registered the empty channel a.
+func newServerWithChannel(t *testing.T) *subscribedServer {
+	s := newSubscribedServer(t)
+	s.restart()
+	s.onNSQD("/topic/create", "")
+	s.onNSQD("/channel/create", "a")
+	s.wantRegistration("a", true)
+	s.want("a=0")
+	return s
+}
+
+// missDeletion restarts the nsqd, and deletes channel a from the registry while it is stopped.
+func (s *subscribedServer) missDeletion() {
+	s.Close()
+	s.inRegistry("/channel/delete", "a")
+	s.restart()
+}
+
+func TestInheritedChannelKeepsMessagesWithoutUndoingItsDeletion(t *testing.T) {
+	for name, inherit := range map[string]func(*subscribedServer) *subscribedServer{
+		"from the registry": func(s *subscribedServer) *subscribedServer {
+			s.onNSQD("/channel/delete", "a")
+			s.wantRegistration("a", false)
+			return s.another()
+		},
+		"from nsqd.dat": func(s *subscribedServer) *subscribedServer {
+			s.missDeletion()
+			return s
+		},
+		"from a replica": func(s *subscribedServer) *subscribedServer {
+			s.Close()
+			s.inRegistry("/channel/delete", "a")
+			s = s.another()
+			queues := &replicationQueues{env: s.env, topics: s.topics}
+			if err := queues.Create([]replication.Queue{{Name: "t:a"}}); err != nil {
+				s.t.Fatal(err)
+			}
+			return s
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := inherit(newServerWithChannel(t))
+			s.publish(0, 3)
+			s.want("a=3")
+			s.wantRegistration("a", false)
+			s.restart()
+			s.want("a=3")
+			s.wantRegistration("a", false)
+			s.consume("a", 0, 3)
+			s.wantRegistration("a", true)
+		})
+	}
+}
+
+func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
+	for name, restart := range map[string]func(*subscribedServer){
+		"not deleted": (*subscribedServer).restart,
+		"with messages": func(s *subscribedServer) {
+			s.publish(0, 3)
+			s.missDeletion()
+		},
+		"with messages in its topic": func(s *subscribedServer) {
+			s.onNSQD("/topic/pause", "")
+			s.publish(0, 3)
+			s.missDeletion()
+		},
+		"declared again": func(s *subscribedServer) {
+			s.missDeletion()
+			s.want("a=0")
+			s.inRegistry("/channel/create", "a")
+		},
+		"deleted only in the registry": func(s *subscribedServer) {
+			s.inRegistry("/channel/delete", "a")
+			s.want("a=0")
+			s.restart()
+		},
+		"the registry has lost its data": func(s *subscribedServer) {
+			s.Close()
+			s.lookupd.Close()
+			s.lookupd = lookupdtest.StartAt(s.t, s.lookupd.TCP, s.lookupd.HTTP)
+			s.restart()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newServerWithChannel(t)
+			restart(s)
+			s.wantRegistration("a", true)
+		})
+	}
+}
+
+func TestMaxIdleDeletesAChannelThatMissedItsDeletion(t *testing.T) {
+	s := newServerWithChannel(t)
+	resp, err := http.Post("http://"+s.lookupd.HTTP+"/policy/set", "", strings.NewReader(`{"topic":"t","channel":"a","max_idle":"1s"}`))
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("set the policy: %v, %v", resp, err)
+	}
+	resp.Body.Close()
+	s.missDeletion()
+	s.want("")
+}
+
+// The stored text is a fixture: later versions must read it.
+func TestStoredWithheldChannelsStayUnregistered(t *testing.T) {
+	s := newSubscribedServer(t)
+	const stored = `{"topics":[{"name":"t","channels":[{"name":"a"},{"name":"b"},{"name":"c"}],
+		"subscription":{"phase":"new","in_use":["a"],"withheld":["b"]}}]}`
+	if err := os.WriteFile(filepath.Join(s.dir, "nsqd.dat"), []byte(stored), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.restart()
+	s.want("a=0 b=0 c=0")
+	s.wantRegistration("a", false)
+	s.wantRegistration("b", false)
+	s.wantRegistration("c", true)
+}
+
+func TestDeletedChannelIsNotCopiedFromAnUpstreamNSQD(t *testing.T) {
+	s := newServerWithCopy(t)
+	s.inRegistry("/channel/delete", "a")
+	s.want("")
+
+	const identity = `{"broadcast_address":"127.0.0.1","tcp_port":1,"http_port":1,"version":"1.3.0"}`
+	upstream, err := net.Dial("tcp", s.lookupd.TCP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer upstream.Close()
+	upstream.Write(binary.BigEndian.AppendUint32([]byte("  V1IDENTIFY\n"), uint32(len(identity))))
+	io.WriteString(upstream, identity+"REGISTER t a\nREGISTER t b\n")
+	s.want("b=100")
+
+	other := s.another()
+	other.publish(0, 3)
+	other.want("a=3 b=3")
+	other.wantRegistration("b", true)
+	s.want("b=100")
+	other.consume("a", 0, 3)
+	testkit.Eventually(t, "a consumer makes the channel return", func() bool { return s.FindTopic("t").FindChannel("a") != nil })
+}
