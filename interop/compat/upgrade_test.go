@@ -25,7 +25,7 @@ const (
 	lastWithRedoFormat1 = "772f3dad"
 )
 
-// TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from two older versions.
+// TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from three older versions.
 func TestUpgradeDrill(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	if *harness.Race {
@@ -34,6 +34,7 @@ func TestUpgradeDrill(t *testing.T) {
 	t.Parallel()
 	t.Run("0.1.0", func(t *testing.T) { runUpgradeDrill(t, released, "0.1.0") })
 	t.Run("0.6.0", func(t *testing.T) { runUpgradeDrill(t, lastWithAbsentHolders, "0.6.0") })
+	t.Run("0.7.0", func(t *testing.T) { runUpgradeDrill(t, lastWithRedoFormat1, "0.7.0") })
 }
 
 // runUpgradeDrill runs the drill twice. Each run must start from the version of that commit.
