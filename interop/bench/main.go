@@ -143,7 +143,7 @@ var groups = []group{
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
 	{"latency", "one REGISTER at a time on an idle cluster", measureLatency},
 	{"storm", "all nsqds reconnect at once", measureStorm},
-	{"startup", "an nsqd with 1,000 topics starts and registers with three nsqlookupds", measureStartup},
+	{"startup", "an nsqd with 1,000 topics, and an upstream nsqd with 1,000 channels, start and register with three nsqlookupds", measureStartup},
 	{"kill", "leader killed (kill -9)", measureKills},
 	{"stop", "leader stopped (SIGTERM)", measureStops},
 	{"pause", "leader unresponsive, as on a dead host (SIGSTOP)", measurePauses},

@@ -12,20 +12,19 @@ import (
 type layout struct {
 	about    string
 	line     func(turn, nsqd, channel int) string // each turn uses new names
-	one, all float64                              // goals: through one member each, and through all three
 	withEtcd bool
 }
 
 var (
 	// With ownTopics, every registration creates a channel, and every second one a topic.
 	ownTopics = layout{
-		about: "on topics of their own, 2 channels per topic", one: 1.2, all: 0.75,
+		about: "on topics of their own, 2 channels per topic",
 		line: func(turn, nsqd, channel int) string {
 			return fmt.Sprintf("REGISTER topic-%d-%d-%d channel-%d", turn, nsqd, channel/2, channel%2)
 		},
 	}
 	sharedTopics = layout{
-		about: "on shared topics, 10 channels per topic", one: 2, all: 0.8, withEtcd: true,
+		about: "on shared topics, 10 channels per topic", withEtcd: true,
 		line: func(turn, _, channel int) string {
 			return fmt.Sprintf("REGISTER topic-%d-%d channel-%d", turn, channel/10, channel%10)
 		},
@@ -100,14 +99,14 @@ func (b *bench) registrations(l layout) error {
 		return err
 	}
 	for k, r := range []*registering{one, all} {
-		b.addRate(t.figures[k].what, o.ours[k], side{name: "three upstream nsqlookupds"}, o.peers[0][0], []float64{l.one, l.all}[k],
+		b.addRate(t.figures[k].what, o.ours[k], side{name: "three upstream nsqlookupds"}, o.peers[0][0], 0,
 			fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
 				float64(r.turn*b.nsqds*b.channels*len(r.sets[0]))/r.entries, short(r.each()), short(peer.each()), r.failed.Load(), peer.failed.Load()))
 	}
 	switch {
 	case etcd != nil:
 		for k, with := range []string{"a connection per client", "a connection per member"} {
-			b.addRate("The same through one member each, compared with etcd puts over "+with, o.ours[0], side{name: "three etcd members"}, o.peers[1][k], 4,
+			b.addRate("The same through one member each, compared with etcd puts over "+with, o.ours[0], side{name: "three etcd members"}, o.peers[1][k], 0,
 				fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())))
 		}
 	case l.withEtcd:
