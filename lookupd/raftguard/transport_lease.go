@@ -9,9 +9,10 @@ import (
 
 // leaseExtension keeps a leader in office while its followers are slow but working.
 //
-// Raft cannot reload LeaderLeaseTimeout. So a heartbeat to a slow peer runs in the background,
-// and Raft gets provisional responses until the peer has been silent for longer than its
-// measured latency explains. A provisional response only postpones stepping down. It commits
+// A lease that SetTimeouts has raised stays in effect until Raft's next check, even if the peers are
+// fast again, and would keep a partitioned leader in office. So a heartbeat to a slow peer runs in
+// the background, and Raft gets provisional responses until the peer has been silent for longer than
+// its measured latency explains. A provisional response only postpones stepping down. It commits
 // nothing, and it does not reach the ackClock, on which consistent reads and staleness rely.
 type leaseExtension struct {
 	base time.Duration // Raft's LeaderLeaseTimeout; 0: never extended
