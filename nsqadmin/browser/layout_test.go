@@ -103,7 +103,7 @@ func TestTableOfNSQDsFitsALaptopDuringAnOutage(t *testing.T) {
 	tb.until("both nsqds respond", "document.body.innerText.split('responds in').length === 3")
 
 	s.NSQDs()[0].Kill()
-	tb.freezeWhen("an nsqd is gone", "document.body.innerText.includes('not registered with any nsqlookupd for')")
+	tb.freezeWhen("an nsqd is gone", "document.querySelector('.stale .why')?.innerText.includes('holds undelivered messages')")
 	eval[string](tb, "document.querySelector('"+table+" .name a').textContent = 'queue1.example.com:4151'")
 	tb.shots("nsqds-outage-1280")
 	tb.uncut(table)
