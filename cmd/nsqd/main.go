@@ -45,8 +45,7 @@ func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 	opts := &o.(*options).Options
 	log.Info(fmt.Sprintf("ID: %d", opts.NodeID))
 	if limit := daemon.MemoryLimit(); limit > 0 && opts.MemQueueBytes == 0 {
-		opts.MemQueueBytes = nsqd.Size(limit / 4)
-		log.Info("limiting the queued messages in memory to a quarter of the cgroup's memory limit", "mem-queue-bytes", opts.MemQueueBytes)
+		log.Info("messages overflow to disk while half of the cgroup's memory limit is in use", "limit", nsqd.Size(limit))
 	}
 	return &server{nsqd.New(opts, log), opts.SigtermMode == "drain"}
 }

@@ -16,9 +16,18 @@ import (
 // unchanged and Next may be called again. Corrupt data is not an error: it is skipped and reported,
 // and preserved in a .bad file.
 func (q *Queue) Next(maxMessages, maxBytes int) ([][]byte, error) {
+	return q.NextIf(maxMessages, maxBytes, nil)
+}
+
+// ErrNotAdmitted is returned by NextIf if its caller has refused a message.
+var ErrNotAdmitted = errors.New("the reader has not admitted the next message")
+
+// NextIf is Next for a caller that limits its memory. Before it loads the first message from a file, it calls admit,
+// unless that is nil, with the length in bytes. It calls admit again after corrupt data. admit must not call the Queue.
+func (q *Queue) NextIf(maxMessages, maxBytes int, admit func(length int64) bool) ([][]byte, error) {
 	for {
 		q.reading.Lock()
-		messages, damage, err := q.take(maxMessages, maxBytes)
+		messages, damage, err := q.take(maxMessages, maxBytes, admit)
 		q.reading.Unlock()
 		for _, d := range damage {
 			q.report(d)
@@ -35,7 +44,7 @@ func (q *Queue) Next(maxMessages, maxBytes int) ([][]byte, error) {
 	}
 }
 
-func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []error, err error) {
+func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (messages [][]byte, damage []error, err error) {
 	for {
 		q.mu.Lock()
 		if q.closed {
@@ -70,7 +79,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 			}
 			return nil, damage, nil
 		}
-		reason, err := q.locate(s, head.offset)
+		reason, err := q.locate(s, head.offset, admit)
 		var short *shortError
 		switch {
 		case errors.As(err, &short):
@@ -182,7 +191,7 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 
 // locate moves the window to offset in s. It returns a non-empty reason if the segment is corrupt
 // there.
-func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
+func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
 		restorable := q.mayRestore(s)
@@ -200,6 +209,16 @@ func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 		q.window.file = f
 		q.window.buf = nil
 	}
+
+	if admit != nil {
+		if err := q.window.load(offset, q.window.peek()); err != nil {
+			return "", err
+		}
+		if n, ok := q.window.begins(offset); ok && !admit(n) {
+			return "", ErrNotAdmitted
+		}
+	}
+
 	n, ok, err := q.window.frame(offset)
 	if err != nil {
 		return "", err

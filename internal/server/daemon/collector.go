@@ -26,6 +26,17 @@ var memoryLimit = sync.OnceValue(func() int64 {
 	return int64(limit)
 })
 
+// installGauge sets pacing.ProcessGauge, for the lower of the machine's memory and limit, which is the result of
+// MemoryLimit. ballast is in bytes.
+func installGauge(limit, ballast int64) {
+	if machine, err := memlimit.FromSystem(); err == nil && (limit == 0 || machine < uint64(limit)) {
+		limit = int64(machine)
+	}
+	if limit > 0 {
+		pacing.SetProcessGauge(pacing.NewGauge(limit, ballast))
+	}
+}
+
 // tuneCollector starts package pacing and returns a heap ballast, which the caller must keep alive. limit is
 // the result of MemoryLimit.
 //
@@ -45,8 +56,9 @@ func tuneCollector(limit int64) (ballast []byte) {
 		ballast = make([]byte, ballastSize)
 	default:
 		ballast = make([]byte, min(ballastSize, limit/16))
-		// The cgroup also counts the program's code, socket buffers and unsynced writes.
-		debug.SetMemoryLimit(limit/4*3 + int64(len(ballast)))
+		// The cgroup also counts the program's code, socket buffers and unsynced writes. Ephemeral queues can
+		// fill nearly three quarters of a large limit, and the collector needs headroom above them.
+		debug.SetMemoryLimit(max(limit/4*3, limit/16*13-8<<20) + int64(len(ballast)))
 	}
 	pacing.Start(int64(len(ballast)))
 	return ballast

@@ -21,6 +21,7 @@ const healthTimeout = 3 * time.Second
 // exits with the returned code. The caller's deferred functions do not run.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
 	ballast := tuneCollector(MemoryLimit())
+	installGauge(MemoryLimit(), int64(len(ballast)))
 	code := run(os.Args[1:], os.LookupEnv, os.Stdout, os.Stderr)
 	runtime.KeepAlive(ballast)
 	os.Exit(code)

@@ -25,8 +25,10 @@ type backlog struct {
 	// Read-only.
 	mu               *queueMutex // the owner's
 	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
-	compactThreshold int         // see held.needsCompaction
-	parkThreshold    int         // see backlog_parked.go
+	owner            *Channel    // nil in a topic
+	pressure         *memoryPressure
+	compactThreshold int // see held.needsCompaction
+	parkThreshold    int // see backlog_parked.go
 
 	// Guarded by mu.
 	limit         int       // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
@@ -88,11 +90,15 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 }
 
 // claimDeferred reserves memory for the deferred messages of a batch, which --mem-queue-size does not count. If it
-// returns false, the whole batch must go to disk. Otherwise the caller releases the claim. mu is not held.
+// returns false, the whole batch must go to disk, or be dropped if there is no store. Otherwise the caller releases
+// the claim. mu is not held.
 func (b *backlog) claimDeferred(later []chunk, stored bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.store == nil || (!stored && b.limit > 0 && b.budget.claim(later))
+	if b.store == nil {
+		return !b.dropsLocked()
+	}
+	return !stored && b.limit > 0 && b.claimLocked(later)
 }
 
 // put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
@@ -109,7 +115,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 		room = 0
 	}
 	inMemory, rest := split(batch, room)
-	if !b.budget.claim(inMemory) {
+	if !b.claimLocked(inMemory) {
 		inMemory, rest, room = nil, batch, 0
 	}
 	b.reserved += room
@@ -158,6 +164,9 @@ func (b *backlog) endPutLocked(inMemory []chunk) {
 
 // freeSlotsLocked returns how many more messages fit in memory.
 func (b *backlog) freeSlotsLocked() int {
+	if b.dropsLocked() {
+		return 0
+	}
 	room := b.limit - b.memory.len() - b.reserved
 	if b.store == nil {
 		room += b.startingSlots + int(b.ready.slots)
@@ -273,7 +282,7 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			known.Body = m.Body // gives the record its weight
 		}
 		known.readAttempts, known.recordSum, known.holdsDeadline = m.readAttempts, m.recordSum, m.holdsDeadline
-		known.ticket = b.held.add(known)
+		known.ticket, known.unreadable = b.held.add(known), false
 		clear(b.state.reads[:]) // the message's changes are older than this read
 		b.noteStateChangeLocked()
 
@@ -304,7 +313,10 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) int64) []*Message {
 	rewrites := make([]*Message, len(messages))
 	for i, m := range messages {
-		rewrites[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: b.storedAttemptsLocked(m), notBefore: until(m), ticket: m.ticket}
+		rewrites[i] = &Message{
+			ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, unloadedSize: m.unloadedSize,
+			Attempts: b.storedAttemptsLocked(m), notBefore: until(m), ticket: m.ticket,
+		}
 	}
 	return rewrites
 }

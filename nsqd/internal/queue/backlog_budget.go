@@ -62,9 +62,10 @@ type budgetShare struct {
 	charged int64
 }
 
-// joinBudget makes a durable backlog count towards the budget. It is not in use yet.
-func (b *backlog) joinBudget(budget *memoryBudget, channel *Channel) {
-	if b.store != nil && budget.limit > 0 {
+// limitMemory subjects a backlog to memory pressure and, if it is durable, to the budget. It is not in use yet.
+func (b *backlog) limitMemory(env *queueEnv, channel *Channel) {
+	b.pressure, b.owner = &env.pressure, channel
+	if budget := &env.budget; b.store != nil && budget.limit > 0 {
 		b.budget = budgetShare{budget: budget, memory: &b.memory, channel: channel}
 		b.mu.share = &b.budget
 	}

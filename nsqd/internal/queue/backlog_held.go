@@ -55,6 +55,9 @@ const (
 // weightOf returns the weight of a number of messages that have the given total size.
 func weightOf(messages int, bytes int64) int { return messages + int(bytes/weightUnit) }
 
+// has reports whether the ticket is that of an unreleased record.
+func (h *held) has(ticket int64) bool { return ticket >= h.first && ticket < h.first+h.count }
+
 // slot returns where an unreleased record is stored.
 func (h *held) slot(ticket int64) (*heldBlock, int64) {
 	return h.blocks[ticket/blockTickets-h.first/blockTickets], ticket % blockTickets
@@ -102,7 +105,7 @@ func (h *held) detach(ticket int64) {
 // add returns the ticket of the next message read.
 func (h *held) add(m *Message) int64 {
 	h.first = max(h.first, 1)
-	ticket, weight := h.first+h.count, weightOf(1, int64(len(m.Body)))
+	ticket, weight := h.first+h.count, weightOf(1, int64(m.bodySize()))
 	if len(h.blocks) == 0 || ticket%blockTickets == 0 {
 		h.blocks = append(h.blocks, new(heldBlock))
 	}
@@ -117,7 +120,7 @@ func (h *held) add(m *Message) int64 {
 // finish marks the record with the ticket as finished, which may make records releasable. It ignores
 // ticket 0 and records that are already finished or released.
 func (h *held) finish(ticket int64) {
-	if ticket < h.first || ticket >= h.first+h.count {
+	if !h.has(ticket) {
 		return
 	}
 	r := h.at(ticket)

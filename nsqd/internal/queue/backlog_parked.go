@@ -2,6 +2,7 @@ package queue
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
@@ -62,7 +63,8 @@ func (c *Channel) shouldParkLocked(m *Message) bool {
 	if m.ticket <= b.compacting {
 		return false
 	}
-	return weightOf(len(c.deferred.heap), c.deferred.bytes) >= b.parkThreshold || b.budget.free() < m.frameSize()
+	return weightOf(len(c.deferred.heap), c.deferred.bytes) >= b.parkThreshold || b.budget.free() < m.frameSize() ||
+		!b.pressure.allowsCopy(b.residentBytesLocked(), m.frameSize())
 }
 
 // parkLocked parks m, which has a ticket, until m.due.
@@ -71,7 +73,7 @@ func (c *Channel) parkLocked(m *Message) {
 	c.env.probe.reach(Parking)
 	delay := m.due - c.env.clock()
 	b.store.deadlines.Park(m.ID, time.Now().UnixNano()+delay, m.holdsDeadline)
-	b.parked.add(parkindex.Entry{Ticket: m.ticket, Key: idset.Key(m.ID), Due: m.due, Attempts: m.Attempts}, m.frameSize())
+	b.parked.add(m.entry(), m.frameSize())
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
 	c.armForParkedLocked()
@@ -203,7 +205,7 @@ func (c *Channel) evictAllParkedUnlocking() {
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
 	for from := b.held.first; b.parked.Len() > 0; {
-		list := b.parkedFromLocked(from, parkThreshold)
+		list := b.parkedFromLocked(from, b.parkedBatchLocked(parkThreshold))
 		if !c.evictParkedUnlocking(list) {
 			return
 		}
@@ -211,14 +213,14 @@ func (c *Channel) evictAllParkedUnlocking() {
 	}
 }
 
-// parkedFromLocked returns the parked messages in queue order, from the ticket on, until they reach the
+// parkedFromLocked returns the parked and unloaded messages in queue order, from the ticket on, until they reach the
 // weight.
 func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkindex.Entry) {
 	for ticket, r := range b.held.from(ticket) {
-		if !r.parked() {
+		p, ok := b.storedEntryLocked(ticket)
+		if !ok {
 			continue
 		}
-		p, _ := b.parked.Get(ticket)
 		list = append(list, p)
 		weight -= r.weight
 		if weight <= 0 {
@@ -226,6 +228,17 @@ func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkindex.E
 		}
 	}
 	return list
+}
+
+// parkedBatchLocked returns the weight of the parked messages to read at once, which is at most the given one.
+func (b *backlog) parkedBatchLocked(weight int) int {
+	switch p := b.pressure; {
+	case p.short():
+		return min(weight, readSizeLimit/weightUnit)
+	case p.gauge != nil:
+		return min(weight, int(p.gauge.Limit()/32/weightUnit))
+	}
+	return weight
 }
 
 // crowdedLocked reports whether so many messages wait in memory, for a consumer or for the dead-letter
@@ -241,7 +254,7 @@ func (c *Channel) crowdedLocked() bool {
 
 // unparkAtLocked returns when unparkOnTimer has work, by queueEnv.clock.
 func (c *Channel) unparkAtLocked() int64 {
-	at := max(c.backlog.parked.FirstDue(), c.readAfter)
+	at := max(c.backlog.parked.FirstDue(), c.readAfter, c.unparkAfter)
 	if c.crowdedLocked() {
 		return max(at, c.rewriteAfter)
 	}
@@ -268,7 +281,7 @@ func (c *Channel) unparkOnTimerUnlocking() {
 	b.acquireDiskUnlocking()
 	if now := c.env.clock(); !c.closing && c.unparkAtLocked() <= now {
 		affordable := max(b.budget.free(), readSizeLimit) / weightUnit
-		c.queueParkedUnlocking(b.earliestParkedLocked(math.MaxInt, now, int(min(affordable, int64(b.parkThreshold)))))
+		c.queueParkedUnlocking(b.earliestParkedLocked(math.MaxInt, now, int(min(affordable, int64(b.parkedBatchLocked(b.parkThreshold))))))
 	}
 	b.releaseDiskLocked()
 	c.unparking = false
@@ -278,10 +291,47 @@ func (c *Channel) unparkOnTimerUnlocking() {
 
 // queueParkedUnlocking makes due parked messages ready. The caller holds the disk lock.
 func (c *Channel) queueParkedUnlocking(list []parkindex.Entry) {
-	if c.crowdedLocked() {
-		c.evictParkedUnlocking(list)
+	b := &c.backlog
+	var size int64
+	var exhausted, others []parkindex.Entry
+	e := b.enforcer.Load()
+	for _, p := range list {
+		size += int64(b.recordOfLocked(p.Ticket).Length)
+		if e != nil && e.policy.Exhausted(p.Attempts) && !e.saturatedLocked() {
+			exhausted = append(exhausted, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+
+	// Dead letters would need a consumer to leave the tail of the disk queue, so they wait for a move in progress.
+	moving := e != nil && e.saturatedLocked() && e.counts.Blocked == ""
+	if moving || !b.pressure.tryTransfer(rewriteCopies*size) {
+		c.unparkAfter = c.env.clock() + int64(transferRetry)
 		return
 	}
+	defer b.pressure.endTransfer(rewriteCopies * size)
+
+	switch {
+	case !c.crowdedLocked() && (b.pressure.allowsCopy(b.memory.bytes, size) || c.awaitsMessageLocked()):
+		c.loadParkedUnlocking(others)
+	case c.mayRewriteLocked():
+		c.evictParkedUnlocking(others)
+	default:
+		c.unparkAfter = c.env.clock() + int64(transferRetry)
+	}
+	c.loadParkedUnlocking(exhausted)
+}
+
+// awaitsMessageLocked reports whether a consumer would take the next queued message at once.
+func (c *Channel) awaitsMessageLocked() bool {
+	return !c.paused && c.backlog.memory.len() == 0 &&
+		slices.ContainsFunc(c.consumers, func(co *Consumer) bool { return co.sending == 0 && co.freeSlots() > 0 })
+}
+
+// loadParkedUnlocking moves parked messages to the memory queue, unless the policy takes them. The caller holds the
+// disk lock.
+func (c *Channel) loadParkedUnlocking(list []parkindex.Entry) {
 	messages, _ := c.unparkUnlocking(list) // the store reports an error
 	for _, m := range messages {
 		if c.retainLocked(m) {

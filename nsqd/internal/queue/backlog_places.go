@@ -151,9 +151,7 @@ func (pendingPlace) extractLocked(q Ref, selected func(MessageID) bool) []*Messa
 	if e == nil {
 		return nil
 	}
-	if e.saturatedLocked() { // delivery may resume
-		q.channel.wakeForBacklogLocked()
-	}
+	q.channel.wakeForBacklogLocked() // delivery waits while the channel is saturated
 	found, rest := partition(e.pending.take(), selected)
 	e.pending.pushAll(rest)
 	for _, m := range found {

@@ -103,6 +103,7 @@ func (r *ring) pop() *Message {
 	if m == nil {
 		m = newMessage()
 		p.frames = m.unpack(p.frames)
+		m.ownsBody = m.frameSize() > maxPackedFrame
 	}
 	r.count--
 	r.bytes -= m.frameSize()

@@ -32,6 +32,7 @@ type store struct {
 	mark      *msgid.ReadMark
 	torn      tornRecords
 	ids       *msgid.Generator
+	pressure  *memoryPressure
 	health    *diskspace.Health
 	reserve   *diskspace.Reserve // may be nil
 
@@ -56,7 +57,7 @@ type store struct {
 // openStore opens the store of the named topic or channel. If letGo is not nil, it is
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
-	s := &store{name: name, ids: e.ids, health: e.health, reserve: e.reserve}
+	s := &store{name: name, ids: e.ids, pressure: &e.pressure, health: e.health, reserve: e.reserve}
 	s.mark = msgid.NewReadMark(e.dir.FS(), e.dir.Path(name+msgid.ReadMarkSuffix), e.ids)
 	if e.dir.MayHaveFile(name + msgid.ReadMarkSuffix) {
 		s.recoveredUpTo = s.mark.Load()
@@ -137,14 +138,18 @@ func (s *store) accept(batch []chunk) error {
 
 // next reads up to n messages from the head of the queue. An empty batch is not an error. The
 // messages stay on disk until they are released.
-func (s *store) next(n int) ([]*Message, error) {
-	batch, err := s.read(n)
+func (s *store) next(n int) ([]*Message, error) { return s.nextIf(n, nil) }
+
+// nextIf is next with the admit function of diskqueue.Queue.NextIf.
+func (s *store) nextIf(n int, admit func(int64) bool) ([]*Message, error) {
+	batch, err := s.read(n, admit)
 	if err != nil {
 		return nil, err
 	}
 
 	s.arriving.Store(int64(len(batch)))
 	s.mark.Cover(highestNumber(batch))
+	s.noteLoaded(batch)
 	s.arriving.Store(0)
 
 	if len(batch) > 0 && s.queue.Depth() > 0 {
@@ -154,10 +159,13 @@ func (s *store) next(n int) ([]*Message, error) {
 }
 
 // read decodes up to n records, and sets their deadlines.
-func (s *store) read(n int) ([]*Message, error) {
+func (s *store) read(n int, admit func(int64) bool) ([]*Message, error) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
-	bodies, err := s.queue.Next(n, readSizeLimit)
+	bodies, err := s.queue.NextIf(n, readSizeLimit, admit)
+	if errors.Is(err, diskqueue.ErrNotAdmitted) {
+		return nil, err
+	}
 	if err != nil {
 		closed := errors.Is(err, diskqueue.ErrClosed)
 		err = fmt.Errorf("read from the disk queue of %s: %w", s.name, err)
@@ -196,7 +204,7 @@ func (s *store) noteHead(p *chunk) {
 func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 	bodies, err := s.queue.Reread(records)
 	if err != nil {
-		err = fmt.Errorf("read deferred messages from the disk queue of %s: %w", s.name, err)
+		err = fmt.Errorf("reread messages from the disk queue of %s: %w", s.name, err)
 		s.health.Failed(s.name, err)
 		return nil, err
 	}
@@ -208,7 +216,19 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 			messages[i].ownsBody = true
 		}
 	}
+	s.noteLoaded(messages)
 	return messages, nil
+}
+
+// noteLoaded reports the memory of messages that were just read. It skips nil elements.
+func (s *store) noteLoaded(messages []*Message) {
+	var size int64
+	for _, m := range messages {
+		if m != nil {
+			size += int64(len(m.Body))
+		}
+	}
+	s.pressure.allocated(len(messages), size)
 }
 
 // empty drops all messages.

@@ -15,7 +15,7 @@ import (
 // The topic then passes the message again, and the channel has twins: records with one ID and different bodies.
 // Either can be the intact one, so both are delivered. A record is a duplicate only if its body is equal too.
 
-// dropBody frees the body of a finished message, and keeps its checksum for hasBody.
+// dropBody frees the body of a finished or unloaded message, and keeps its checksum for hasBody.
 func (m *Message) dropBody() {
 	m.bodySum, m.Body = m.bodyChecksum(), nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/pacing"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
@@ -80,6 +81,9 @@ func New(c Config) *Broker {
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
 		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,
+	}
+	if gauge := pacing.ProcessGauge(); gauge != nil {
+		b.env.pressure.watch(gauge)
 	}
 	b.topics = newTopicTable(b.env)
 	b.disk = diskspace.New(diskspace.Config{

@@ -82,5 +82,6 @@ func (d *drainer) idle() bool {
 func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.flights.count > 0 || (len(c.consumers) > 0 && !c.paused && (feeding || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
+	due := c.backlog.parked.FirstDue() <= c.env.clock()
+	return c.flights.count > 0 || (len(c.consumers) > 0 && !c.paused && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
 }

@@ -41,6 +41,7 @@ type queueEnv struct {
 	ids       *msgid.Generator
 	load      deliveryLoad
 	budget    memoryBudget
+	pressure  memoryPressure
 	refusals  refusals
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
 	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages

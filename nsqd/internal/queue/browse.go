@@ -189,16 +189,16 @@ func (br browser) page(q PageQuery) (*page, error) {
 	if !q.From.onDisk {
 		br.fillFromMemory(p)
 	}
-	if p.next != nil || !br.diskMayHold(q.Filter.State) {
+	if p.next != nil {
 		return p, nil
 	}
 	var err error
-	if state := q.Filter.State; state == "" || state == stateDeferred {
+	if q.Filter.State != stateWaiting {
 		p.damaged, err = br.eachParked(q.From.at, func(at diskqueue.Position, m *WaitingMessage) bool {
 			return p.offer(Cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID])
 		})
 	}
-	if err != nil || p.next != nil {
+	if err != nil || p.next != nil || !br.diskMayHold(q.Filter.State) {
 		return p, err
 	}
 	damaged, err := br.eachOnDisk(q.From.at, func(at diskqueue.Position, m *WaitingMessage) bool {
@@ -208,7 +208,7 @@ func (br browser) page(q PageQuery) (*page, error) {
 	return p, err
 }
 
-// diskMayHold reports whether the disk queue can have a message in the state; "" is any state.
+// diskMayHold reports whether the unread records can have a message in the state; "" is any state.
 func (br browser) diskMayHold(state string) bool {
 	if s := br.store; state == stateDeferred {
 		return br.channel != nil && s != nil && s.deadlines.Len() > 0

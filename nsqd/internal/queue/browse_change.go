@@ -72,6 +72,10 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 		return op.onDisk(full, &result)
 	}
 	collect := func(at diskqueue.Position, m *WaitingMessage) error {
+		if m.State == stateInFlight {
+			result.InFlight++
+			return nil
+		}
 		batch = append(batch, unreadMessage{&Message{
 			ID: m.ID, Timestamp: m.Time.UnixNano(), Attempts: m.Attempts, Body: bytes.Clone(m.Body), ownsBody: true,
 		}, at})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // The states of an unfinished message.
@@ -98,12 +99,22 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	slices.SortStableFunc(seen[ready:], func(a, b WaitingMessage) int { return a.Due.Compare(b.Due) })
 	seen = seen[:min(len(seen), most)]
 
+	var unloaded []parkindex.Entry
+	var size int64
 	for _, l := range c.flights.lists {
-		for m := l.first; m != nil && len(seen) < most; m = m.next {
-			add(m, stateInFlight)
+		for m := l.first; m != nil && len(seen)+len(unloaded) < most; m = m.next {
+			if !m.unloaded() {
+				add(m, stateInFlight)
+			} else if !m.unreadable && size < maxFetchedBytes {
+				unloaded, size = append(unloaded, m.entry()), size+m.frameSize()
+			}
 		}
 	}
-	return seen, nil
+	flying, _, err := c.viewParkedUnlocking(unloaded)
+	for _, p := range flying {
+		seen = append(seen, p.WaitingMessage)
+	}
+	return seen, err
 }
 
 func viewOf(m *Message, state string) WaitingMessage {

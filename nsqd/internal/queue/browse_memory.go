@@ -10,7 +10,7 @@ import (
 const memoryBatch = 1024
 
 // eachInMemory calls visit, without the mutex, with the messages that were in memory at the start. It may
-// omit messages that are finished meanwhile. The view is valid during the call.
+// omit messages that are finished meanwhile, and leaves unloaded ones to eachParked. The view is valid during the call.
 func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	b := br.backlog
 	b.mu.Lock()
@@ -48,7 +48,7 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 		if len(views) == 0 && br.channel != nil {
 			now, wall = br.channel.env.clock(), time.Now()
 		}
-		if m.finished || b.emptied != emptied {
+		if m.finished || m.unloaded() || b.emptied != emptied {
 			return
 		}
 

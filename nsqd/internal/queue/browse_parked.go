@@ -14,34 +14,39 @@ type parkedView struct {
 	at diskqueue.Position
 }
 
-// viewParkedUnlocking reads parked messages, which stay parked. It drops damaged messages, and omits
+// viewParkedUnlocking reads parked or unloaded messages, which stay so. It drops damaged parked messages, and omits
 // messages that have left the index meanwhile. The caller does not hold the disk lock.
 func (c *Channel) viewParkedUnlocking(list []parkindex.Entry) (views []parkedView, damaged bool, err error) {
 	messages, records, err := c.backlog.readParkedUnlocking(list)
 	for i, m := range messages {
-		if m == nil && c.dropDamagedParkedUnlocking(list[i]) {
+		if flying := c.backlog.unloadedAtLocked(list[i].Ticket); m == nil && flying != nil {
+			flying.unreadable, damaged = true, true
+		} else if m == nil && c.dropDamagedParkedUnlocking(list[i]) {
 			damaged = true
 		}
 	}
 	now, wall := c.env.clock(), time.Now()
 	for i, m := range messages {
-		if _, parked := c.backlog.parked.Get(list[i].Ticket); !parked || m == nil {
+		if _, ok := c.backlog.storedEntryLocked(list[i].Ticket); !ok || m == nil {
 			continue
 		}
 		view := parkedView{viewOf(m, stateDeferred), records[i].Position}
+		if c.backlog.unloadedAtLocked(list[i].Ticket) != nil {
+			view.State = stateInFlight
+		}
 		view.Due = wall.Add(time.Duration(m.due - now))
 		views = append(views, view)
 	}
 	return views, damaged, err
 }
 
-// eachParked is eachOnDisk for the parked messages, whose records precede the unread ones.
+// eachParked is eachOnDisk for the parked and unloaded messages, whose records precede the unread ones.
 func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Position, *WaitingMessage) bool) (damaged bool, err error) {
 	b := br.backlog
 	for next := int64(0); ; {
 		var list []parkindex.Entry
 		b.mu.Lock()
-		if b.parked.Len() > 0 {
+		if b.hasStoredBodiesLocked() {
 			list = b.parkedFromLocked(max(next, b.ticketFromLocked(from)), readMessages)
 		}
 		if len(list) == 0 {
@@ -63,14 +68,14 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 	}
 }
 
-// findParked is findUnread for the parked messages.
+// findParked is findUnread for the parked and unloaded messages.
 func (br browser) findParked(wanted idSet, found func(diskqueue.Position, *WaitingMessage) error) error {
 	b := br.backlog
 	for _, ticket := range br.parkedTickets(wanted) {
 		var views []parkedView
 		var err error
 		b.mu.Lock()
-		if p, parked := b.parked.Get(ticket); parked {
+		if p, ok := b.storedEntryLocked(ticket); ok {
 			views, _, err = br.channel.viewParkedUnlocking([]parkindex.Entry{p})
 		}
 		b.mu.Unlock()
@@ -85,7 +90,7 @@ func (br browser) findParked(wanted idSet, found func(diskqueue.Position, *Waiti
 	return nil
 }
 
-// parkedTickets returns the tickets of the wanted messages that are parked.
+// parkedTickets returns the tickets of the wanted messages that are parked or unloaded.
 func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 	b := br.backlog
 	b.mu.Lock()
@@ -102,6 +107,11 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 		}
 		if keys[p.Key] {
 			tickets = append(tickets, p.Ticket)
+		}
+	}
+	for id := range wanted {
+		if m := b.known[id]; m != nil && m.unloaded() {
+			tickets = append(tickets, m.ticket)
 		}
 	}
 	return tickets

@@ -59,7 +59,8 @@ type Channel struct {
 
 	round        int   // deliveries left in the current round; see channel_rounds.go
 	skipping     bool  // the last round read only deferred or finished messages
-	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
+	readAfter    int64 // earliest retry of a failed or refused disk read, by queueEnv.clock
+	unparkAfter  int64 // earliest retry of parked messages that lacked memory, by queueEnv.clock
 	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
 
 	messages, finished, dropped    uint64
@@ -90,7 +91,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	t.env.probe.configure(&c.backlog)
-	c.backlog.joinBudget(&t.env.budget, c)
+	c.backlog.limitMemory(t.env, c)
 	c.backlog.borrowed = borrowed{lender: t}
 	c.backlog.recovered.inheritFrom(&t.backlog.recovered)
 	c.backlog.known = make(map[MessageID]*Message)
@@ -126,9 +127,12 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	all := batch
 	batch, later := splitDeferred(all, wall)
 	var inMemory []chunk
-	if c.backlog.claimDeferred(later, stored) {
+	switch {
+	case c.backlog.claimDeferred(later, stored):
 		inMemory, err = c.backlog.put(batch, stored)
-	} else { // they are deferred when they are read
+	case c.ephemeral:
+		batch, later = all, nil
+	default: // they are deferred when they are read
 		batch, later = all, nil
 		err = c.backlog.putOnDisk(batch, stored)
 	}
@@ -184,7 +188,7 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deleted || c.backlog.freeSlotsLocked() < n || !c.backlog.budget.claim(batch) {
+	if c.deleted || c.backlog.freeSlotsLocked() < n || !c.backlog.claimLocked(batch) {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
@@ -236,7 +240,7 @@ func (c *Channel) deferUntilLocked(m *Message, due int64) {
 
 // pushDeferredLocked keeps the message in memory until m.due.
 func (c *Channel) pushDeferredLocked(m *Message) {
-	m.detachBody()
+	c.backlog.detachLocked(m)
 	c.deferred.push(m)
 	c.armForDeferredLocked(m.due)
 }
@@ -258,6 +262,7 @@ func (c *Channel) armLocked(due int64) {
 // onTimer is the timer's callback. It requeues the in-flight messages that have timed out and the
 // deferred messages that are due, runs compaction and stores borrowed messages.
 func (c *Channel) onTimer() {
+	c.env.pressure.refresh()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing {
@@ -275,12 +280,9 @@ func (c *Channel) onTimer() {
 			c.noteTimeoutLocked(m, now)
 			c.countTimeoutLocked(m)
 			c.endFlightLocked(m)
-			m.detachBody()
 			c.backlog.returnedLocked(m, 0)
 			c.timeouts++
-			if c.retainLocked(m) {
-				c.backlog.pushBackLocked(m)
-			}
+			c.giveBackLocked(m, 0)
 		}
 		if l.first != nil {
 			c.armLocked(l.first.due)
@@ -332,6 +334,7 @@ func (c *Channel) unsubscribe(co *Consumer) {
 	c.consumers = slices.Delete(c.consumers, i, i+1)
 	c.endWaitLocked(co)
 	co.unsubscribed = true
+	c.env.pressure.endSend(co)
 	c.noteDepartureLocked(co)
 	c.setCountsLocked(co, 0, co.inFlight)
 	c.flights.leave(co.flightList)

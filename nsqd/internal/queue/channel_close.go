@@ -130,6 +130,13 @@ func (c *Channel) close() error {
 	b.acquireDiskUnlocking() // waits for a read in progress
 	b.releaseDiskLocked()
 	b.recallPendingLocked()
+	c.parkAllUnloadedLocked()
+
+	size := b.residentBytesLocked() + b.parked.bytes
+	c.mu.Unlock()
+	defer b.pressure.awaitTurn(size)()
+	c.mu.Lock()
+
 	c.skipObsoleteUnlocking()
 	c.evictAllParkedUnlocking()
 	left := c.Ref().loadedLocked()
@@ -152,7 +159,7 @@ func (c *Channel) close() error {
 func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
-	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
+	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight && !b.pressure.critical() {
 		if c.readAheadUnlocking() != nil {
 			return // the state file covers the rest
 		}

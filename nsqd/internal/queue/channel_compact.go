@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"nsqraft/nsqd/internal/queue/internal/parkindex"
@@ -38,8 +39,30 @@ func (c *Channel) compactUnlocking() {
 	if !b.held.needsCompaction(threshold) || !c.mayRewriteLocked() {
 		return
 	}
-	c.env.probe.reach(Compaction)
+
 	stuck, tickets := b.held.oldestUnfinished(threshold)
+	var size int64
+	for _, m := range stuck {
+		size += m.frameSize()
+	}
+	for _, ticket := range tickets {
+		size += int64(b.held.at(ticket).weight) * weightUnit
+	}
+	if !b.pressure.tryTransfer(rewriteCopies * size) {
+		return
+	}
+	defer b.pressure.endTransfer(rewriteCopies * size)
+
+	// A message with an unread rewrite needs its body. Without memory for that, its flight must end first.
+	if slices.ContainsFunc(stuck, (*Message).unloaded) && !b.pressure.critical() {
+		c.reloadUnlocking(stuck)
+		stuck, tickets = b.held.oldestUnfinished(threshold)
+	}
+	if i := slices.IndexFunc(stuck, (*Message).unloaded); i >= 0 {
+		stuck = stuck[:i]
+	}
+
+	c.env.probe.reach(Compaction)
 	for _, m := range stuck {
 		m.detachBody()
 		b.compacting = m.ticket

@@ -35,6 +35,9 @@ type Delivery struct {
 //
 // Calls for the same consumer must not overlap.
 func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
+	c.env.pressure.endSend(co)
+	c.env.pressure.refresh()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
@@ -165,9 +168,11 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 		if m.ticket == 0 { // otherwise it was indexed when it was read from disk
 			c.backlog.known[m.ID] = m
 		}
+		batch = append(batch, Delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
+		c.env.pressure.beginSend(co, m)
+		c.unloadIfShortLocked(m)
 		c.flights.add(m)
 		c.backlog.recovered.leave(m)
-		batch = append(batch, Delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
 		if trial {
 			c.beginTrialLocked(co)
 			break
@@ -344,22 +349,16 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	c.backlog.retries.failed(m)
 	c.countRequeueLocked(m, now)
 	c.endFlightLocked(m)
-	m.detachBody()
 	co.requeued++
 	c.requeues++
 
-	var until int64
+	var until, due int64
 	if delay > 0 {
-		until = time.Now().Add(delay).UnixNano()
+		until, due = time.Now().Add(delay).UnixNano(), now+int64(delay)
 	}
 	c.backlog.returnedLocked(m, until)
-	switch {
-	case !c.retainLocked(m):
-	case delay > 0:
-		c.deferUntilLocked(m, now+int64(delay))
-	case c.pauseRequeueLocked(co, m, now):
-	default:
-		c.backlog.pushBackLocked(m)
+	paused := delay == 0 && !c.policyTakesLocked(m) && c.pauseRequeueLocked(co, m, now)
+	if !paused && c.giveBackLocked(m, due) {
 		c.wakeConsumersLocked(1)
 	}
 	return nil
@@ -375,7 +374,7 @@ func (c *Channel) touch(co *Consumer, id MessageID, max time.Duration) error {
 		return err
 	}
 	c.flights.remove(m)
-	m.detachBody()
+	c.backlog.detachLocked(m)
 	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))
 	c.flights.add(m)
 	c.armLocked(m.due)

@@ -3,10 +3,12 @@ package queue
 // flights holds a channel's in-flight messages, in one list per distinct message timeout. Expired
 // messages can therefore be found without visiting every consumer. The zero value is empty.
 //
-// Invariant: count is the number of messages in the lists.
+// Invariant: count is the number of messages in the lists, unloaded counts those without a body, and bytes is
+// the size of the other bodies.
 type flights struct {
-	count int
-	lists map[int64]*flightList // by timeout
+	count, unloaded int
+	bytes           int64
+	lists           map[int64]*flightList // by timeout
 }
 
 // join returns the list for a consumer with the given timeout. The consumer must later call leave.
@@ -31,12 +33,28 @@ func (f *flights) leave(l *flightList) {
 // add records the message as in flight to m.consumer.
 func (f *flights) add(m *Message) {
 	m.consumer.flightList.insert(m)
-	f.count++
+	f.tally(m, 1)
+}
+
+// tally adds the message to the totals n times.
+func (f *flights) tally(m *Message, n int) {
+	f.count += n
+	f.bytes += int64(n * len(m.Body))
+	if m.unloaded() {
+		f.unloaded += n
+	}
+}
+
+// reload gives an unloaded message its body, which has an allocation of its own.
+func (f *flights) reload(m *Message, body []byte) {
+	f.tally(m, -1)
+	m.Body, m.unloadedSize, m.ownsBody = body, 0, true
+	f.tally(m, 1)
 }
 
 func (f *flights) remove(m *Message) {
 	m.consumer.flightList.remove(m)
-	f.count--
+	f.tally(m, -1)
 	f.dropIfUnused(m.consumer.flightList)
 }
 

@@ -1,6 +1,11 @@
 package queue
 
-import "time"
+import (
+	"errors"
+	"time"
+
+	"nsqraft/nsqd/diskqueue"
+)
 
 // While a channel has a backlog on disk, it delivers in rounds. A round consists of one batch
 // from disk and at most as many messages from the memory queue, so neither starves the other.
@@ -36,6 +41,9 @@ func (c *Channel) roundDueLocked() bool {
 // slow consumers get small batches.
 func (c *Channel) demandLocked() int {
 	b := &c.backlog
+	if !c.skipping && b.pressure.critical() { // a blocked consumer would leave the rest in memory
+		return int(max(1, min(b.ready.slots, readMessages, MaxTakeBytes/max(b.averageUnread(), 1))))
+	}
 	if c.skipping || b.ready.slots >= readMessages {
 		return readMessages
 	}
@@ -52,7 +60,23 @@ func (c *Channel) startRoundUnlocking() {
 	c.round = 0
 	c.spillUnlocking()
 	c.compactUnlocking()
-	ready, read, err := c.readBatchUnlocking(c.demandLocked())
+
+	var reserved int64
+	defer func() { b.pressure.endTransfer(reserved) }()
+	ready, read, err := c.readBatchUnlocking(c.demandLocked(), func(length int64) bool {
+		b.pressure.endTransfer(reserved) // of a corrupt message
+		reserved = 0
+		if b.pressure.tryTransfer(length) {
+			reserved = length
+		}
+		return reserved == length
+	})
+	if errors.Is(err, diskqueue.ErrNotAdmitted) {
+		c.readAfter = c.env.clock() + int64(transferRetry)
+		c.armLocked(c.readAfter)
+		return
+	}
+
 	c.skipping = len(ready) == 0
 	if err != nil {
 		if !c.closing {
@@ -65,7 +89,15 @@ func (c *Channel) startRoundUnlocking() {
 	if b.onDisk() == 0 { // a short last batch is no reason to reorder messages
 		share = readMessages
 	}
-	c.scheduleLocked(ready, max(share, c.round)) // messages may have been hurried during the read
+	share = max(share, c.round) // messages may have been hurried during the read
+
+	// A large message goes first, or each channel with a slow consumer would keep one waiting in memory.
+	if b.pressure.isLarge(reserved) && b.pressure.short() {
+		c.scheduleLocked(ready, c.round)
+		c.round = min(share+len(ready), b.memory.len())
+		return
+	}
+	c.scheduleLocked(ready, share)
 }
 
 // readAheadUnlocking appends the next batch from disk to the memory queue.
@@ -73,18 +105,18 @@ func (c *Channel) readAheadUnlocking() error {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
-	ready, _, err := c.readBatchUnlocking(readMessages)
+	ready, _, err := c.readBatchUnlocking(readMessages, nil)
 	c.scheduleLocked(ready, b.memory.len())
 	c.wakeConsumersLocked(1) // a consumer may have found the disk locked
 	return err
 }
 
 // readBatchUnlocking reads up to n messages, which stay on disk until they are finished. It returns the messages
-// that are ready for delivery and the number read; deferred messages go to the heap. The caller holds
-// the disk lock.
-func (c *Channel) readBatchUnlocking(n int) (ready []*Message, read int, err error) {
+// that are ready for delivery and the number read; deferred messages go to the heap. For admit, see
+// store.nextIf. The caller holds the disk lock.
+func (c *Channel) readBatchUnlocking(n int, admit func(int64) bool) (ready []*Message, read int, err error) {
 	c.mu.Unlock()
-	messages, err := c.backlog.store.next(n)
+	messages, err := c.backlog.store.nextIf(n, admit)
 	c.mu.Lock()
 	c.backlog.compareWithParkedUnlocking(messages)
 	c.noteReadLocked()
@@ -137,6 +169,13 @@ func (c *Channel) spillUnlocking() {
 	if excess == 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() {
 		return
 	}
+
+	buffer := min(b.memory.bytes, writeSizeLimit+b.memory.bytes/int64(b.memory.len()))
+	if !b.pressure.tryTransfer(buffer) {
+		return
+	}
+	defer b.pressure.endTransfer(buffer)
+
 	var batch []chunk
 	for _, p := range b.memory.popLast(int(min(excess, spillMessages))) {
 		m := p.single

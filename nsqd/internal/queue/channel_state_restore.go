@@ -33,6 +33,9 @@ func (c *Channel) openState() {
 		s, err = file.Read()
 	}
 
+	if !s.Empty() {
+		defer b.pressure.awaitTurn(rewriteCopies * b.averageUnread())()
+	}
 	duplicates := 0
 	plan, errPlan := s.Verify(b.store.queue, func(record []byte) bool {
 		duplicates += weightOf(1, int64(len(record)))
@@ -122,7 +125,8 @@ func (c *Channel) queueRestoredLocked(m *Message, state chanstate.Change) {
 	}
 	// Any number of parked messages may have become due, so the excess is parked again.
 	delay := until - time.Now().UnixNano()
-	if delay > 0 || ((until != 0 || m.Attempts > 0) && c.crowdedLocked()) {
+	short := m.ticket != 0 && !c.backlog.pressure.allowsCopy(c.backlog.residentBytesLocked(), m.frameSize())
+	if delay > 0 || short || ((until != 0 || m.Attempts > 0) && c.crowdedLocked()) {
 		c.deferUntilLocked(m, c.env.clock()+max(delay, 1))
 		return
 	}

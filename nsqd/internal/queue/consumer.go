@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/api/stats"
@@ -68,6 +69,9 @@ type Consumer struct {
 
 	// rivals is set by Channel.take if the channel has other consumers. Only its caller uses it.
 	rivals bool
+
+	// sendsLarge is set between memoryPressure.beginSend and endSend.
+	sendsLarge atomic.Bool
 
 	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
 	wake chan struct{}

@@ -55,9 +55,7 @@ func (c *Channel) pauseRequeueLocked(co *Consumer, m *Message, now int64) bool {
 // endRequeuePauseLocked queues a message whose pause is over.
 func (c *Channel) endRequeuePauseLocked(m *Message) {
 	c.endFlightLocked(m)
-	if c.retainLocked(m) {
-		c.backlog.pushBackLocked(m)
-	}
+	c.giveBackLocked(m, 0)
 }
 
 // awaitsAnswer reports whether the message is in flight to a client.

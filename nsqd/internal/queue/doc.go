@@ -30,7 +30,7 @@
 // without a durable channel also keeps its messages, and gives copies to its ephemeral channels.
 //
 // A backlog holds the queued messages of a topic or channel: in memory up to --mem-queue-size and its part of
-// --mem-queue-bytes, and the rest in a store.
+// --mem-queue-bytes or until memory is short, and the rest in a store.
 // A store is a disk queue in upstream's format plus the deadlines of its
 // deferred messages. A message on disk stays there until it is finished, even after it has been
 // read, and it moves from a topic's disk queue directly to the channels' disk queues.
@@ -80,6 +80,7 @@
 //	publish      batches, their disk space and refusals
 //	message      the encoding of messages, and packed chunks
 //	backlog      the queued messages of one topic or channel, in memory and on disk, and their places
+//	memory       the reactions to the memory use of the process
 //	browse       listing and changing queued messages
 //	move         durable moves between queues
 //	origin       the origins of dead letters, and their selection, redrive and deletion

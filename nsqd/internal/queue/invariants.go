@@ -59,6 +59,9 @@ func (r *ring) check() error {
 	var size queueSize
 	for i := range r.chunks {
 		p := r.at(i)
+		if p.single != nil && p.single.unloaded() {
+			return fmt.Errorf("queued message %s has no body", p.single.ID)
+		}
 		size = size.plus(queueSize{int64(p.count), int64(p.size())})
 	}
 	if counted := (queueSize{int64(r.len()), r.bytes}); counted != size {
@@ -125,14 +128,17 @@ func (r *recovered) check() error {
 }
 
 func (f *flights) check() error {
-	n := 0
+	var want flights
 	for _, l := range f.lists {
 		for m := l.first; m != nil; m = m.next {
-			n++
+			want.tally(m, 1)
+			if m.unloaded() && m.ticket == 0 {
+				return fmt.Errorf("unloaded message %s has no record", m.ID)
+			}
 		}
 	}
-	if n != f.count {
-		return fmt.Errorf("%d in-flight messages are counted as %d", n, f.count)
+	if want.count != f.count || want.unloaded != f.unloaded || want.bytes != f.bytes {
+		return fmt.Errorf("the in-flight messages total %+v, but count as %+v", want, *f)
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ type Message struct {
 	away             bool      // counted in recovered.away
 	holdsDeadline    bool      // the deadlines of the store count its held record
 	ownsBody         bool      // Body shares its allocation with no other body
+	unreadable       bool      // it is unloaded, and its record is damaged
+	unloadedSize     int32     // the length of the body if that is only on disk; see channel_unloaded.go
 	bodySum          uint32    // see dropBody; 0 if unknown
 	recordSum        uint32    // of the record that was last read for it
 	ticket           int64     // identifies its disk record in held; 0 if it has none, or only an unread rewrite

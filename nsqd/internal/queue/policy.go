@@ -129,8 +129,7 @@ func (e *enforcer) run() {
 		e.mu.Lock()
 	}
 	e.dropOldestUnlocking(moveMessages)
-	e.expireUnlocking()
-	e.divertHeadUnlocking()
+	e.examineHeadUnlocking()
 	e.movePendingUnlocking()
 	e.logWarningsUnlocking()
 	e.running = false

@@ -32,7 +32,7 @@ func (e *enforcer) divertLocked(m *Message, wall int64) bool {
 		e.discardExpiredLocked(m)
 		return true
 	}
-	m.detachBody()
+	e.detachLocked(m)
 	m.due = 0
 	e.recovered.leave(m)
 	e.pending.push(chunk{count: 1, single: m})
@@ -41,6 +41,12 @@ func (e *enforcer) divertLocked(m *Message, wall int64) bool {
 	}
 	e.armLocked(e.retryAt)
 	return true
+}
+
+// policyTakesLocked reports whether retain would report false.
+func (c *Channel) policyTakesLocked(m *Message) bool {
+	e := c.backlog.enforcer.Load()
+	return e != nil && (e.policy.Exhausted(m.Attempts) || e.policy.Expired(m.Timestamp, time.Now().UnixNano()))
 }
 
 // retainLocked is called for a message that returns to the channel from a consumer or a deferral. It
@@ -67,6 +73,21 @@ func (e *enforcer) noteReturningLocked(m *Message) {
 	}
 }
 
+// examineHeadUnlocking calls expire and divertHead, if there is memory for their reads.
+func (e *enforcer) examineHeadUnlocking() {
+	if !e.checkHead && e.policy.MaxAge == 0 {
+		return
+	}
+	size := rewriteCopies * e.averageUnread()
+	if !e.pressure.tryTransfer(size) {
+		e.readRetryAt = max(e.readRetryAt, time.Now().Add(transferRetry).UnixNano())
+		return
+	}
+	defer e.pressure.endTransfer(size)
+	e.expireUnlocking()
+	e.divertHeadUnlocking()
+}
+
 // divertHeadUnlocking diverts the messages at the head of the channel that have used their attempts, one
 // batch at a time until it finds none. Dead letters that were pending before a restart or failover thus
 // need no consumer to move.
@@ -75,6 +96,10 @@ func (e *enforcer) divertHeadUnlocking() {
 		return
 	}
 	e.checkHead = false
+	if e.pressure.short() && e.pressure.isLarge(e.averageUnread()) { // the head would stay in memory
+		return
+	}
+
 	var others []*Message
 	for _, m := range e.takeOldestUnlocking(readMessages, math.MaxInt64) {
 		if e.policy.Exhausted(m.Attempts) && e.divertLocked(m, 0) {
@@ -88,7 +113,8 @@ func (e *enforcer) divertHeadUnlocking() {
 
 // saturatedLocked reports whether the pending dead letters have reached their bound.
 func (e *enforcer) saturatedLocked() bool {
-	return e.pending.len() >= maxPending || e.pending.bytes >= maxPendingBytes
+	return e.pending.len() >= maxPending || e.pending.bytes >= maxPendingBytes ||
+		(e.pressure.isLarge(e.pending.bytes) && e.pressure.critical())
 }
 
 // takePendingLocked removes and returns the pending dead letters.
@@ -153,6 +179,16 @@ func (e *enforcer) movePendingUnlocking() {
 	if e.pending.len() == 0 || e.suspendedLocked() || time.Now().UnixNano() < e.retryAt {
 		return
 	}
+
+	copies := rewriteCopies * min(e.pending.bytes, moveBytes+int64(e.pending.at(0).size()))
+	if !e.pressure.tryMove(copies) {
+		e.mu.Unlock()
+		e.pressure.yieldToMoves()
+		e.mu.Lock()
+		return
+	}
+	defer e.pressure.endMove(copies)
+
 	p, to := e.policy, e.deadLetterTopicUnlocking()
 	if to == nil {
 		return
@@ -173,9 +209,7 @@ func (e *enforcer) movePendingUnlocking() {
 	}
 	e.pending.insert(0, left)
 	e.setBlockedLocked(err)
-	if target.overLimit {
-		e.channel.wakeForBacklogLocked()
-	}
+	e.channel.wakeForBacklogLocked() // delivery waits while the channel is saturated
 }
 
 // deadLetterTopicUnlocking returns the policy's dead-letter topic, and creates it if necessary. It

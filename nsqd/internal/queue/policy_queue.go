@@ -52,7 +52,7 @@ func (s queueSize) minus(other queueSize) queueSize {
 func (s queueSize) orZero() queueSize { return queueSize{max(0, s.messages), max(0, s.bytes)} }
 
 // frameSize returns the size of the message in the disk queue format.
-func (m *Message) frameSize() int64 { return int64(frameHeader + len(m.Body)) }
+func (m *Message) frameSize() int64 { return int64(frameHeader + m.bodySize()) }
 
 // published returns the publish time of the chunk's first message, in Unix nanoseconds.
 func (p *chunk) published() int64 {
@@ -162,7 +162,7 @@ func (q Ref) readOldestUnlocking() bool {
 // readBatchUnlocking is Channel.readBatch for either kind of queue.
 func (q Ref) readBatchUnlocking() (ready []*Message, read int, err error) {
 	if q.channel != nil {
-		return q.channel.readBatchUnlocking(readMessages)
+		return q.channel.readBatchUnlocking(readMessages, nil)
 	}
 	q.mu.Unlock()
 	messages, err := q.store.next(readMessages)

@@ -8,6 +8,8 @@ type Probe struct {
 	CompactThreshold, ParkThreshold int   // weights; 0 keeps the default
 	RedoSize                        int64 // in bytes; 0 keeps the default
 
+	Memory MemoryGauge // nil keeps the gauge of the process
+
 	// Reached is called whenever a mechanism runs. A queue's mutex may be held.
 	Reached func(Mechanism)
 }
@@ -20,12 +22,18 @@ const (
 	Compaction   Mechanism = "compaction"
 	Parking      Mechanism = "parking"
 	Eviction     Mechanism = "eviction of parked messages"
+	Unloading    Mechanism = "unloading of in-flight messages"
 	StateRestore Mechanism = "restore of a channel's state"
 	Repair       Mechanism = "repair from a replica" // reached after the messages were written
 )
 
 // SetProbe installs p. It must precede Prepare.
-func (b *Broker) SetProbe(p Probe) { b.env.probe = p }
+func (b *Broker) SetProbe(p Probe) {
+	b.env.probe = p
+	if p.Memory != nil {
+		b.env.pressure.watch(p.Memory)
+	}
+}
 
 // configure sets the thresholds of a backlog that is not in use yet.
 func (p *Probe) configure(b *backlog) {

@@ -10,6 +10,10 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
+// maxPackedFrame is the size in bytes of the largest frame for which a chunk with room for others is allocated.
+// Larger ones would leave much of it empty.
+const maxPackedFrame = protocol.BodyChunk / 8
+
 // A Batch is the batch of one publish. Its bodies are packed as they arrive. The zero value is
 // empty.
 type Batch struct {
@@ -30,7 +34,7 @@ func (s *Batch) Reserve(n, others int) []byte {
 	last := len(s.chunks) - 1
 	if last < 0 || cap(s.chunks[last].frames)-len(s.chunks[last].frames) < need {
 		size := need
-		if need <= protocol.BodyChunk/8 { // larger ones would leave much of a chunk empty
+		if need <= maxPackedFrame {
 			size = min(need*(1+others), protocol.BodyChunk)
 		}
 		s.chunks = append(s.chunks, chunk{frames: s.newBuffer(size)})

@@ -90,7 +90,7 @@ func (queues backlogs) FreeSlots(size int64) (least, most int) {
 	for _, b := range queues {
 		b.mu.Lock()
 		n := b.freeSlotsLocked()
-		if b.budget.free() < size {
+		if b.budget.free() < size || b.overflowsLocked(size) {
 			n = 0
 		}
 		b.mu.Unlock()

@@ -24,9 +24,10 @@ import (
 type queueSnapshot struct {
 	queues    []string // its name
 	memory    []chunk
-	parked    *parkedSnapshot // nil if no message is parked
+	parked    *parkedSnapshot // nil if no message is parked or unloaded
 	disk      *diskqueue.Snapshot
 	deadlines *deferral.Table
+	pressure  *memoryPressure
 	origins   *origin.Reader                // nil if the topic had none
 	dead      *deadLetterState              // counts the snapshot; nil once it is closed
 	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
@@ -50,10 +51,10 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	// With the disk lock, no message is between the disk and memory.
 	b.mu.Lock()
 	b.acquireDiskUnlocking()
-	messages := inMemory()
+	messages := slices.DeleteFunc(inMemory(), (*Message).unloaded)
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
-	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, dead: &t.dead}
-	if b.parked.Len() > 0 {
+	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead}
+	if b.hasStoredBodiesLocked() {
 		s.parked = c.snapshotParkedLocked()
 	}
 	b.releaseDiskLocked()
@@ -122,6 +123,7 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 	case err != nil:
 		return nil, err
 	}
+	s.pressure.allocated(len(batch), diskSize(batch))
 	return s.batchesOf(batch)
 }
 
@@ -185,22 +187,26 @@ func (s *queueSnapshot) Close() {
 	}
 }
 
-// A parkedSnapshot holds the parked messages of a channel. Their records lie among finished ones.
+// A parkedSnapshot holds the parked and unloaded messages of a channel. Their records lie among finished ones.
 type parkedSnapshot struct {
 	held     *diskqueue.Snapshot
-	messages []parkindex.Entry // the ticket is 0 once selected
+	messages []parkindex.Entry // the ticket is 0 once selected; Due is 0 if in flight
 	sorted   bool              // by key
 	epoch    int64             // when queueEnv.clock was 0, in Unix nanoseconds
 }
 
-// snapshotParkedLocked returns the parked messages. The caller holds the disk lock.
+// snapshotParkedLocked returns the parked and unloaded messages. The caller holds the disk lock.
 func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
 	b, now := &c.backlog, c.env.clock()
-	return &parkedSnapshot{
+	s := &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,
 		held:     b.store.queue.SnapshotHeld(),
 		messages: slices.AppendSeq(make([]parkindex.Entry, 0, b.parked.Len()), b.parked.All()),
 	}
+	for _, m := range c.unloadedLocked() {
+		s.messages = append(s.messages, parkindex.Entry{Ticket: m.ticket, Key: idset.Key(m.ID), Attempts: b.storedAttemptsLocked(m)})
+	}
+	return s
 }
 
 // selectFrom returns the parked messages among held records, with their attempts and deadlines.
@@ -213,7 +219,10 @@ func (s *parkedSnapshot) selectFrom(records chunk) (batch []chunk) {
 		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkindex.Entry, key uint64) int { return cmp.Compare(p.Key, key) })
 		if found && s.messages[i].Ticket != 0 {
 			p := &s.messages[i]
-			m.Attempts, m.notBefore, p.Ticket = p.Attempts, s.epoch+p.Due, 0
+			m.Attempts, p.Ticket = p.Attempts, 0
+			if p.Due != 0 {
+				m.notBefore = s.epoch + p.Due
+			}
 			batch = append(batch, chunk{count: 1, single: m})
 		}
 	}

@@ -95,7 +95,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 
 	checkOnUnlock(&t.mu, t.checkLocked)
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
-	t.backlog.joinBudget(&env.budget, nil)
+	t.backlog.limitMemory(env, nil)
 	if st != nil {
 		t.backlog.replication = queueLog{log: env.replication, queue: name}
 	}
@@ -136,6 +136,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
+	t.env.pressure.allocated(s.count, s.size)
 	commit := t.env.dir.BeginCommit()
 	receipt, err := t.store(s, delay)
 	if err == nil && (!t.ephemeral || t.commitsChannels()) {

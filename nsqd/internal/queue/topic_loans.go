@@ -28,7 +28,7 @@ type loans struct {
 
 // mayLendLocked reports whether fewer messages are lent than may be kept in memory.
 func (t *Topic) mayLendLocked() bool {
-	if len(t.loans.open) > 0 && t.env.budget.exhausted() {
+	if len(t.loans.open) > 0 && (t.env.budget.exhausted() || t.env.pressure.critical()) {
 		return false
 	}
 	return int64(len(t.loans.open)) < max(t.env.opts.MemQueueSize, readMessages)

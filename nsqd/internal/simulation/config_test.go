@@ -26,6 +26,7 @@ type config struct {
 	SyncEvery      int64
 	MemQueueSize   int64
 	MemQueueBytes  int64
+	Memory         memoryCycle
 	SegmentSize    int64
 	TakeoverAfter  time.Duration
 	AfterStop      time.Duration // --takeover-after-stop

@@ -121,7 +121,10 @@ func (h *host) newProcess() *process {
 		o.CopiesRequired = 2
 	}
 	p.server = testhook.New(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p})
-	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, RedoSize: w.RedoSize, Reached: p.reach})
+	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{
+		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, RedoSize: w.RedoSize,
+		Memory: w.Memory.gauge(), Reached: p.reach,
+	})
 	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
 	return p
 }

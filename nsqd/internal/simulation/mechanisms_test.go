@@ -30,7 +30,7 @@ var logged = map[queue.Mechanism]string{
 // reachedWithin has the number of consecutive seeds that must reach each mechanism.
 var reachedWithin = map[queue.Mechanism]int{
 	queue.Compaction: 40, queue.Parking: 40, queue.Eviction: 40, rescueFile: 40, failover: 40, queue.Repair: 200, copyRelease: 500,
-	queue.StateRestore: 40, stateRejected: 200,
+	queue.StateRestore: 40, queue.Unloading: 40, stateRejected: 200,
 }
 
 // actionsWithin is the number of consecutive seeds in which each action must take effect.

@@ -151,6 +151,7 @@ func simulate(seed uint64) (*world, error) {
 	var first opening
 	if !slices.Contains(regressions, int(seed)) {
 		first = w.vary(seed)
+		w.Memory = newMemoryCycle(rand.New(rand.NewPCG(seed, 16)))
 	}
 	if !w.mayShowDefect() {
 		return w, nil
