@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqd/internal/metrics"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -104,7 +105,7 @@ func TestMayConfigureChecksTheRemoteAddress(t *testing.T) {
 	}
 	for _, tt := range tests {
 		opts := &options.Options{AllowConfigFromCIDR: tt.cidr}
-		a, err := New(Config{Options: opts, Log: hclog.NewNullLogger()})
+		a, err := New(Config{Options: opts, Log: hclog.NewNullLogger(), Metrics: metrics.NewRegistry(metrics.Sources{Fsyncs: metrics.NewFsyncs()})})
 		if err != nil {
 			t.Fatal(err)
 		}
