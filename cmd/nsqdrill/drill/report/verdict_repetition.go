@@ -80,7 +80,7 @@ func (r *Report) AddRepetition(again *Report) {
 			c.Status, c.Violations = history.Holds, nil
 			c.Evidence += fmt.Sprintf("; %s, then met in %d repetitions: %s", firstResult(*c), Repetitions, repeated.Observed)
 			c.Observed = "met when repeated; first run: " + c.Observed
-		case starved(*c) && repeated.Status == history.Missed:
+		case starved(*c) && repeated.Status == history.Missed && finished:
 			c.Status, c.Observed = history.Missed, repeated.Observed
 			c.Violations = []string{"missed in the repetition: the machine does not explain it; see " + RepetitionDir + "/report.html"}
 		default:

@@ -26,6 +26,7 @@ func TestVerdictOnABusyMachine(t *testing.T) {
 		"met when repeated":      {reportOf(a), reportOf(writes("a", history.Holds, false)), "a", exitHolds, "missed on a busy machine, and then met"},
 		"starved again":          {reportOf(a), reportOf(a), "a", exitInconclusive, busy},
 		"missed when repeated":   {reportOf(a), reportOf(writes("a", history.Missed, false)), "a", exitMissed, "did not clear it"},
+		"unfinished repetition":  {reportOf(a), reportOf(writes("a", history.Missed, false), linearizable(history.Inconclusive)), "a", exitInconclusive, busy},
 		"also a narrow miss":     {reportOf(a, writes("b", history.Missed, true)), nil, "b a", exitMissed, "b: Writes"},
 		"also a wide miss":       {reportOf(starvedIn(linearizable(""), "a"), writes("b", history.Missed, false)), nil, "", exitMissed, "b: Writes"},
 		"also a violation":       {reportOf(a, linearizable(history.Violated)), nil, "", exitViolated, "Safety is violated"},
