@@ -143,6 +143,9 @@ interop-production: ## run the manual's procedures and host failures on secured 
 	$(INTEROP) ./production
 	$(INTEROP) -parallel 2 -run '^TestHostFailure' ./outage -all-faults
 
+interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients of a production cluster (as interop-production; SITUATIONS=REGEXP)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 40m -tags long -v -run '^TestOperatorSituations$$' ./production
+
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
 	$(call interop-tests,-skip '^TestSurface$$' -race-ours)
