@@ -45,7 +45,7 @@ func alertsOnCredentials(d *alertTest) {
 		mustFail(f.Sign("ca", "roleless", 365))
 	}
 	d.awaitAlerts(time.Minute, "NSQClientCertificateExpires", "NSQClientCertificateExpiresSoon", "NSQClientDenied", "NSQClientRefused", "NSQClientRevoked")
-	d.awaitProblems(f.Lookupd.HTTP, admin, standalone, "down client-refused app", "degraded client-revoked lost", "degraded client-denied roleless",
+	d.awaitProblems(f.Lookupd.HTTP, admin, standalone, "down client-refused app", "degraded client-revoked lost", "down client-denied roleless",
 		"degraded client-certificate soon", "note client-certificate later")
 
 	d.betweenScrapes = nil

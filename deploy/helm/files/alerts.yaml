@@ -710,11 +710,18 @@ groups:
 
       - alert: NSQClientDenied
         expr: |
-          max by (job, client, reason) (nsqd_client_refused{reason=~"publish_denied|subscribe_denied"}) == 1
-        labels: {severity: degraded, problem: client-denied}
-        annotations:
+          max by (job, client, reason) (nsqd_client_refused{reason="publish_denied"}) == 1
+        labels: {severity: down, problem: client-denied}
+        annotations: &denied
           summary: Client {{ $labels.client }} is denied access to a topic.
           description: Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.
+
+      - alert: NSQClientDenied # its messages stay queued
+        expr: |
+          max by (job, client, reason) (nsqd_client_refused{reason="subscribe_denied"}) == 1
+            unless on (job, client) nsqd_client_refused{reason="publish_denied"} == 1
+        labels: {severity: degraded, problem: client-denied}
+        annotations: *denied
 
       - record: nsq:client_certificate_expiry # after a renewal, a client may connect to another daemon
         expr: |

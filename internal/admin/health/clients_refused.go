@@ -98,6 +98,10 @@ func (l *evaluation) refusedClients(reports []clientReport) {
 	byName := func(a, b key) int { return cmp.Or(cmp.Compare(a.client, b.client), cmp.Compare(a.kind, b.kind)) }
 	for _, k := range slices.SortedFunc(maps.Keys(verified), byName) {
 		kind := refusalKinds[k.kind]
+		// The messages of a denied consumer stay queued, but those of a denied publisher are not stored.
+		if slices.ContainsFunc(verified[k], func(r refusedAt) bool { return r.Reason == cluster.PublishDenied }) {
+			kind.severity = Down
+		}
 		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client, What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
 	}
 	if unverified != nil {
