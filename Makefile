@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
