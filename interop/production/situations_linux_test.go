@@ -148,12 +148,14 @@ var situations = []situation{
 		},
 	},
 	{
+		// The tools report only degraded; see the limitations in docs/reference/health-checks.md.
 		name: "release-sends-oversized-messages", stops: outage{TCP: true}, want: down, culprit: "large|size",
 		cause:  func(o *operation) { o.apps.startShop(1<<20 + 1) },
 		repair: func(o *operation) { o.apps.startShop(smallMessage) },
 	},
 	{
-		name: "two-disks-full", stops: outage{TCP: true, HTTP: true, Delivery: true}, want: down, culprit: "disk",
+		// The third nsqd has no replica. The full ones still accept publishes while the consumer keeps up.
+		name: "two-disks-full", want: down, culprit: "disk",
 		cause: func(o *operation) {
 			for n := 2; n <= 3; n++ {
 				o.host(n).run("mount -o remount,size=96M /var/lib/nsqd; ! cat /dev/zero >/var/lib/nsqd/core")
