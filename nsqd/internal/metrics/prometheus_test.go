@@ -28,7 +28,7 @@ func TestMetricsAreBounded(t *testing.T) {
 		slices.Sort(descs)
 		return series, strings.Join(descs, "\n")
 	}
-	for most, want := range map[int]int{0: 7, 1: 7 + 8, 2: 7 + 8 + 24, 100: 7 + 8 + 24} {
+	for most, want := range map[int]int{0: 7, 1: 7 + 9, 2: 7 + 9 + 24, 100: 7 + 9 + 24} {
 		if got, text := collect(most); got != want {
 			t.Errorf("at most %d queues: %d series, want %d\n%s", most, got, want, text)
 		}
