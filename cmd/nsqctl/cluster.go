@@ -24,6 +24,7 @@ type clusterCommands struct {
 	console         *console
 	daemons         *daemonClient
 	audit           *auditLog
+	view            func(context.Context) (*clusterinfo.View, error)
 	completeMembers cobra.CompletionFunc
 }
 
@@ -408,71 +409,6 @@ var snapshotColumns = []render.Column[outcome]{
 		}
 		return render.Cell{Text: "done", Tone: render.Good}
 	}},
-}
-
-func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
-	state, members := "healthy", 0
-	cmd := &cobra.Command{
-		Use: "wait", Short: "Wait until the cluster is healthy or has a leader",
-		Example: examples("nsqctl cluster wait", "nsqctl cluster wait --for=leader --members=3 --timeout=2m"),
-		Long: "Waits until the cluster reaches the state given by --for. Exits with code 1 if\n" +
-			"that does not happen within --timeout, which defaults to one minute for this\n" +
-			"command.",
-		Args: exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if state != "healthy" && state != "leader" {
-				return usageError("", "--for must be healthy or leader, not %q", state)
-			}
-			if members < 0 {
-				return usageError("", "--members must be 0 or greater, not %d", members)
-			}
-			limit := time.Minute
-			if cmd.Flags().Changed("timeout") {
-				limit = cc.daemons.timeout
-			}
-			cc.daemons.timeout = min(cc.daemons.timeout, 5*time.Second)
-			// An older leader removes a lost instance shortly before it adds the replacement,
-			// so remember the highest number of voters.
-			most := members
-			var f catchUpIndex
-			c, err := cc.daemons.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
-				if state == "healthy" {
-					most = max(most, c.Voters)
-				}
-				lacks := waitingFor(c, state, most)
-				if lacks != "" {
-					f = 0 // an index seen in an unhealthy cluster may not last
-				} else if late := f.missing(c); state == "healthy" && len(late) > 0 {
-					lacks = late[0].ID + " is catching up"
-				}
-				return lacks
-			})
-			if err != nil {
-				return err
-			}
-			return cc.console.write(clusterPage(c))
-		},
-	}
-	cmd.Flags().StringVar(&state, "for", state, "`state` to wait for: healthy (all members are voters and their registries match) or leader (a leader has a quorum)")
-	cmd.Flags().IntVar(&members, "members", 0, "also wait until the cluster has at least this `number` of voters")
-	return cmd
-}
-
-// waitingFor returns the reason why c is not in state with at least members voters, or "" if
-// it is.
-func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
-	mood, verdict := clusterSummary(c)
-	switch {
-	case c.Voters < members:
-		return fmt.Sprintf("%d of %d voters", c.Voters, members)
-	case mood == render.Bad, state == "healthy" && mood == render.Warning:
-		return verdict
-	case c.Leader == "" && c.Role != "alone":
-		return "no leader"
-	case state == "healthy" && c.Role != "alone" && registrySummary(c).Tone != render.Good:
-		return "cannot confirm that all registries match: " + registrySummary(c).Text
-	}
-	return ""
 }
 
 // clusterWhen polls the cluster's status until lacking returns "", for at most limit. lacking

@@ -136,7 +136,7 @@ func commands(p *program) []*cobra.Command {
 		newKnownCommand(p),
 		newAuditCommand(p),
 		newTopCommand(p),
-		newClusterCommand(&clusterCommands{console: p.console, daemons: p.daemons, audit: p.audit, completeMembers: p.completeMembers}),
+		newClusterCommand(&clusterCommands{console: p.console, daemons: p.daemons, audit: p.audit, view: p.view, completeMembers: p.completeMembers}),
 		newTopicCommand(p),
 		newChannelCommand(p),
 		newNSQDCommand(p),

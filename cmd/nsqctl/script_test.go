@@ -76,7 +76,8 @@ func TestScripts(t *testing.T) {
 		UpdateScripts:       os.Getenv("UPDATE") != "",
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
-			env.Values[worldKey{}] = &world{t: env.T().(testing.TB), stops: make(map[string]func()), names: make(map[string]string)}
+			env.Values[worldKey{}] = &world{t: env.T().(testing.TB), stops: make(map[string]func()), names: make(map[string]string),
+				nsqds: make(map[string]*nsqdtest.NSQD)}
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -235,9 +236,6 @@ func (w *world) solo(ts *testscript.TestScript, args []string) {
 
 // nsqdsOf starts nsqds that register with the nsqlookupds at tcp.
 func (w *world) nsqdsOf(ts *testscript.TestScript, tcp, args []string) {
-	if w.nsqds == nil {
-		w.nsqds = make(map[string]*nsqdtest.NSQD)
-	}
 	var started []*nsqdtest.NSQD
 	for range args {
 		started = append(started, nsqdtest.StartWith(w.t, func(o *nsqd.Options) { o.LookupdTCPAddresses = tcp }))

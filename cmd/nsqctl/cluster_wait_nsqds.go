@@ -1,0 +1,121 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// An nsqdGate decides whether the nsqds can lose another host. It needs their number, because an nsqd that
+// stopped without messages leaves no record.
+type nsqdGate struct {
+	want    int
+	view    func(context.Context) (*clusterinfo.View, error)
+	daemons *daemonClient
+
+	last string // the latest result that a deadline did not cause
+}
+
+// lacks returns the reason why it is not safe to stop an nsqd, or "" if it is.
+func (g *nsqdGate) lacks(ctx context.Context) string {
+	reason := g.check(ctx)
+	if ctx.Err() != nil {
+		return cmp.Or(g.last, reason)
+	}
+	g.last = reason
+	return reason
+}
+
+func (g *nsqdGate) check(ctx context.Context) string {
+	v, err := g.view(ctx)
+	if err != nil {
+		return fmt.Sprintf("cannot list the nsqds: %v", err)
+	}
+	if reason := redundancyLack(v, g.want); reason != "" {
+		return reason
+	}
+
+	reasons := make([]string, len(v.Nodes))
+	forEachConcurrently(len(v.Nodes), func(i int) { reasons[i] = g.unready(ctx, v.Nodes[i].Address) })
+	return cmp.Or(reasons...)
+}
+
+// unready returns why the nsqd at address is not ready, or "" if it is.
+func (g *nsqdGate) unready(ctx context.Context, address string) string {
+	const most = 4 << 10
+	ctx, cancel := context.WithTimeout(ctx, g.daemons.timeout)
+	defer cancel()
+
+	f, err := g.daemons.fetch(ctx, address, "/readyz", most)
+	if err == nil && f.status == http.StatusNotFound { // upstream nsqd
+		f, err = g.daemons.fetch(ctx, address, "/ping", most)
+	}
+	switch {
+	case err != nil:
+		return fmt.Sprintf("cannot check whether nsqd %s is ready: %v", address, err)
+	case f.status != http.StatusOK:
+		return fmt.Sprintf("nsqd %s is not ready: %q", address, strings.TrimSpace(string(f.body)))
+	}
+	return ""
+}
+
+// redundancyLack returns the reason why v has fewer than want nsqds, or why a message that should have two
+// copies may have one. It returns "" if there is none.
+func redundancyLack(v *clusterinfo.View, want int) string {
+	for _, n := range v.Nodes {
+		if n.State != clusterinfo.Up {
+			return fmt.Sprintf("nsqd %s is %s", n.Address, n.State)
+		}
+	}
+	if len(v.Nodes) < want {
+		return fmt.Sprintf("%d of %d nsqds", len(v.Nodes), want)
+	}
+
+	for _, n := range v.Nodes {
+		if reason := cmp.Or(primaryLack(v, n), replicaLack(n)); reason != "" {
+			return reason
+		}
+	}
+	return ""
+}
+
+// primaryLack asks both ends of n's replication, because a primary notices a lost replica only after a delay.
+func primaryLack(v *clusterinfo.View, n *clusterinfo.Node) string {
+	own := n.Replication()
+	if own == nil {
+		return ""
+	}
+	if !own.Complete {
+		return fmt.Sprintf("nsqd %s is not in sync: %s", n.Address, cmp.Or(own.Problem, "no replica has all messages yet"))
+	}
+
+	inSync := func(k cluster.Kept) bool { return n.Is(k.ID, k.Owner) && k.Connected && k.Complete }
+	replica := v.Responding(own.KeeperID, own.Keeper)
+	if replica == nil || replica.Copies == nil || !slices.ContainsFunc(replica.Copies.Kept, inSync) {
+		return fmt.Sprintf("replica %s has not confirmed that it is in sync with nsqd %s", own.Keeper, n.Address)
+	}
+	return ""
+}
+
+// replicaLack reports the messages that n stores for a primary that does not replicate to it.
+func replicaLack(n *clusterinfo.Node) string {
+	if n.Copies == nil {
+		return ""
+	}
+	for _, k := range n.Copies.Kept {
+		switch {
+		case k.Importing:
+			return fmt.Sprintf("nsqd %s is still taking over the messages of %s", n.Address, k.Owner)
+		case !k.Connected && k.Messages > 0:
+			return fmt.Sprintf("nsqd %s stores %s of %s, which is not connected to it", n.Address, format.Count(k.Messages, "message"), k.Owner)
+		}
+	}
+	return ""
+}
