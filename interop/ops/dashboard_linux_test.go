@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"nsqraft/interop/internal/harness"
@@ -39,6 +41,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	harness.MustSend(t, "POST", d.HTTP, "/channel/pause?topic=paused&channel=c", "")
 	p.addTargets("nsqd", startWithUnappliedFiles(t).HTTP)
 	clients := harness.StartClientFixture(t)
+	clients.EnforceTopics()
 	p.addTargets("nsqd", clients.NSQD.HTTP)
 	killed := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
 	killed.Publish("stranded", "x")
@@ -106,9 +109,13 @@ func startWithUnappliedFiles(t *testing.T) *harness.NSQD {
 	return d
 }
 
+// problemRecords have series only during their problem, so checkExpr checks their expressions instead.
+var problemRecords = []string{"nsq:nsqd_left_to_replica", "nsq:topic_publishers_stuck", "nsq:channel_not_ready"}
+
 // checkExpr calls miss for each metric that expr selects and no daemon exports. It also calls miss
-// for each label by which expr groups or matches, if none of its metrics has that label.
-func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any)) {
+// for each label by which expr groups or matches, if none of its metrics has that label. It returns
+// the labels of those metrics.
+func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any)) map[string]bool {
 	p.t.Helper()
 	tree, err := parser.ParseExpr(expr)
 	if err != nil {
@@ -119,6 +126,11 @@ func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any
 	parser.Inspect(tree, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.VectorSelector:
+			if i := slices.IndexFunc(p.records, func(r rulefmt.Rule) bool { return r.Record == n.Name }); i >= 0 && slices.Contains(problemRecords, n.Name) {
+				maps.Copy(known, p.checkExpr(p.records[i].Expr, miss))
+				break
+			}
+
 			// A kind or state exists only during its problem. TestAlerts and TestProcedures cause each.
 			matchers := slices.DeleteFunc(slices.Clone(n.LabelMatchers), func(m *labels.Matcher) bool { return m.Name == "kind" || m.Name == "state" })
 			alone := parser.VectorSelector{Name: n.Name, LabelMatchers: matchers}
@@ -150,6 +162,7 @@ func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any
 			miss("no label %s in the metrics of %s", name, expr)
 		}
 	}
+	return known
 }
 
 type panel struct {

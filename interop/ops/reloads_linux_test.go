@@ -31,8 +31,9 @@ func (d *reloadingDaemon) file(name string) string { return filepath.Join(d.dir,
 // A reloadingSite is a secured cluster with an nsqd and an nsqadmin. nsqctl knows only the first member.
 type reloadingSite struct {
 	*harness.Operator
-	ca                  string // directory
-	root                string // ca.pem before the revocation
+	ca                  string   // directory
+	root                string   // ca.pem before the revocations
+	revoked             []string // names of the revoked certificates that no check has used yet
 	member, nsqd, admin *reloadingDaemon
 }
 
@@ -77,10 +78,16 @@ func newReloadingSite(o *harness.Operator) *reloadingSite {
 	o.NSQCtl("tls init --dir=" + s.ca)
 	s.root = s.read(filepath.Join(s.ca, "ca.pem"))
 	s.write(filepath.Join(s.ca, "users.toml"), "anonymous = \"viewer\"\n")
-	for _, user := range [][2]string{{"lost", "admin"}, {"admin", "admin"}, {"queue", "nsqd"}, {"member", "member"}} {
+	for _, user := range [][2]string{{"admin", "admin"}, {"queue", "nsqd"}, {"member", "member"}} {
 		o.NSQCtl(fmt.Sprintf("tls issue %s 127.0.0.1 --role=%s --dir=%s", user[0], user[1], s.ca))
 	}
-	o.NSQCtl("tls revoke " + filepath.Join(s.ca, "lost.pem") + " --dir=" + s.ca)
+	// Each check has its own name, because repeated attempts of one revoked client are a problem of their own.
+	for i := range 10 {
+		name := fmt.Sprint("lost", i)
+		o.NSQCtl("tls issue " + name + " --role=admin --dir=" + s.ca)
+		o.NSQCtl("tls revoke " + filepath.Join(s.ca, name+".pem") + " --dir=" + s.ca)
+		s.revoked = append(s.revoked, name)
+	}
 
 	c := harness.NewCluster(o.T, func(string) string { return o.T.TempDir() })
 	for _, n := range c.Nodes {
@@ -174,8 +181,11 @@ func (s *reloadingSite) wantSecured() {
 	if got := harness.MustSend(s.T, "GET", s.member.http, "/access", ""); !strings.Contains(got, `"tls":"required","authentication":"roles"`) {
 		s.T.Errorf("the Raft port does not require roles: %s", got)
 	}
+
+	lost := filepath.Join(s.ca, s.revoked[0])
+	s.revoked = s.revoked[1:]
 	if code, _, _ := harness.NSQCtl(s.T, []string{"https://" + s.member.http}, "cluster", "status", "--tls-root-ca-file="+filepath.Join(s.ca, "ca.pem"),
-		"--tls-cert="+filepath.Join(s.ca, "lost.pem"), "--tls-key="+filepath.Join(s.ca, "lost.key")); code != 3 {
+		"--tls-cert="+lost+".pem", "--tls-key="+lost+".key"); code != 3 {
 		s.T.Errorf("nsqctl exits with %d with a revoked certificate, want 3", code)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqio/go-nsq"
 )
 
 // A ClientFixture is an nsqlookupd and an nsqd that verify client certificates. Both serve viewers without TLS.
@@ -86,11 +88,38 @@ func (f *ClientFixture) Publish(pair tls.Certificate) bool {
 	return postWith(pair, f.https+"/pub?topic=t")
 }
 
+// EnforceTopics turns the topic permissions on. The nsqd applies them within seconds.
+func (f *ClientFixture) EnforceTopics() {
+	f.t.Helper()
+	users, err := os.ReadFile(f.file("users.toml"))
+	if err == nil {
+		err = os.WriteFile(f.file("users.toml"), append([]byte("enforce_topic_permissions = true\n"), users...), 0o600)
+	}
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
 // ExportAllMetrics causes each kind of refusal, so that both daemons export all metrics about clients.
+// A subscription is refused only after EnforceTopics.
 func (f *ClientFixture) ExportAllMetrics() {
 	for _, pair := range []tls.Certificate{f.Sign("ca", "app", -1), f.Sign("ca", "roleless", 1), f.Pair("lost")} {
 		f.Publish(pair)
 		postWith(pair, f.Lookupd.HTTP+"/ping")
+	}
+
+	config := nsq.NewConfig()
+	config.TlsV1 = true
+	config.TlsConfig = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{f.Sign("ca", "roleless", 1)}}
+	consumer, err := nsq.NewConsumer("t", "c", config)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	consumer.SetLogger(nil, nsq.LogLevelError)
+	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
+	defer consumer.Stop()
+	if err := consumer.ConnectToNSQD(f.NSQD.TCP); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
