@@ -71,6 +71,16 @@ func TestBacklogsLargerThanTheContainer(t *testing.T) {
 	})
 }
 
+// There is no comparison, because upstream's peak depends on how many of its writes overlap.
+func TestManyChannelsReadLargeMessagesFromDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 400 MB")
+	}
+	finish(t, "nsqraft", *binDir, 64, workload{
+		Flags: []string{"--sync-every=1"}, Topics: []topic{{Channels: 200, Messages: 2, Size: 1_000_000}}, MaxInFlight: 2, FullBatch: true,
+	})
+}
+
 func TestThrottledNSQDBatchesDeliveries(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("counting the writes of a container requires root")

@@ -211,11 +211,8 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 	}
 
 	if admit != nil {
-		if err := q.window.load(offset, q.window.peek()); err != nil {
+		if err := q.window.ask(offset, admit); err != nil {
 			return "", err
-		}
-		if n, ok := q.window.begins(offset); ok && !admit(n) {
-			return "", ErrNotAdmitted
 		}
 	}
 

@@ -129,6 +129,24 @@ func (w *window) begins(offset int64) (n int64, ok bool) {
 	return n, ok && offset+prefix+n <= w.end
 }
 
+// smallRead is the size in bytes up to which ask reads ahead, to save a system call for the header.
+const smallRead = 32 << 10
+
+// ask passes the length of the message at offset to admit, unless no valid frame starts there. If admit refuses
+// it, ask returns ErrNotAdmitted and the window becomes empty, because many queues may wait for memory at once.
+func (w *window) ask(offset int64, admit func(length int64) bool) error {
+	if w.ahead <= smallRead {
+		if err := w.load(offset, w.peek()); err != nil {
+			return err
+		}
+	}
+	if n, ok := w.begins(offset); ok && !admit(n) {
+		w.buf, w.keep = nil, nil
+		return ErrNotAdmitted
+	}
+	return nil
+}
+
 // follows reports whether a frame starts at offset or the segment ends there.
 func (w *window) follows(offset int64) bool {
 	if offset == w.end {
