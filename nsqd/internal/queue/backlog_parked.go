@@ -297,16 +297,16 @@ func (c *Channel) queueParkedUnlocking(list []parkindex.Entry) {
 	e := b.enforcer.Load()
 	for _, p := range list {
 		size += int64(b.recordOfLocked(p.Ticket).Length)
-		if e != nil && e.policy.Exhausted(p.Attempts) && !e.saturatedLocked() {
+		if e != nil && e.policy.Exhausted(p.Attempts) {
 			exhausted = append(exhausted, p)
 		} else {
 			others = append(others, p)
 		}
 	}
 
-	// Dead letters would need a consumer to leave the tail of the disk queue, so they wait for a move in progress.
-	moving := e != nil && e.saturatedLocked() && e.counts.Blocked == ""
-	if moving || !b.pressure.tryTransfer(rewriteCopies*size) {
+	// A saturated channel delivers nothing, and has no memory for further dead letters. They stay parked, because
+	// they would need a consumer to leave the tail of the disk queue.
+	if (e != nil && e.saturatedLocked()) || !b.pressure.tryTransfer(rewriteCopies*size) {
 		c.unparkAfter = c.env.clock() + int64(transferRetry)
 		return
 	}

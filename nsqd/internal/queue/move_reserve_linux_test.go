@@ -96,6 +96,33 @@ func TestRedriveProceedsOnADiskFullOfDeadLetters(t *testing.T) {
 	})
 }
 
+func TestUnloadedDeadLettersStayOnAFullDisk(t *testing.T) {
+	inLab(t, onVolume(t, 48<<20, 0), func(l *lab) {
+		l.useMemory(fullUse)
+		r, before := newDeliveryRig(l, batchMessages), liveHeapBytes()
+		ids := r.takeFullBatch()
+		takeFreeSpace(t, l.opts.DataPath)
+		l.setPolicies(failOnce)
+		for _, id := range ids {
+			r.req(Delivery{ID: id}, 0)
+		}
+
+		r.consume(1, r.unexpected)
+		r.sleep(time.Minute)
+		if s := r.status("t", "c"); s.Blocked == "" {
+			t.Errorf("the status is %+v, want dead letters that wait for disk space", s)
+		}
+		if grown := liveHeapBytes() - before; grown > 3<<20 {
+			t.Errorf("12 MB of blocked dead letters take %d KiB of the heap", grown>>10)
+		}
+
+		r.check(os.Remove(filepath.Join(l.opts.DataPath, "other")))
+		dead := newDeliveryRigOf(l, "dead", "c", 1)
+		r.sleep(time.Minute)
+		dead.finishFullBatch(1)
+	})
+}
+
 func TestPublishesLeaveFreedSpaceToTheMoveReserve(t *testing.T) {
 	inLab(t, onVolume(t, smallVolumeSize, 0), func(l *lab) {
 		r := newDeliveryRig(l, 0)
