@@ -304,16 +304,21 @@ func (c *Channel) queueParkedUnlocking(list []parkindex.Entry) {
 		}
 	}
 
+	load := !c.crowdedLocked() && (b.pressure.allowsCopy(b.memory.bytes, size) || c.awaitsMessageLocked())
+	if !load {
+		size *= rewriteCopies
+	}
+
 	// A saturated channel delivers nothing, and has no memory for further dead letters. They stay parked, because
 	// they would need a consumer to leave the tail of the disk queue.
-	if (e != nil && e.saturatedLocked()) || !b.pressure.tryTransfer(rewriteCopies*size) {
+	if (e != nil && e.saturatedLocked()) || !b.pressure.tryTransfer(size) {
 		c.unparkAfter = c.env.clock() + int64(transferRetry)
 		return
 	}
-	defer b.pressure.endTransfer(rewriteCopies * size)
+	defer b.pressure.endTransfer(size)
 
 	switch {
-	case !c.crowdedLocked() && (b.pressure.allowsCopy(b.memory.bytes, size) || c.awaitsMessageLocked()):
+	case load:
 		c.loadParkedUnlocking(others)
 	case c.mayRewriteLocked():
 		c.evictParkedUnlocking(others)

@@ -256,3 +256,26 @@ func TestChannelsTakeTurnsToReadLargeMessages(t *testing.T) {
 		expect(rigs[3], 1, "with free memory")
 	})
 }
+
+func TestRequeuedMessageNeedsNoMoreMemoryThanItsFirstRead(t *testing.T) {
+	const roomForOneCopy = 66 // percent
+
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		l.useMemory(roomForOneCopy)
+		blocked, r := newDeliveryRigOf(l, "t", "blocked", 1), newDeliveryRigOf(l, "t", "c", 1)
+		r.put(1, 'x', 1<<20, 0)
+		if len(blocked.co.Take(nil)) != 1 {
+			l.T.Fatal("no write has begun")
+		}
+
+		for attempt := 1; attempt <= 2; attempt++ {
+			r.sleep(transferRetry)
+			batch := r.co.Take(nil)
+			if len(batch) != 1 {
+				l.T.Fatalf("attempt %d waits for the write of another consumer", attempt)
+			}
+			r.req(batch[0], 0)
+			r.co.Take(nil) // ends the write
+		}
+	})
+}
