@@ -65,12 +65,16 @@ func (s *state) fencedOut(topic, channel string, fence uint64) bool {
 	return fence <= s.deleted.evicted && !s.exists(topic, channel)
 }
 
-// WasDeleted reports whether a request to delete the channel is among the recorded deletions. The channel may
+// DeletedAt returns the log index of the latest recorded request to delete the channel, or 0. The channel may
 // have been created again since.
-func (v *View) WasDeleted(topic, channel string) bool { return v.wasDeleted(topic, channel) }
+func (v *View) DeletedAt(topic, channel string) uint64 { return v.deletedAt(topic, channel) }
 
-func (s *state) wasDeleted(topic, channel string) bool {
-	return s.deleted.byName.Len() > 0 && s.deleted.byName.Contains(pairKey(topic, channel))
+func (s *state) deletedAt(topic, channel string) uint64 {
+	if s.deleted.byName.Len() == 0 {
+		return 0
+	}
+	index, _ := s.deleted.byName.Get(pairKey(topic, channel))
+	return index
 }
 
 // exists reports whether the registry has the channel, or the topic if channel is empty.

@@ -257,7 +257,7 @@ func (r *Registry) addHeldChannel(t *Topic, name string, s *session) *Topic {
 	if c.usage.abandoned() {
 		r.cancelExpiry(queue{t.name, name})
 	}
-	if r.wasDeleted(t.name, name) { // its holders decide whether nsqds copy it
+	if r.deletedAt(t.name, name) > 0 { // its holders decide whether nsqds copy it
 		r.settingsChanged(t.name, name)
 	}
 	h.channels = insertSorted(h.channels, c.name)

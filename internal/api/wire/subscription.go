@@ -82,6 +82,10 @@ type ChannelSettings struct {
 	Abandoned bool `json:"abandoned,omitempty"`
 	// Provisional reports that the abandonment may still be cancelled, so existing copies must stay.
 	Provisional bool `json:"provisional,omitempty"`
+	// Deleted is the index of the deletion after which an Abandoned channel has returned, and otherwise 0. The
+	// registry sees only current registrations, so an nsqd that has seen the channel in use since then ignores
+	// the abandonment.
+	Deleted uint64 `json:"deleted,omitempty"`
 }
 
 // ReadJSONLines decodes each line of r, of at most max bytes, and passes it to handle. It

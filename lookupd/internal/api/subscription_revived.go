@@ -15,8 +15,9 @@ func markRevived(v *fsm.View, topic *wire.TopicSettings) {
 	for i := range topic.Channels {
 		c := &topic.Channels[i]
 		byOperator := c.Declared > 0 || c.Paused
-		if !c.Abandoned && !byOperator && v.WasDeleted(topic.Name, c.Name) && !registeredByNsqraft(v, topic.Name, c.Name) {
-			c.Abandoned, c.Provisional = true, true
+		deleted := v.DeletedAt(topic.Name, c.Name)
+		if !c.Abandoned && !byOperator && deleted > 0 && !registeredByNsqraft(v, topic.Name, c.Name) {
+			c.Abandoned, c.Provisional, c.Deleted = true, true, deleted
 		}
 	}
 }

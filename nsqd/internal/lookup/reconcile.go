@@ -273,15 +273,16 @@ func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
 	}
 }
 
-// reconcile applies answers, which it may reorder, and returns the changes. addresses are those of all
-// current nsqlookupds.
+// reconcile applies answers, which it may reorder and correct, and returns the changes. addresses are those
+// of all current nsqlookupds.
 func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 	u := Update{Paused: make(map[string]bool)}
 	current := false
 	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(b.Index, a.Index) })
-	for _, a := range answers {
-		r.apply(a, &u)
-		current = current || a.current()
+	for i := range answers {
+		answers[i].Topic = r.correctAbandonments(answers[i])
+		r.apply(answers[i], &u)
+		current = current || answers[i].current()
 	}
 	u.Remove = r.reviewCopies(answers, addresses)
 	if (r.phase == phaseNew && len(answers) > 0) || (r.phase == phaseAdopting && current) {

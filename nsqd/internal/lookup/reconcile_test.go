@@ -15,15 +15,17 @@ import (
 )
 
 // event returns an answer. A channel is written "c", "c!" (paused), "c?" (pending), "c~" (abandoned),
-// "c~~" (provisionally abandoned) or "c@5"
-// (declared at index 5). "!" pauses the topic.
+// "c~~" (provisionally abandoned), "c~~/5" (the same, because it has returned after its deletion at index 5) or
+// "c@5" (declared at index 5). "!" pauses the topic.
 func event(cluster string, index uint64, channels ...string) wire.SubscriptionEvent {
 	e := wire.SubscriptionEvent{Cluster: cluster, Index: index, Topic: &wire.TopicSettings{Exists: true}}
 	for _, word := range channels {
+		word, deleted, _ := strings.Cut(word, "/")
 		name, declared, _ := strings.Cut(word, "@")
 		c := wire.ChannelSettings{Name: strings.TrimRight(name, "!?~"), Paused: strings.HasSuffix(name, "!"), Pending: strings.HasSuffix(name, "?"), Abandoned: strings.HasSuffix(name, "~")}
 		c.Provisional = strings.HasSuffix(name, "~~")
 		c.Declared, _ = strconv.ParseUint(declared, 10, 64)
+		c.Deleted, _ = strconv.ParseUint(deleted, 10, 64)
 		if c.Name == "" {
 			e.Topic.Paused = true
 		} else {

@@ -56,6 +56,28 @@ func (r *reconciler) localInUse() (names []string) {
 	return names
 }
 
+// correctAbandonments returns the topic of a, without the abandonment of each channel that was in use after its
+// last deletion. The registry reports such a channel as abandoned while the nsqds that had registered it are
+// stopped or withhold it. a.Topic is not modified.
+func (r *reconciler) correctAbandonments(a answer) *wire.TopicSettings {
+	known := r.cluster(a.Cluster)
+	usedAgain := func(c wire.ChannelSettings) bool {
+		return c.Deleted > 0 && known != nil && known.Index >= c.Deleted && r.wasInUse(c.Name)
+	}
+	if !slices.ContainsFunc(a.Topic.Channels, usedAgain) {
+		return a.Topic
+	}
+
+	topic := *a.Topic
+	topic.Channels = slices.Clone(topic.Channels)
+	for i := range topic.Channels {
+		if c := &topic.Channels[i]; usedAgain(*c) {
+			c.Abandoned, c.Provisional, c.Deleted = false, false, 0
+		}
+	}
+	return &topic
+}
+
 // noteInUse records the channels that a lists as in use. a does not lag.
 func (r *reconciler) noteInUse(a answer) {
 	if a.Cluster == "" || r.mode == CopyNone {

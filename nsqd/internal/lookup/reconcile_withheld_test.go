@@ -35,6 +35,36 @@ func TestInheritedChannelIsWithheldUntilTheRegistryConfirmsIt(t *testing.T) {
 	}
 }
 
+func TestRestartWithholdsAChannelThatWasNotUsedAfterItsDeletion(t *testing.T) {
+	for _, tt := range []struct {
+		name, before, after string // the steps before and after the restart
+		withheld            bool
+	}{
+		{"used after the deletion", "ask x 6 a", "ask x 9 a~~/5", false},
+		{"the first answer is not consistent", "ask x 6 a", "hear x 9 a~~/5; ask x 9 a~~/5", false},
+		{"another nsqd has stopped first", "ask x 6 a; hear x 7 a~~/5", "ask x 9 a~~/5", false},
+		{"used before the deletion", "ask x 4 a", "ask x 9 a~~/5; ask x 10 a~~/5", true},
+		{"deleted again", "ask x 6 a", "hear x 7 a~~/5; ask x 9 a~~/8", true},
+		{"abandoned since", "ask x 6 a", "ask x 9 a~~", true},
+		{"inherited after the deletion", "ask x 6 a~~/5", "ask x 9 a~~/5", true},
+		{"used in another cluster", "ask y 6 a", "ask x 9 a~~/5", true},
+	} {
+		m := newModel()
+		for step := range strings.SplitSeq(tt.before+"; restart", ";") {
+			m.do(step)
+		}
+		if m.wasInUse("a") { // as in Subscription.ChannelLoadedEmpty
+			m.withhold("a")
+		}
+		for step := range strings.SplitSeq(tt.after, ";") {
+			m.do(step)
+		}
+		if got := m.withheld["a"] != 0; got != tt.withheld {
+			t.Errorf("%s: %s; restart; %s: withheld: %t, want %t", tt.name, tt.before, tt.after, got, tt.withheld)
+		}
+	}
+}
+
 // Members answer late and out of order. Only a consistent answer that lists the channel as in use releases it.
 func TestLateAnswersReleaseNoChannel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -126,6 +126,14 @@ func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
 			s.want("a=0")
 			s.restart()
 		},
+		"deleted earlier, and created again": func(s *subscribedServer) {
+			s.inRegistry("/channel/delete", "a")
+			s.onNSQD("/channel/delete", "a")
+			s.onNSQD("/channel/create", "a")
+			s.wantRegistration("a", true)
+			s.want("a=0")
+			s.restart()
+		},
 		"the registry has lost its data": func(s *subscribedServer) {
 			s.Close()
 			s.lookupd.Close()
