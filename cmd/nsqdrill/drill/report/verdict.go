@@ -27,11 +27,14 @@ func customText(r *Report) string {
 	if i < 0 || !slices.ContainsFunc(r.Run.Faults, func(f history.Fault) bool { return f.Kind == "custom" }) {
 		return ""
 	}
-	c := r.Claims[i]
-	if c.Status == history.NotTested {
+	switch c := r.Claims[i]; {
+	case c.Status != history.NotTested:
+		return fmt.Sprintf("The custom fault had an effect: %s.", oneLine(c.Observed))
+	case r.ExitCode() == exitViolated: // the violation, such as a lost message, may be the only effect
+		return ""
+	default:
 		return fmt.Sprintf("Warning: %s; check that the commands reach their targets.", oneLine(c.Evidence))
 	}
-	return fmt.Sprintf("The custom fault had an effect: %s.", oneLine(c.Observed))
 }
 
 // overloadFactor is the mean number of runnable threads per core above which a machine is

@@ -24,6 +24,17 @@ func TestVerdictStatesTheEffectOfACustomFault(t *testing.T) {
 	}
 }
 
+func TestVerdictOfAViolationDoesNotDenyTheEffectOfACustomFault(t *testing.T) {
+	r := reportOf(
+		history.Claim{ID: "faults/effective", Status: history.NotTested, Evidence: "no effect was observed in 1 of 1 custom fault"},
+		history.Claim{ID: "messages/delivered", Safety: true, Status: history.Violated},
+	)
+	(&runBuilder{run: r.Run}).fault("custom", "custom", "nsqd1", time.Second, 3*time.Second, 4*time.Second, "", "")
+	if got := ruling(r); !strings.Contains(got, "Safety is violated") || strings.Contains(got, "no effect") {
+		t.Errorf("got %q, want the violation without a warning about the fault's effect", got)
+	}
+}
+
 func TestVerdictNamesALateCommit(t *testing.T) {
 	late := linearizable(history.Missed)
 	late.Violations = []string{"late commit: topic t"}
