@@ -34,16 +34,16 @@ var refusalKinds = map[string]struct {
 }
 
 // refusalReasons has the explanation of each reason, and the kind of its problem if the name is verified.
-var refusalReasons = map[cluster.RefusalReason]struct{ kind, because string }{
-	cluster.CertificateExpired:     {clientRefused, "the certificate has expired"},
-	cluster.CertificateNotYetValid: {clientRefused, "the certificate is not yet valid by the daemon's clock"},
-	cluster.CertificateCARemoved:   {clientRefused, "the certificate's CA is no longer trusted"},
-	cluster.CertificateRevoked:     {clientRevoked, "the certificate was revoked"},
-	cluster.PublishDenied:          {clientDenied, "the client may not publish"},
-	cluster.SubscribeDenied:        {clientDenied, "the client may not subscribe"},
-	cluster.CertificateUnknownCA:   {"", "no trusted CA signed the certificate"},
-	cluster.CertificateInvalid:     {"", "the certificate is not valid for a client"},
-	cluster.CertificateMissing:     {"", "the client presented no certificate"},
+var refusalReasons = map[cluster.RefusalReason]struct{ kind, why string }{
+	cluster.CertificateExpired:     {clientRefused, "The certificate has expired"},
+	cluster.CertificateNotYetValid: {clientRefused, "The certificate is not yet valid by the daemon's clock"},
+	cluster.CertificateCARemoved:   {clientRefused, "The certificate's CA is no longer trusted"},
+	cluster.CertificateRevoked:     {clientRevoked, "The certificate was revoked"},
+	cluster.PublishDenied:          {clientDenied, "The client may not publish"},
+	cluster.SubscribeDenied:        {clientDenied, "The client may not subscribe"},
+	cluster.CertificateUnknownCA:   {"", "No trusted CA signed the certificate"},
+	cluster.CertificateInvalid:     {"", "The certificate is not valid for a client"},
+	cluster.CertificateMissing:     {"", "The client presented no certificate"},
 }
 
 // A clientReport holds the records of one daemon, whose name includes its program.
@@ -127,7 +127,8 @@ func (l *evaluation) addRefusals(p Problem, records []refusedAt) {
 	l.add(p)
 }
 
-// describeRefusals summarizes records that have the same reason and are grouped by daemon.
+// describeRefusals summarizes records that have the same reason and are grouped by daemon. The reason comes
+// first, because nsqadmin's lists show only the start of the text.
 func describeRefusals(records []refusedAt) string {
 	var count int64
 	var daemons []string
@@ -137,11 +138,11 @@ func describeRefusals(records []refusedAt) string {
 	}
 
 	last := slices.MinFunc(records, func(a, b refusedAt) int { return cmp.Compare(a.SinceLast, b.SinceLast) })
-	because := cmp.Or(refusalReasons[last.Reason].because, "of the reason "+string(last.Reason))
-	text := fmt.Sprintf("%s failed at %s because %s. The last came from %s", format.Count(count, "attempt"), format.List(slices.Compact(daemons)), because, last.Address)
+	text := cmp.Or(refusalReasons[last.Reason].why, "The reason is "+string(last.Reason))
 	if last.Topic != "" {
-		text += " for topic " + last.Topic
+		text += " (topic " + last.Topic + ")"
 	}
+	text += fmt.Sprintf(". %s failed at %s. The last came from %s", format.Count(count, "attempt"), format.List(slices.Compact(daemons)), last.Address)
 	if !last.Verified && last.Name != "" {
 		text += fmt.Sprintf(" with the unverified name %q", last.Name)
 	}
