@@ -19,7 +19,8 @@ type certificates struct {
 func loadCertificates(o *Options) (*certificates, error) {
 	files := tlsconfig.Options{
 		Cert: o.TLSCert, Key: o.TLSKey, CA: o.TLSRootCAFile, MinVersion: uint16(o.TLSMinVersion),
-		Advertised: []string{o.BroadcastAddress},
+		// A publisher behind a proxy on its own host verifies 127.0.0.1, which the proxy cannot check.
+		Advertised: []string{o.BroadcastAddress, "127.0.0.1"},
 		// Both errors start with upstream's text.
 		PairError: "failed to build TLS config - %w (--tls-cert, --tls-key)",
 		CAError:   "failed to build TLS config - %w (--tls-root-ca-file)",

@@ -118,7 +118,12 @@ func TestReloadKeepsTheBroadcastAddress(t *testing.T) {
 		{"never.included", "queue1.example.com", false},
 	} {
 		ca := nsqtest.NewAuthority(t)
-		ca.Leaf("nsqd", func(c *x509.Certificate) { c.DNSNames = []string{"nsq1.example.com"} })
+		ca.Leaf("nsqd", func(c *x509.Certificate) {
+			c.DNSNames, c.IPAddresses = []string{"nsq1.example.com"}, nil
+			if ip := net.ParseIP(tt.broadcast); ip != nil {
+				c.IPAddresses = []net.IP{ip}
+			}
+		})
 		certs := load(t, ca, func(o *Options) { o.BroadcastAddress = tt.broadcast })
 		before := certs.Current()
 
@@ -127,6 +132,21 @@ func TestReloadKeepsTheBroadcastAddress(t *testing.T) {
 		if kept := certs.Current() == before; kept != tt.refused || kept != strings.Contains(fmt.Sprint(err), "does not include "+tt.broadcast) {
 			t.Errorf("%+v: kept the previous certificate: %v, error %v", tt, kept, err)
 		}
+	}
+}
+
+func TestReloadKeepsTheAddressOfALocalProxy(t *testing.T) {
+	ca := nsqtest.NewAuthority(t)
+	issue := func(addresses ...net.IP) {
+		ca.Leaf("nsqd", func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = []string{"nsq1.example.com"}, addresses })
+	}
+	issue(net.IPv4(127, 0, 0, 1))
+	certs := load(t, ca, func(o *Options) { o.BroadcastAddress = "nsq1.example.com" })
+	before := certs.Current()
+
+	issue()
+	if err := certs.Reload(); certs.Current() != before || !strings.Contains(fmt.Sprint(err), "does not include 127.0.0.1") {
+		t.Errorf("the reload of a certificate without 127.0.0.1 returned %v", err)
 	}
 }
 
