@@ -323,6 +323,7 @@ func TestDenialsByTopicPermissionsAreRecordedOnceByName(t *testing.T) {
 	s.command("shop", testkit.Pub("a", "x"))
 	s.httpClient("https", "viewer", "shop").Call("POST /pub?topic=b", strings.NewReader("x"))
 	s.httpClient("https", "publisher", "removed").Call("POST /pub?topic=c", strings.NewReader("x"))
+	s.httpClient("https", "viewer", "removed").Call("POST /pub?topic=c", strings.NewReader("x"))
 	s.command("public", testkit.Sub("d", "c"))
 	s.command("", testkit.Sub("e", "c"))
 
@@ -332,7 +333,10 @@ func TestDenialsByTopicPermissionsAreRecordedOnceByName(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s %q %t %s %d", r.Topic, r.Name, r.Verified, r.Reason, r.Count))
 	}
 	slices.Sort(got)
-	want := []string{`b "shop" true publish_denied 2`, `c "publisher" true publish_denied 1`, `d "public" true subscribe_denied 1`, `e "" false subscribe_denied 1`}
+	want := []string{
+		`b "shop" true publish_denied 2`, `c "publisher" true unknown_token 1`, `c "viewer" true unknown_token 1`,
+		`d "public" true subscribe_denied 1`, `e "" false subscribe_denied 1`,
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -710,7 +710,7 @@ groups:
 
       - alert: NSQClientDenied
         expr: |
-          max by (job, client, reason) (nsqd_client_refused{reason="publish_denied"}) == 1
+          max by (job, client, reason) (nsqd_client_refused{reason=~"publish_denied|unknown_token"}) == 1
         labels: {severity: down, problem: client-denied}
         annotations: &denied
           summary: Client {{ $labels.client }} is denied access to a topic.
@@ -719,7 +719,7 @@ groups:
       - alert: NSQClientDenied # its messages stay queued
         expr: |
           max by (job, client, reason) (nsqd_client_refused{reason="subscribe_denied"}) == 1
-            unless on (job, client) nsqd_client_refused{reason="publish_denied"} == 1
+            unless on (job, client) nsqd_client_refused{reason=~"publish_denied|unknown_token"} == 1
         labels: {severity: degraded, problem: client-denied}
         annotations: *denied
 

@@ -41,6 +41,7 @@ var refusalReasons = map[cluster.RefusalReason]struct{ kind, why string }{
 	cluster.CertificateRevoked:     {clientRevoked, "The certificate was revoked"},
 	cluster.PublishDenied:          {clientDenied, "The client may not publish"},
 	cluster.SubscribeDenied:        {clientDenied, "The client may not subscribe"},
+	cluster.TokenUnknown:           {clientDenied, "A publish had an unknown token"},
 	cluster.CertificateUnknownCA:   {"", "No trusted CA signed the certificate"},
 	cluster.CertificateInvalid:     {"", "The certificate is not valid for a client"},
 	cluster.CertificateMissing:     {"", "The client presented no certificate"},
@@ -99,7 +100,9 @@ func (l *evaluation) refusedClients(reports []clientReport) {
 	for _, k := range slices.SortedFunc(maps.Keys(verified), byName) {
 		kind := refusalKinds[k.kind]
 		// The messages of a denied consumer stay queued, but those of a denied publisher are not stored.
-		if slices.ContainsFunc(verified[k], func(r refusedAt) bool { return r.Reason == cluster.PublishDenied }) {
+		if slices.ContainsFunc(verified[k], func(r refusedAt) bool {
+			return r.Reason == cluster.PublishDenied || r.Reason == cluster.TokenUnknown
+		}) {
 			kind.severity = Down
 		}
 		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client, What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])

@@ -37,12 +37,13 @@ const (
 	CertificateMissing     RefusalReason = "no_certificate"
 	PublishDenied          RefusalReason = "publish_denied"
 	SubscribeDenied        RefusalReason = "subscribe_denied"
+	TokenUnknown           RefusalReason = "unknown_token" // of a publish; the name is that of the certificate, such as a proxy's
 )
 
 // RefusalReasons lists the values of RefusalReason.
 var RefusalReasons = []RefusalReason{
 	CertificateExpired, CertificateNotYetValid, CertificateRevoked, CertificateCARemoved, CertificateUnknownCA,
-	CertificateInvalid, CertificateMissing, PublishDenied, SubscribeDenied,
+	CertificateInvalid, CertificateMissing, PublishDenied, SubscribeDenied, TokenUnknown,
 }
 
 // A ClientCertificate describes the recently accepted certificates with one name. Times are Unix seconds.

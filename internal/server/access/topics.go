@@ -84,18 +84,14 @@ func (g *Guard) EnforcesTopics() bool { return g != nil && g.users.Load().Enforc
 type TopicDenial struct {
 	Reason string // the explanation for the client
 
-	name   string // of the user, or else of the certificate; "" if the client has neither
-	action Action
-	topic  string
+	name  string // of the user, or else of the certificate; "" if the client has neither
+	cause cluster.RefusalReason
+	topic string
 }
 
 // Refusal returns the record of the denial for the client at address.
 func (d *TopicDenial) Refusal(address string) clientwatch.Refusal {
-	reason := cluster.PublishDenied
-	if d.action == Subscribe {
-		reason = cluster.SubscribeDenied
-	}
-	return clientwatch.Refusal{Name: d.name, Verified: d.name != "", Reason: reason, Topic: d.topic, Address: address}
+	return clientwatch.Refusal{Name: d.name, Verified: d.name != "", Reason: d.cause, Topic: d.topic, Address: address}
 }
 
 // A TopicChecker checks the topic permissions of one connection. It identifies the client only once
@@ -142,7 +138,10 @@ func (c *TopicChecker) identify(users *Users[Role], presented Credentials) {
 }
 
 func (c *TopicChecker) denial(action Action, topic string) *TopicDenial {
-	d := &TopicDenial{name: c.name, action: action, topic: topic}
+	d := &TopicDenial{name: c.name, cause: cluster.PublishDenied, topic: topic}
+	if action == Subscribe {
+		d.cause = cluster.SubscribeDenied
+	}
 	certificate := c.presented.Certificate
 	if c.user == nil && certificate != nil {
 		d.name = tlsconfig.NameOf(certificate)
@@ -154,7 +153,7 @@ func (c *TopicChecker) denial(action Action, topic string) *TopicDenial {
 	case c.user != nil:
 		d.Reason = fmt.Sprintf("user %s may not %s to topic %s", c.name, action, topic)
 	case c.presented.Token != "":
-		d.Reason = "the token is unknown"
+		d.Reason, d.cause = "the token is unknown", cluster.TokenUnknown
 	case certificate != nil:
 		d.Reason = errUnknownCertificate(certificate).Error()
 	default:
@@ -174,4 +173,12 @@ func (g *Guard) CheckPublish(r *http.Request, c *x509.Certificate, topic string)
 		g.config.Log.Warn("access denied", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "reason", denial.Reason)
 	}
 	return denial
+}
+
+// RoleRefusal returns the record of a publish that CheckRequest has denied. g must not be nil. c is the
+// sender's verified certificate, or nil.
+func (g *Guard) RoleRefusal(r *http.Request, c *x509.Certificate) clientwatch.Refusal {
+	var checker TopicChecker
+	checker.identify(g.users.Load(), credentialsOf(r, c))
+	return checker.denial(Publish, r.URL.Query().Get("topic")).Refusal(r.RemoteAddr)
 }

@@ -5,9 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/server/access"
-	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
@@ -83,22 +81,12 @@ func (a *API) admit(r *http.Request, route string) error {
 		return nil
 	}
 	if routeRoles.Required(route) == access.Publisher {
-		a.recordRoleDenial(r)
+		a.clients.Refuse(a.guard.RoleRefusal(r, tlsconfig.Peer(r.TLS)))
 	}
 	if port := listen.Port(a.listeners.HTTPSAddr()); denial.Status == http.StatusUnauthorized && r.TLS == nil && port > 0 {
 		denial.Header.Set(access.HTTPSPortHeader, strconv.Itoa(port))
 	}
 	return denial
-}
-
-// recordRoleDenial records that the client of r lacks the role for publishing.
-func (a *API) recordRoleDenial(r *http.Request) {
-	certificate := tlsconfig.Peer(r.TLS)
-	name := a.guard.UserOf(r, certificate)
-	if name == "" && certificate != nil {
-		name = tlsconfig.NameOf(certificate)
-	}
-	a.clients.Refuse(clientwatch.Refusal{Name: name, Verified: name != "", Reason: cluster.PublishDenied, Topic: r.URL.Query().Get("topic"), Address: r.RemoteAddr})
 }
 
 // accessReport handles GET /access.
