@@ -328,6 +328,18 @@ func TestHTTPReportsTheConnectionLimit(t *testing.T) {
 	}
 }
 
+// HAProxy's check looks for the name of the flag.
+func TestReadyzReportsTheConnectionLimitWhileReplicationIsIncomplete(t *testing.T) {
+	o := testkit.Options(t)
+	o.MaxConnections, o.Copies, o.LookupdTCPAddresses = 1, 2, []string{"127.0.0.1:1"}
+	s := testkit.OpenServer(t, o)
+	testkit.Dial(t, s, testkit.Sub("t", "c")).Want("OK")
+	got := testkit.NewHTTPClient(t, s).Call("GET /readyz?publish=true", nil)
+	if !strings.HasPrefix(got, "200 OK - replication is incomplete") || !strings.Contains(got, "--max-connections") {
+		t.Errorf("/readyz returned %s, want 200 with notes on replication and --max-connections", got)
+	}
+}
+
 func TestHTTPClosingIsNotReady(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/lookup"
@@ -38,11 +39,16 @@ func (a *API) readyz(r *http.Request) (any, error) {
 	if reason != "" {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
 	}
+
+	var notes []string
 	if own := a.replication.Status(); own != nil && !own.Complete {
-		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
+		notes = append(notes, "replication is incomplete: "+cmp.Or(own.Problem, "no replica has all messages yet"))
 	}
 	if a.tcp.Full() { // still ready, because HTTP publishers are not affected
-		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
+		notes = append(notes, "the --max-connections limit is reached; new TCP connections wait to be accepted")
+	}
+	if notes != nil {
+		return "OK - " + strings.Join(notes, "; "), nil
 	}
 	return "OK", nil
 }
