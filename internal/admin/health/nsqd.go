@@ -124,12 +124,20 @@ func (l *evaluation) departed(n *clusterinfo.Node) bool {
 	}
 	left, known := remainingMessages(n)
 	switch notice := l.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
-	case l.moved(n), notice.permanent() && l.isSilenced(n):
+	case l.moved(n), notice.permanent() && l.isSilenced(n), l.exitedEmpty(n):
 		return true
 	case l.delivered(n):
 		return n.Failover.HandedOver
 	}
 	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
+}
+
+// exitedEmpty reports whether the departed nsqd n left nothing to its failover, which therefore lost nothing
+// even if it was not complete. The registry records an absence for a graceful exit with messages.
+func (l *evaluation) exitedEmpty(n *clusterinfo.Node) bool {
+	f := n.Failover
+	left, known := remainingMessages(n)
+	return f != nil && f.Stopped && f.Imported && f.Messages == 0 && f.Backlog == 0 && known && left == 0 && !l.absent(n)
 }
 
 // exiting reports whether n may be in the middle of a graceful exit. It and the nsqlookupds are polled at
@@ -383,6 +391,8 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 	keeper := l.replica(n)
 	switch {
 	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the failover target, or for the primaries that n is the replica of
+		return
+	case l.exitedEmpty(n):
 		return
 	case succeeded:
 		if !l.failedOver(&p, n, heir) {
