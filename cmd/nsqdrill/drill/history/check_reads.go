@@ -173,6 +173,12 @@ func (a *Answer) same(b *Answer) bool {
 	return a.Known == b.Known && slices.Equal(a.Channels, b.Channels) && slices.Equal(a.Producers, b.Producers)
 }
 
+// answeredBeforeJoining reports whether the member lost its data after the lookup before, and answered l
+// without any committed state. "Discovery without a quorum" in docs/reference/nsqlookupd.md allows that.
+func (e *evidence) answeredBeforeJoining(l, before *Op) bool {
+	return l.Answer.Index == 0 && l.Answer.StaleMS < 0 && e.wiped(l.Node, Sample{At: before.Call}, Sample{At: l.Return})
+}
+
 // monotonic checks that no response has a lower index than a response from the same member that
 // returned before the lookup started.
 func (e *evidence) monotonic(f *finding) {
@@ -196,7 +202,7 @@ func (e *evidence) monotonic(f *finding) {
 				}
 			}
 			f.seen++
-			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextRollback(newest.Call) > l.Return {
+			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextRollback(newest.Call) > l.Return && !e.answeredBeforeJoining(l, newest) {
 				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s", node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
 			}
 		}
