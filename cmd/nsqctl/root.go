@@ -230,6 +230,10 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 	if err := validAddresses(from, p.daemons.lookupds); err != nil {
 		return err
 	}
+	// These commands contact no daemon, and must work while the operator's own certificate is missing.
+	if strings.HasPrefix(p.console.command, "nsqctl tls ") {
+		return nil
+	}
 	if p.daemons.credentials, err = p.credentialFlags.Read(p.console.env); err != nil {
 		return usageError("", "%w", err)
 	}
