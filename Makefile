@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -145,6 +145,14 @@ interop-production: ## run the manual's procedures and host failures on secured 
 
 interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients of a production cluster (as interop-production; SITUATIONS=REGEXP)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 40m -tags long -v -run '^TestOperatorSituations$$' ./production
+
+interop-playbook: ## run the Ansible playbook under load, on containers with systemd (needs root, a Docker Engine, debootstrap and dpkg-dev)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 50m -v ./playbook
+
+# The planner needs the Python that runs Ansible.
+playbook-check: ## run ansible-lint on the playbook, and the unit tests of its planner (needs Debian's ansible-lint)
+	cd deploy/ansible && ansible-lint --offline --profile=production --nocolor cluster.yml reboot.yml retire.yml plays
+	PYTHONPATH=deploy/ansible/planner /usr/bin/python3 -B -m unittest discover -s deploy/internal/plannertest
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)

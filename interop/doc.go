@@ -9,6 +9,7 @@
 //	compat            stored data, interfaces and upgrades of released versions; docs/reference
 //	ops               advice, alerts, the dashboard and the commands in the manual
 //	production        the manual, on hosts with their own addresses, names, users and certificates
+//	playbook          the Ansible playbook, on containers with systemd and sshd
 //	outage            HAProxy, and the loss of a host as an application sees it; also used by bench
 //	timing            tests that need an otherwise idle machine
 //	internal/harness  the processes, clusters and clients that these packages share

@@ -32,6 +32,7 @@ jobs:
           - { name: limits, stages: limits, root: false } # the runner has a Docker Engine
           - { name: drill, stages: drill selftest, root: false }
           - { name: privileged, stages: privileged, root: true }
+          - { name: ansible-lint, stages: ansible-lint, root: true }
           - { name: generate, stages: generate, root: true }
           - { name: race, stages: race, root: true }
           - { name: interop, stages: interop, root: true }

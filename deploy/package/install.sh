@@ -93,10 +93,14 @@ install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"
 # The production setup is outside share/doc, which minimal systems exclude from packages.
 install -m 644 deploy/production/* deploy/haproxy/haproxy-tls.cfg deploy/watching/alerts.yaml "$root/share/nsqraft/production/"
 install -m 755 deploy/production/*.sh "$root/share/nsqraft/production/"
+(cd deploy && find ansible -type f ! -name '*.pyc') | while read -r file; do
+    mkdir -p "$root/share/nsqraft/$(dirname "$file")"
+    install -m 644 "deploy/$file" "$root/share/nsqraft/$file"
+done
 
 # The manual and the files that it links to keep their relative paths, so that the links work.
 for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
-    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/haproxy/* deploy/production/* deploy/helm/values.yaml; do
+    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/haproxy/* deploy/production/* deploy/ansible/inventory.yml deploy/helm/values.yaml; do
     mkdir -p "$doc/$(dirname "$file")"
     install -m 644 "$file" "$doc/$file"
 done

@@ -21,6 +21,7 @@ check_tree() {
     done
     grep -q '^github.com/hashicorp/raft/LICENSE$' "$doc/THIRD_PARTY_NOTICES" || die "$1 lacks the third-party licences"
     [[ -s $doc/examples/haproxy.cfg && -s $doc/examples/haproxy-tls.cfg ]] || die "$1 lacks the HAProxy configurations"
+    diff -r deploy/ansible "$1/share/nsqraft/ansible" || die "$1 lacks the playbook"
     (cd "$(mktemp -d -p "$work")" && PATH=$1/bin:$PATH "$1/share/nsqraft/production/configure.sh" nsq{1,2,3}.example.com >/dev/null) ||
         die "the production setup of $1 does not run"
     for page in "$doc"/*.md "$doc"/*/*.md "$doc"/docs/*/*.md; do
@@ -45,7 +46,7 @@ say "ok: the package has the files that Debian requires"
 # BusyBox has no bash syntax and few GNU extensions, so it stands in for the tools of macOS.
 mkdir "$work/tools" "$work/source"
 busybox=$(compat_busybox)
-for tool in awk basename dirname head install mkdir mktemp rm sed sh tr; do ln -s "$busybox" "$work/tools/$tool"; done
+for tool in awk basename dirname find head install mkdir mktemp rm sed sh tr; do ln -s "$busybox" "$work/tools/$tool"; done
 tar -c --exclude=./{.git,bin,dist,artefacts,interop} . | tar -C "$work/source" -x
 install_without_go() { (umask 077 && PATH=$work/tools sh "$work/source/deploy/package/install.sh" "$work/installed" '/opt/n s&q' 2>&1); }
 [[ $(install_without_go) == *"run 'make build' first"* && ! -e $work/installed ]] || die "without Go and bin/, the installer does not explain the problem"

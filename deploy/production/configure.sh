@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# configure.sh HOST1 HOST2 HOST3 prepares the cluster of docs/getting-started/cluster-setup.md.
+# configure.sh HOST1 HOST2 HOST3 prepares the cluster of docs/operations/manual-setup.md.
 # It contacts no host, and creates two directories in the current directory:
 #
 #   tls/     the CA, the certificates and their roles
@@ -8,6 +8,7 @@
 # app.tar has the certificate app, which may use every topic. application.sh creates restricted ones.
 # The archives have the configuration files that are installed beside this script. In those files,
 # lookup1.example.com and queue1.example.com stand for HOST1, and N for the host's own number.
+# The playbook renders the same files; see deploy/ansible/planner/settings.py.
 # The script requires nsqctl and the GNU tools.
 set -euo pipefail
 umask 077

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	recipePage = "getting-started/cluster-setup.md"
+	recipePage = "operations/manual-setup.md"
 	// recipeFiles are the files of share/nsqraft/production. deploy/package/test-files.sh checks
 	// that directory in the packages.
 	recipeFiles = "../deploy/production/* ../deploy/haproxy/haproxy-tls.cfg ../deploy/watching/alerts.yaml"
@@ -22,7 +22,7 @@ const (
 
 var recipeSteps = []string{
 	"1. Create the configuration", "2. Start the cluster", "3. Set default policies",
-	"4. Create the publish address", "5. Start the alerts and check the cluster", "6. Run a failover drill",
+	"4. Create the publish address", "5. Start the alerts and check the cluster",
 }
 
 // TestRecipeHasAtMost20Commands counts a loop over hosts once, and each part of any other list or pipeline.
@@ -76,7 +76,7 @@ func TestRecipeSurvivesAHostFailure(t *testing.T) {
 		admin.run("nsqctl config check /etc/default/nsqadmin")
 		s.machines["nsq2"].run("nsqctl config check /etc/default/nsqd && nsqctl config check /etc/default/nsqlookupd")
 		allPortsAuthenticate(s)
-		if out := s.follow(recipePage, recipeSteps[5]); !regexp.MustCompile(`(?ms)after$.*^before$`).MatchString(out) {
+		if out := s.follow("getting-started/cluster-setup.md", "Run a failover drill"); !regexp.MustCompile(`(?ms)after$.*^before$`).MatchString(out) {
 			s.t.Errorf("the drill did not print both messages:\n%s", out)
 		}
 		admin.await("nsqctl nsqd replication", `(?s)(in sync.*){3}`)

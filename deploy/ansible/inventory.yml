@@ -1,0 +1,27 @@
+---
+# The hosts and applications of one cluster. The playbook keeps the CA in tls/, beside this file.
+all:
+  vars:
+    nsqraft_package: nsqraft-*-linux-amd64.deb
+    nsqraft_applications:
+      shop: {publish: [orders, drill]}
+      billing: {subscribe: [orders]}
+    # ansible_user: deploy  # a user who may use sudo
+    # nsqraft_nsqd: {max_msg_size: 2MiB}
+    # nsqraft_alertmanagers: ["alerts.example.com:9093"]
+
+nsq_members:
+  hosts:
+    nsq[1:3].example.com:
+
+nsq_nsqds:
+  hosts:
+    nsq[1:3].example.com:
+
+nsq_clients:
+  hosts:
+    app1.example.com: {nsqraft_runs: [shop, billing]}
+
+nsq_admin:
+  hosts:
+    localhost: {ansible_connection: local}

@@ -1,0 +1,53 @@
+---
+# Inspects the hosts, and sets the fact "plan" on each of them. It changes no host.
+- name: Check the inventory
+  hosts: localhost
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Require a cluster
+      ansible.builtin.assert:
+        that: groups.nsq_members | default([]) | length > 0
+        fail_msg: "The inventory has no hosts in the group nsq_members. Use -i with a copy of inventory.yml."
+        quiet: true
+
+- name: Inspect the hosts
+  hosts: nsq_members:nsq_nsqds:nsq_clients:nsq_admin
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  vars_files: [vars.yml]
+  vars:
+    inspected: >-
+      {{ (cluster_directory, 'tls/retired', inventory_hostname) | path_join is not exists
+         and not (nsqraft_lost | default(false) | bool and inventory_hostname == retiring | default('')) }}
+  tasks:
+    # The next task hides its errors together with its result.
+    - name: Log in and become root
+      ansible.builtin.ping:
+      when: inspected
+
+    - name: Read the state of the host
+      nsqraft_state:
+      register: inspection
+      when: inspected
+      no_log: true
+
+    - name: Collect the variables of the host
+      ansible.builtin.set_fact:
+        host_input:
+          name: "{{ inventory_hostname }}"
+          state: "{{ inspection.host | default(none) }}"
+          variables: "{{ dict(names | zip(query('ansible.builtin.vars', *names))) }}"
+      vars:
+        names: "{{ query('ansible.builtin.varnames', '^nsqraft_') }}"
+      no_log: true
+
+    - name: Run the planner
+      ansible.builtin.import_tasks: tasks/planner.yml
+      vars:
+        operation: "{{ plan_operation | default('converge') }}"
+
+    - name: Keep the plan
+      ansible.builtin.set_fact:
+        plan: "{{ planner.stdout | from_json }}"

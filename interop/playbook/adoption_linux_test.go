@@ -1,0 +1,65 @@
+package playbook
+
+import (
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
+	released, current := releasedPackage(t, lastWithoutPlaybook), currentPackage(t)
+	s := newSite(t, "root", "admin", "app1", "app2", "nsq1", "nsq2", "nsq3")
+	const ownFiles = "sha256sum /etc/prometheus/prometheus.yml; ssh -q app2.example.com sha256sum /etc/haproxy/haproxy.cfg; " +
+		nsqctl + "policy ls | grep -o 'max-attempts=[0-9]*'"
+	var own string
+
+	s.step("follow the recipe", func() {
+		s.copyTo("admin", released, "/root/nsqraft-0.7.0-linux-"+runtime.GOARCH+".deb")
+		page := command(s.t, "git", "show", lastWithoutPlaybook+":docs/getting-started/cluster-setup.md")
+		_, commands := commandsOf(page)
+		drill := slices.IndexFunc(commands, func(c string) bool { return strings.HasPrefix(c, "nsqctl doctor") })
+		s.run("admin", strings.Join(commands[:drill], "\n"))
+
+		s.run("admin", nsqctl+"policy update '*' --max-attempts=9 --yes; sed -i s/localhost:9093/localhost:9999/ /etc/prometheus/prometheus.yml")
+		s.run("app2", "apt-get install -y haproxy && echo '# mine' >>/etc/haproxy/haproxy.cfg")
+		s.run("nsq3", "echo NSQD_MAX_MSG_SIZE=2MiB >>/etc/default/nsqd")
+		own = s.run("admin", ownFiles)
+
+		s.run("admin", "tar -C tls -c ca.pem app.pem app.key | ssh app1.example.com 'mkdir /etc/nsq && tar -C /etc/nsq -x'")
+		s.startLoad("app", "app")
+	})
+
+	s.step("refuse", func() {
+		s.run("admin", "mv nsqraft-*.deb released.deb")
+		s.copyTo("admin", current, "/root/"+filepath.Base(current))
+		s.run("admin", "dpkg --force-confold -i nsqraft-*.deb && cp /usr/share/nsqraft/ansible/inventory.yml .")
+		s.edit(`s/app1.example.com/app[1:2].example.com/`)
+		before := s.fingerprint()
+
+		s.wantFailure("admin", converge+" -e nsqraft_package=released.deb", "from before the playbook")
+		s.wantFailure("admin", converge, "nsq3.example.com has its own values for NSQD_MAX_MSG_SIZE;")
+		if s.fingerprint() != before {
+			s.t.Fatal("a refusal has changed something")
+		}
+	})
+
+	s.step("adopt", func() {
+		s.edit(`s/# nsqraft_nsqd/nsqraft_nsqd/`)
+		s.want("admin", converge, `(?s)haproxy.cfg is your own.*prometheus.yml is your own`)
+		if now := s.run("admin", ownFiles); now != own {
+			s.t.Errorf("the operator's files and policies were\n%s\nand are\n%s", own, now)
+		}
+
+		program := s.run("admin", "sha256sum </usr/bin/nsqd")
+		for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
+			s.want(name, "sha256sum </proc/$(systemctl show -P MainPID nsqd)/exe", program)
+			s.run(name, "! journalctl -u nsqd -u nsqlookupd | grep 'cannot reload.*users.toml'")
+		}
+		s.want("app1", "head -1 /etc/haproxy/haproxy.cfg", "nsqraft playbook")
+		s.await("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill", "^OK$")
+		s.wantNoChange()
+	})
+	s.wantAllMessages()
+}

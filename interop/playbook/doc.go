@@ -1,0 +1,10 @@
+// Package playbook runs the Ansible playbook of deploy/ansible on Debian containers with systemd and sshd.
+// The control host has only Debian's ansible-core and the package, and uses sudo on the other hosts.
+// A go-nsq application publishes through HAProxy throughout; see the command in load.
+//
+// The tests need Linux, root, a local Docker Engine, debootstrap, dpkg-dev and the full Git history.
+// From the repository's root:
+//
+//	make interop-playbook
+//	go test -C interop -count=1 -v -timeout 0 ./playbook -run Adopts -package=/tmp/nsqraft.deb
+package playbook

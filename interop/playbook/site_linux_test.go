@@ -1,0 +1,208 @@
+package playbook
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/interop/host"
+	"nsqraft/interop/internal/harness"
+)
+
+const (
+	playbooks = "ansible-playbook -i inventory.yml /usr/share/nsqraft/ansible/"
+	converge  = playbooks + "cluster.yml"
+	// nsqctl runs as the operator.
+	nsqctl = "sudo bash -c 'source /etc/nsq/nsqctl.env && nsqctl \"$@\"' - "
+
+	// maxPause separates planned work from a failover, which takes 5 s. The goal is a second, but
+	// Ansible and all hosts share this machine's CPUs, so each step only logs its pause.
+	maxPause = 4 * time.Second
+)
+
+// A site is a private network with hosts that are called NAME.example.com.
+type site struct {
+	t       *testing.T
+	network string
+	image   string
+	user    string // on admin
+	hosts   []string
+	loaded  bool
+}
+
+func newSite(t *testing.T, user string, hosts ...string) *site {
+	s := &site{t: t, network: "nsqraft-playbook-" + strings.ToLower(rand.Text()[:8]), image: hostImage(t), user: user}
+	command(t, "docker", "network", "create", "--internal", s.network)
+	t.Cleanup(func() {
+		for _, name := range s.hosts {
+			if t.Failed() {
+				log, _ := s.try(name, "journalctl --no-pager --lines=10 -u 'nsq*' -u haproxy -u load") // the host may be destroyed
+				t.Logf("journal of %s:\n%s", name, log)
+			}
+			exec.Command("docker", "rm", "--force", "--volumes", s.container(name)).Run()
+		}
+		command(t, "docker", "network", "rm", s.network)
+	})
+	s.boot(hosts...)
+	return s
+}
+
+func (s *site) container(name string) string { return s.network + "-" + name }
+
+// boot creates unconfigured hosts. Docker's restart completes a reboot.
+func (s *site) boot(names ...string) {
+	for _, name := range names {
+		s.hosts = append(s.hosts, name)
+		command(s.t, "docker", "run", "--detach", "--pull=never", "--name="+s.container(name), "--hostname="+name,
+			"--network="+s.network, "--network-alias="+name+".example.com", "--dns=127.0.0.1", "--restart=always",
+			"--cap-add=SYS_ADMIN", "--cap-add=SYS_PTRACE", "--security-opt=apparmor=unconfined", "--cgroupns=private",
+			"--tmpfs=/run", "--tmpfs=/run/lock", "--volume=/var/lib/nsqd", "--volume=/var/lib/nsqlookupd",
+			"--volume=/root", // configure.sh of 0.7.0 fails on fuse-overlayfs
+			"--env=container=docker", "--stop-signal=RTMIN+3", s.image, "/boot.sh")
+	}
+	for _, name := range names {
+		s.await(name, "systemctl is-active ssh", "^active")
+	}
+}
+
+// destroy removes a host with its disks, without stopping its daemons.
+func (s *site) destroy(name string) {
+	command(s.t, "docker", "network", "disconnect", s.network, s.container(name))
+	command(s.t, "docker", "rm", "--force", "--volumes", s.container(name))
+}
+
+// try runs a script in a home directory: as s.user on admin, and as root elsewhere.
+func (s *site) try(name, script string) (string, error) {
+	user := "root"
+	if name == "admin" {
+		user = s.user
+	}
+	out, err := exec.Command("docker", "exec", "--user="+user, "--env=LC_ALL=C.UTF-8", s.container(name), "bash", "-c", "cd && set -e\n"+script).CombinedOutput()
+	return string(out), err
+}
+
+func (s *site) run(name, script string) string {
+	s.t.Helper()
+	out, err := s.try(name, script)
+	if err != nil {
+		s.t.Fatalf("%s# %s: %v\n%s", name, script, err, out)
+	}
+	return out
+}
+
+func (s *site) want(name, script, pattern string) string {
+	s.t.Helper()
+	out := s.run(name, script)
+	if !regexp.MustCompile(pattern).MatchString(out) {
+		s.t.Fatalf("%s# %s: want %q in:\n%s", name, script, pattern, out)
+	}
+	return out
+}
+
+func (s *site) wantFailure(name, script, pattern string) string {
+	s.t.Helper()
+	out, err := s.try(name, script)
+	if err == nil || !regexp.MustCompile(pattern).MatchString(out) {
+		s.t.Fatalf("%s# %s: got %v, want a failure with %q in:\n%s", name, script, err, pattern, out)
+	}
+	return out
+}
+
+func (s *site) await(name, script, pattern string) {
+	s.t.Helper()
+	harness.Eventually(s.t, time.Minute, name+"# "+script, func() error {
+		if out, _ := s.try(name, script); !regexp.MustCompile(pattern).MatchString(out) {
+			time.Sleep(500 * time.Millisecond)
+			return fmt.Errorf("want %q in:\n%s", pattern, out)
+		}
+		return nil
+	})
+}
+
+func (s *site) copyTo(name, file, target string) {
+	command(s.t, "docker", "cp", file, s.container(name)+":"+target)
+}
+
+// edit applies a sed script to the inventory.
+func (s *site) edit(script string) {
+	s.t.Helper()
+	s.run("admin", "cp inventory.yml before.yml && sed -i -E '"+script+"' inventory.yml && ! cmp -s inventory.yml before.yml")
+}
+
+// wantNoChange checks that a further run changes nothing.
+func (s *site) wantNoChange() {
+	s.t.Helper()
+	if out := s.run("admin", converge); regexp.MustCompile(`changed=[1-9]`).MatchString(out) {
+		s.t.Fatalf("a repeated run changes something:\n%s", out)
+	}
+}
+
+// fingerprint describes the files and processes of the cluster's first three hosts, and the CA's directory.
+func (s *site) fingerprint() string {
+	all := s.run("admin", "find . -path './tls/*' -type f | sort | xargs -r sha256sum")
+	for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
+		all += s.run(name, "find /etc /usr/bin/ -path '*nsq*' -type f -printf '%p %C@\n' | sort; systemctl show -P InvocationID nsqd nsqlookupd")
+	}
+	return all
+}
+
+// startLoad starts the application on app1, with the named certificates.
+func (s *site) startLoad(publisher, consumer string) {
+	program := cache(s.t, "load")
+	if err := host.Build(".", program, "./load"); err != nil {
+		s.t.Fatal(err)
+	}
+	s.run("admin", nsqctl+"channel create orders billing && "+nsqctl+"channel create orders archive")
+	s.copyTo("app1", program, "/usr/local/bin/")
+	s.run("app1", fmt.Sprintf("systemd-run --unit=load --setenv=SSL_CERT_FILE=/etc/nsq/ca.pem %s %s %s", filepath.Base(program), publisher, consumer))
+	s.await("app1", "curl -s 127.0.0.1:8000/pause", `^\d{1,2}\n`)
+	s.loaded = true
+}
+
+// takePause returns the publisher's longest pause since the last call.
+func (s *site) takePause() time.Duration {
+	ms, err := strconv.Atoi(strings.TrimSpace(s.run("app1", "curl -sS 127.0.0.1:8000/pause")))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// step runs one task as a subtest, and checks the publisher's pause. A failure ends the test.
+func (s *site) step(name string, task func()) {
+	parent := s.t
+	passed := parent.Run(name, func(t *testing.T) {
+		s.t = t
+		defer func() { s.t = parent }()
+		task()
+		if !s.loaded {
+			return
+		}
+		pause := s.takePause()
+		t.Logf("the longest pause of the publisher was %v", pause)
+		if pause > maxPause {
+			t.Errorf("want at most %v", maxPause)
+		}
+	})
+	if !passed {
+		parent.FailNow()
+	}
+}
+
+func (s *site) wantAllMessages() {
+	s.t.Log(s.want("app1", "curl -sS 127.0.0.1:8000/finish", `^acknowledged [1-9]\d{2,} missing 0 `))
+}
+
+// commandsOf returns the commands in the code blocks of a page's text, without their prompts.
+func commandsOf(page string) (hosts, commands []string) {
+	for _, match := range regexp.MustCompile(`(?m)^(\w+)[#$] (.*; do\n(?:  .*\n)*done|.*)$`).FindAllStringSubmatch(page, -1) {
+		hosts, commands = append(hosts, match[1]), append(commands, match[2])
+	}
+	return hosts, commands
+}
