@@ -27,7 +27,7 @@ type nsqdGate struct {
 func (g *nsqdGate) lacks(ctx context.Context) string {
 	reason := g.check(ctx)
 	if ctx.Err() != nil {
-		return cmp.Or(g.last, reason)
+		return cmp.Or(g.last, "an nsqd has not responded yet")
 	}
 	g.last = reason
 	return reason
@@ -42,8 +42,9 @@ func (g *nsqdGate) check(ctx context.Context) string {
 		return reason
 	}
 
-	reasons := make([]string, len(v.Nodes))
-	forEachConcurrently(len(v.Nodes), func(i int) { reasons[i] = g.unready(ctx, v.Nodes[i].Address) })
+	nodes := expectedNSQDs(v)
+	reasons := make([]string, len(nodes))
+	forEachConcurrently(len(nodes), func(i int) { reasons[i] = g.unready(ctx, nodes[i].Address) })
 	return cmp.Or(reasons...)
 }
 
@@ -66,19 +67,28 @@ func (g *nsqdGate) unready(ctx context.Context, address string) string {
 	return ""
 }
 
+// expectedNSQDs omits the nsqds that do not respond and have failed over or are no longer registered. The
+// registry remembers them for weeks. Their replicas report any messages that still depend on them.
+func expectedNSQDs(v *clusterinfo.View) []*clusterinfo.Node {
+	return slices.DeleteFunc(slices.Clone(v.Nodes), func(n *clusterinfo.Node) bool {
+		return n.Stale() && (n.Failover != nil || !n.GoneSince.IsZero())
+	})
+}
+
 // redundancyLack returns the reason why v has fewer than want nsqds, or why a message that should have two
 // copies may have one. It returns "" if there is none.
 func redundancyLack(v *clusterinfo.View, want int) string {
-	for _, n := range v.Nodes {
+	nodes := expectedNSQDs(v)
+	for _, n := range nodes {
 		if n.State != clusterinfo.Up {
 			return fmt.Sprintf("nsqd %s is %s", n.Address, n.State)
 		}
 	}
-	if len(v.Nodes) < want {
-		return fmt.Sprintf("%d of %d nsqds", len(v.Nodes), want)
+	if len(nodes) < want {
+		return fmt.Sprintf("%d of %d nsqds", len(nodes), want)
 	}
 
-	for _, n := range v.Nodes {
+	for _, n := range nodes {
 		if reason := cmp.Or(primaryLack(v, n), replicaLack(n)); reason != "" {
 			return reason
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"testing"
+	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
@@ -41,6 +42,20 @@ func TestGateRequiresTwoCopiesOfEveryMessage(t *testing.T) {
 		tt.change(a, b)
 		if got := redundancyLack(&clusterinfo.View{Nodes: []*clusterinfo.Node{a, b}}, tt.nsqds); got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+func TestGateNeitherAwaitsNorCountsALostNSQD(t *testing.T) {
+	t.Parallel()
+	v := &clusterinfo.View{Nodes: []*clusterinfo.Node{
+		{Address: "a:4151", State: clusterinfo.Up},
+		{Address: "b:4151", State: clusterinfo.Suspect, Failover: new(cluster.Copy)},
+		{Address: "c:4151", State: clusterinfo.Down, GoneSince: time.Now()},
+	}}
+	for nsqds, want := range map[int]string{1: "", 2: "1 of 2 nsqds"} {
+		if got := redundancyLack(v, nsqds); got != want {
+			t.Errorf("with --nsqds=%d: got %q, want %q", nsqds, got, want)
 		}
 	}
 }
