@@ -27,7 +27,6 @@ var headlines = map[string]headline{
 	"outage":              {"outage", longestOutage},
 	"untuned":             {"untuned", longestOutage},
 	"services-memory":     {"services", throughputIn(defaultFlags, throughputMetric.what)},
-	"services-durable":    {"services", throughputIn(durableFlags, throughputMetric.what)},
 	"services-replicated": {"services", throughputIn(replicatedFlags, throughputMetric.what)},
 	"firehose":            {"firehose", throughputIn(defaultFlags, minimalThroughput)},
 	"register":            {"register", registrationRatios},

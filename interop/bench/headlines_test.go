@@ -19,7 +19,7 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		Complete: []string{"services", "kill", "pause", "outage", "untuned", "register"},
 		Rows: []row{
 			throughput(defaultFlags, 12_000),
-			throughput(durableFlags, 500),
+			throughput(replicatedFlags, 500),
 			{Group: "firehose", Column: defaultFlags.name, Figure: minimalThroughput, Ours: "1/s", Ratio: "1"},
 			{Group: "kill", Ours: samples{time.Second, 2 * time.Second}.String(), Failures: "3 commands"},
 			{Group: "pause", Verdict: notMeasured},
@@ -34,11 +34,11 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 	const old = "old"
 	for name, text := range map[string]string{
 		"services-memory":     "12.0k deliveries/s, 12.00 times upstream's",
-		"services-durable":    "500 deliveries/s, 0.50 times upstream's",
+		"services-replicated": "500 deliveries/s, 0.50 times upstream's",
 		"kill":                "Next commit after 1.00 s (median); 3 commands failed",
 		"outage":              "Publishers pause for up to 4.0 s; messages arrive within 14.0 s",
 		"register":            "1.50 / 0.50 times upstream's throughput",
-		"services-replicated": old,
+		"production":          old,
 		"firehose":            old,
 		"pause":               old,
 		"untuned":             old,
