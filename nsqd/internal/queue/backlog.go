@@ -32,6 +32,7 @@ type backlog struct {
 
 	// Guarded by mu.
 	limit         int       // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
+	restoring     bool      // rescued messages are being queued in memory; see requeueRescued
 	startingSlots int       // raises the limit of an ephemeral topic; see startingCapacity
 	ready         readiness // raises the limit of an ephemeral channel; zero in a topic
 	memory        ring

@@ -120,6 +120,13 @@ func (s *budgetShare) claim(batch []chunk) bool {
 	return true
 }
 
+// forceClaim is claim for a batch that may exceed the budget.
+func (s *budgetShare) forceClaim(batch []chunk) {
+	if s.budget != nil {
+		s.claimed += memorySize(batch)
+	}
+}
+
 // release ends the claim for a batch.
 func (s *budgetShare) release(batch []chunk) {
 	if s.budget != nil {

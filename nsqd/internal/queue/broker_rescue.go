@@ -64,12 +64,14 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 		return false, fmt.Errorf("%w; free some disk space", err)
 	}
 
+	// No limit of the memory queue applies, because the disk is full and the messages are in memory already.
 	raiseLimit := func(n int) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.limit += n
+		b.restoring = n > 0
 	}
-	raiseLimit(len(q.Messages)) // those that were in flight exceed it
+	raiseLimit(len(q.Messages))
 	defer raiseLimit(-len(q.Messages))
 	_, err = enqueue(batchOfRescued(q), false)
 	return true, err

@@ -26,10 +26,21 @@ func (l *lab) loseReserveSlack() {
 }
 
 func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
-	for name, freed := range map[string]bool{"still full": false, "space has returned": true} {
+	for name, tt := range map[string]struct {
+		freed  bool
+		budget options.Size // after the first shutdown
+	}{
+		"still full":                  {},
+		"still full, and over budget": {budget: 1},
+		"space has returned":          {freed: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			volume := onSharedVolume(t)
-			small := func(o *options.Options) { volume(o); o.MemQueueSize = 100 }
+			var budget options.Size
+			small := func(o *options.Options) {
+				volume(o)
+				o.MemQueueSize, o.MemQueueBytes = 100, budget
+			}
 			inLab(t, small, func(l *lab) {
 				dir := l.opts.DataPath
 				r := newDeliveryRig(l, 50)
@@ -44,7 +55,8 @@ func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
 					if _, err := os.Stat(filepath.Join(dir, "nsqd.rescued.dat")); err != nil {
 						t.Fatal(err)
 					}
-					if freed {
+					budget = tt.budget
+					if tt.freed {
 						os.Remove(filepath.Join(dir, "other"))
 						l = newLab(l.T, small).killed()
 						break

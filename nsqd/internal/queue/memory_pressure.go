@@ -231,6 +231,10 @@ func (b *backlog) dropsLocked() bool {
 
 // claimLocked is budgetShare.claim that also considers memory pressure.
 func (b *backlog) claimLocked(batch []chunk) bool {
+	if b.restoring {
+		b.budget.forceClaim(batch)
+		return true
+	}
 	return len(batch) == 0 || (!b.overflowsLocked(memorySize(batch)) && b.budget.claim(batch))
 }
 

@@ -54,6 +54,10 @@ func (m RescuedMessage) appendFrame(b []byte) []byte {
 type rescue struct {
 	mu     sync.Mutex
 	queues []RescuedQueue
+
+	// loadFailed means that the start has failed, and the file of the previous shutdown still has all messages.
+	// queues has only those that the start had loaded, and must not replace the file.
+	loadFailed bool
 }
 
 // Rescue keeps the messages for Monitor.SaveRescued. r is not nil.
@@ -75,7 +79,7 @@ func (d *Monitor) SaveRescued() error {
 
 // storeRescued writes the rescued messages into the reserve's file, and returns how many it has saved.
 func (r *Reserve) storeRescued() (saved int, err error) {
-	if r == nil || len(r.rescue.queues) == 0 {
+	if r == nil || len(r.rescue.queues) == 0 || r.rescue.loadFailed {
 		return 0, nil
 	}
 	f := &r.file
@@ -207,6 +211,9 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 	for _, q := range queues {
 		inMemory, err := requeue(q)
 		if err != nil {
+			if d.reserve != nil {
+				d.reserve.rescue.loadFailed = true
+			}
 			return fmt.Errorf("load the messages in %s: %w", path, err)
 		}
 		total, volatile = total+len(q.Messages), volatile || inMemory

@@ -9,10 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"syscall"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/testkit"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -75,5 +79,39 @@ func TestRescueIsDurableAfterTheFailedFsyncOfAnEarlierOne(t *testing.T) {
 	stored, _ := datadir.ReadFile(f.fs, f.path)
 	if read, err := decodeRescued(stored); err != nil || !reflect.DeepEqual(read, queues) {
 		t.Errorf("read %v with error %v, want %v", read, err, queues)
+	}
+}
+
+func TestFailedStartKeepsTheRescueFile(t *testing.T) {
+	opts := testkit.Options(t)
+	d := New(Config{FS: datadir.OS, Options: opts, Log: hclog.NewNullLogger()})
+	stored, err := os.ReadFile("testdata/rescued-1.dat")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(opts.DataPath, rescueFileName)
+	if err := errors.Join(os.WriteFile(path, stored, 0o600), d.reserve.adjust()); err != nil {
+		t.Fatal(err)
+	}
+
+	// The first queue fits in memory, so the shutdown after the failure rescues it again.
+	var loaded []RescuedQueue
+	err = d.LoadRescued(func(q RescuedQueue) (bool, error) {
+		if len(loaded) > 0 {
+			return false, syscall.ENOSPC
+		}
+		loaded = append(loaded, q)
+		return true, nil
+	})
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("the load returned %v, want the second queue's error", err)
+	}
+	d.reserve.Rescue(loaded[0])
+	if err := d.SaveRescued(); err != nil {
+		t.Fatal(err)
+	}
+
+	if kept, err := os.ReadFile(path); err != nil || !bytes.Equal(kept, stored) {
+		t.Errorf("the rescue file has changed, or is unreadable: %v", err)
 	}
 }
