@@ -279,3 +279,24 @@ func TestRequeuedMessageNeedsNoMoreMemoryThanItsFirstRead(t *testing.T) {
 		}
 	})
 }
+
+func TestReadyMessagesThatWaitForMemoryCountAsDepth(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		l.useMemory(fullUse)
+		r := newDeliveryRig(l, batchMessages)
+		ids := r.takeFullBatch()
+
+		// Another channel's transfer keeps the messages from being read again.
+		l.env.pressure.count(1, 0)
+		defer l.env.pressure.count(-1, 0)
+		r.req(Delivery{ID: ids[0]}, time.Minute)
+		for _, id := range ids[1:] {
+			r.req(Delivery{ID: id}, 0)
+		}
+		r.sleep(time.Second)
+
+		if s := r.counts(); s.Depth != batchMessages-1 || s.DeferredCount != 1 {
+			t.Errorf("depth %d with %d deferred messages, want %d with 1", s.Depth, s.DeferredCount, batchMessages-1)
+		}
+	})
+}

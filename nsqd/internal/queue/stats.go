@@ -111,12 +111,13 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 
 	wall := time.Now()
 	later := c.backlog.deferredOnDiskLocked(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
+	due := int64(c.backlog.parked.CountDue(c.env.clock()))   // these wait on disk only for memory, or for their turn
 	result := stats.Channel{
 		Name:             c.name,
-		Depth:            c.backlog.depthLocked() + c.backlog.inTransitLocked() - later,
-		BackendDepth:     c.backlog.backendDepthLocked() - later,
+		Depth:            c.backlog.depthLocked() + c.backlog.inTransitLocked() - later + due,
+		BackendDepth:     c.backlog.backendDepthLocked() - later + due,
 		InFlightCount:    c.flights.count,
-		DeferredCount:    int(c.deferredSizeLocked().messages + later),
+		DeferredCount:    int(c.deferredSizeLocked().messages + later - due),
 		MessageCount:     c.messages,
 		RequeueCount:     c.requeues,
 		TimeoutCount:     c.timeouts,
@@ -133,7 +134,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 	if idle, _ := c.idleLocked(); result.Policy != nil {
 		result.Policy.IdleSeconds = int64(idle / time.Second)
 	}
-	result.Progress = c.measureLocked(wall, result.BackendDepth > 0, inTopic)
+	result.Progress = c.measureLocked(wall, result.BackendDepth > due, inTopic)
 
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {

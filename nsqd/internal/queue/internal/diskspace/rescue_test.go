@@ -90,7 +90,8 @@ func TestFailedStartKeepsTheRescueFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(opts.DataPath, rescueFileName)
-	if err := errors.Join(os.WriteFile(path, stored, 0o600), d.reserve.adjust()); err != nil {
+	d.reserve.file.path = reservePath(opts)
+	if err := errors.Join(os.WriteFile(path, stored, 0o600), os.WriteFile(d.reserve.file.path, make([]byte, BlockSize), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 

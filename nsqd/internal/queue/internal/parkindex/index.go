@@ -168,6 +168,22 @@ func (x *Index) FirstDue() int64 {
 	return x.byDue[0].due[x.byDue[0].first]
 }
 
+// CountDue returns the number of messages that are due at now. It visits only the pages that have one.
+func (x *Index) CountDue(now int64) int { return x.byDue.countDue(0, now) }
+
+// countDue is CountDue for the subtree at node.
+func (h parkedPages) countDue(node int, now int64) (n int) {
+	if node >= len(h) || h[node].due[h[node].first] > now {
+		return 0
+	}
+	for rest := h[node].used; rest != 0; rest &= rest - 1 {
+		if h[node].due[bits.TrailingZeros64(rest)] <= now {
+			n++
+		}
+	}
+	return n + h.countDue(2*node+1, now) + h.countDue(2*node+2, now)
+}
+
 // Earliest returns the messages in the order of their due times, up to the first that accept rejects.
 // They stay in the index, which accept must not use.
 func (x *Index) Earliest(accept func(Entry) bool) []Entry {

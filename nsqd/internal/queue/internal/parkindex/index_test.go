@@ -40,6 +40,9 @@ func TestParkedIndexMatchesAMap(t *testing.T) {
 		if got := x.Earliest(func(p Entry) bool { return p.Due <= m.Due }); !slices.Equal(got, want) || x.count != len(reference) {
 			t.Fatalf("step %d: due at %d are %v, want %v", step, m.Due, got, want)
 		}
+		if got := x.CountDue(m.Due); got != len(want) {
+			t.Fatalf("step %d: counted %d messages that are due at %d, want %d", step, got, m.Due, len(want))
+		}
 	}
 }
 
