@@ -21,9 +21,9 @@ const (
 	// nsqctl runs as the operator.
 	nsqctl = "sudo bash -c 'source /etc/nsq/nsqctl.env && nsqctl \"$@\"' - "
 
-	// maxPause separates planned work from a failover, which takes 5 s. The goal is a second, but
-	// Ansible and all hosts share this machine's CPUs, so each step only logs its pause.
-	maxPause = 4 * time.Second
+	// maxPause separates planned work from the loss of a host. It is twice the goal, because Ansible and
+	// all hosts share this machine's CPUs.
+	maxPause = 2 * time.Second
 )
 
 // A site is a private network with hosts that are called NAME.example.com.

@@ -56,7 +56,7 @@ type rescue struct {
 	queues []RescuedQueue
 
 	// loadFailed means that the start has failed, and the file of the previous shutdown still has all messages.
-	// queues has only those that the start had loaded, and must not replace the file.
+	// queues has only the loaded messages, and must not replace the file.
 	loadFailed bool
 }
 
