@@ -21,6 +21,7 @@ func TestAdvice(t *testing.T) {
 		"links and names":         adviceOnNetworks,
 		"nsqds":                   adviceOnNSQDs,
 		"absent nsqds":            adviceOnAbsentNSQDs,
+		"an awaited nsqd":         adviceOnAwaitedNSQD,
 		"a crash and a drain":     adviceOnCrashAndDrain,
 		"replication":             adviceOnReplication,
 		"single copies":           adviceOnSingleCopies,
@@ -66,7 +67,7 @@ var untestedAdvice = map[string]string{
 	"Raise the max-in-flight setting of each consumer to at least the number of nsqds. The default of go-nsq and pynsq is 1.":                                                                                        "TestProcedures follows it",
 
 	"No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy.":                                                                                                                                                                     "the advice is to wait; package faults tests which channels expire",
-	"No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy. The deletion waits for a paused topic, for absent, draining, unreachable and older nsqds, and for a full period after those or a restart of the members.":            "the advice is to wait; package faults tests which channels expire",
+	"No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy. The deletion waits for a paused topic, and for a full period after the absence of an nsqd or a restart of the members.":                                              "the advice is to wait; package faults tests which channels expire",
 	"The member catches up automatically once it can reach the leader. If it does not, check its log.":                                                                                                                                                                                  "the problem resolves before it can be observed",
 	"Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention.":                                                                                                                                                       "the problem resolves before it can be observed",
 	"Check its log, and check whether a memory limit or a liveness probe kills it.":                                                                                                                                                                                                     "it takes minutes; TestSituations raises the problem",
@@ -106,6 +107,10 @@ var untestedAdvice = map[string]string{
 	"If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address.":                                   "TestAlerts follows it",
 	"Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.":                     "TestAlerts raises the problem and compares the verdicts",
 	"If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed.":                  "it is a note; TestAlerts raises it",
+
+	"The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.": "TestAlerts raises it, and TestOperatorSituations follows it",
+	"Check that both use the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.":                                           "it needs the loss of a primary and its replica at once; the situations of package health cover it",
+	"If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. Otherwise, correct its --broadcast-address.":                                          "it needs an nsqd behind a host's loopback interface; the situations of package health cover it",
 }
 
 // wantAllAdviceFollowed checks that all advice in the situations of package health is in followed
