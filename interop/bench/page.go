@@ -7,8 +7,8 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 )
 
 // pagePath is the manual's benchmark page, relative to the interop module.
@@ -24,40 +24,45 @@ func publishResults(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(rewrite(pagePath, r.fill), rewrite(readmePath, r.fillHeadlines))
-}
+	page, errPage := os.ReadFile(pagePath)
+	readme, errReadme := os.ReadFile(readmePath)
+	if err := errors.Join(errPage, errReadme); err != nil {
+		return err
+	}
 
-// rewrite replaces the text of a file with the result of fill.
-func rewrite(path string, fill func(text string, warnings io.Writer) string) error {
-	text, err := os.ReadFile(path)
+	filled, err := r.fill(string(page), os.Stderr)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, []byte(fill(string(text), os.Stderr)), 0o644)
+	return errors.Join(os.WriteFile(pagePath, []byte(filled), 0o644),
+		os.WriteFile(readmePath, []byte(r.fillHeadlines(string(readme), os.Stderr)), 0o644))
 }
 
-// fill returns page with its generated blocks replaced. A table stays unchanged unless all its
-// groups were measured and it has a row. Such tables and omitted rows are reported to warnings.
-func (r *report) fill(page string, warnings io.Writer) string {
-	return generated.ReplaceAllStringFunc(page, func(block string) string {
+// fill returns page with its generated blocks replaced, and reports omitted rows to warnings. The page
+// states one version and machine for all tables, so fill fails unless every group has results.
+func (r *report) fill(page string, warnings io.Writer) (string, error) {
+	var missing []string
+	page = generated.ReplaceAllStringFunc(page, func(block string) string {
 		names := generated.FindStringSubmatch(block)[1]
-		text := fmt.Sprintf("Machine: %s. %s.\n", r.Machine, r.Sync)
+		text := fmt.Sprintf("Measured on %s with nsqraft %s. Machine: %s. %s.\n", r.Begun.Format(time.DateOnly), r.Version, r.Machine, r.Sync)
 		if names != "machine" {
 			var rows []row
 			for name := range strings.SplitSeq(names, ",") {
-				if !slices.Contains(r.Complete, name) {
-					fmt.Fprintf(warnings, "a table is unchanged because group %s has no complete result; measure it with make bench BENCH=-rows=%s\n", name, names)
-					return block
+				own := r.published(name, warnings)
+				if len(own) == 0 || !slices.Contains(r.Complete, name) {
+					missing = append(missing, name)
 				}
-				rows = append(rows, r.published(name, warnings)...)
+				rows = append(rows, own...)
 			}
-			if len(rows) == 0 {
-				return block
-			}
-			text = r.table(rows)
+			text = table(rows)
 		}
 		return fmt.Sprintf("<!-- bench: %s -->\n\n%s\n<!-- end -->", names, text)
 	})
+
+	if len(missing) > 0 {
+		return "", fmt.Errorf("publish: some groups have no complete result; run make bench BENCH='-merge -rows=%s'", strings.Join(missing, ","))
+	}
+	return page, nil
 }
 
 // published returns the rows of a group that belong on the page.
@@ -75,26 +80,12 @@ func (r *report) published(group string, warnings io.Writer) []row {
 	return rows
 }
 
-// table formats rows as a Markdown table, followed by the conditions of the run.
-func (r *report) table(rows []row) string {
-	format := caseTable
+// table formats rows as a Markdown table.
+func table(rows []row) string {
 	if len(rows) > 0 && rows[0].Column != "" {
-		format = workloadTable
+		return workloadTable(rows)
 	}
-	text := format(rows) + "\nMeasured on " + r.Begun.Format("2006-01-02")
-	if r.Version != "" {
-		text += " with " + r.Version
-	}
-	var loads []float64
-	for _, row := range rows {
-		if load, err := strconv.ParseFloat(row.Load, 64); err == nil {
-			loads = append(loads, load)
-		}
-	}
-	if len(loads) > 0 {
-		text += fmt.Sprintf(", at a load average of up to %.1f", slices.Max(loads))
-	}
-	return text + ".\n"
+	return caseTable(rows)
 }
 
 // caseTable has one line per row, and no empty columns.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -12,20 +13,19 @@ func TestFillReplacesGeneratedBlocks(t *testing.T) {
 	r := &report{
 		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Version: "1.2.3", Machine: "2 cores", Sync: "Sync 1 ms", Complete: []string{"a", "b", "d"},
 		Rows: []row{
-			{Group: "a", What: "first", Ours: "1/s", Ratio: "0.5", Worse: true, Load: "1.50"},
+			{Group: "a", What: "first", Ours: "1/s", Ratio: "0.5", Worse: true},
 			{Group: "a", What: "detail", Detail: true},
 			{Group: "a", What: "skipped", Verdict: notMeasured, Note: "no etcd"},
-			{Group: "b", What: "second", Ours: "$1", Load: "3.00"},
+			{Group: "b", What: "second", Ours: "$1"},
 			{Group: "c", What: "from a failed group", Ours: "3/s"},
 			{Group: "d", What: "the only row", Verdict: notMeasured, Note: "requires root"},
 		},
 	}
-	const kept = "<!-- bench: a,c -->\nold\n<!-- end -->\n<!-- bench: d -->\nold\n<!-- end -->\n"
-	const page = "# Title\n<!-- bench: machine -->\n<!-- end -->\n<!-- bench: b,a -->\nold\n<!-- end -->\ntext\n" + kept
+	const page = "# Title\n<!-- bench: machine -->\n<!-- end -->\n<!-- bench: b,a -->\nold\n<!-- end -->\ntext\n"
 	const want = `# Title
 <!-- bench: machine -->
 
-Machine: 2 cores. Sync 1 ms.
+Measured on 2026-01-02 with nsqraft 1.2.3. Machine: 2 cores. Sync 1 ms.
 
 <!-- end -->
 <!-- bench: b,a -->
@@ -35,21 +35,22 @@ Machine: 2 cores. Sync 1 ms.
 | second | $1 |  |
 | first | 1/s | **Worse**: 0.5 |
 
-Measured on 2026-01-02 with 1.2.3, at a load average of up to 3.0.
-
 <!-- end -->
 text
-` + kept
+`
 	for _, input := range []string{page, want} {
 		var warnings strings.Builder
-		if got := r.fill(input, &warnings); got != want {
-			t.Errorf("got:\n%s\nwant:\n%s", got, want)
+		if got, err := r.fill(input, &warnings); got != want || err != nil {
+			t.Errorf("got %v and:\n%s\nwant:\n%s", err, got, want)
 		}
-		for _, text := range []string{"no etcd", "requires root", "BENCH=-rows=a,c"} {
-			if !strings.Contains(warnings.String(), text) {
-				t.Errorf("the warnings lack %q:\n%s", text, &warnings)
-			}
+		if !strings.Contains(warnings.String(), "no etcd") {
+			t.Errorf("the warnings lack the omitted row:\n%s", &warnings)
 		}
+	}
+
+	const incomplete = "<!-- bench: a,c -->\nold\n<!-- end -->\n<!-- bench: d -->\nold\n<!-- end -->\n"
+	if _, err := r.fill(page+incomplete, io.Discard); err == nil || !strings.Contains(err.Error(), "-merge -rows=c,d") {
+		t.Errorf("got %v, want an error that names the groups without results", err)
 	}
 }
 

@@ -41,7 +41,7 @@ func TestEveryTableMarksWorseRatios(t *testing.T) {
 	if text := r.markdown(); !strings.Contains(text, "**Worse**: 0.80") {
 		t.Errorf("the results lack the mark:\n%s", text)
 	}
-	if text := r.table(r.Rows); !strings.Contains(text, "**Worse**: 0.80") || !strings.Contains(text, "| 1.00 | **Worse**: 1.20") {
+	if text := table(r.Rows); !strings.Contains(text, "**Worse**: 0.80") || !strings.Contains(text, "| 1.00 | **Worse**: 1.20") {
 		t.Errorf("the page lacks a mark:\n%s", text)
 	}
 }
