@@ -62,4 +62,44 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 		s.wantNoChange()
 	})
 	s.wantAllMessages()
+
+	s.loaded = false
+	s.step("lose admin", func() { s.loseAdmin(current) })
+	s.step("replace the CA", s.replaceTheCA)
+	s.wantAllMessages()
+}
+
+// lostAdminCommands returns the manual's commands for a lost CA.
+func (s *site) lostAdminCommands() []string {
+	_, section, _ := strings.Cut(readFile(s.t, "../../docs/operations/playbook.md"), "## Lost administration host")
+	_, commands := commandsOf(section)
+	return commands
+}
+
+// loseAdmin replaces admin with a host that has only the inventory, and makes all hosts trust a new CA too.
+func (s *site) loseAdmin(packageFile string) {
+	inventory := s.run("admin", "cat inventory.yml")
+	s.destroy("admin")
+	s.boot("admin")
+	s.copyTo("admin", packageFile, "/root/"+filepath.Base(packageFile))
+	s.run("admin", "dpkg -i nsqraft-*.deb && cat >inventory.yml <<'END'\n"+inventory+"END")
+	s.wantFailure("admin", converge, "has no CA")
+
+	commands := s.lostAdminCommands()
+	s.run("admin", strings.Join(commands[:len(commands)-1], "\n"))
+	s.run("app1", "systemctl stop load && cp /etc/nsq/shop.pem old.pem && cp /etc/nsq/shop.key old.key")
+	s.startLoad("shop", "billing")
+}
+
+func (s *site) replaceTheCA() {
+	const withOldCertificate = "curl -sS --cacert /etc/nsq/ca.pem --cert old.pem --key old.key -d x https://nsq1.example.com:4152/pub?topic=drill"
+	s.run("admin", converge)
+	s.want("app1", withOldCertificate, "^OK$")
+
+	commands := s.lostAdminCommands()
+	s.run("admin", commands[len(commands)-1]+" && "+converge)
+	s.await("app1", withOldCertificate, "alert")
+	s.await("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill", "^OK$")
+	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"6"\]`)
+	s.wantNoChange()
 }

@@ -18,7 +18,7 @@ import (
 const (
 	playbooks = "ansible-playbook -i inventory.yml /usr/share/nsqraft/ansible/"
 	converge  = playbooks + "cluster.yml"
-	// nsqctl runs as the operator.
+	// nsqctl runs as the operator on admin, and as the member elsewhere.
 	nsqctl = "sudo bash -c 'source /etc/nsq/nsqctl.env && nsqctl \"$@\"' - "
 
 	// maxPause separates planned work from the loss of a host. It is twice the goal, because Ansible and
@@ -158,7 +158,7 @@ func (s *site) startLoad(publisher, consumer string) {
 	if err := host.Build(".", program, "./load"); err != nil {
 		s.t.Fatal(err)
 	}
-	s.run("admin", nsqctl+"channel create orders billing && "+nsqctl+"channel create orders archive")
+	s.run("nsq1", nsqctl+"channel create orders billing archive")
 	s.copyTo("app1", program, "/usr/local/bin/")
 	s.run("app1", fmt.Sprintf("systemd-run --unit=load --setenv=SSL_CERT_FILE=/etc/nsq/ca.pem %s %s %s", filepath.Base(program), publisher, consumer))
 	s.await("app1", "curl -s 127.0.0.1:8000/pause", `^\d{1,2}\n`)
