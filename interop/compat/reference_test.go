@@ -147,20 +147,40 @@ func flagReference(t *testing.T) string {
 func commandReference(t *testing.T) string {
 	return "# Command reference\n\n" +
 		"The help of every [nsqctl](nsqctl.md) and [nsqdrill](../operations/fault-injection.md) command.\n" +
-		"Flags that a subcommand inherits are listed once, under the parent command.\n" +
+		"Flags that a subcommand inherits, such as `--help`, are listed once, under the parent command.\n" +
 		commandSections(t, "nsqctl") + commandSections(t, "nsqdrill")
 }
 
+var (
+	inheritedHelp = regexp.MustCompile(`(?s)\n(Global Flags:|Use "\w).*`)
+	// The sections of a command's subcommands repeat these parts of its help.
+	subcommandList = regexp.MustCompile(`(?m)^Available Commands:\n(.+\n)+\n?`)
+	groupUsage     = regexp.MustCompile(`(?m)^(Usage|Examples):\n(.+\n)+\n?`)
+	// helpFlag matches the line of --help, with its heading if that has no other flag.
+	helpFlag = regexp.MustCompile(`\nFlags:\n +-h, --help .*\n$|(?m)^ +-h, --help .*\n`)
+)
+
 // commandSections returns a section for command and for each of its subcommands.
 func commandSections(t *testing.T, command ...string) string {
-	repeated := regexp.MustCompile(`(?s)\n(Global Flags:|Use "\w).*`)
-	help := strings.TrimSpace(repeated.ReplaceAllString(helpText(t, command...), ""))
-	name := strings.Join(command, " ")
-	sections := fmt.Sprintf("\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), name, help)
+	help := strings.TrimSpace(inheritedHelp.ReplaceAllString(helpText(t, command...), "")) + "\n"
+	hasSections := strings.Contains(help, "Available Commands:\n") && command[len(command)-1] != "completion"
+
+	text := help
+	if len(command) > 1 {
+		text = helpFlag.ReplaceAllString(text, "")
+	}
+	if len(command) > 1 && hasSections {
+		text = subcommandList.ReplaceAllString(text, "")
+		if !strings.Contains(text, "\nFlags:\n") {
+			text = groupUsage.ReplaceAllString(text, "")
+		}
+	}
+	sections := fmt.Sprintf("\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), strings.Join(command, " "), strings.TrimSpace(text))
+
 	_, list, _ := strings.Cut(help, "Available Commands:\n")
 	list, _, _ = strings.Cut(list, "\n\n")
 	for line := range strings.Lines(list) {
-		if sub := strings.Fields(line)[0]; sub != "help" && command[len(command)-1] != "completion" {
+		if sub := strings.Fields(line)[0]; sub != "help" && hasSections {
 			sections += commandSections(t, append(slices.Clone(command), sub)...)
 		}
 	}
