@@ -17,7 +17,7 @@ outcome() {
 }
 
 while read -r want edit; do
-    sed -e 's/lookup\(.\).example.com/127.0.0.\1/g' -e "$edit" /usr/share/nsqraft/default/nsqd >$file
+    sed -e 's/nsq\(.\).example.com/127.0.0.\1/g' -e "$edit" /usr/share/nsqraft/default/nsqd >$file
     got=$(outcome)
     [[ $got == "$want" ]] || die "after the edit $edit: got '$got', want $want"
 done <<'END'

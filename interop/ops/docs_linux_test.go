@@ -129,7 +129,7 @@ func TestDocsOnMonitoring(t *testing.T) {
 	r.run("nsqctl channel create orders archive && nsqctl channel create orders nightly")
 	wantOutput(status[0], "1 topic, 2 channels")
 	for _, command := range slices.Concat(limits, silences) {
-		command = strings.ReplaceAll(command, "queue1.example.com", "127.0.0.1")
+		command = strings.ReplaceAll(command, "nsq1.example.com", "127.0.0.1")
 		if out, err := r.try(command); err != nil {
 			t.Errorf("%s: %v\n%s", command, err, out)
 		}
@@ -240,10 +240,10 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	r.openNetwork()
 	command := func(page string) string { return strings.Join(blocks(t, page)[0], "\n") }
 	for i := 1; i <= 3; i++ {
-		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=lookup1", fmt.Sprint("_ADDRESS=lookup", i))
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=nsq1", fmt.Sprint("_ADDRESS=nsq", i))
 		r.machine(fmt.Sprint("n", i), i, own.Replace(memberCommand(t)))
 	}
-	r.machine("queue1", 4, command("docs/reference/nsqd.md"))
+	r.machine("nsq4", 4, command("docs/reference/nsqd.md"))
 	r.machine("admin", 5, command("docs/reference/nsqadmin.md"))
 
 	wantResponse := func(url, want string) {
@@ -257,11 +257,11 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	wantResponse("http://10.0.0.4:4151/readyz", "OK")
 	r.run("curl -d hello 'http://10.0.0.4:4151/pub?topic=greetings'")
 	for i := 1; i <= 3; i++ {
-		wantResponse(fmt.Sprintf("http://10.0.0.%d:4161/lookup?topic=greetings", i), `"broadcast_address":"queue1.example.com"`)
+		wantResponse(fmt.Sprintf("http://10.0.0.%d:4161/lookup?topic=greetings", i), `"broadcast_address":"nsq4.example.com"`)
 	}
 	wantResponse("http://10.0.0.5:4171/api/topics", `"greetings"`)
 
-	for _, target := range []string{"lookup1.example.com:4161", "lookup2.example.com:4161", "lookup3.example.com:4161", "queue1.example.com:4151"} {
+	for _, target := range []string{"nsq1.example.com:4161", "nsq2.example.com:4161", "nsq3.example.com:4161", "nsq4.example.com:4151"} {
 		if out := r.run("./ssh admin curl -s http://" + target + "/metrics"); !strings.Contains(out, "_build_info{") {
 			t.Errorf("%s returned no build_info metric: %s", target, out)
 		}
@@ -286,20 +286,20 @@ func TestDocsOnTLS(t *testing.T) {
 	r.run("nsqctl tls init --dir=tls")
 	r.write("tls/users.toml", fmt.Sprintf("[users.consumers]\nrole = \"viewer\"\ntoken_sha256 = \"%x\"\n", sha256.Sum256([]byte("TOKEN"))))
 	for i := 1; i <= 3; i++ {
-		r.run(fmt.Sprintf("nsqctl tls issue lookup%d lookup%[1]d.example.com 10.0.0.%[1]d --role=member --dir=tls", i))
+		r.run(fmt.Sprintf("nsqctl tls issue lookup%d nsq%[1]d.example.com 10.0.0.%[1]d --role=member --dir=tls", i))
 	}
-	r.run("nsqctl tls issue queue1 queue1.example.com 10.0.0.4 --role=nsqd --dir=tls")
+	r.run("nsqctl tls issue queue1 nsq4.example.com 10.0.0.4 --role=nsqd --dir=tls")
 	r.run("nsqctl tls issue operator --role=admin --dir=tls")
 	for i := 1; i <= 3; i++ {
-		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=lookup1", fmt.Sprint("_ADDRESS=lookup", i))
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=nsq1", fmt.Sprint("_ADDRESS=nsq", i))
 		pair := func(of string) string {
 			return fmt.Sprintf(" --%[1]stls-cert=tls/lookup%[2]d.pem --%[1]stls-key=tls/lookup%[2]d.key", of, i)
 		}
 		r.machine(fmt.Sprint("n", i), i, own.Replace(memberCommand(t))+
 			pair("raft-")+" --raft-tls-ca=tls/ca.pem"+pair("")+" --tls-root-ca-file=tls/ca.pem --tls-required --auth-file=tls/users.toml")
 	}
-	r.machine("queue1", 4, strings.Join(blocks(t, "docs/reference/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
-	r.machine("admin", 5, "nsqadmin --lookupd-http-address=https://lookup1.example.com:4161 --http-client-tls-cert=tls/operator.pem --http-client-tls-key=tls/operator.key --http-client-tls-root-ca-file=tls/ca.pem")
+	r.machine("nsq4", 4, strings.Join(blocks(t, "docs/reference/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
+	r.machine("admin", 5, "nsqadmin --lookupd-http-address=https://nsq1.example.com:4161 --http-client-tls-cert=tls/operator.pem --http-client-tls-key=tls/operator.key --http-client-tls-root-ca-file=tls/ca.pem")
 	harness.Eventually(t, docsLimit, "nsqd accepts a message", func() error {
 		_, err := r.try("curl -sf -d hello 'http://10.0.0.4:4151/pub?topic=greetings'")
 		return err
@@ -314,7 +314,7 @@ func TestDocsOnTLS(t *testing.T) {
 		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqctl topic ls", "greetings"},
 		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqctl topic create other", "role operator is required, but consumers has role viewer"},
 		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqdrill list --lookupd-http-address=https://10.0.0.1:4161", "no --exec-begin command was given for fault kill"},
-		{"curl --cacert tls/ca.pem -H 'Authorization: Bearer TOKEN' 'https://10.0.0.2:4161/lookup?topic=greetings'", `"broadcast_address":"queue1.example.com"`},
+		{"curl --cacert tls/ca.pem -H 'Authorization: Bearer TOKEN' 'https://10.0.0.2:4161/lookup?topic=greetings'", `"broadcast_address":"nsq4.example.com"`},
 		{"curl --cacert tls/ca.pem -H 'Authorization: Bearer TOKEN' https://10.0.0.3:4161/metrics", "nsqlookupd_raft_has_leader 1"},
 		{"curl 'http://10.0.0.2:4161/lookup?topic=greetings'", "TLS_REQUIRED"},
 		{"curl http://10.0.0.3:4161/readyz", "ok"},
@@ -495,10 +495,10 @@ func (r *sandbox) background(name, command string) *harness.Process {
 
 // hosts is the /etc/hosts file with the host names that the pages use.
 const hosts = `127.0.0.1 localhost
-10.0.0.1 lookup1.example.com
-10.0.0.2 lookup2.example.com
-10.0.0.3 lookup3.example.com
-10.0.0.4 queue1.example.com
+10.0.0.1 nsq1.example.com
+10.0.0.2 nsq2.example.com
+10.0.0.3 nsq3.example.com
+10.0.0.4 nsq4.example.com
 `
 
 // These scripts replace the programs that the pages assume. ssh runs a command on a simulated host,

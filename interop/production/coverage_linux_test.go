@@ -12,12 +12,14 @@ import (
 // commandLog is the file in the site's directory with the arguments of each nsqctl that succeeded.
 const commandLog = "nsqctl.log"
 
+const onRealSystemd = "deploy/package/test.sh runs its commands, and package playbook does the task on a secured cluster"
+
 // excused gives the reason for each nsqctl command, nsqadmin action and runbook that
 // TestSecuredCluster does not run.
 var excused = map[string]string{
-	"nsqctl dev":                           "it starts its own cluster on loopback",
-	"operations/upgrades.md#Downgrade":     "its commands need version 0.3.0, which the manual excludes after message replication",
-	"operations/upgrades.md#Version notes": "it has no commands",
+	"nsqctl dev": "it starts its own cluster on loopback",
+	"operations/cluster-operations.md#Restart or reboot a host": onRealSystemd,
+	"operations/cluster-operations.md#Replace a member":         onRealSystemd,
 }
 
 // checkCoverage fails for each nsqctl command, nsqadmin action and runbook that has neither succeeded
@@ -25,8 +27,7 @@ var excused = map[string]string{
 func checkCoverage(s *site) {
 	existing := slices.Concat(s.nsqctlCommandNames(),
 		s.names("nsqadmin ", `(?m)^\t"(\w+)": +\{auth\.`, harness.Source(s.t, "nsqadmin")),
-		s.names("operations/cluster-operations.md#", `(?m)^##+ (.+)$`, s.read("../docs/operations/cluster-operations.md")),
-		s.names("operations/upgrades.md#", `(?m)^## (.+)$`, s.read("../docs/operations/upgrades.md")))
+		s.names("operations/cluster-operations.md#", `(?m)^##+ (.+)$`, s.read("../docs/operations/cluster-operations.md")))
 	metrics := s.machines["admin"].run("curl -sf http://127.0.0.1:4171/metrics")
 	done := slices.Concat(s.followed,
 		s.names("nsqctl ", `(?m)^(.+)$`, s.read(filepath.Join(s.dir, commandLog))),

@@ -60,18 +60,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// machineNames lists the names of each machine. Its address is 10.0.0.1 plus its index. A member
-// and an nsqd share each of the first three. The machine app1 instead shares the network of the test
-// process, whose clients can therefore use its HAProxy.
-var machineNames = [][]string{
-	{"lookup1", "queue1", "nsq1"}, {"lookup2", "queue2", "nsq2"}, {"lookup3", "queue3", "nsq3"}, {"lookup4"}, {"admin"}, {"app1"},
-}
+// machineNames lists the machines. The address of each is 10.0.0.1 plus its index. The machine app1
+// instead shares the network of the test process, whose clients can therefore use its HAProxy.
+var machineNames = []string{"nsq1", "nsq2", "nsq3", "nsq4", "admin", "app1"}
 
 // A site is a network of machines. The test process is on the same network, as a client.
 type site struct {
 	t        *testing.T
 	dir      string
-	machines map[string]*machine // by each of their names
+	machines map[string]*machine // by name
 	followed []string            // the sections that follow has run, as PAGE#HEADING
 	requests chan serviceRequest // from the systemctl script of any machine
 }
@@ -87,11 +84,11 @@ type machine struct {
 
 // tools holds the scripts that precede the programs of the same name in each host's PATH.
 var tools = map[string]string{
-	// Only for "scp FILE... HOST:".
-	"scp": `destination=${!#}; exec cp "${@:1:$#-1}" "$SITE/${destination%%[.:]*}/root/"`,
+	// Only for "scp FILE... HOST:" and "scp FILE... HOST:/etc/DIRECTORY".
+	"scp": `destination=${!#}; directory=${destination#*:}; exec cp "${@:1:$#-1}" "$SITE/${destination%%[.:]*}${directory:-/root}/"`,
 	// Only for "ssh HOST COMMAND...".
 	"ssh": `exec nsenter --target="$(cat "$SITE/${1%%.*}/pid")" --net --mount --uts env -i HOME=/root SITE="$SITE" PATH="$PATH" bash -c "cd; ${*:2}"`,
-	// The hosts already have the programs, so an upgrade restarts the same version.
+	// The hosts already have the programs.
 	"dpkg":      `test "$1" = -i`,
 	"apt-get":   `test "$1" = install`,
 	"systemctl": `exec curl -sS --fail-with-body --unix-socket "$SITE/` + serviceSocket + `" -d "arguments=$*" "http://$HOSTNAME/"`,
@@ -103,10 +100,8 @@ var tools = map[string]string{
 func newSite(t *testing.T) *site {
 	s := &site{t: t, dir: t.TempDir(), machines: make(map[string]*machine)}
 	hosts := "127.0.0.1 localhost\n"
-	for i, names := range machineNames {
-		for _, name := range names {
-			hosts += fmt.Sprintf("10.0.0.%d %s.example.com %[2]s\n", i+1, name)
-		}
+	for i, name := range machineNames {
+		hosts += fmt.Sprintf("10.0.0.%d %s.example.com %[2]s\n", i+1, name)
 	}
 	s.write("hosts", hosts)
 	for name, script := range tools {
@@ -117,8 +112,8 @@ func newSite(t *testing.T) *site {
 		ip link add site type bridge && ip addr add 10.0.0.254/24 dev site && ip link set site up`)
 	s.shell(`install -D -t "$SITE/share/nsqraft/production" ` + recipeFiles)
 	s.serveSystemctl()
-	for i, names := range machineNames {
-		s.addMachine(i+1, names)
+	for i, name := range machineNames {
+		s.addMachine(i+1, name)
 	}
 	return s
 }
@@ -126,54 +121,49 @@ func newSite(t *testing.T) *site {
 // startUnauthenticated starts all daemons with the packaged settings and message replication.
 func (s *site) startUnauthenticated() {
 	for n := 1; n <= 3; n++ {
-		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", n), "BROADCAST_ADDRESS=lookup1", fmt.Sprint("BROADCAST_ADDRESS=lookup", n), "=queue1", fmt.Sprint("=queue", n))
-		m := s.machines[fmt.Sprint("lookup", n)]
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", n), "BROADCAST_ADDRESS=nsq1", fmt.Sprint("BROADCAST_ADDRESS=nsq", n))
+		m := s.machines[fmt.Sprint("nsq", n)]
 		m.appendTo("/etc/default/nsqlookupd", own.Replace(s.read("../deploy/systemd/nsqlookupd.default")))
 		m.appendTo("/etc/default/nsqd", own.Replace(s.read("../deploy/systemd/nsqd.default"))+"NSQD_COPIES=2\n")
 		m.appendTo("/etc/default/nsqd", fmt.Sprintf("NSQD_FAILURE_DOMAIN=host%d\n", n)) // the hosts share a kernel
 	}
 	s.machines["admin"].appendTo("/etc/default/nsqadmin", s.read("../deploy/systemd/nsqadmin.default"))
 	for n := 1; n <= 3; n++ {
-		m := s.machines[fmt.Sprint("lookup", n)]
+		m := s.machines[fmt.Sprint("nsq", n)]
 		m.run("systemctl start nsqlookupd")
 		m.run("systemctl start nsqd")
 	}
 	s.machines["admin"].run("systemctl start nsqadmin")
-	s.machines["lookup1"].run("nsqctl cluster wait --members=3")
+	s.machines["nsq1"].run("nsqctl cluster wait --members=3")
 	s.awaitNSQDs()
 }
 
 func (s *site) awaitNSQDs() {
-	s.machines["lookup1"].await("nsqctl nsqd ls", `(?s)queue1\S+ +\S+ +up.*queue2\S+ +\S+ +up.*queue3\S+ +\S+ +up`)
+	s.machines["nsq1"].await("nsqctl nsqd ls", `(?s)nsq1\S+ +\S+ +up.*nsq2\S+ +\S+ +up.*nsq3\S+ +\S+ +up`)
 }
 
-func (s *site) addMachine(number int, names []string) {
-	m := &machine{site: s, root: filepath.Join(s.dir, names[0]), services: make(map[string]*host.Process)}
-	s.write(names[0]+"/etc/passwd", "root:x:0:0::/root:/bin/sh\nnsq:x:990:990::/nonexistent:/bin/false\n"+
+func (s *site) addMachine(number int, name string) {
+	m := &machine{site: s, root: filepath.Join(s.dir, name), services: make(map[string]*host.Process)}
+	s.write(name+"/etc/passwd", "root:x:0:0::/root:/bin/sh\nnsq:x:990:990::/nonexistent:/bin/false\n"+
 		"haproxy:x:991:991::/nonexistent:/bin/false\nprometheus:x:992:992::/nonexistent:/bin/false\n")
-	s.write(names[0]+"/etc/group", "root:x:0:\nnsq:x:990:\nhaproxy:x:991:\nprometheus:x:992:\n")
-	for i, name := range names {
-		s.machines[name] = m
-		if i > 0 {
-			must(s.t, os.Symlink(m.root, filepath.Join(s.dir, name)))
-		}
-	}
-	s.write(names[0]+"/etc/nsswitch.conf", "hosts: files dns\n")
-	s.write(names[0]+"/etc/resolv.conf", "nameserver 127.0.0.1\n")
-	m.holder = &host.Process{Name: names[0], Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--mount", "--uts", "bash", "-ec", `
+	s.write(name+"/etc/group", "root:x:0:\nnsq:x:990:\nhaproxy:x:991:\nprometheus:x:992:\n")
+	s.machines[name] = m
+	s.write(name+"/etc/nsswitch.conf", "hosts: files dns\n")
+	s.write(name+"/etc/resolv.conf", "nameserver 127.0.0.1\n")
+	m.holder = &host.Process{Name: name, Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--mount", "--uts", "bash", "-ec", `
 		mkdir -p "$0"/etc/{default,haproxy,prometheus} "$0/lib" "$0/root" && cp /etc/hosts "$0/etc/" && chmod -R a+rX "$0"
 		echo "$1" > /proc/sys/kernel/hostname
 		mount --bind "$2" /usr/local/bin && mount --bind "$0/../share" /usr/share
 		mount --bind "$0/lib" /var/lib && mount --bind "$0/root" /root && mount --bind "$0/etc" /etc
-		echo ready && exec sleep infinity`, m.root, names[0], harness.NSQRaftBin("")}}
-	ownNetwork := names[0] != "app1"
+		echo ready && exec sleep infinity`, m.root, name, harness.NSQRaftBin("")}}
+	ownNetwork := name != "app1"
 	if ownNetwork {
 		m.holder.Args = append([]string{"--net"}, m.holder.Args...)
 	}
 	must(s.t, m.holder.Start())
 	s.t.Cleanup(m.close)
-	s.write(names[0]+"/pid", fmt.Sprint(m.holder.PID()))
-	harness.Eventually(s.t, limit, names[0]+" to start", func() error {
+	s.write(name+"/pid", fmt.Sprint(m.holder.PID()))
+	harness.Eventually(s.t, limit, name+" to start", func() error {
 		if out := host.Tail(m.holder.Log, 5); !strings.Contains(string(out), "ready") {
 			return fmt.Errorf("its output is %q", out)
 		}

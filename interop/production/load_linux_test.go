@@ -58,7 +58,6 @@ type client struct {
 	*site
 	ledger *ledger
 	tls    *tls.Config // nil: plaintext
-	hosts  int         // it knows the members and nsqds from 1 to this number
 }
 
 // clientTLS returns a configuration with files from the home directory on the host admin.
@@ -93,8 +92,8 @@ func (c *client) members() (urls []string) {
 	if c.tls != nil {
 		scheme = "https"
 	}
-	for n := 1; n <= c.hosts; n++ {
-		urls = append(urls, fmt.Sprintf("%s://lookup%d.example.com:4161", scheme, n))
+	for n := 1; n <= 3; n++ {
+		urls = append(urls, fmt.Sprintf("%s://nsq%d.example.com:4161", scheme, n))
 	}
 	return urls
 }
@@ -128,9 +127,9 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 
 // publish sends each message to the next nsqd that accepts it. It is a failure if none does.
 func (c *client) publish(ctx context.Context) {
-	producers := make([]*nsq.Producer, c.hosts)
+	producers := make([]*nsq.Producer, 3)
 	for i := range producers {
-		producers[i], _ = nsq.NewProducer(fmt.Sprintf("queue%d.example.com:4150", i+1), c.config()) // the configuration is valid
+		producers[i], _ = nsq.NewProducer(fmt.Sprintf("nsq%d.example.com:4150", i+1), c.config()) // the configuration is valid
 		producers[i].SetLogger(nil, nsq.LogLevelError)
 		defer producers[i].Stop()
 	}

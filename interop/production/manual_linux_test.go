@@ -15,7 +15,7 @@ type block struct {
 }
 
 // numbered matches the names that stand for each host in turn.
-var numbered = regexp.MustCompile(`\b(lookup|queue|n)N\b`)
+var numbered = regexp.MustCompile(`\b(lookup|queue|nsq|n)N\b`)
 
 // blocks returns the code blocks between a heading of a page and the next heading.
 func (s *site) blocks(page, heading string) (found []block) {
@@ -44,26 +44,20 @@ func (s *site) blocks(page, heading string) (found []block) {
 	return found
 }
 
-// follow runs the blocks under a heading. Consecutive blocks that mention lookupN or queueN are run
-// together for one host after the other. It returns the output of the commands.
+// follow runs the blocks under a heading. A block that mentions the host number N is run for one
+// host after the other. It returns the output of the commands.
 func (s *site) follow(page, heading string) (output string) {
 	s.t.Helper()
 	s.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), page, heading)
 	s.followed = append(s.followed, page+"#"+heading)
-	for blocks := s.blocks(page, heading); len(blocks) > 0; {
-		repeated := 0
-		for repeated < len(blocks) && blocks[repeated].isNumbered() {
-			repeated++
-		}
-		if repeated == 0 {
-			output += s.runBlock(blocks[0])
+	for _, b := range s.blocks(page, heading) {
+		if !b.isNumbered() {
+			output += s.runBlock(b)
+			continue
 		}
 		for n := 1; n <= 3; n++ {
-			for _, b := range blocks[:repeated] {
-				output += s.runBlock(b.on(n))
-			}
+			output += s.runBlock(b.on(n))
 		}
-		blocks = blocks[max(repeated, 1):]
 	}
 	return output
 }

@@ -2,6 +2,7 @@ package production
 
 import (
 	"fmt"
+	"regexp"
 
 	"gopkg.in/yaml.v3"
 )
@@ -25,7 +26,8 @@ func prometheusTargets(s *site) {
 	var config struct {
 		Jobs []scrapeJob `yaml:"scrape_configs"`
 	}
-	must(s.t, yaml.Unmarshal([]byte(s.read("../deploy/production/prometheus.yml")), &config))
+	text := regexp.MustCompile(`(lookup|queue)(\d\.example)`).ReplaceAllString(s.read("../deploy/production/prometheus.yml"), "nsq$2")
+	must(s.t, yaml.Unmarshal([]byte(text), &config))
 	var scrapes []expectation
 	for _, job := range config.Jobs {
 		for _, group := range job.Groups {

@@ -67,7 +67,7 @@ func (m *machine) control(verb, name string) error {
 	switch verb {
 	case "start", "enable --now":
 		return service.Start()
-	case "stop":
+	case "stop", "disable --now":
 		return stopService(service)
 	case "restart":
 		if err := stopService(service); err != nil {
