@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
@@ -73,6 +74,13 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 	}
 	raiseLimit(len(q.Messages))
 	defer raiseLimit(-len(q.Messages))
-	_, err = enqueue(batchOfRescued(q), false)
+
+	// An interrupted start may have written these messages to disk, and FIN must identify one message.
+	batch := batchOfRescued(q)
+	first := tt.env.ids.Take(time.Now(), len(batch))
+	for i, p := range batch {
+		p.single.ID = tt.env.ids.ID(first + uint64(i))
+	}
+	_, err = enqueue(batch, false)
 	return true, err
 }

@@ -81,6 +81,36 @@ func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
 	}
 }
 
+// A start can be interrupted after it has written the rescued messages, and before it has removed their file.
+func TestRescuedMessagesThatAreAlsoOnDiskCanAllBeFinished(t *testing.T) {
+	volume := onSharedVolume(t)
+	inLab(t, volume, func(l *lab) {
+		const count = 50
+		other, rescued := filepath.Join(l.opts.DataPath, "other"), filepath.Join(l.opts.DataPath, "nsqd.rescued.dat")
+		r := newDeliveryRig(l, 0)
+		r.put(count, 'm', 10_000, 0)
+		l.loseReserveSlack()
+		l.Shutdown()
+
+		r.check(errors.Join(os.Remove(other), os.Link(rescued, rescued+".kept")))
+		newLab(l.T, volume).Shutdown()
+		r.check(os.Rename(rescued+".kept", rescued))
+		takeFreeSpace(l.T, l.opts.DataPath)
+		time.Sleep(time.Second) // IDs come from the clock
+
+		r = newDeliveryRig(newLab(l.T, volume), 2*count)
+		var inFlight []Delivery
+		r.consume(2*count, func(d Delivery) { inFlight = append(inFlight, d) })
+		for _, d := range inFlight {
+			r.fin(d)
+		}
+		if left := r.counts(); len(inFlight) < count || left.InFlightCount != 0 || left.Depth != 0 {
+			l.T.Errorf("after %d deliveries, %d messages are in flight and %d are queued", len(inFlight), left.InFlightCount, left.Depth)
+		}
+		r.check(os.Remove(other))
+	})
+}
+
 func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 	volume := onSharedVolume(t)
 	o := testkit.Options(t)
