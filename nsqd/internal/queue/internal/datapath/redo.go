@@ -187,7 +187,7 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 			err = datadir.ReplaceFile(f.fs, f.path(), b)
 		}
 		if diskspace.IsFull(err) && !claim.needsRecovery() && bytes.HasPrefix(stored, claimOf(stored).text()) {
-			err = f.blankClaim()
+			err = f.overwriteClaim(claim)
 		}
 		if err != nil {
 			return err
@@ -197,8 +197,13 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 	return nil
 }
 
-// blankClaim overwrites the claim with spaces. That is atomic, because the claim lies within one sector.
-func (f *Metadata) blankClaim() error {
+// overwriteClaim replaces the claim in place. That is atomic, because the claim lies within one sector.
+func (f *Metadata) overwriteClaim(claim redoClaim) error {
+	text := claim.text()
+	if claim == (redoClaim{}) {
+		text = blankClaim
+	}
+
 	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimOf(stored).text()) {
 		return err // a failed replacement may have renamed its file
 	}
@@ -206,6 +211,6 @@ func (f *Metadata) blankClaim() error {
 	if err != nil {
 		return err
 	}
-	_, err = file.WriteAt(blankClaim, 0)
+	_, err = file.WriteAt(text, 0)
 	return errors.Join(err, file.Sync(), file.Close())
 }
