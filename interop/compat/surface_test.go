@@ -343,13 +343,16 @@ func (s *daemonSet) jsonKeys(t *testing.T, released []string) (lines []string) {
 		}
 		var value any
 		if a.Status == http.StatusOK && json.Unmarshal(a.Body, &value) == nil {
-			for _, key := range keys(value, "") {
+			for _, key := range slices.DeleteFunc(keys(value, ""), growthKeys.MatchString) {
 				lines = append(lines, r+" "+key)
 			}
 		}
 	}
 	return lines
 }
+
+// growthKeys matches the keys of a growing backlog, which appear only if the test is slow.
+var growthKeys = regexp.MustCompile(`progress\.(growing_seconds|growth_rate|lagging) `)
 
 // These patterns match the JSON keys that are data, such as topic names, and not part of the API.
 var (
