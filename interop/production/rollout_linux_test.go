@@ -59,11 +59,12 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 		term := func() string {
 			return admin.run(`curl -sf --cacert /etc/nsq/ca.pem https://nsq1.example.com:4161/cluster | grep -oE '"term":[0-9]+' | head -1`)
 		}
+		const bothCAs = "../etc/nsq/ca.pem"
 		before := term()
 		s.followWithReload("1. Trust both CAs")
-		redeploy(s.clientTLS("both.pem", "tls/app"))
+		redeploy(s.clientTLS(bothCAs, "tls/app"))
 		s.followWithReload("2. Replace the certificates")
-		redeploy(s.clientTLS("both.pem", "new/app"))
+		redeploy(s.clientTLS(bothCAs, "new/app"))
 		s.followWithReload("3. Remove the old CA")
 		redeploy(s.clientTLS("tls/ca.pem", "tls/app"))
 		for _, url := range []string{"https://nsq2.example.com:4161/info", "https://nsq2.example.com:4152/info"} {
