@@ -38,7 +38,7 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 		s.edit(`s/app1.example.com/app[1:2].example.com/`)
 		before := s.fingerprint()
 
-		s.wantFailure("admin", converge+" -e nsqraft_package=released.deb", "from before the playbook")
+		s.wantFailure("admin", converge+" -e nsqraft_package=released.deb", `does not downgrade it to 1\.3\.0\+raft\.0\.7\.0`)
 		s.wantFailure("admin", converge, "nsq3.example.com has its own values for NSQD_MAX_MSG_SIZE;")
 		if s.fingerprint() != before {
 			s.t.Fatal("a refusal has changed something")
