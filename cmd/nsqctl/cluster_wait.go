@@ -64,12 +64,15 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if nsqds > 0 {
+				cc.console.note("all nsqds are ready and in sync")
+			}
 			return cc.console.write(clusterPage(c))
 		},
 	}
 	cmd.Flags().StringVar(&state, "for", state, "`state` to wait for: healthy (all members are voters and their registries match) or leader (a leader has a quorum)")
 	cmd.Flags().IntVar(&members, "members", 0, "also wait until the cluster has at least this `number` of voters")
-	cmd.Flags().IntVar(&nsqds, "nsqds", 0, "also wait until at least this `number` of nsqds run, and all nsqds are ready and in sync with their replicas")
+	cmd.Flags().IntVar(&nsqds, "nsqds", 0, "also wait until at least this `number` of nsqds run, and all nsqds are ready, have disk space and are in sync with their replicas")
 	return cmd
 }
 

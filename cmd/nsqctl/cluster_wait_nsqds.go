@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -89,11 +90,19 @@ func redundancyLack(v *clusterinfo.View, want int) string {
 	}
 
 	for _, n := range nodes {
-		if reason := cmp.Or(primaryLack(v, n), replicaLack(n)); reason != "" {
+		if reason := cmp.Or(spaceLack(n), primaryLack(v, n), replicaLack(n)); reason != "" {
 			return reason
 		}
 	}
 	return ""
+}
+
+// spaceLack reports an nsqd that could not take over the work of another. It is ready until a write fails.
+func spaceLack(n *clusterinfo.Node) string {
+	if !health.DiskIsCritical(n) {
+		return ""
+	}
+	return fmt.Sprintf("nsqd %s has only %s of free disk space", n.Address, format.Size(n.DiskFreeBytes))
 }
 
 // primaryLack asks both ends of n's replication, because a primary notices a lost replica only after a delay.

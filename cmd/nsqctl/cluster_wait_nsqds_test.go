@@ -12,7 +12,7 @@ func TestGateRequiresTwoCopiesOfEveryMessage(t *testing.T) {
 	t.Parallel()
 	node := func(name, peer string) *clusterinfo.Node {
 		own := &cluster.OwnCopies{ID: name, Keeper: peer + ":4151", KeeperID: peer, Complete: true}
-		return &clusterinfo.Node{Address: name + ":4151", State: clusterinfo.Up, Stats: &clusterinfo.NodeStats{Copies: own},
+		return &clusterinfo.Node{Address: name + ":4151", State: clusterinfo.Up, DiskFreeBytes: 200 << 20, Stats: &clusterinfo.NodeStats{Copies: own},
 			Copies: &cluster.Copies{ID: name, Own: own, Kept: []cluster.Kept{{ID: peer, Owner: peer + ":4151", Connected: true, Complete: true}}}}
 	}
 	keep := func(k cluster.Kept) func(a, b *clusterinfo.Node) {
@@ -29,6 +29,7 @@ func TestGateRequiresTwoCopiesOfEveryMessage(t *testing.T) {
 		"one is missing":    {func(_, _ *clusterinfo.Node) {}, 3, "2 of 3 nsqds"},
 		"a further is down": {func(_, b *clusterinfo.Node) { b.State = clusterinfo.Down }, 1, "nsqd b:4151 is down"},
 		"draining":          {func(_, b *clusterinfo.Node) { b.State = clusterinfo.Draining }, 2, "nsqd b:4151 is draining"},
+		"full disk":         {func(_, b *clusterinfo.Node) { b.DiskFreeBytes = 0 }, 2, "nsqd b:4151 has only 0 B of free disk space"},
 		"catching up":       {func(a, _ *clusterinfo.Node) { a.Stats.Copies.Complete = false }, 2, "nsqd a:4151 is not in sync: no replica has all messages yet"},
 		"replica restarted": {func(_, b *clusterinfo.Node) { b.Copies.Kept[0].Connected = false }, 2, unconfirmed},
 		"replica is silent": {func(_, b *clusterinfo.Node) { b.Copies = nil }, 2, unconfirmed},
@@ -49,7 +50,7 @@ func TestGateRequiresTwoCopiesOfEveryMessage(t *testing.T) {
 func TestGateNeitherAwaitsNorCountsALostNSQD(t *testing.T) {
 	t.Parallel()
 	v := &clusterinfo.View{Nodes: []*clusterinfo.Node{
-		{Address: "a:4151", State: clusterinfo.Up},
+		{Address: "a:4151", State: clusterinfo.Up, DiskFreeBytes: -1},
 		{Address: "b:4151", State: clusterinfo.Suspect, Failover: new(cluster.Copy)},
 		{Address: "c:4151", State: clusterinfo.Down, GoneSince: time.Now()},
 	}}

@@ -338,7 +338,7 @@ func NotReady(c *clusterinfo.Cluster) (why, do string) {
 		switch {
 		case m.Role == "unreachable" && m.Voter:
 			missing = append(missing, m.ID)
-		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/10 && (c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
+		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/criticalDiskDivisor && (c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
 			full = append(full, m.ID)
 		}
 	}
@@ -357,6 +357,14 @@ func NotReady(c *clusterinfo.Cluster) (why, do string) {
 	return "the cluster has no leader", awaitElection
 }
 
+// criticalDiskDivisor turns the limit of a nearly full disk into the one at which it is down.
+const criticalDiskDivisor = 10
+
+// DiskIsCritical reports whether the disk of an nsqd is so full that the problem little-disk is down.
+func DiskIsCritical(n *clusterinfo.Node) bool {
+	return n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes/criticalDiskDivisor
+}
+
 // disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
 // in the text. A negative free means unknown.
 func (l *evaluation) disk(p Problem, of string, free, little int64) {
@@ -367,7 +375,7 @@ func (l *evaluation) disk(p Problem, of string, free, little int64) {
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
 	p.Why = format.Size(free) + " are free. When the disk is full, writes are rejected."
 	p.Do = freeDiskSpace
-	if free < little/10 {
+	if free < little/criticalDiskDivisor {
 		p.Severity = Down
 	}
 	if free < diskBlock {
