@@ -21,5 +21,11 @@
       when: inventory_hostname in plan.hosts and plan.hosts[inventory_hostname].changes
       changed_when: ansible_check_mode
 
+    # An interrupted run does not reach the final warnings, and its repetition has none for the replaced files.
+    - name: Warnings
+      ansible.builtin.debug:
+        msg: "{{ plan.hosts[inventory_hostname].warnings }}"
+      when: inventory_hostname in plan.hosts and plan.hosts[inventory_hostname].warnings
+
 - name: Apply the changes
   ansible.builtin.import_playbook: plays/apply.yml

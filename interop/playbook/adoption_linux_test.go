@@ -97,7 +97,9 @@ func (s *site) replaceTheCA() {
 	s.want("app1", withOldCertificate, "^OK$")
 
 	commands := s.lostAdminCommands()
+	s.run("admin", "nsqctl tls issue spare --dir=tls && nsqctl tls revoke tls/spare.pem --dir=tls")
 	s.run("admin", commands[len(commands)-1]+" && "+converge)
+	s.wantFailure("admin", "nsqctl tls show tls/spare.pem", "revoked")
 	s.await("app1", withOldCertificate, "alert")
 	s.await("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill", "^OK$")
 	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"6"\]`)

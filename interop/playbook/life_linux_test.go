@@ -65,6 +65,7 @@ func (s *site) refuseBadRequests() {
 
 	for _, tt := range []struct{ edit, prepare, want string }{
 		{edit: `s/nsq_members/members/`, want: "no hosts in the group nsq_members"},
+		{edit: `s/nsq_clients/nsq_client/`, want: "did you mean nsq_clients"},
 		{edit: `s/1:3/1:2/`, want: "needs at least 3"},
 		{edit: `s/nsqraft_applications/nsqraft_aplications/`, want: "unknown variable nsqraft_aplications"},
 		{edit: `s/orders, drill/orders!/`, want: "orders!"},
@@ -184,6 +185,9 @@ func (s *site) lose(name string) {
 
 func (s *site) replaceAHost() {
 	s.lose("nsq2")
+	s.run("admin", "nsqctl tls revoke tls/billing.pem --dir=tls")
+	s.want("admin", converge+" --limit '!nsq2.example.com' -e nsqraft_timeout=10s", "the certificate of billing changes")
+
 	s.boot("nsq2")
 	s.run("admin", "ssh-keygen -R nsq2.example.com; "+converge)
 	s.want("admin", publishAs("tls/shop", "nsq2"), "^OK$")

@@ -126,7 +126,7 @@ def _plan_clients(cluster: Cluster, staging: Staging, host: Host, plan: HostPlan
         copies = staging.copies(state, _key_pair(cluster, name, cluster.inventory.applications[name].owner))
         plan.clients += copies
         if copies and f"/etc/nsq/{name}.pem" in state.files:
-            plan.warnings.append(f"the certificate of {name} has changed; restart that application unless it reloads its certificate")
+            plan.warnings.append(f"the certificate of {name} changes in this run; then restart that application unless it reloads its certificate")
 
     for service in services.of(cluster, host):
         unit = state.units[service.name]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -52,6 +53,7 @@ class Inventory:
 
 def parse(request: dict[str, Any], retired: set[str]) -> Inventory:
     """Returns the inventory in a request of the playbook."""
+    _check_group_names(request["groups"])
     groups = {daemon: [h for h in request["groups"].get(group, []) if h not in retired] for daemon, group in GROUPS.items()}
     for daemon in CLUSTER_DAEMONS:
         _check_group(GROUPS[daemon], groups[daemon])
@@ -63,6 +65,9 @@ def parse(request: dict[str, Any], retired: set[str]) -> Inventory:
     package = _package(Path(request["directory"]), _shared(request, "package", None))
     applications = {name: _application(name, value) for name, value in _mapping("nsqraft_applications", _shared(request, "applications", {})).items()}
     alertmanagers = _strings("nsqraft_alertmanagers", _shared(request, "alertmanagers", ["localhost:9093"]), r"[\w.:\[\]-]+:\d+", "HOST:PORT")
+    timeout = _shared(request, "timeout", "15m")
+    if not re.fullmatch(r"(\d+(ms|s|m|h))+", str(timeout)):
+        raise Refusal(f"nsqraft_timeout must be a duration with a unit, such as 90s or 15m, not {timeout!r}")
 
     hosts = {h["name"]: _host(h, groups, request["groups"].get(CLIENTS, []), applications) for h in request["hosts"] if h["state"]}
     return Inventory(package, applications, alertmanagers, groups, hosts)
@@ -76,6 +81,14 @@ def _package(directory: Path, pattern: object) -> Path:
     if len(files) != 1:
         raise Refusal(f"nsqraft_package must name one file, but {path} matches {', '.join(file.name for file in files) or 'none'}")
     return files[0]
+
+
+def _check_group_names(groups: dict[str, list[str]]) -> None:
+    """Refuses a misspelling of a missing group, whose hosts Ansible would skip. Other groups are the operator's."""
+    known = {CLIENTS, *GROUPS.values()}
+    for group in sorted(set(groups) - known):
+        if missing := difflib.get_close_matches(group.replace("-", "_"), known - set(groups), cutoff=0.9):
+            raise Refusal(f"unknown group {group}; did you mean {missing[0]}?")
 
 
 def _check_group(group: str, names: list[str]) -> None:

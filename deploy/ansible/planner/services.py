@@ -69,7 +69,7 @@ def _prometheus(cluster: Cluster, host: Host) -> Service:
 
 def _add(service: Service, cluster: Cluster, host: Host, path: str, text: str) -> None:
     if not _replaceable(cluster, host, path):
-        service.warnings.append(f"{path} is your own, and was not changed; merge {path}.nsqraft into it")
+        service.warnings.append(f"{path} is your own, and is not changed; merge {path}.nsqraft into it")
         path += ".nsqraft"
     service.files.append(Wanted(path, _signed(text), mode="0644"))
 

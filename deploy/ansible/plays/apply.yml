@@ -106,8 +106,10 @@
         daemon: nsqadmin
       when: host_plan.daemons.nsqadmin.action != 'none'
 
+    # --limit may exclude a host because it is down.
     - name: Check the cluster
       ansible.builtin.import_tasks: tasks/gate.yml
+      when: ansible_limit is not defined or plan.set_policies
 
     - name: Set the default policies of a new cluster
       ansible.builtin.import_tasks: tasks/planner.yml

@@ -49,13 +49,13 @@ class SettingsTest(unittest.TestCase):
 
 
 class InventoryTest(unittest.TestCase):
-    def parse(self, hosts=("a.test", "b.test", "c.test"), retired=(), **variables):
+    def parse(self, hosts=("a.test", "b.test", "c.test"), retired=(), clients="nsq_clients", **variables):
         state = {"supported": True, "architecture": "amd64", "packages": {}, "build": "", "has_playbook": False, "users": ["root"], "files": {}, "units": {}}
         variables = {"nsqraft_" + name: value for name, value in ({"package": "1.deb", "runs": []} | variables).items()}
         with tempfile.TemporaryDirectory() as directory:
             for name in ("1.deb", "2.deb"):
                 Path(directory, name).touch()
-            groups = {"nsq_members": hosts, "nsq_nsqds": hosts, "nsq_clients": hosts[:1]}
+            groups = {"nsq_members": hosts, "nsq_nsqds": hosts, clients: hosts[:1], "nsq_eu": hosts}
             request = {"directory": directory, "groups": groups, "hosts": [{"name": h, "state": state, "variables": variables} for h in hosts]}
             return inventory.parse(request, set(retired))
 
@@ -67,6 +67,9 @@ class InventoryTest(unittest.TestCase):
         for given, message in [
             ({"hosts": ["a.test", "b.test", "lookup1"]}, "not a fully qualified"),
             ({"retired": ["c.test"]}, "has 2 hosts"),
+            ({"clients": "nsq_client"}, "did you mean nsq_clients"),
+            ({"clients": "nsq-clients"}, "did you mean nsq_clients"),
+            ({"timeout": 600}, "duration with a unit"),
             ({"package": None}, "set nsqraft_package"),
             ({"package": "*.deb"}, "matches 1.deb, 2.deb"),
             ({"package": "3.deb"}, "matches none"),
