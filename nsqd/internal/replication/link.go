@@ -191,7 +191,7 @@ func (l *Link) Tick() {
 		// A member may have failed with the holder. This read finds a working one before the link times out.
 		l.suspected, l.p.refreshed = l.waiting, time.Time{}
 		signal(l.p.wakeConfig)
-	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil):
+	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil || l.p.hasStalled(now)):
 		l.send(requestRecords, nil)
 	}
 	if l.reverificationDue() {

@@ -13,8 +13,8 @@ import (
 
 const (
 	// minHangTime is the least stall after which a primary gives way. Its replica has reported a shared
-	// stall by then.
-	minHangTime = datadir.HangTime + heartbeatInterval + time.Second/2
+	// stall by then: an idle nsqd uses its disk every second, and a stalled primary sends a heartbeat at each Tick.
+	minHangTime = datadir.HangTime + 1500*time.Millisecond
 	// minSharedStall is the primary's own stall from which it shares that of its replica.
 	minSharedStall = time.Second
 	// sharedStallGrace is how long a stall counts after it was last seen, because one disk recovers first.
@@ -58,7 +58,7 @@ func (l *Link) holderHangs() {
 	p.holderHung = now
 
 	switch {
-	case l == p.main && now.Sub(p.stalled) < sharedStallGrace:
+	case l == p.main && p.hasStalled(now):
 		p.sharedStall = now
 	case l == p.inSync() && l.position == p.position && now.Sub(p.holderHungSince) < idleHangTime:
 	case l.handOver == nil: // an import has its own timeout
@@ -72,6 +72,9 @@ func (p *Primary) noteStall(s datadir.Stall, now time.Time) {
 		p.stalled = now
 	}
 }
+
+// hasStalled reports whether this nsqd's disk has stalled within sharedStallGrace. mu is held.
+func (p *Primary) hasStalled(now time.Time) bool { return now.Sub(p.stalled) < sharedStallGrace }
 
 // hangsTooLong reports whether the primary must give way because of the stall s. Until then, it delivers what
 // it can read. mu is held.
