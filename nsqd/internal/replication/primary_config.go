@@ -27,6 +27,7 @@ type configState struct {
 	refreshed   time.Time         // when seenEpoch was learned; zero if it must be read again
 	asked       bool              // the registry was asked at least once
 	started     bool              // the record names this process
+	starting    bool              // the proposal that names it is pending
 	stopping    bool
 	cloned      bool // another process has this nsqd's ID
 	unsupported bool
@@ -112,14 +113,19 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 	}
 	p.mu.Lock()
 	proposal := p.nextProposal(self)
+	p.starting = proposal.Kind == replicaset.Start
 	p.mu.Unlock()
 	if proposal.Kind == "" {
 		return false, nil
 	}
+
 	config, err := p.o.Registry.Propose(ctx, proposal)
 	if err == nil {
 		p.learn(config, &proposal, asked)
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.starting = false
 	return true, err
 }
 
@@ -189,6 +195,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	case p.handingOver(), p.left:
 	case p.failure != nil && (p.started || c.FailedOver()):
 	case p.o.Copies < 2 && len(c.Holders()) == 0:
+	case !p.started && p.stopping: // a start would erase the previous process's graceful stop
 	case !p.started:
 		next.Kind, next.TakeoverAfter, next.StoredEpoch, next.StoredHolders = replicaset.Start, p.o.TakeoverAfter, c.Epoch, c.Holders()
 	case p.stopping:
@@ -233,7 +240,7 @@ func (p *Primary) Stop() bool {
 	p.stopping = true
 	p.endSwitchover()
 	signal(p.wakeConfig)
-	return p.config.Stopped || p.left || !p.started || p.registryFails()
+	return p.left || !p.starting && (p.config.Stopped || !p.started || p.registryFails())
 }
 
 // registryFails reports whether the last request to the registry failed. mu is held.

@@ -150,6 +150,24 @@ func TestAutomaticFailoverRequiresALostPrimaryAndAQuorum(t *testing.T) {
 	}
 }
 
+// The process may exit at any time after Stop has returned true.
+func TestStopDuringAStartLeavesAGracefulStopInTheRecord(t *testing.T) {
+	for running := time.Duration(0); running < 400*time.Millisecond; running += 20 * time.Millisecond {
+		s := newScenario(t, 2)
+		s.fill(s.a, 10)
+		s.shutDown(s.a)
+		s.boot(s.a)
+
+		var announced replicaset.Config
+		p := s.a.process
+		s.after(running, func() { p.until(time.Second, p.primary.Stop, func(bool) { announced = s.record(s.a.id) }) })
+		s.advance(3 * time.Second)
+		if last := s.record(s.a.id); !announced.Stopped || last.Epoch != announced.Epoch {
+			t.Errorf("a stop after %v was announced with the record %+v, which then became %+v", running, announced, last)
+		}
+	}
+}
+
 // soon is like until, but stops within a millisecond of the change.
 func (s *scenario) soon(done func() bool) {
 	s.t.Helper()
