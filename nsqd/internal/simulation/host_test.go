@@ -174,7 +174,7 @@ func (p *process) run(clients *rand.Rand) {
 	case err == nil && !rescued && !w.Replicated && !h.is(&h.failedDisk):
 		w.ledger.noteFlushed(h)
 	case errors.Is(err, syscall.EIO):
-		w.ledger.noteFailedFlush(h)
+		h.loseMemory(unflushed)
 	}
 }
 

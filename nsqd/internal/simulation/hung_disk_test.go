@@ -195,8 +195,7 @@ func TestBriefStallOfAllDisksMovesNoCopyOfAnIdlePrimary(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		w.setAllDisks(simdisk.Working)
 		time.Sleep(5 * time.Second)
-		// See "Both disks hang" in docs/reference/replication-details.md.
-		if w.hasFailedOver() || w.SyncEvery == 1 && !slices.Equal(replicas, w.replicaIDs()) {
+		if w.hasFailedOver() || !slices.Equal(replicas, w.replicaIDs()) {
 			return errors.New("availability: the stall caused a failover, or moved a copy")
 		}
 		return nil

@@ -30,7 +30,6 @@ const (
 	repeated     limit = "repeated by a fault"
 	inFlight     limit = "in flight at a shutdown"
 	lostDeadline limit = "deadline not stored"
-	salvaged     limit = "written without its deadline"
 	recentChange limit = "changed just before a crash"
 	uncommitted  limit = "not committed by the file system"
 	outdatedCopy limit = "changed while the replica was not in sync"
@@ -56,7 +55,6 @@ var documented = map[limit]string{
 	repeated:     "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
 	inFlight:     "A graceful restart repeats only the messages that were in flight",
 	lostDeadline: "A power failure can end that delay early",
-	salvaged:     "So can a shutdown on a failing disk, for a message in memory",
 	recentChange: "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
 	uncommitted:  "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
 	outdatedCopy: "A failover also undoes the changes since replication was last in sync",
@@ -143,16 +141,6 @@ func (h *host) loseMemory(why limit) {
 		}
 		return m.origin == h
 	})
-}
-
-// noteFailedFlush records a shutdown on a failing disk. See unflushed and salvaged.
-func (l *ledger) noteFailedFlush(h *host) {
-	h.loseMemory(unflushed)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, m := range l.messages {
-		m.mayBeEarly = m.mayBeEarly || m.origin == h && h.volatile() && !m.durable
-	}
 }
 
 // beginDataLoss permits a fault that destroys data on the host's disk, unless the last one is not repaired yet.
