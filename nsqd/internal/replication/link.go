@@ -108,11 +108,14 @@ func (l *Link) Next() []byte {
 	return data
 }
 
-// Progress records that the holder is still at work on its next response.
+// Progress records that the holder is still at work on its next response. Unless the holder syncs each
+// message, a publish waits for its disk no longer than responseTimeout, even behind a heartbeat.
 func (l *Link) Progress() {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
-	l.waiting = l.p.o.Now()
+	if l.out.groupCommit || !l.out.heartbeatDelaysMessages() {
+		l.waiting = l.p.o.Now()
+	}
 }
 
 // Receive handles a response, and takes ownership of it.

@@ -178,6 +178,11 @@ func (o *outbox) answered(number uint64) *request {
 	return req
 }
 
+// heartbeatDelaysMessages reports whether messages wait behind an unanswered heartbeat.
+func (o *outbox) heartbeatDelaysMessages() bool {
+	return o.bodies > 0 && len(o.sent) > 0 && o.sent[0].kind == requestRecords && o.sent[0].size == commandHeader+requestHeader
+}
+
 func (o *outbox) recycle(req *request) {
 	if cap(req.data) <= 2*requestSize {
 		o.spare = req.data

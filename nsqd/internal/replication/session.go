@@ -215,7 +215,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 		response[8] |= flagPending | flagProvisional
 		return response, nil
 	}
-	if kind != requestRecords || s.r.o.SyncWrites {
+	if kind != requestRecords || s.r.o.SyncWrites || len(payload) == 0 { // a heartbeat can wait for StepDisk's I/O
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
 	}
 
