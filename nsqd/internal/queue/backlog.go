@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -639,19 +638,4 @@ func (b *backlog) close(messages []chunk) error {
 		b.store.mark.Reset(b.recovered.remaining())
 	}
 	return errors.Join(lost, err)
-}
-
-// salvage is the last attempt to write memory-only messages. If they do not all fit, it writes as
-// many as possible, without their deadlines. The error reports the number lost. mu is not held.
-func (b *backlog) salvage(batch []chunk) error {
-	left, _ := b.write(batch) // a lasting error recurs below
-	for i, p := range left {
-		if p.single != nil {
-			p.single.notBefore = 0
-		}
-		if _, err := b.write(left[i : i+1]); err != nil {
-			return fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", countOf(left[i:]), err)
-		}
-	}
-	return nil
 }

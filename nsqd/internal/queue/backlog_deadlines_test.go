@@ -8,8 +8,11 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
+	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -142,4 +145,42 @@ func TestCrashThatUndoesADeletionKeepsTheDeadline(t *testing.T) {
 			l.T.Errorf("the deadlines take %d bytes after a sync, want 24 for one message", size)
 		}
 	})
+}
+
+func TestShutdownKeepsDeadlinesWhoseFileCannotBeSynced(t *testing.T) {
+	for name, earlier := range map[string]string{"no file": "", "a file with a partial entry": "half"} {
+		t.Run(name, func(t *testing.T) {
+			must := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			fsys := unsyncableFS{datadir.OS, func(path string) bool { return strings.Contains(path, deferral.Suffix) }}
+			env := withBroker(testhook.New(fsys, testkit.Options(t), testkit.Log(t))).env
+			must(env.dir.Prepare(0))
+			if earlier != "" {
+				must(os.WriteFile(env.dir.Path("t:c"+deferral.Suffix), []byte(earlier), 0o600))
+			}
+			s, err := env.openStore("t:c", nil)
+			must(err)
+
+			var b backlog
+			b.init(new(queueMutex), s, 1)
+			checkOnUnlock(b.mu, func() (int, error) { return 0, nil }) // the backlog has no owner
+			deadline := time.Now().Add(time.Hour).UnixNano()
+			if b.close(singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})) == nil {
+				t.Error("the shutdown does not report the failed fsync")
+			}
+
+			s, err = env.openStore("t:c", nil)
+			must(err)
+			defer s.close()
+			read, err := s.next(2)
+			must(err)
+			if len(read) != 1 || read[0].notBefore != deadline {
+				t.Errorf("read %+v, want one message with the deadline %d", read, deadline)
+			}
+		})
+	}
 }

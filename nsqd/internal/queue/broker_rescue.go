@@ -8,6 +8,29 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
+// salvage is the last attempt to write memory-only messages. It writes as many as possible, and omits a deadline
+// only to save a message: on a full disk, or if the deadline cannot be written. The error reports the number lost.
+// mu is not held.
+func (b *backlog) salvage(batch []chunk) error {
+	left, err := b.write(batch) // a lasting error recurs below
+	withDeadlines := hasDeferred(left) && !diskspace.IsFull(err) && b.store.deadlines.ResumeFile() == nil
+
+	for i, p := range left {
+		if withDeadlines {
+			if _, err := b.write(left[i : i+1]); err == nil {
+				continue
+			}
+		}
+		if p.single != nil {
+			p.single.notBefore = 0
+		}
+		if _, err := b.write(left[i : i+1]); err != nil {
+			return fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", countOf(left[i:]), err)
+		}
+	}
+	return nil
+}
+
 // salvageOrRescue is salvage for a queue with a reserve, which takes the messages that do not fit. mu is
 // not held.
 func (b *backlog) salvageOrRescue(batch []chunk) error {

@@ -67,7 +67,7 @@ func (f *file) load(visit func(key uint64, until int64)) error {
 }
 
 // appendable reports whether append may be called while the given number of deadlines exists. The file of an
-// earlier process is never continued, because it may end in a partial entry or a range whose fsync has failed.
+// earlier process requires restart or resume, because it may end in a partial entry or a range whose fsync has failed.
 func (f *file) appendable(deadlines int) bool {
 	return f.handle != nil && f.entries <= 2*deadlines+maxObsolete
 }
@@ -102,6 +102,25 @@ func (f *file) restart(entries []byte) error {
 	}
 	f.handle = handle
 	return f.fs.SyncDir(filepath.Dir(f.path))
+}
+
+// resume makes the present file appendable without an fsync, or creates it. It removes a partial entry.
+func (f *file) resume() error {
+	f.close()
+	handle, err := f.fs.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+
+	info, err := handle.Stat()
+	if err == nil {
+		err = handle.Truncate(info.Size() - info.Size()%int64(EntrySize))
+	}
+	if err != nil {
+		return errors.Join(err, handle.Close())
+	}
+	f.handle, f.entries = handle, 0 // the earlier entries must not cause a rewrite
+	return nil
 }
 
 // replace closes the file and durably replaces its content, or removes it if there are no entries.

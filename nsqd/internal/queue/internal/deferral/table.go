@@ -11,7 +11,7 @@ import (
 )
 
 // A Table holds the deadlines of one disk queue. It is safe for concurrent use. Only Append, Empty, Flush,
-// CheckFile and Close do I/O or wait for it.
+// ResumeFile, CheckFile and Close do I/O or wait for it.
 type Table struct {
 	spend Spender // read-only
 

@@ -140,6 +140,40 @@ func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	check(t, table.Close(nil))
 }
 
+// fullFS has no space for a new file.
+type fullFS struct{ datadir.FS }
+
+func (f fullFS) OpenFile(path string, flag int) (datadir.File, error) {
+	if flag&os.O_EXCL != 0 {
+		return nil, syscall.ENOSPC
+	}
+	return f.FS.OpenFile(path, flag)
+}
+
+func TestCloseOnAFullDiskKeepsADeadlineUntilItsFinishIsStored(t *testing.T) {
+	for name, c := range map[string]struct {
+		sync func(*Table)
+		want int64
+	}{
+		"no sync":       {func(*Table) {}, future},
+		"a failed sync": {func(table *Table) { table.BeginSync() }, future},
+		"a sync":        {func(table *Table) { table.BeginSync()() }, 0},
+	} {
+		path, id := filepath.Join(t.TempDir(), "t"+Suffix), idset.ID(1)
+		table := open(t, path)
+		check(t, table.Append([]Deadline{{id, future}}, succeed))
+		table.Read(id)
+		table.Release(id)
+		c.sync(table)
+
+		table.file.fs = fullFS{datadir.OS}
+		check(t, table.Close(nil))
+		if got := open(t, path).Of(id); got != c.want {
+			t.Errorf("after %s, the stored deadline is %d, want %d", name, got, c.want)
+		}
+	}
+}
+
 // Any file can be read, and is written back with the same deadlines.
 func FuzzDeadlines(f *testing.F) {
 	entry := appendEntry(nil, protocol.MessageID([]byte("0123456789abcdef")), 1<<60)

@@ -87,6 +87,14 @@ func (t *Table) write(entries []byte) error {
 	})
 }
 
+// ResumeFile lets Append continue the present file instead of rewriting it, which requires an fsync. It is the
+// last resort of a shutdown on a failing disk, because those deadlines may reach only the page cache.
+func (t *Table) ResumeFile() error {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	return t.file.resume()
+}
+
 // BeginSync precedes a sync of the queue's finishes. A crash can undo a finish until then, so the file keeps the
 // deadline of such a record. The caller calls durable if the sync has succeeded, before the next BeginSync.
 func (t *Table) BeginSync() (durable func()) {
@@ -176,6 +184,7 @@ func (t *Table) Close(final []Deadline) error {
 	defer t.writing.Unlock()
 	t.mu.Lock()
 	t.unsaved = nil
+	mayReturn := len(t.syncing)+len(t.ended) > 0 // see BeginSync
 	t.mu.Unlock()
 
 	entries, latest := t.encode()
@@ -183,12 +192,12 @@ func (t *Table) Close(final []Deadline) error {
 		return t.spend(int64(len(entries)), func() error { return t.file.replace(entries) })
 	}
 
-	// Past deadlines affect only the reported delay, so a full disk may lose them.
-	err := t.file.replace(entries)
-	if err != nil {
-		err = t.file.replace(nil)
+	// Past deadlines affect only the reported delay, so a full disk may lose them. The old file stays if the next
+	// start may find records whose finishes were not stored.
+	if t.file.replace(entries) == nil || mayReturn {
+		return nil
 	}
-	return err
+	return t.file.replace(nil)
 }
 
 // CheckFile returns an error if the file cannot be found. It exists throughout a recount.
