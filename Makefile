@@ -156,7 +156,7 @@ playbook-check: ## run ansible-lint on the playbook, and the unit tests of its p
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
-	$(call interop-tests,-skip '^TestSurface$$' -race-ours)
+	$(call interop-tests,-timeout 25m -skip '^TestSurface$$' -race-ours)
 
 bench: ## compare four workloads with upstream NSQ, with results in artefacts/ (ten minutes; BENCH=-help)
 	go run -C interop ./bench $(BENCH)
