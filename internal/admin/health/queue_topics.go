@@ -63,6 +63,10 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		onlyCopies := len(on.Stats.Channels) > 0 && !on.Stats.HasOrdinaryChannel()
 		return on.Node, on.Stats.Depth, !onlyCopies && on.Node.DiskFreeBytes >= 0 && on.Node.DiskFreeBytes < fanOutBytes
 	})
+	// No consumer can reach the messages of an unresponsive nsqd, which has its own problem.
+	_, reachable := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
+		return on.Node, on.Stats.Depth, true
+	})
 	switch {
 	case t.Paused && l.view.At.Sub(paused) > longPause:
 		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
@@ -78,10 +82,10 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		l.add(p)
 	case holdsDeadLetters && (full == nil || len(t.Receivers()) == 0):
 		l.add(deadLetters)
-	case len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused:
+	case len(t.Receivers()) == 0 && reachable > 0 && !t.Paused:
 		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
-		p.Why, p.Do = queuedSentence(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
+		p.Why, p.Do = queuedSentence(reachable)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
 		if full != nil {
 			p.Why += fullDisksSentence(full)
 			p.Do = "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel."
