@@ -58,6 +58,7 @@ func (r *reads) endTerm(term uint64) {
 // recordRenewal records the leader's response to a renewal that was sent at asked. applied is the
 // leader's applied index, and age is its leadershipAge.
 func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration) {
+	r.fresh.recordLeader(r.quorum.raft.CurrentTerm(), asked)
 	r.fresh.recordProbe(asked.Add(-age), applied, r.confirmedIndex())
 	r.renewals.Add(1)
 }
@@ -167,11 +168,14 @@ type freshnessClock struct {
 	mu        sync.Mutex
 	confirmed time.Time    // the registry is complete up to this time
 	probes    []freshProbe // probes whose index is not reached yet, oldest first
+	term      uint64       // of the leader that last answered a renewal
+	answered  time.Time    // when that renewal was sent
 }
 
 type freshProbe struct {
-	at    time.Time
-	index uint64
+	at         time.Time
+	index      uint64
+	leaderless time.Duration // the time since at that passed between two leaders
 }
 
 // maxProbes limits the probes stored while the registry lags. The oldest are kept, because it
@@ -184,8 +188,20 @@ func (c *freshnessClock) recordProbe(at time.Time, index, have uint64) {
 	defer c.mu.Unlock()
 	c.settleLocked(have) // without readers, nothing else removes probes
 	if len(c.probes) < maxProbes {
-		c.probes = append(c.probes, freshProbe{at, index})
+		c.probes = append(c.probes, freshProbe{at: at, index: index})
 	}
+}
+
+// recordLeader records that the leader of term answered a renewal that was sent at asked.
+func (c *freshnessClock) recordLeader(term uint64, asked time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term != c.term {
+		for i := range c.probes {
+			c.probes[i].leaderless += asked.Sub(c.answered)
+		}
+	}
+	c.term, c.answered = term, asked
 }
 
 // upTo returns the time up to which a registry at index is complete, or zero if that is unknown.
@@ -196,25 +212,33 @@ func (c *freshnessClock) upTo(index uint64) time.Time {
 	return c.confirmed
 }
 
-// behindSince returns the time of the oldest probe that a copy at index has not reached, or zero.
-func (c *freshnessClock) behindSince(index uint64) time.Time {
+// lag returns the age of the oldest probe that a registry at index has not reached, or 0. term is
+// the member's current term. The time between two leaders does not count: a follower cannot
+// apply the last entries of a dead leader until the next leader has committed them.
+func (c *freshnessClock) lag(index, term uint64) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.settleLocked(index)
 	if len(c.probes) == 0 {
-		return time.Time{}
+		return 0
 	}
-	return c.probes[0].at
+
+	until := time.Now()
+	if term != c.term {
+		until = c.answered
+	}
+	return until.Sub(c.probes[0].at) - c.probes[0].leaderless
 }
 
 // maxLag is how long a follower may take to apply the entries that its leader has reported.
 const maxLag = 2 * time.Second
 
-// Lagging reports whether this member has a leader and is known to lack entries that the leader
-// applied more than two seconds ago, for example because its disk is full.
-func (m *Member) Lagging() bool {
-	since := m.reads.fresh.behindSince(m.reads.confirmedIndex())
-	return !since.IsZero() && time.Since(since) > maxLag && m.Freshness().LeaderKnown
+// Lagging reports whether this member has a leader and has lacked committed entries for more than
+// two seconds, for example because its disk is full. The duration of an election does not count.
+func (m *Member) Lagging() bool { return m.reads.lagging() }
+
+func (r *reads) lagging() bool {
+	return r.fresh.lag(r.confirmedIndex(), r.quorum.raft.CurrentTerm()) > maxLag && r.freshness().LeaderKnown
 }
 
 // settleLocked removes the probes that a registry at index has reached, and advances confirmed.

@@ -85,6 +85,42 @@ func TestFreshnessIsTheNewestProbeWhoseIndexIsApplied(t *testing.T) {
 	}
 }
 
+func TestElectionsDoNotCountAsLag(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		before, after int // renewals that the old and the new leader answer
+		want          bool
+	}{
+		{"the new leader has not answered", 1, 0, false},
+		{"the new leader has just answered", 1, 1, false},
+		{"behind the new leader for 3 s", 1, 30, true},
+		{"behind each leader for 1.5 s", 15, 15, true},
+		{"behind the old leader for 3 s", 30, 0, true},
+		{"the list of probes is full", 2 * maxProbes, 1, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeRaft()
+			f.state, f.leader = 0, "n2/b"
+			r := f.reads()
+			fallBehind := func(renewals int) {
+				for range renewals {
+					r.recordRenewal(time.Now(), 42, 0)
+					time.Sleep(renewEvery)
+				}
+			}
+
+			fallBehind(tt.before)
+			time.Sleep(2 * maxLag)
+			f.term, f.leader = f.term+1, "n3/c"
+			fallBehind(tt.after)
+
+			if got := r.lagging(); got != tt.want {
+				t.Errorf("%s: lagging is %t, want %t", tt.name, got, tt.want)
+			}
+		})
+	}
+}
+
 func TestDepartedMemberIsNeverReady(t *testing.T) {
 	f := newFakeRaft()
 	r := f.reads()
