@@ -3,7 +3,7 @@
 // met.
 //
 //	make bench                                  the workloads: about ten minutes on two cores
-//	go run -C interop ./bench -rows=all         all groups: more than an hour
+//	go run -C interop ./bench -rows=all         all groups: about an hour
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -rows=production  the production cluster and its peers, as root
 //	go run -C interop ./bench -list             the groups
