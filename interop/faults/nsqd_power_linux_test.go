@@ -4,13 +4,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
@@ -113,7 +111,7 @@ func checkForcedShutdowns(t *testing.T, profile shipped.Profile, newVolume func(
 		}
 		for i, topic := range topics {
 			for _, channel := range channels {
-				wantWholeBacklog(t, d, topic, channel, acked[i])
+				wantWholeBacklog(t, topic, channel, acked[i], d)
 			}
 		}
 		harness.NoBadFiles(t, v.Dir)
@@ -151,24 +149,11 @@ func cutPowerUnderLoad(t *testing.T, v *harness.Volume, d *harness.NSQD, topics 
 }
 
 // wantWholeBacklog consumes a channel, which must have all acknowledged bodies and no torn one.
-func wantWholeBacklog(t *testing.T, d *harness.NSQD, topic, channel string, acked []string) {
-	got := make(map[string]int)
-	harness.Eventually(t, time.Minute, "the channel is drained", func() error {
-		n, err := harness.Backlog(d, topic, channel)
-		if err != nil || n == 0 {
-			return err
-		}
-		maps.Copy(got, harness.Consume(t, d.TCP, topic, channel, n, 5*time.Second))
-		return fmt.Errorf("%d messages were left", n)
-	})
-	for body := range got {
+func wantWholeBacklog(t testing.TB, topic, channel string, acked []string, nsqds ...*harness.NSQD) {
+	t.Helper()
+	for body := range harness.Drain(t, topic, channel, acked, nsqds...) {
 		if !isIntact(body) {
 			t.Fatalf("%s/%s delivered a torn body of %d bytes: %.40q", topic, channel, len(body), body)
-		}
-	}
-	for _, body := range acked {
-		if got[body] == 0 {
-			t.Fatalf("%s/%s lost %.20q", topic, channel, body)
 		}
 	}
 }
@@ -203,12 +188,12 @@ func TestConsumersDrainAFullDiskAfterAPowerFailure(t *testing.T) {
 				harness.Eventually(t, harness.ReadyTimeout, "nsqd serves clients", func() error { return harness.Get(d.HTTP, "/info", new(struct{})) })
 			}
 			restart(true)
-			wantWholeBacklog(t, d, "t", "a", acked)
+			wantWholeBacklog(t, "t", "a", acked, d)
 			free()
 			acked = append(acked, checkedBody(1, 0, 0, 100))
 			d.Publish("t", acked[len(acked)-1])
 			restart(false)
-			wantWholeBacklog(t, d, "t", "b", acked)
+			wantWholeBacklog(t, "t", "b", acked, d)
 		})
 	}
 }

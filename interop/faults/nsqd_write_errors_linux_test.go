@@ -1,12 +1,8 @@
 package faults
 
 import (
-	"fmt"
-	"maps"
-	"slices"
 	"syscall"
 	"testing"
-	"time"
 
 	"nsqraft/internal/testing/nsqtest/thinpool"
 	"nsqraft/internal/testing/shipped"
@@ -108,23 +104,11 @@ func (h *thinHost) reboot() {
 
 // wantDelivered consumes a channel on all nsqds, because a failing disk can cause a failover.
 func (h *thinHost) wantDelivered(channel string) {
-	got := make(map[string]int)
-	h.site.await("channel "+channel+" delivers all messages", func() error {
-		for _, b := range h.site.brokers {
-			if n, _ := harness.Backlog(b.NSQD, "t", channel); n > 0 { // a replica may not have the channel
-				maps.Copy(got, harness.Consume(h.T, b.TCP, "t", channel, n, 5*time.Second))
-			}
-		}
-		if lost := slices.DeleteFunc(slices.Clone(h.acked), func(body string) bool { return got[body] > 0 }); len(lost) > 0 {
-			return fmt.Errorf("%d of %d are missing", len(lost), len(h.acked))
-		}
-		return nil
-	})
-	for body := range got {
-		if !isIntact(body) {
-			h.T.Errorf("channel %s delivered a torn body of %d bytes: %.40q", channel, len(body), body)
-		}
+	var nsqds []*harness.NSQD
+	for _, b := range h.site.brokers {
+		nsqds = append(nsqds, b.NSQD)
 	}
+	wantWholeBacklog(h.T, "t", channel, h.acked, nsqds...)
 }
 
 func checkWriteErrors(t *testing.T, profile shipped.Profile, newVolume func(testing.TB) *thinpool.Volume) {

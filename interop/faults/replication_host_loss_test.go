@@ -3,11 +3,11 @@ package faults
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -37,28 +37,6 @@ func startReplicatedNSQD(t testing.TB, c *harness.Cluster) *replicatedNSQD {
 		harness.MustSend(t, "POST", n.http, target, "")
 	}
 	return n
-}
-
-// left returns the number of queued and deferred messages in a channel of topic t.
-func (n *replicatedNSQD) left(channel string) (messages int) {
-	n.T.Helper()
-	var stats struct {
-		Topics []struct {
-			Channels []struct {
-				Depth    int `json:"depth"`
-				Deferred int `json:"deferred_count"`
-			}
-		}
-	}
-	if err := harness.Get(n.http, "/stats?format=json&topic=t&channel="+channel, &stats); err != nil {
-		n.T.Fatal(err)
-	}
-	for _, t := range stats.Topics {
-		for _, c := range t.Channels {
-			messages += c.Depth + c.Deferred
-		}
-	}
-	return messages
 }
 
 func dialable(addr string) bool {
@@ -144,32 +122,23 @@ func TestRepeatedHostLossLosesNoAcknowledgedMessage(t *testing.T) {
 		n.MustStop() // also ends its clients; the backlog is written to disk
 	}
 	clients.Wait()
+	var nsqds []*harness.NSQD
 	for _, n := range all {
 		n.MustStart()
 		harness.AwaitPing(t, n.Process, n.http)
+		nsqds = append(nsqds, &harness.NSQD{Process: n.Process, TCP: n.tcp, HTTP: n.http})
 	}
-	left := map[string]map[string]int{"read": {}, "kept": {}}
-	for _, n := range all {
-		for channel, bodies := range left {
-			for body, times := range harness.Consume(t, n.tcp, "t", channel, n.left(channel), 20*time.Second) {
-				bodies[body] += times
-			}
-		}
-	}
-	twice, lost := 0, map[string][]string{}
-	for body := range published.Bodies {
-		if left["kept"][body] == 0 {
-			lost["kept"] = append(lost["kept"], body)
-		}
-		if left["kept"][body] > 1 {
+
+	acked := slices.Collect(maps.Keys(published.Bodies))
+	unread := slices.DeleteFunc(slices.Clone(acked), func(body string) bool { return read.Bodies[body] })
+	harness.Drain(t, "t", "read", unread, nsqds...)
+	kept := harness.Drain(t, "t", "kept", acked, nsqds...)
+
+	twice := 0
+	for _, body := range acked {
+		if kept[body] > 1 {
 			twice++
 		}
-		if left["read"][body] == 0 && !read.Bodies[body] {
-			lost["read"] = append(lost["read"], body)
-		}
 	}
-	t.Logf("%d hosts lost; %d messages acknowledged, %.2f %% of them delivered twice", *losses, len(published.Bodies), 100*float64(twice)/float64(len(published.Bodies)))
-	for channel, bodies := range lost {
-		t.Errorf("channel %s has lost %d messages, such as %s", channel, len(bodies), strings.Join(bodies[:min(3, len(bodies))], ", "))
-	}
+	t.Logf("%d hosts lost; %d messages acknowledged, %.2f %% of them delivered twice", *losses, len(acked), 100*float64(twice)/float64(len(acked)))
 }

@@ -103,9 +103,28 @@ func (c *V2Client) Do(command string) error {
 	return err
 }
 
+// subscribe returns a connection that is ready for 100 messages of a channel. It is closed when the test
+// ends at the latest.
+func subscribe(t testing.TB, addr, topic, channel string) *V2Client {
+	t.Helper()
+	c, err := DialV2(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	if err := c.Do("SUB " + topic + " " + channel + "\n"); err != nil {
+		t.Fatalf("SUB %s %s: %v", topic, channel, err)
+	}
+	if _, err := io.WriteString(c, "RDY 100\n"); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
 // Consume subscribes to a channel and finishes messages until it has received n distinct bodies, or
 // until no message arrives for the duration idleTimeout. It returns the number of deliveries of each
-// body. Receiving fewer than n does not fail the test.
+// body. Receiving fewer than n does not fail the test. Further deliveries stay in flight, so use
+// Drain to empty a channel whose exact number of messages is unknown.
 func Consume(t testing.TB, addr, topic, channel string, n int, idleTimeout time.Duration) map[string]int {
 	t.Helper()
 	got := make(map[string]int)
@@ -118,17 +137,8 @@ func Consume(t testing.TB, addr, topic, channel string, n int, idleTimeout time.
 // ConsumeAttempts is like Consume, but returns the attempts counter of every delivery of each body.
 func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, idleTimeout time.Duration) map[string][]int {
 	t.Helper()
-	c, err := DialV2(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := subscribe(t, addr, topic, channel)
 	defer c.Close()
-	if err := c.Do("SUB " + topic + " " + channel + "\n"); err != nil {
-		t.Fatalf("SUB %s %s: %v", topic, channel, err)
-	}
-	if _, err := io.WriteString(c, "RDY 100\n"); err != nil {
-		t.Fatal(err)
-	}
 	got := make(map[string][]int)
 	for len(got) < n {
 		f, err := c.Next(idleTimeout)
