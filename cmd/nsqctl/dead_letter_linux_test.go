@@ -3,14 +3,12 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"fmt"
 	"io"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
-	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
@@ -101,14 +99,7 @@ func TestDeadLetterPromptNamesAnAbsentNSQD(t *testing.T) {
 	b.Publish("dead", "m2")
 	l.AwaitProducers("dead", 2)
 	b.Close()
-	nsqtest.Poll{Timeout: waitTimeout, Interval: 100 * time.Millisecond}.NoError(t, func() error {
-		var out bytes.Buffer
-		run(t.Context(), []string{"status", "-o", "json", "--lookupd-http-address=" + l.HTTP}, strings.NewReader(""), &out, &out, noEnvironment)
-		if !strings.Contains(out.String(), "nsqd-gone") {
-			return fmt.Errorf("the absence is not recorded yet: %s", &out)
-		}
-		return nil
-	})
+	l.AwaitAbsent(b.HTTP)
 	code, text := confirmAfter(t, l.HTTP, "dead-letter delete dead --all", func() {})
 	prompt, _, _ := strings.Cut(text, "?")
 	if want := b.HTTP + " are not counted"; code != exitPartial || !strings.Contains(prompt, want) {

@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
 )
@@ -72,20 +74,37 @@ func awaitHealthy(t testing.TB, members []*Member) {
 	}
 }
 
+// AwaitAbsent waits until m reports the nsqd with that HTTP address as absent. That happens about a second
+// after the nsqd has left the lookups, unless it has sent BYE.
+func (m *Member) AwaitAbsent(nsqd string) {
+	m.t.Helper()
+	nsqtest.Poll{Timeout: patience, Interval: 20 * time.Millisecond}.NoError(m.t, func() error {
+		status, err := m.status()
+		if err == nil && !slices.ContainsFunc(status.Absent, func(a cluster.Absence) bool { return a.NSQD == nsqd }) {
+			err = fmt.Errorf("%s does not report nsqd %s as absent", m.ID, nsqd)
+		}
+		return err
+	})
+}
+
+// status returns m's response to GET /cluster.
+func (m *Member) status() (status cluster.Status, err error) {
+	resp, err := http.Get("http://" + m.HTTP + "/cluster")
+	if err != nil {
+		return status, err
+	}
+	defer resp.Body.Close()
+	err = json.NewDecoder(resp.Body).Decode(&status)
+	return status, err
+}
+
 // healthyMembers returns the number of members that m reports as healthy.
 func (m *Member) healthyMembers() (healthy int) {
-	resp, err := http.Get("http://" + m.HTTP + "/cluster")
+	status, err := m.status()
 	if err != nil {
 		return 0
 	}
-	defer resp.Body.Close()
-	var answer struct {
-		Members []struct{ Healthy bool }
-	}
-	if json.NewDecoder(resp.Body).Decode(&answer) != nil {
-		return 0
-	}
-	for _, member := range answer.Members {
+	for _, member := range status.Members {
 		if member.Healthy {
 			healthy++
 		}
