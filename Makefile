@@ -105,13 +105,13 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 	go test $(TESTFLAGS) -count=1 -timeout 15m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
 
 # -count=1: the test cache does not notice that a started binary has changed. The tests mostly
-# wait, so six run at once; with more, members lose elections. The timing tests run alone, even
-# if the others have failed. The argument holds further test flags.
+# wait, so six run at once; with more, members lose elections. The packages with production
+# timeouts run alone, even if the others have failed. The argument holds further test flags.
 INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
 define interop-tests
 status=0; \
-$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./outage ./internal/harness $(1) || status=1; \
-$(INTEROP) ./timing $(1) || status=1; \
+$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
+$(INTEROP) -p 1 ./outage ./timing $(1) || status=1; \
 exit $$status
 endef
 
