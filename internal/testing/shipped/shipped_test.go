@@ -21,7 +21,7 @@ func read(t *testing.T, profile Profile) Settings {
 func TestProfilesHaveTheDocumentedDurability(t *testing.T) {
 	for profile, want := range map[Profile]string{
 		Packaged:   "[--sync-every=1]",
-		Production: "[--sync-every=1 --copies=2 --copies-required=2 --takeover-after=5s --takeover-after-stop=5s]",
+		Production: "[--sync-every=1 --copies=2 --copies-required=2 --takeover-after=5s --takeover-after-stop=10m]",
 	} {
 		if got := fmt.Sprint(read(t, profile).NSQD.Portable()); got != want {
 			t.Errorf("%s: got %s, want %s", profile, got, want)
