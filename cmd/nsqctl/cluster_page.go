@@ -184,7 +184,8 @@ func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clust
 }
 
 // statusColumns returns the table columns of cluster status.
-func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
+func statusColumns(c *clusterinfo.Cluster) []render.Column[*clusterinfo.Member] {
+	leader, offsets := c.Leader, health.ClockOffsets(c)
 	index := func(f func(m *clusterinfo.Member) uint64) func(*clusterinfo.Member) render.Cell {
 		return func(m *clusterinfo.Member) render.Cell {
 			if m.Role == "unreachable" {
@@ -217,7 +218,13 @@ func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
 			return format.CompactDuration(time.Duration(m.LastContactMS) * time.Millisecond)
 		})},
 		{Name: "RTT", Cell: ofFollower(leader, func(m member) string { return format.CompactMillis(m.RoundTripMS) })},
-		{Name: "SKEW", Wide: true, Cell: ofFollower(leader, func(m member) string { return fmt.Sprintf("%dms", m.ClockSkewMS) })},
+		{Name: "SKEW", Wide: true, Cell: words(func(m member) string {
+			offset, ok := offsets[m.ID]
+			if !ok {
+				return ""
+			}
+			return fmt.Sprintf("%dms", offset.Milliseconds())
+		})},
 		{Name: "SNAPSHOT", Cell: words(func(m member) string {
 			if m.SnapshotIndex == 0 {
 				return ""
@@ -260,7 +267,7 @@ func clusterPage(c *clusterinfo.Cluster) *render.Page {
 	mood, verdict := clusterSummary(c)
 	pg := &render.Page{Value: c, Rows: c.Members, Text: func(t *render.Writer) {
 		t.Line(mood, "%s", strings.TrimSpace(verdict))
-		render.Table(t, statusColumns(c.Leader), c.Members)
+		render.Table(t, statusColumns(c), c.Members)
 	}}
 	if mood == render.Warning || mood == render.Bad {
 		// The summary already describes the problem, so only set the exit code.

@@ -112,6 +112,7 @@ func (l *evaluation) members() {
 	for _, m := range c.Members {
 		l.member(c, m, slices.ContainsFunc(links, touches(m.ID)))
 	}
+	l.clocks(c)
 	l.elections(c)
 }
 
@@ -271,7 +272,7 @@ func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink)
 	return down, apart, waiting
 }
 
-// member checks the replication state, disk and clock of one member. linkBroken is true if the member is an
+// member checks the replication state and the disk of one member. linkBroken is true if the member is an
 // end of a broken link.
 func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
 	st := MemberState(m)
@@ -296,12 +297,6 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
 			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
-	}
-	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > maxSkew {
-		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: m.ID,
-			What: fmt.Sprintf("The clock of member %s is wrong.", m.ID),
-			Why:  fmt.Sprintf("It is off by %s. This does not affect the cluster, but makes logs of different hosts hard to compare.", format.Span(skew.Abs())),
-			Do:   "Synchronize the clocks with NTP."})
 	}
 	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
 }

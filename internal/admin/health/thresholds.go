@@ -30,8 +30,8 @@ const (
 	linkGrace = 5 * time.Second
 	// ListingGrace is how long an nsqd may take to register a new topic. It allows for an election.
 	ListingGrace = 3 * time.Second
-	// maxSkew is the clock difference that makes the logs of two hosts misleading to compare. The
-	// cluster itself does not depend on clocks.
+	// maxSkew is the clock difference that makes the logs of two hosts misleading to compare.
+	// Elections and lookups do not depend on the wall clock.
 	maxSkew = time.Second
 	// DateSkew replaces maxSkew when the skew is measured from the HTTP Date header, which has a
 	// resolution of one second.
