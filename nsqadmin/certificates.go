@@ -63,7 +63,10 @@ func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls
 // loadDaemonCAs reads the CA file that verifies the daemons. If file is empty, the system's CAs apply.
 func loadDaemonCAs(file string) (*tlsconfig.Reloader, error) {
 	// The error has upstream's text.
-	return tlsconfig.NewReloader(tlsconfig.Options{CA: file, CAError: "failed to read TLS root CA file " + strings.ReplaceAll(file, "%", "%%") + " - %w"})
+	return tlsconfig.NewReloader(tlsconfig.Options{
+		CA:      file,
+		CAError: "failed to read TLS root CA file " + strings.ReplaceAll(file, "%", "%%") + " - %w",
+	})
 }
 
 // clientTLS returns the TLS configuration for connections to daemons, with the most recently loaded CAs.

@@ -58,6 +58,7 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	if err := c.mayConfigure(r); err != nil {
 		return nil, err
 	}
+
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxConfigValue+1))
 	if err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
@@ -65,6 +66,7 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	if len(body) == 0 || len(body) > maxConfigValue {
 		return nil, errValueTooBig
 	}
+
 	switch chi.URLParam(r, "opt") {
 	case "nsqlookupd_http_addresses":
 		if err := c.setLookupds(body); err != nil {
@@ -79,6 +81,7 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	default:
 		return nil, errInvalidOption
 	}
+
 	return c.getConfig(r)
 }
 
@@ -114,7 +117,8 @@ func (c *configAPI) mayConfigure(r *http.Request) error {
 		return errInvalidRemote
 	}
 	if !networks.Contains(remote.Addr()) {
-		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", c.opts.AllowConfigFromCIDR)
+		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr",
+			"path", r.URL.Path, "remote", r.RemoteAddr, "allowed", c.opts.AllowConfigFromCIDR)
 		return backend.ErrForbidden
 	}
 	return nil

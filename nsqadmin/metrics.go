@@ -108,6 +108,7 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	put := func(desc *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
+
 	view := v.backend.View()
 	var channels, waiting, inFlight, consumers int64
 	for _, t := range view.Topics {
@@ -116,11 +117,13 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 		inFlight += t.InFlight
 		consumers += t.Clients
 	}
+
 	put(topicsGauge, float64(len(view.Topics)))
 	put(channelsGauge, float64(channels))
 	put(depthGauge, float64(waiting))
 	put(inFlightGauge, float64(inFlight))
 	put(consumersGauge, float64(consumers))
+
 	nodes, lookupds := make(map[clusterinfo.State]int), make(map[clusterinfo.State]int)
 	for _, n := range v.backend.Verdict(view).NSQDs {
 		nodes[n.State]++
@@ -128,10 +131,12 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, l := range view.Lookupds {
 		lookupds[l.State]++
 	}
-	for _, state := range []clusterinfo.State{clusterinfo.Up, clusterinfo.Suspect, clusterinfo.Down, clusterinfo.Draining, clusterinfo.Unknown} {
+	states := []clusterinfo.State{clusterinfo.Up, clusterinfo.Suspect, clusterinfo.Down, clusterinfo.Draining, clusterinfo.Unknown}
+	for _, state := range states {
 		put(nodesGauge, float64(nodes[state]), string(state))
 		put(lookupdsGauge, float64(lookupds[state]), string(state))
 	}
+
 	if !view.At.IsZero() {
 		put(viewAgeGauge, time.Since(view.At).Seconds())
 	}

@@ -114,6 +114,7 @@ func (o *Options) validate(w *typed.Warnings) (err error) {
 	if len(o.NSQDHTTPAddresses) != 0 && len(o.LookupdHTTPAddresses) != 0 {
 		return errors.New("use --nsqd-http-address or --lookupd-http-address not both")
 	}
+
 	if o.LookupdHTTPAddresses, err = completeEndpoints("lookupd-http-address", o.LookupdHTTPAddresses); err != nil {
 		return err
 	}
@@ -123,15 +124,18 @@ func (o *Options) validate(w *typed.Warnings) (err error) {
 	if o.HTTPAddress, err = typed.ListenAddress(w, "http-address", o.HTTPAddress); err != nil {
 		return err
 	}
+
 	if o.PollInterval < 100*time.Millisecond {
 		return errors.New("--poll-interval must be at least 100ms")
 	}
 	typed.FitHTTPTimeout(w, "http-client-connect-timeout", &o.ConnectTimeout)
 	typed.FitHTTPTimeout(w, "http-client-request-timeout", &o.RequestTimeout)
+
 	o.BasePath = path.Clean("/" + o.BasePath)
 	if strings.ContainsAny(o.BasePath, "{}*?#%") {
 		return fmt.Errorf("--base-path %s must be a plain path, without any of {}*?#%%", o.BasePath)
 	}
+
 	o.disableUnusableIntegrations(w)
 	return o.validateAccess(w)
 }

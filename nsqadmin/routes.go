@@ -57,6 +57,7 @@ func (rt *router) handler() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	foreign := http.NewCrossOriginProtection()
 	for _, origin := range rt.trustedOrigins {
 		if err := foreign.AddTrustedOrigin(origin); err != nil {
@@ -70,15 +71,18 @@ func (rt *router) handler() (http.Handler, error) {
 		})
 		rt.errors.write(w, r, backend.ErrCrossOrigin)
 	}))
+
 	rt.api.V1(http.MethodGet, rt.base+"/api/access", rt.accessReport)
 	plain := foreign.Handler(rt.authenticated(rt.dispatch()))
 	zipped := gzip(plain)
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if host, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ","); host != "" && rt.auth.IsTrustedProxy(r.RemoteAddr) {
 			r = r.WithContext(r.Context())
 			r.Host = strings.TrimSpace(host)
 		}
+
 		if r.URL.Path == rt.base+"/api/events" { // compression would buffer the events
 			plain.ServeHTTP(w, r)
 			return
@@ -100,12 +104,14 @@ func (rt *router) dispatch() http.Handler {
 		default:
 			ok = false
 		}
+
 		if ok {
 			if rt.authorize(w, r, rt.api.RouteOf(r)) {
 				rt.api.ServeHTTP(w, r)
 			}
 			return
 		}
+
 		if rt.base != "" && r.URL.Path == rt.base+"/" {
 			// A proxy may redirect /nsq to /nsq/, so redirecting back would loop.
 			r = r.WithContext(r.Context())
@@ -146,9 +152,11 @@ func (rt *router) secureAndRecover(next http.Handler) http.Handler {
 				"panic", v, "stack", string(debug.Stack()))
 			rt.errors.write(w, r, errPanic)
 		}()
+
 		header := w.Header()
 		header.Set("Content-Security-Policy", contentPolicy)
 		header.Set("Referrer-Policy", "same-origin")
+
 		if r.URL.RawPath != "" {
 			// chi would match the encoded path, and hand out encoded parameters.
 			decoded := *r.URL
@@ -156,6 +164,7 @@ func (rt *router) secureAndRecover(next http.Handler) http.Handler {
 			r = r.WithContext(r.Context())
 			r.URL = &decoded
 		}
+
 		next.ServeHTTP(w, r)
 	})
 }

@@ -87,15 +87,20 @@ func New(opts *Options, log hclog.Logger) *Server {
 // Open reads the configured files, binds the port, and starts serving and polling. It does not
 // wait for any daemon. On error, nothing is left open.
 func (s *Server) Open() (err error) {
-	s.files = filewatch.New(&s.reloads, s.opts.AuthFile, s.opts.TLSCert, s.opts.TLSKey, s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSRootCAFile)
+	s.files = filewatch.New(&s.reloads,
+		s.opts.AuthFile, s.opts.TLSCert, s.opts.TLSKey, s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSRootCAFile)
+
 	if o := s.opts; o.ClientTLSCert != "" {
 		if s.clientCert, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSRootCAFile); err != nil {
-			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // upstream's text
+			// The text is upstream's.
+			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err))
 		}
 	}
+
 	if s.daemonCAs, err = loadDaemonCAs(s.opts.ClientTLSRootCAFile); err != nil {
 		return err
 	}
+
 	s.auth, err = auth.NewAuthenticator(auth.Config{
 		ACLHTTPHeader:     s.opts.ACLHTTPHeader,
 		AdminUsers:        s.opts.AdminUsers,
@@ -105,12 +110,14 @@ func (s *Server) Open() (err error) {
 	if err != nil {
 		return err
 	}
+
 	if s.opts.TLSCert != "" {
 		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey, "", advertisedHost(s.opts.HTTPAddress)); err != nil {
 			return err
 		}
 	}
 	s.warnInvalidCertificates()
+
 	s.client = clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: s.opts.ConnectTimeout,
 		RequestTimeout: s.opts.RequestTimeout,
@@ -121,10 +128,12 @@ func (s *Server) Open() (err error) {
 		UseOrigins:     true,
 	})
 	s.newComponents()
+
 	handler, err := s.newRouter().handler()
 	if err != nil {
 		return err
 	}
+
 	if s.listener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
 		return fmt.Errorf("listen (%s) failed - %w", s.opts.HTTPAddress, err)
 	}
@@ -136,6 +145,7 @@ func (s *Server) Open() (err error) {
 func (s *Server) newComponents() {
 	o := s.opts
 	s.metrics = newMetricSet()
+
 	s.backend = backend.New(s.stopping, backend.Config{
 		Client:               s.client,
 		Lookupds:             o.LookupdHTTPAddresses,
@@ -151,6 +161,7 @@ func (s *Server) newComponents() {
 		CountAction:          s.metrics.countAction,
 		CountNotification:    s.metrics.countNotification,
 	})
+
 	s.api = api.New(s.stopping, s.backend, api.Config{
 		BasePath: s.base,
 		Graphite: api.GraphiteConfig{
@@ -160,6 +171,7 @@ func (s *Server) newComponents() {
 		WriteError: errorWriter{s.base}.write,
 		Log:        s.log,
 	})
+
 	s.metrics.certificates(s.serverCert, s.clientCert)
 	s.metrics.registry.MustRegister(viewCollector{s.backend, s.api, &s.reloads})
 }

@@ -11,7 +11,13 @@ import (
 
 // newPageConfig returns the options that the pages need. The settings are in the order of Options.
 func newPageConfig(o *Options) web.Config {
-	c := web.Config{BasePath: strings.TrimSuffix(o.BasePath, "/"), Version: Version, MessageView: !o.DisableMessageView, LoginEnabled: o.AuthFile != "", StaticDir: o.DevStaticDir}
+	c := web.Config{
+		BasePath:     strings.TrimSuffix(o.BasePath, "/"),
+		Version:      Version,
+		MessageView:  !o.DisableMessageView,
+		LoginEnabled: o.AuthFile != "",
+		StaticDir:    o.DevStaticDir,
+	}
 	values, defaults := reflect.ValueOf(*o), reflect.ValueOf(*DefaultOptions())
 	for i := range values.NumField() {
 		tag := values.Type().Field(i).Tag

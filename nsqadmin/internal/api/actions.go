@@ -68,6 +68,7 @@ func (h *API) postTopic(r *http.Request) (any, error) {
 	if err := readJSON(r, &body); err != nil {
 		return nil, err
 	}
+
 	a := backend.Action{Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel"), Nodes: body.Nodes}
 	switch body.Action {
 	case "pause", "unpause", "empty":
@@ -83,6 +84,7 @@ func (h *API) postTopic(r *http.Request) (any, error) {
 	default:
 		return nil, backend.ErrInvalidAction
 	}
+
 	return actionResponse(h.backend.Execute(r, a))
 }
 
@@ -102,7 +104,8 @@ func (h *API) deleteNode(r *http.Request) (any, error) {
 	if readJSON(r, &body) != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 	}
-	return actionResponse(h.backend.Execute(r, backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}))
+	a := backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}
+	return actionResponse(h.backend.Execute(r, a))
 }
 
 // postCluster performs transfer_leadership, remove_member or snapshot on the member named by

@@ -87,7 +87,8 @@ func (h *API) upstreamRoutes(rt *httpapi.Router) {
 // would expose Go type names.
 var errInvalidBody = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 
-var errBodyTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, fmt.Sprintf("BODY_TOO_BIG: the body must be at most %d bytes", maxBody))
+var errBodyTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge,
+	fmt.Sprintf("BODY_TOO_BIG: the body must be at most %d bytes", maxBody))
 
 // readJSON decodes the body of r into v. It returns errBodyTooBig beyond maxBody bytes, and
 // errInvalidBody for a value of the wrong type. For other invalid JSON, it returns status 400 with

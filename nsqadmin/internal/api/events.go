@@ -27,7 +27,11 @@ const (
 	streamTimeout = 30 * time.Second
 )
 
-var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_MANY_STREAMS", Header: http.Header{"Retry-After": {"5"}}}
+var errTooManyStreams = &httpapi.Error{
+	Status: http.StatusServiceUnavailable,
+	Text:   "TOO_MANY_STREAMS",
+	Header: http.Header{"Retry-After": {"5"}},
+}
 
 // eventStreams is the handler of /api/events.
 type eventStreams struct {
@@ -76,6 +80,7 @@ func (es *eventStreams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
+
 	var viewed time.Time // time of the last View that was announced
 	var next <-chan time.Time
 	told := time.Now().Add(-viewEvery)
@@ -85,6 +90,7 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 			stream.event("activity", strconv.FormatUint(e.ID, 10), e)
 			seen = e.Position()
 		}
+
 		changed := es.backend.Changed()
 		if v, now := es.backend.View(), time.Now(); v.At.After(viewed) {
 			if wait := told.Add(viewEvery).Sub(now); wait <= 0 {
@@ -96,9 +102,11 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 				changed, next = nil, time.After(wait)
 			}
 		}
+
 		if stream.flush() != nil {
 			return
 		}
+
 		select {
 		case <-changed:
 		case <-more:

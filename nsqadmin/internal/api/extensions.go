@@ -56,6 +56,7 @@ func (h *API) overview(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	verdict := h.backend.Verdict(v)
 	answer := struct {
 		At        time.Time                 `json:"at"`
@@ -83,6 +84,7 @@ func (h *API) overview(r *http.Request) (any, error) {
 		Verdict:   newVerdictJSON(verdict),
 		Message:   message,
 	}
+
 	for _, t := range v.Topics {
 		answer.Channels += len(t.Channels)
 		answer.Depth += series.Backlog(t)
@@ -91,6 +93,7 @@ func (h *API) overview(r *http.Request) (any, error) {
 		answer.Consumers += t.Clients
 		answer.Messages += t.MessageCount
 	}
+
 	for _, n := range verdict.NSQDs {
 		answer.Nodes[n.State]++
 	}
@@ -98,6 +101,7 @@ func (h *API) overview(r *http.Request) (any, error) {
 		answer.Lookupds[l.State]++
 	}
 	answer.Cluster, _ = v.Cluster()
+
 	return answer, nil
 }
 
@@ -139,6 +143,7 @@ func (h *API) cluster(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	answer := struct {
 		Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
 		From     string               `json:"from"`    // the nsqlookupd that reported Cluster
@@ -147,6 +152,7 @@ func (h *API) cluster(r *http.Request) (any, error) {
 		Differ   []string             `json:"differing_members"`
 		Message  string               `json:"message"`
 	}{Lookupds: []*lookupdJSON{}, Reigns: []leaderPeriodJSON{}, Differ: []string{}, Message: message}
+
 	c, from := v.Cluster()
 	if c != nil {
 		answer.Cluster, answer.From = c, from.Address
@@ -154,6 +160,7 @@ func (h *API) cluster(r *http.Request) (any, error) {
 	for _, l := range v.Lookupds {
 		answer.Lookupds = append(answer.Lookupds, newLookupd(l))
 	}
+
 	for _, period := range h.backend.LeaderPeriods(time.Hour) {
 		row := leaderPeriodJSON{Node: period.Node, Term: period.Term, From: period.From}
 		if !period.To.IsZero() {
@@ -161,9 +168,11 @@ func (h *API) cluster(r *http.Request) (any, error) {
 		}
 		answer.Reigns = append(answer.Reigns, row)
 	}
+
 	if a, b, _ := audit.DivergentMembers(v); a != "" {
 		answer.Differ = []string{a, b}
 	}
+
 	return answer, nil
 }
 
@@ -219,12 +228,14 @@ func (h *API) showHistory(r *http.Request) (any, error) {
 	if m < 0 {
 		return nil, errInvalidMetric
 	}
+
 	span := 10 * time.Minute
 	if params.Has("span") {
 		if span, err = units.ParseDuration(params.Get("span")); err != nil || span <= 0 || span > 24*time.Hour {
 			return nil, errInvalidSpan
 		}
 	}
+
 	type pointJSON struct {
 		At    time.Time `json:"at"`
 		Value *float64  `json:"value"` // null: not known
@@ -232,7 +243,8 @@ func (h *API) showHistory(r *http.Request) (any, error) {
 	answer := struct {
 		Points []pointJSON `json:"points"`
 	}{[]pointJSON{}}
-	for _, p := range h.backend.Series(series.Key{Topic: params.Get("topic"), Channel: params.Get("channel")}, series.Metric(m), span) {
+	key := series.Key{Topic: params.Get("topic"), Channel: params.Get("channel")}
+	for _, p := range h.backend.Series(key, series.Metric(m), span) {
 		row := pointJSON{At: p.At.UTC()}
 		if p.Value == p.Value { // not NaN, which JSON does not have
 			row.Value = &p.Value

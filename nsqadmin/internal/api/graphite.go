@@ -66,6 +66,7 @@ func (g *graphite) renderProxy(target *url.URL, transport http.RoundTripper) htt
 			p.Out.URL.User = nil
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.Out.Host = target.Host
+
 			for _, name := range []string{"Authorization", "Cookie", g.cfg.UserHeader} {
 				p.Out.Header.Del(name)
 			}
@@ -74,6 +75,7 @@ func (g *graphite) renderProxy(target *url.URL, transport http.RoundTripper) htt
 				p.Out.SetBasicAuth(target.User.Username(), password)
 			}
 		},
+
 		ModifyResponse: func(resp *http.Response) error {
 			// The response has nsqadmin's origin, so restrict it to being displayed as an
 			// image.
@@ -81,6 +83,7 @@ func (g *graphite) renderProxy(target *url.URL, transport http.RoundTripper) htt
 			resp.Header.Del("Set-Cookie")
 			return nil
 		},
+
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			g.log.Warn("Graphite request failed", "err", err)
 			g.writeError(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
@@ -121,6 +124,7 @@ func (g *graphite) value(r *http.Request, client *http.Client, target string) (*
 	if err != nil {
 		return nil, err
 	}
+
 	interval := int(g.cfg.StatsdInterval.Seconds())
 	u = u.JoinPath("render")
 	u.RawQuery = url.Values{
@@ -129,6 +133,7 @@ func (g *graphite) value(r *http.Request, client *http.Client, target string) (*
 		"format": {"json"},
 		"target": {target},
 	}.Encode()
+
 	req, err := http.NewRequestWithContext(r.Context(), http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, err
@@ -141,6 +146,7 @@ func (g *graphite) value(r *http.Request, client *http.Client, target string) (*
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("unexpected status %s", resp.Status)
 	}
+
 	var series []struct {
 		Points [][]*float64 `json:"datapoints"`
 	}

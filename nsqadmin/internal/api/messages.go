@@ -43,11 +43,13 @@ func (h *API) showMessages(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	topic := chi.URLParam(r, "topic")
 	if t := h.backend.FirstView(r.Context()).Topic(topic); !params.Has("n") && t != nil && t.Channel("peek") != nil {
 		chi.RouteContext(r.Context()).URLParams.Add("channel", "peek")
 		return h.showChannel(r)
 	}
+
 	n, err := intParam(params, "n", 1, backend.MaxPeeked, 10, backend.ErrInvalidCount)
 	if err != nil {
 		return nil, err
@@ -58,10 +60,12 @@ func (h *API) showMessages(r *http.Request) (any, error) {
 			return nil, errInvalidWait
 		}
 	}
+
 	messages, left, err := h.backend.PeekWithWarnings(r, topic, n, wait)
 	if err != nil {
 		return nil, err
 	}
+
 	answer := struct {
 		Messages []*messageJSON `json:"messages"` // in order of arrival
 		Message  string         `json:"message"`  // warnings about skipped nsqds

@@ -51,12 +51,14 @@ func (h *API) listNodes(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	nodes := []*nodeJSON{}
 	for _, n := range v.Nodes {
 		if n.GoneSince.IsZero() {
 			nodes = append(nodes, h.newNode(n))
 		}
 	}
+
 	newest := "v0.0.0"
 	for _, n := range nodes {
 		if v := "v" + n.Version; semver.Compare(v, newest) > 0 {
@@ -66,6 +68,7 @@ func (h *API) listNodes(r *http.Request) (any, error) {
 	for _, n := range nodes {
 		n.OutOfDate = semver.Compare("v"+n.Version, newest) < 0
 	}
+
 	slices.SortStableFunc(nodes, func(a, b *nodeJSON) int { return strings.Compare(a.Hostname, b.Hostname) })
 	return struct {
 		Nodes   []*nodeJSON `json:"nodes"`
@@ -94,6 +97,7 @@ func (h *API) newNode(n *clusterinfo.Node) *nodeJSON {
 		DiskFree:         n.DiskFreeBytes,
 		RoundTrip:        float64(n.RoundTrip) / float64(time.Millisecond),
 	}
+
 	if len(n.RemoteAddresses) > 0 {
 		_, row.RemoteAddress, _ = strings.Cut(n.RemoteAddresses[0], "/")
 	}
@@ -120,6 +124,7 @@ func (h *API) showNode(r *http.Request) (any, error) {
 	if err := requireStatistics([]*clusterinfo.Node{n}); err != nil {
 		return nil, err
 	}
+
 	stats, missing := h.nodeStats(r.Context(), n)
 	answer := struct {
 		Node          string       `json:"node"`
@@ -129,6 +134,7 @@ func (h *API) showNode(r *http.Request) (any, error) {
 		Message       string       `json:"message"`
 		Info          *nodeJSON    `json:"info"` // nsqraft extension
 	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: h.newNode(n)}
+
 	if stats != nil {
 		for _, t := range stats.Topics {
 			row := newTopicOnNode(n, t, tombstoned(n, t.Name))

@@ -140,9 +140,11 @@ func (h *API) listTopics(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if params.Get("detail") == "1" || params.Get("detail") == "true" {
 		return h.detailedTopics(v, message, params)
 	}
+
 	if params.Get("inactive") == "true" {
 		inactive := make(map[string][]string)
 		for _, t := range v.Topics {
@@ -155,6 +157,7 @@ func (h *API) listTopics(r *http.Request) (any, error) {
 			Message string              `json:"message"`
 		}{inactive, message}, nil
 	}
+
 	names := make([]string, 0, len(v.Topics))
 	for _, t := range v.Topics {
 		if t.Registered || !t.Inactive() { // as upstream, omit an ephemeral topic of which only channels remain
@@ -290,6 +293,7 @@ func newChannel(c *clusterinfo.Channel) *channelJSON {
 		RegionLocalCount: c.RegionLocal,
 		GlobalCount:      c.Global,
 	}
+
 	for _, on := range c.Nodes {
 		if on.Stats != nil {
 			all.E2ELatency.add(on.Stats.E2ELatency)
@@ -323,6 +327,7 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 		GlobalCount:      c.GlobalCount,
 		StatsAt:          statsAt(n),
 	}
+
 	for _, client := range c.Clients {
 		connected := time.Since(time.Unix(client.ConnectTime, 0)).Truncate(time.Second)
 		on.Clients = append(on.Clients, &clientJSON{n.Address, client, connected, n.TopologyRegion, n.TopologyZone})
@@ -336,6 +341,7 @@ func (h *API) showChannel(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := v.Topic(topic).Channel(channel)
 	lists, missing := h.backend.Clients(r.Context(), topic, channel, "")
 	all := newChannel(c)
@@ -350,6 +356,7 @@ func (h *API) showChannel(r *http.Request) (any, error) {
 		all.Nodes = append(all.Nodes, row)
 		all.Clients = append(all.Clients, row.Clients...)
 	}
+
 	slices.SortStableFunc(all.Clients, func(a, b *clientJSON) int { return strings.Compare(a.Hostname, b.Hostname) })
 	return struct {
 		*channelJSON
@@ -392,9 +399,11 @@ func (h *API) counter(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := requireStatistics(slices.DeleteFunc(slices.Clone(v.Nodes), func(n *clusterinfo.Node) bool { return !n.GoneSince.IsZero() })); err != nil {
+	present := slices.DeleteFunc(slices.Clone(v.Nodes), func(n *clusterinfo.Node) bool { return !n.GoneSince.IsZero() })
+	if err := requireStatistics(present); err != nil {
 		return nil, err
 	}
+
 	type count struct {
 		Node         string `json:"node"`
 		TopicName    string `json:"topic_name"`
@@ -411,6 +420,7 @@ func (h *API) counter(r *http.Request) (any, error) {
 			}
 		}
 	}
+
 	return struct {
 		Stats   map[string]count `json:"stats"`
 		Message string           `json:"message"`

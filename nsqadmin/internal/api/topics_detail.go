@@ -94,6 +94,7 @@ func (h *API) detailedTopics(v *clusterinfo.View, message string, params url.Val
 	if err != nil {
 		return nil, err
 	}
+
 	var topics []*clusterinfo.Topic
 	for _, t := range v.Topics {
 		if matches(t.Name) && filter(t) {
@@ -103,12 +104,14 @@ func (h *API) detailedTopics(v *clusterinfo.View, message string, params url.Val
 	if err := h.sortTopics(topics, params.Get("sort")); err != nil {
 		return nil, err
 	}
+
 	answer := struct {
 		Topics  []*topicDetail `json:"topics"`
 		Total   int            `json:"total"`            // topics that match
 		Cursor  string         `json:"cursor,omitempty"` // for the next page; absent on the last page
 		Message string         `json:"message"`
 	}{Topics: []*topicDetail{}, Total: len(topics), Message: message}
+
 	from = min(from, len(topics))
 	to := min(from+limit, len(topics))
 	for _, t := range topics[from:to] {

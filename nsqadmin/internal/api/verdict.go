@@ -41,7 +41,11 @@ func newVerdictJSON(w *backend.Verdict) *verdictJSON {
 	}
 	for i, p := range w.Ungrouped {
 		known := slices.ContainsFunc(w.Known, func(k backend.SilencedProblem) bool { return k.ID() == p.ID() })
-		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, p.Client, known, p.Command, p.Check()}
+		out.Problems[i] = problemJSON{
+			p.Kind, p.Level, p.What, p.Why, p.Do, p.Since,
+			p.Topic, p.Channel, p.NSQD, p.Lookupd, p.Client,
+			known, p.Command, p.Check(),
+		}
 	}
 	return out
 }

@@ -41,17 +41,20 @@ const (
 func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, entry := range entries {
 		key, _, _ := strings.Cut(entry.ID, cluster.Renewed)
 		known := a.byKey[key]
 		if known != nil && known.stored {
 			continue
 		}
+
 		e := new(Event)
 		if json.Unmarshal(entry.Text, e) != nil || e.ID == 0 || e.ID > maxID || e.Kind == "" {
 			continue // not written by an nsqadmin
 		}
 		e.key, e.stored = key, true
+
 		switch {
 		case known != nil:
 			e.seq = known.seq
@@ -64,6 +67,7 @@ func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 		}
 		a.insert(e)
 	}
+
 	a.signal()
 }
 
@@ -118,7 +122,8 @@ func (e *Event) LogAction(log hclog.Logger) {
 		}
 	}
 	attributes := []any{"action", e.Action}
-	for _, about := range [][2]string{{"topic", e.Topic}, {"channel", e.Channel}, {"node", e.Node}, {"user", e.User}, {"remote", e.Remote}} {
+	subjects := [][2]string{{"topic", e.Topic}, {"channel", e.Channel}, {"node", e.Node}, {"user", e.User}, {"remote", e.Remote}}
+	for _, about := range subjects {
 		if about[1] != "" {
 			attributes = append(attributes, about[0], about[1])
 		}
@@ -157,6 +162,7 @@ func (j *JournalSync) Follow(ctx context.Context) {
 		if len(lookupds) == 0 {
 			j.loaded.Store(true)
 		}
+
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -166,6 +172,7 @@ func (j *JournalSync) Follow(ctx context.Context) {
 				j.loaded.Store(true)
 			}, func(error) { j.loaded.Store(true) })
 		}()
+
 		select {
 		case <-j.reconnect:
 		case <-ctx.Done():
@@ -196,11 +203,13 @@ func (j *JournalSync) WritePending(ctx context.Context) {
 			}
 			continue
 		}
+
 		err := j.write(ctx, e)
 		if err == nil {
 			retry = 0
 			continue
 		}
+
 		if retry == firstRetry { // a single failure may be due to an election
 			j.log.Warn("failed to write to the audit log; keeping the events and retrying", "err", err)
 		}

@@ -23,7 +23,12 @@ type Observer struct {
 
 // NewObserver returns an Observer that adds events to a. It is not safe for concurrent use.
 func NewObserver(a *Log) *Observer {
-	return &Observer{activity: a, nodes: make(map[string]clusterinfo.State), lookupds: make(map[string]clusterinfo.State), recorded: make(map[string]time.Time)}
+	return &Observer{
+		activity: a,
+		nodes:    make(map[string]clusterinfo.State),
+		lookupds: make(map[string]clusterinfo.State),
+		recorded: make(map[string]time.Time),
+	}
 }
 
 // Observe records the changes in v, which was seen at now: daemons that appeared, failed or
@@ -40,7 +45,8 @@ func (w *Observer) Observe(v *clusterinfo.View, now time.Time) {
 	for address := range w.nodes {
 		if !listed[address] {
 			delete(w.nodes, address)
-			w.recordDaemonEvent(now, "nsqd", address, "gone", "nsqd "+address+" is unreachable and no longer registered with any nsqlookupd")
+			w.recordDaemonEvent(now, "nsqd", address, "gone",
+				"nsqd "+address+" is unreachable and no longer registered with any nsqlookupd")
 		}
 	}
 	w.observeRegistries(v, now)
@@ -49,7 +55,9 @@ func (w *Observer) Observe(v *clusterinfo.View, now time.Time) {
 }
 
 // observeDaemon records a change of a daemon's state. A single slow response causes no event.
-func (w *Observer) observeDaemon(kind string, states map[string]clusterinfo.State, address string, state clusterinfo.State, err error, now time.Time) {
+func (w *Observer) observeDaemon(
+	kind string, states map[string]clusterinfo.State, address string, state clusterinfo.State, err error, now time.Time,
+) {
 	was, known := states[address]
 	if state == clusterinfo.Unknown || state == clusterinfo.Suspect {
 		return
@@ -104,11 +112,13 @@ func DivergentMembers(v *clusterinfo.View) (a, b string, index uint64) {
 		first[applied] = copied{id, hash}
 		return false
 	}
+
 	for _, l := range v.Lookupds {
 		if c := l.Cluster; c != nil && l.State == clusterinfo.Up && check(c.NodeID, c.RegistryHash, c.AppliedIndex) {
 			return a, b, index
 		}
 	}
+
 	if c, _ := v.Cluster(); c != nil {
 		for _, m := range c.Members {
 			if m.Healthy && check(m.ID, m.RegistryHash, m.AppliedIndex) {
@@ -125,7 +135,10 @@ func (w *Observer) RecordLeader(node string, term uint64, now time.Time) {
 	if node == "" {
 		text = fmt.Sprintf("no leader (term %d): lookups are served, but changes cannot be committed", term)
 	}
-	w.activity.Add(&Event{Event: cluster.Event{At: now, Kind: "leader", Node: node, Text: text}, key: fmt.Sprintf("leader %s %d", node, term)})
+	w.activity.Add(&Event{
+		Event: cluster.Event{At: now, Kind: "leader", Node: node, Text: text},
+		key:   fmt.Sprintf("leader %s %d", node, term),
+	})
 }
 
 // recordDaemonEvent records an event about a daemon, unless an nsqadmin has just recorded the

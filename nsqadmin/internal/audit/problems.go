@@ -48,7 +48,8 @@ func lossEvent(p *health.Problem, c *clusterinfo.Cluster) *Event {
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
 		return nil
 	}
-	return &Event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, format.Count(p.Size, "message"))},
+	text := fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, format.Count(p.Size, "message"))
+	return &Event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: text},
 		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), extra: lost}
 }
 
@@ -64,6 +65,7 @@ func absenceEvent(p *health.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
-	return &Event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, format.Count(p.Size, "message"))},
+	text := fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, format.Count(p.Size, "message"))
+	return &Event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: text},
 		key: fmt.Sprintf("%s%s/%d", cluster.AbsencePrefix, p.NSQD, p.Since.Unix()/60), extra: absence}
 }

@@ -75,10 +75,12 @@ func loadUsers(file string) (*users, error) {
 	}
 	for name, entry := range u.Users {
 		if entry.Listed() {
-			return nil, fmt.Errorf("read --auth-file %s: user %s has topic permissions, but nsqadmin's roles apply to all topics; remove publish and subscribe", file, name)
+			return nil, fmt.Errorf("read --auth-file %s: user %s has topic permissions, but nsqadmin's roles apply to all topics; "+
+				"remove publish and subscribe", file, name)
 		}
 		if entry.Certificate != "" {
-			return nil, fmt.Errorf("read --auth-file %s: user %s has a certificate, but nsqadmin does not support client certificates; set password or token_sha256 instead", file, name)
+			return nil, fmt.Errorf("read --auth-file %s: user %s has a certificate, but nsqadmin does not support client certificates; "+
+				"set password or token_sha256 instead", file, name)
 		}
 	}
 	return u, nil
@@ -215,9 +217,11 @@ func (a *Authenticator) Identify(r *http.Request) (Identity, error) {
 			return id, err
 		}
 	}
+
 	if name := a.fromProxy(r); name != "" {
 		return a.proxyIdentity(u, name), nil
 	}
+
 	switch {
 	case u == nil && len(a.admins) == 0:
 		return Identity{a.forwardedUser(r), Admin}, nil // as in upstream, every user is an admin

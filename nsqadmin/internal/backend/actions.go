@@ -138,6 +138,7 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	if role < kind.role {
 		return Outcome{}, ErrForbidden
 	}
+
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
 	// a timeout, and an action makes at most four in sequence once its targets are known.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 10*holdersWait+5*x.requestTimeout)
@@ -146,12 +147,14 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
+
 	var outcome Outcome
 	if kind.act == nil {
 		outcome = x.changeQueue(ctx, &a)
 	} else {
 		outcome.Results = kind.act(x, ctx, &a, v)
 	}
+
 	results := outcome.Results
 	now := time.Now()
 	rows := EventResults(results)
@@ -164,10 +167,12 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	if kind.object != aPolicy || results[0].Err != nil { // nsqlookupd records a policy change atomically with it
 		x.activity.Add(done)
 	}
+
 	if a.Name == "create_channel" { // upstream sends a notification for the topic too
 		x.notifier.notify(r, user, &Action{Name: "create_topic", Topic: a.Topic}, rows, now)
 	}
 	x.notifier.notify(r, user, &a, rows, now)
+
 	x.monitor.Refresh(ctx, a.Topic)
 	return outcome, nil
 }
@@ -188,10 +193,12 @@ func (x *executor) resolve(ctx context.Context, a *Action, about object) (*clust
 			return nil, err
 		}
 	}
+
 	v := x.monitor.FirstView(ctx)
 	if checkExists(v, a, about) == nil {
 		return v, nil
 	}
+
 	x.monitor.Refresh(ctx, a.Topic)
 	v = x.monitor.View()
 	err := checkExists(v, a, about)
@@ -246,6 +253,7 @@ func checkExists(v *clusterinfo.View, a *Action, about object) error {
 			return ErrNodeNotFound
 		}
 	}
+
 	for _, node := range a.Nodes {
 		if v.Node(node) == nil {
 			return ErrNodeNotFound
@@ -282,6 +290,7 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 			name += " (" + a.Silence.Why + ")"
 		}
 	}
+
 	if d := a.DeadLetters; d != nil {
 		name = format.Count(d.Done.Total(), "dead letter") + " of topic " + name
 		if d.Done != nil {
@@ -294,12 +303,14 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 	if a.Messages != nil && a.To != "" {
 		name += " to topic " + a.To
 	}
+
 	if name == "" {
 		name = "the most up-to-date member"
 	}
 	if user == "" {
 		user = "an anonymous user"
 	}
+
 	text := user + " " + fmt.Sprintf(kind.auditFormat, name)
 	failed, unknown := CountFailures(results)
 	switch {
@@ -351,6 +362,7 @@ func publishTo(a *Action, v *clusterinfo.View) string {
 	if a.Node != "" {
 		return ""
 	}
+
 	var have, up []string
 	for _, n := range v.Nodes {
 		if n.State == clusterinfo.Up {
@@ -364,6 +376,7 @@ func publishTo(a *Action, v *clusterinfo.View) string {
 			}
 		}
 	}
+
 	if len(have) > 0 {
 		up = have
 	}

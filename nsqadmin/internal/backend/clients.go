@@ -62,11 +62,13 @@ func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, t
 func (l *clientLists) get(of clientListKey) *clientList {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	previous := l.lists[of]
 	if previous != nil && !previous.expired(now) {
 		return previous
 	}
+
 	if len(l.lists) >= maxClientLists {
 		for of, list := range l.lists {
 			if list.expired(now) {
@@ -77,6 +79,7 @@ func (l *clientLists) get(of clientListKey) *clientList {
 	if l.closed || len(l.lists) >= maxClientLists {
 		return nil
 	}
+
 	list := &clientList{asked: now, done: make(chan struct{})}
 	l.lists[of] = list
 	l.wg.Go(func() {
@@ -124,7 +127,9 @@ func (l *clientLists) close() {
 // topic and channel are given, one nsqd if node is given, and everything if none is given. It
 // queries only nsqds that are up, waits until ctx is done or for maxClientsWait, and reuses responses from
 // the last second. missing lists the nsqds that are absent from the result.
-func (l *clientLists) Clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
+func (l *clientLists) Clients(
+	ctx context.Context, topic, channel, node string,
+) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	answered, missing := l.await(ctx, topic, channel, node)
 	stats = make(map[string]*clusterinfo.NodeStats)
 	for address, list := range answered {
@@ -159,6 +164,7 @@ func (l *clientLists) await(ctx context.Context, topic, channel, node string) (a
 			nodes = append(nodes, on.Node)
 		}
 	}
+
 	lists := make(map[string]*clientList)
 	for _, n := range nodes {
 		if !n.Stale() {
@@ -167,6 +173,7 @@ func (l *clientLists) await(ctx context.Context, topic, channel, node string) (a
 			}
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, maxClientsWait)
 	defer cancel()
 	answered = make(map[string]*clientList)
@@ -184,6 +191,7 @@ func (l *clientLists) await(ctx context.Context, topic, channel, node string) (a
 		}
 		answered[n.Address] = list
 	}
+
 	slices.Sort(missing)
 	return answered, missing
 }

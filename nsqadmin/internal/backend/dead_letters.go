@@ -85,16 +85,19 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 	if err != nil {
 		return nil, err
 	}
+
 	named := s.byNSQD()
 	for _, d := range named {
 		if d.Filter.Validate() != nil {
 			return nil, ErrInvalidFilter
 		}
 	}
+
 	plan, err := s.plan(mr.monitor.View())
 	if err != nil {
 		return &DeadLetterList{Warnings: []string{err.Error()}}, nil
 	}
+
 	release, err := mr.admit()
 	if err != nil {
 		return nil, err
@@ -102,10 +105,12 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), deadLetterSearchTime)
 	defer cancel()
+
 	list := &DeadLetterList{ConsumerWarning: plan.ConsumerWarning, Overflows: make(clusterinfo.Overflows)}
 	if plan.Omitted != "" {
 		list.Warnings = append(list.Warnings, plan.Omitted)
 	}
+
 	var mu sync.Mutex // guards list
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxDeadLetterReads)
@@ -114,6 +119,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 		if len(named) > 0 {
 			d.Filter = named[h.Node.Address].Filter
 		}
+
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -121,6 +127,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 			if s.Change {
 				err = clusterinfo.RequiringAdmin(err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -129,18 +136,23 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 			list.Groups = list.Groups.Add(h.Groups)
 			plan.AddOverflows(list.Overflows, h, h.Groups, h.Groups.Total(), nil)
 			list.Messages = append(list.Messages, messages...)
-			slices.SortFunc(list.Messages, func(a, b DeadLetter) int { return cmp.Or(a.Published.Compare(b.Published), cmp.Compare(a.ID, b.ID)) })
+			slices.SortFunc(list.Messages, func(a, b DeadLetter) int {
+				return cmp.Or(a.Published.Compare(b.Published), cmp.Compare(a.ID, b.ID))
+			})
 			list.Messages = list.Messages[:min(len(list.Messages), limit)]
 		})
 	}
 	wg.Wait()
+
 	slices.Sort(list.Warnings)
 	list.Scope = plan.Scope()
 	return list, nil
 }
 
 // readDeadLetters sets the Groups or the error of h, and returns up to limit of its messages.
-func (mr *messageReader) readDeadLetters(ctx context.Context, h *clusterinfo.DeadLetterHolder, d clusterinfo.DeadLetters, limit int) (letters []DeadLetter, err error) {
+func (mr *messageReader) readDeadLetters(
+	ctx context.Context, h *clusterinfo.DeadLetterHolder, d clusterinfo.DeadLetters, limit int,
+) (letters []DeadLetter, err error) {
 	if h.Err == nil {
 		h.Groups, h.Err = mr.client.CountDeadLetters(ctx, h.Node.Address, d)
 	}
@@ -180,6 +192,7 @@ func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusteri
 	if err != nil {
 		return []clusterinfo.Result{{Address: "all", Kind: "nsqd", Err: err}}
 	}
+
 	results := make([]clusterinfo.Result, len(plan.Holders))
 	var mu sync.Mutex // guards a.DeadLetters.Done
 	var wg sync.WaitGroup
@@ -192,6 +205,7 @@ func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusteri
 		if confirmed != nil {
 			change.Filter, limit = confirmed.Limit(nsqd, change.Filter)
 		}
+
 		wg.Go(func() {
 			results[i] = timed(nsqd, "nsqd", func() error {
 				if err := cmp.Or(h.Err, change.Filter.Validate()); err != nil {

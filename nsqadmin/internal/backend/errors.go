@@ -27,5 +27,7 @@ var (
 	errMessageNotFound    = httpapi.NewError(http.StatusNotFound, "MESSAGE_NOT_FOUND")
 	errNotClustered       = httpapi.NewError(http.StatusNotFound, "NOT_CLUSTERED")
 	errMessageUnavailable = httpapi.NewError(http.StatusBadGateway, "MESSAGE_UNAVAILABLE")
-	errTooManyPeeks       = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_MANY_PEEKS", Header: http.Header{"Retry-After": {"5"}}}
+	errTooManyPeeks       = &httpapi.Error{
+		Status: http.StatusServiceUnavailable, Text: "TOO_MANY_PEEKS", Header: http.Header{"Retry-After": {"5"}},
+	}
 )

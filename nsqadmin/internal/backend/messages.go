@@ -77,7 +77,9 @@ func (mr *messageReader) Peek(r *http.Request, topic string, count int, wait tim
 // PeekWithWarnings implements Peek, and also returns a reason for each skipped nsqd. It skips
 // nsqds on which the topic has no channel. The ephemeral channel would be the first one there, so
 // it would receive the topic's queued messages and lose them.
-func (mr *messageReader) PeekWithWarnings(r *http.Request, topic string, n int, wait time.Duration) (messages []*PeekedMessage, left []string, err error) {
+func (mr *messageReader) PeekWithWarnings(
+	r *http.Request, topic string, n int, wait time.Duration,
+) (messages []*PeekedMessage, left []string, err error) {
 	if mr.disabled {
 		return nil, nil, errMessagesHidden
 	}
@@ -88,15 +90,18 @@ func (mr *messageReader) PeekWithWarnings(r *http.Request, topic string, n int, 
 	if _, role := auth.UserOf(r); role < auth.Operator {
 		return nil, nil, ErrForbidden
 	}
+
 	v, _, err := mr.monitor.ViewWith(r, topic, "")
 	if err != nil {
 		return nil, nil, err
 	}
+
 	release, err := mr.admit()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer release()
+
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
 	stop := context.AfterFunc(mr.stopping, cancel)
@@ -105,11 +110,14 @@ func (mr *messageReader) PeekWithWarnings(r *http.Request, topic string, n int, 
 }
 
 // readEphemeral reads up to n messages from a temporary channel of t, until ctx ends.
-func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*PeekedMessage, left []string, err error) {
+func (mr *messageReader) readEphemeral(
+	ctx context.Context, t *clusterinfo.Topic, n int,
+) (messages []*PeekedMessage, left []string, err error) {
 	nodes, left := mr.peekable(ctx, t)
 	channel := fmt.Sprintf("nsqadmin-peek-%08x#ephemeral", rand.Uint32())
 	seen, failed := make(chan *PeekedMessage), make(chan string)
 	ctx, cancel := context.WithCancel(ctx)
+
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
@@ -128,6 +136,7 @@ func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic
 			}
 		})
 	}
+
 	for open := len(nodes); len(messages) < n && open > 0 && ctx.Err() == nil; {
 		select {
 		case m := <-seen:
@@ -138,6 +147,7 @@ func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic
 		case <-ctx.Done():
 		}
 	}
+
 	cancel()
 	wg.Wait()
 	return messages, left, nil
@@ -167,11 +177,13 @@ func (p *peekConn) run(address, topic, channel string, n int, connectTimeout tim
 	if err := config.Validate(); err != nil {
 		return err
 	}
+
 	conn := nsq.NewConn(address, config, p)
 	conn.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelMax, "")
 	if _, err := conn.Connect(); err != nil {
 		return err
 	}
+
 	err := conn.WriteCommand(nsq.Subscribe(topic, channel))
 	if err == nil {
 		err = conn.WriteCommand(nsq.Ready(n))
@@ -185,6 +197,7 @@ func (p *peekConn) run(address, topic, channel string, n int, connectTimeout tim
 			}
 		}
 	}
+
 	conn.Close()
 	<-p.closed // bounded by the time-outs above
 	return err

@@ -107,6 +107,7 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 			l.Next = &q
 			break
 		}
+
 		page, err := client.MessagePage(ctx, q.From, rest)
 		if errors.Is(err, clusterinfo.ErrInvalidCursor) {
 			return ErrInvalidFilter
@@ -117,6 +118,7 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 		if err != nil {
 			l.Warnings = append(l.Warnings, "nsqd "+q.From+": "+clusterinfo.Cause(err))
 		}
+
 		for _, m := range page.Messages {
 			l.Messages = append(l.Messages, newQueuedMessage(q.From, m))
 		}
@@ -125,6 +127,7 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 			nsqds = nsqds[1:]
 		}
 	}
+
 	l.Warnings = slices.Compact(l.Warnings)
 	return nil
 }

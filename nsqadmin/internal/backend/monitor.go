@@ -125,7 +125,8 @@ func (m *monitor) ViewWith(r *http.Request, topic, channel string) (*clusterinfo
 	if channel != "" {
 		about = aChannel
 	}
-	if (checkExists(v, a, about) != nil || awaitsFirstPoll(v.Topic(topic))) && wire.ValidTopic(topic) && m.mayRefresh() { // it may be newer than the View
+	outdated := checkExists(v, a, about) != nil || awaitsFirstPoll(v.Topic(topic)) // the name may be newer than the View
+	if outdated && wire.ValidTopic(topic) && m.mayRefresh() {
 		m.Refresh(r.Context(), topic)
 		v = m.View()
 	}
@@ -134,7 +135,8 @@ func (m *monitor) ViewWith(r *http.Request, topic, channel string) (*clusterinfo
 
 // awaitsFirstPoll reports whether t has nsqds, and none has been polled yet.
 func awaitsFirstPoll(t *clusterinfo.Topic) bool {
-	return !t.Inactive() && !slices.ContainsFunc(t.Nodes, func(on *clusterinfo.TopicOnNode) bool { return HasResponded(on.Node) || on.Node.Err != nil })
+	polled := func(on *clusterinfo.TopicOnNode) bool { return HasResponded(on.Node) || on.Node.Err != nil }
+	return !t.Inactive() && !slices.ContainsFunc(t.Nodes, polled)
 }
 
 // mayRefresh reports whether the daemons may be polled now to look for a missing topic or channel.

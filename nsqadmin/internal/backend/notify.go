@@ -79,6 +79,7 @@ func (n *notifier) notify(r *http.Request, user string, a *Action, results []clu
 	if n.endpoint == "" {
 		return
 	}
+
 	u := url.URL{Scheme: "http", Host: r.Host, Path: r.URL.Path, RawQuery: r.URL.RawQuery}
 	if r.TLS != nil || r.Header.Get("X-Scheme") == "https" {
 		u.Scheme = "https"
@@ -96,11 +97,13 @@ func (n *notifier) notify(r *http.Request, user string, a *Action, results []clu
 		Via:       n.via,
 		Result:    results,
 	}
+
 	select {
 	case n.queue <- note:
 	default:
 		n.count("dropped")
-		n.log.Error("notification dropped: the queue for --notification-http-endpoint is full", "action", a.Name, "topic", a.Topic, "channel", a.Channel)
+		n.log.Error("notification dropped: the queue for --notification-http-endpoint is full",
+			"action", a.Name, "topic", a.Topic, "channel", a.Channel)
 	}
 }
 
@@ -114,7 +117,8 @@ func (n *notifier) run(ctx context.Context) {
 				n.count("sent")
 			} else {
 				n.count("failed")
-				n.log.Error("failed to deliver a notification", "action", note.Action, "topic", note.Topic, "channel", note.Channel, "err", err)
+				n.log.Error("failed to deliver a notification",
+					"action", note.Action, "topic", note.Topic, "channel", note.Channel, "err", err)
 			}
 		case <-ctx.Done():
 			if left := len(n.queue); left > 0 {

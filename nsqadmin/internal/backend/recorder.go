@@ -33,6 +33,7 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) 
 	observer := audit.NewObserver(rec.activity)
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()
+
 	for {
 		changed := m.Changed()
 		v, now := m.View(), time.Now()
@@ -41,15 +42,18 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) 
 			if j.Loaded() {
 				observer.Observe(v, now)
 			}
+
 			verdict := rec.Verdict(v)
 			if j.Loaded() {
 				observer.RecordProblems(verdict.findings(), v, now)
 			}
+
 			c, _ := v.Cluster()
 			if started := rec.leaders.Observe(c, now); started != nil {
 				observer.RecordLeader(started.Node, started.Term, now)
 			}
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -137,6 +137,7 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 	for i := range found.Topics {
 		w.Topics[i] = newTopicHealth(src, v.Topics[i], &found.Topics[i])
 	}
+
 	open, aside := found.Aside(silences)
 	for _, g := range health.Grouped(open) {
 		if p := newProblem(src, v, g); p.Level == Notice {
@@ -149,6 +150,7 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Silence, k.Key})
 	}
 	w.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Silenced) bool { return k.Planned() })
+
 	for _, p := range found.Problems {
 		w.Ungrouped = append(w.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
 		if t := w.Topic(p.Topic); t != nil {
@@ -158,6 +160,7 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 			c.add(&p)
 		}
 	}
+
 	w.setBanner(v, found, aside)
 	return w
 }
@@ -176,6 +179,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 	if len(g.Members) > 0 {
 		one = g.Members[0]
 	}
+
 	switch {
 	case one.Topic != "":
 		p.Path = []string{"topics", one.Topic}
@@ -194,6 +198,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 	if len(g.Members) > 0 {
 		p.Path, p.Query = p.List()
 	}
+
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
 		if periods := src.LeaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
 			p.Since, p.Older = periods[len(periods)-1].From, false

@@ -49,6 +49,7 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 			from = earliest
 		}
 	}
+
 	p := &Plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + format.Span(to.Sub(from).Round(time.Second))}
 	top, known := maxValue(points)
 	p.Nothing = !known
@@ -56,12 +57,15 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 	if n := len(points); n > 0 {
 		p.Now = format.Rate(points[n-1].Value)
 	}
+
 	top = roundUp(top)
 	p.Top = format.Short(top)
 	if top < 10 {
 		p.Top = format.Rate(top)
 	}
-	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s", title, format.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
+	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s",
+		title, format.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
+
 	p.Values = values(points, from, to)
 	line, area := paths(points, from, to, top, plotWidth, plotHeight)
 	p.SVG = template.HTML(fmt.Sprintf(`<svg class="plot %s" viewBox="0 0 %d %d" preserveAspectRatio="none" aria-hidden="true">`+
@@ -92,6 +96,7 @@ func paths(points []series.Point, from, to time.Time, top float64, width, height
 	if total <= 0 || top <= 0 {
 		return "", ""
 	}
+
 	var l, a strings.Builder
 	inside := false
 	var last float64
@@ -101,6 +106,7 @@ func paths(points []series.Point, from, to time.Time, top float64, width, height
 		}
 		inside = false
 	}
+
 	for _, p := range points {
 		if math.IsNaN(p.Value) {
 			shut()
@@ -109,6 +115,7 @@ func paths(points []series.Point, from, to time.Time, top float64, width, height
 		x := float64(width) * float64(p.At.Sub(from)) / float64(total)
 		// Leave a margin of one pixel above and below, or half of the line would be clipped.
 		y := float64(height) - 1 - float64(height-2)*min(max(p.Value/top, 0), 1)
+
 		command := "L"
 		if !inside {
 			command = "M"
@@ -119,6 +126,7 @@ func paths(points []series.Point, from, to time.Time, top float64, width, height
 		fmt.Fprintf(&l, "%s%s %s", command, coordinate(x), coordinate(y))
 		inside, last = true, x
 	}
+
 	shut()
 	return l.String(), a.String()
 }
@@ -223,17 +231,21 @@ func Lanes(periods []series.LeaderPeriod, nodes []string, from, to time.Time) []
 	if len(nodes) > 0 && nodes[0] == "" {
 		nodes = append(nodes[1:], "") // last
 	}
+
 	total := float64(to.Sub(from))
 	out := make([]Lane, 0, len(nodes))
 	for _, node := range nodes {
 		l := Lane{Node: node}
 		var led time.Duration
 		var b strings.Builder
-		fmt.Fprintf(&b, `<svg class="lane" viewBox="0 0 %d 14" preserveAspectRatio="none" aria-hidden="true"><rect class="bed" width="%[1]d" height="14"/>`, plotWidth)
+		fmt.Fprintf(&b, `<svg class="lane" viewBox="0 0 %d 14" preserveAspectRatio="none" aria-hidden="true">`+
+			`<rect class="bed" width="%[1]d" height="14"/>`, plotWidth)
+
 		for _, r := range periods {
 			if r.Node != node {
 				continue
 			}
+
 			begin, end := r.From, r.To
 			if end.IsZero() {
 				end = to
@@ -244,6 +256,7 @@ func Lanes(periods []series.LeaderPeriod, nodes []string, from, to time.Time) []
 			if !end.After(begin) {
 				continue
 			}
+
 			led += end.Sub(begin)
 			x := plotWidth * float64(begin.Sub(from)) / total
 			// Elections are short. A minimum width keeps them visible.
@@ -251,6 +264,7 @@ func Lanes(periods []series.LeaderPeriod, nodes []string, from, to time.Time) []
 			fmt.Fprintf(&b, `<rect class="%s" x="%s" width="%s" height="14"><title>%s</title></rect>`,
 				periodClass(node), coordinate(x), coordinate(width), template.HTMLEscapeString(periodText(r, to)))
 		}
+
 		b.WriteString("</svg>")
 		l.Share = strconv.Itoa(int(math.Round(100*float64(led)/total))) + " %"
 		l.SVG = template.HTML(b.String())

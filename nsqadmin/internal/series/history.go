@@ -106,10 +106,12 @@ func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 	if !now.After(at) {
 		return
 	}
+
 	rates, flows := h.rates(v, now, emptied) // without the lock, because a million counters take a long time
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.at, h.nodeTotals = now, flows
+
 	var all sample
 	for _, t := range v.Topics {
 		all[Depth] += float64(Backlog(t))
@@ -121,6 +123,7 @@ func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 		all[Published], all[Finished], all[Requeued], all[TimedOut] = math.NaN(), math.NaN(), math.NaN(), math.NaN()
 	}
 	h.put(Key{}, all)
+
 	for _, t := range v.Topics {
 		k := Key{Topic: t.Name}
 		now := sample{Depth: float64(Backlog(t)), InFlight: float64(t.InFlight)}
@@ -135,6 +138,7 @@ func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 			h.put(k, now)
 		}
 	}
+
 	if now.Sub(h.lastSweep) > time.Minute {
 		h.sweep()
 	}
@@ -250,14 +254,17 @@ func (h *History) MarkEmptied(topic, channel string, at time.Time) {
 func (h *History) Series(k Key, m Metric, span time.Duration) []Point {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
+
 	t, all := h.tracks[k], h.tracks[Key{}]
 	if t == nil || all == nil {
 		return nil
 	}
+
 	i := tierFor(span)
 	step := tiers[i].step
 	newest := slotOf(h.at, step)
 	n := min(int64((span+step-1)/step), tiers[i].slots)
+
 	points := make([]Point, n)
 	for j := range points {
 		slot := newest - n + 1 + int64(j)

@@ -31,6 +31,7 @@ type LeaderLog struct {
 func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *LeaderPeriod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	seenAt := l.seenAt
 	l.seenAt = now
 	last := l.last()
@@ -40,6 +41,7 @@ func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *Lea
 		}
 		return nil
 	}
+
 	if last != nil && last.Node == c.Leader && last.Term == c.Term {
 		last.To = time.Time{} // even after a gap in the reports, because a term has one leader
 		return nil
@@ -48,12 +50,14 @@ func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *Lea
 		last.Term = c.Term // failed elections belong to one period without a leader
 		return nil
 	}
+
 	from := now
 	if since := leaderSince(c); !since.IsZero() && since.After(seenAt) && since.Before(now) {
 		from = since // more exact than the poll time; from another clock, so used only between polls
 	} else if last == nil && !since.IsZero() && since.Before(now) {
 		from = since // it was already the leader when nsqadmin started
 	}
+
 	if last != nil && last.To.IsZero() {
 		last.To = from
 		if last.Node != "" && c.Leader != "" && seenAt.Before(from) {
@@ -62,6 +66,7 @@ func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *Lea
 			l.add(LeaderPeriod{Term: c.Term, From: seenAt, To: from})
 		}
 	}
+
 	l.add(LeaderPeriod{Node: c.Leader, Term: c.Term, From: from})
 	if last == nil {
 		return nil

@@ -53,6 +53,7 @@ func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time
 		if n.Stats != nil && n.StatsAt.Sub(nr.at) >= minRateInterval {
 			nr.update(n.Stats, n.StatsAt, emptied)
 		}
+
 		if !nr.valid || n.Stale() || now.Sub(nr.at) > maxGap {
 			continue
 		}
@@ -66,6 +67,7 @@ func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time
 		nodes[n.Address] = all
 		sums[Key{}] = sums[Key{}].plus(all)
 	}
+
 	for address := range h.nodes {
 		if !listed[address] {
 			delete(h.nodes, address)
@@ -90,10 +92,12 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 	if old == nil {
 		return
 	}
+
 	restarted := stats.StartTime != old.StartTime
 	elapsed := at.Sub(from)
 	was := nr.rates
 	nr.valid, nr.rates = true, make(map[Key]Rates)
+
 	next := finderByName(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
 	for _, t := range stats.Topics {
 		before := next(t.Name)
@@ -101,6 +105,7 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 			before = new(clusterinfo.TopicStats) // all its messages arrived since the previous response
 		}
 		r := Rates{Published: resetRate(before.MessageCount, t.MessageCount, elapsed)}
+
 		nextChannel := finderByName(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
 		for _, c := range t.Channels {
 			k := Key{t.Name, c.Name}
@@ -115,6 +120,7 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 			r.Requeued += cr.Requeued
 			r.TimedOut += cr.TimedOut
 		}
+
 		if r != (Rates{}) {
 			nr.rates[Key{Topic: t.Name}] = r
 		}

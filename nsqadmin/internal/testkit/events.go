@@ -22,6 +22,7 @@ func (in *Instance) OpenEvents(lastID string) <-chan EventField {
 	if lastID != "" {
 		r.Header.Set("Last-Event-ID", lastID)
 	}
+
 	resp, err := in.transport.RoundTrip(r)
 	if err != nil {
 		in.t.Fatal(err)
@@ -29,6 +30,7 @@ func (in *Instance) OpenEvents(lastID string) <-chan EventField {
 	if got := resp.Header.Get("Content-Type"); resp.StatusCode != 200 || !strings.HasPrefix(got, "text/event-stream") {
 		in.t.Fatalf("/api/events returns %s with %s, want 200 with text/event-stream", resp.Status, got)
 	}
+
 	lines := make(chan EventField, 1000)
 	go func() {
 		defer resp.Body.Close()

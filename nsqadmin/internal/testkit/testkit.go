@@ -131,7 +131,8 @@ func Contains(text string) func(Response) bool {
 func (in *Instance) WantStatus(status int, paths ...string) {
 	in.t.Helper()
 	for _, path := range paths {
-		if got := in.Get(path); got.Status != status || status == http.StatusBadGateway && !strings.Contains(got.Body, "UPSTREAM_ERROR: nsqd ") {
+		got := in.Get(path)
+		if got.Status != status || status == http.StatusBadGateway && !strings.Contains(got.Body, "UPSTREAM_ERROR: nsqd ") {
 			in.t.Errorf("%s returns %d %s, want %d", path, got.Status, got.Body, status)
 		}
 	}

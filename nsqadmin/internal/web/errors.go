@@ -36,26 +36,32 @@ type suggestion struct {
 
 // errorTexts maps API error codes to a description and a remedy.
 var errorTexts = map[string][2]string{
-	"FORBIDDEN":             {"Permission denied.", "Your role does not allow this action. Ask an admin; roles are set with --admin-user and --auth-file."},
+	"FORBIDDEN": {"Permission denied.",
+		"Your role does not allow this action. Ask an admin; roles are set with --admin-user and --auth-file."},
 	"MESSAGE_VIEW_DISABLED": {"Message viewing is disabled.", "nsqadmin runs with --disable-message-view."},
 	"BODY_TOO_BIG":          {"The request is too large.", "Forms are limited to 1 MiB. Publish larger messages directly to nsqd."},
 	"INVALID_REQUEST":       {"The request cannot be read.", "Go back and try again."},
-	"INVALID_TOPIC":         {"Invalid topic name.", "Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
-	"INVALID_CHANNEL":       {"Invalid channel name.", "Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
-	"TOPIC_NOT_FOUND":       {"There is no such topic.", "It may have been deleted."},
-	"CHANNEL_NOT_FOUND":     {"There is no such channel.", "It may have been deleted."},
-	"NODE_NOT_FOUND":        {"There is no such nsqd.", "It may have stopped or unregistered."},
-	"MESSAGE_NOT_FOUND":     {"The message is no longer queued.", "It was finished, deleted or moved."},
-	"MESSAGE_UNAVAILABLE":   {"The nsqd did not return the message.", "Go back and reload the list, which shows the cause if the nsqd still fails."},
-	"INVALID_FILTER":        {"Invalid filter or page.", "Go back and use the form and the links of the list."},
-	"INVALID_ACTION":        {"There is no such action.", "Go back and use one of the buttons."},
-	"CROSS_ORIGIN":          {"Cross-origin request rejected.", "nsqadmin accepts actions only from its own pages and from trusted origins."},
-	"UNAUTHORIZED":          {"You are not logged in.", "The user name or password is missing or wrong. Users are defined in the --auth-file."},
-	"LOGGED_OUT":            {"You are logged out.", "If the browser asks for a password, cancel the prompt."},
-	"TOO_MANY_LOGINS":       {"Too many concurrent logins.", "Try again in a few seconds."},
-	"TOO_MANY_PEEKS":        {"Too many concurrent requests to view messages.", "Try again in a few seconds."},
-	"INTERNAL_ERROR":        {"Internal error.", "See the nsqadmin log for the cause."},
-	"METHOD_NOT_ALLOWED":    {"HTTP method not allowed.", "Go back and use one of the links."},
+	"INVALID_TOPIC": {"Invalid topic name.",
+		"Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
+	"INVALID_CHANNEL": {"Invalid channel name.",
+		"Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
+	"TOPIC_NOT_FOUND":   {"There is no such topic.", "It may have been deleted."},
+	"CHANNEL_NOT_FOUND": {"There is no such channel.", "It may have been deleted."},
+	"NODE_NOT_FOUND":    {"There is no such nsqd.", "It may have stopped or unregistered."},
+	"MESSAGE_NOT_FOUND": {"The message is no longer queued.", "It was finished, deleted or moved."},
+	"MESSAGE_UNAVAILABLE": {"The nsqd did not return the message.",
+		"Go back and reload the list, which shows the cause if the nsqd still fails."},
+	"INVALID_FILTER": {"Invalid filter or page.", "Go back and use the form and the links of the list."},
+	"INVALID_ACTION": {"There is no such action.", "Go back and use one of the buttons."},
+	"CROSS_ORIGIN": {"Cross-origin request rejected.",
+		"nsqadmin accepts actions only from its own pages and from trusted origins."},
+	"UNAUTHORIZED": {"You are not logged in.",
+		"The user name or password is missing or wrong. Users are defined in the --auth-file."},
+	"LOGGED_OUT":         {"You are logged out.", "If the browser asks for a password, cancel the prompt."},
+	"TOO_MANY_LOGINS":    {"Too many concurrent logins.", "Try again in a few seconds."},
+	"TOO_MANY_PEEKS":     {"Too many concurrent requests to view messages.", "Try again in a few seconds."},
+	"INTERNAL_ERROR":     {"Internal error.", "See the nsqadmin log for the cause."},
+	"METHOD_NOT_ALLOWED": {"HTTP method not allowed.", "Go back and use one of the links."},
 }
 
 // WriteError responds to an identified client with the error page for err.
@@ -158,11 +164,13 @@ func similarNames(name string, names []string) []string {
 		name string
 		far  int
 	}
+
 	var found []match
 	want := strings.ToLower(name)
 	if len(want) > 200 {
 		return nil
 	}
+
 	limit := max(2, len(want)/3)
 	for _, n := range names {
 		have := strings.ToLower(n)
@@ -175,6 +183,7 @@ func similarNames(name string, names []string) []string {
 			}
 		}
 	}
+
 	slices.SortStableFunc(found, func(a, b match) int { return cmp.Compare(a.far, b.far) })
 	out := make([]string, 0, most)
 	for _, m := range found[:min(len(found), most)] {
@@ -221,7 +230,9 @@ func RefusalPage(base string, r *http.Request, e *httpapi.Error) []byte {
 		login = base + "/login"
 	}
 	if e.Status == http.StatusNotFound {
-		f.Text, f.Do = "There is no such page.", "nsqadmin runs with --base-path="+cmp.Or(base, "/")+". A reverse proxy must keep this prefix in the paths that it forwards."
+		f.Text = "There is no such page."
+		f.Do = "nsqadmin runs with --base-path=" + cmp.Or(base, "/") + ". " +
+			"A reverse proxy must keep this prefix in the paths that it forwards."
 	}
 	var b bytes.Buffer
 	if err := templates["refused"].ExecuteTemplate(&b, "refused", struct {
@@ -242,7 +253,9 @@ func originAdvice(r *http.Request) []string {
 	}
 	return []string{
 		"The request came from " + origin + ", but its Host header is " + r.Host + ".",
-		"If " + origin + " is your nsqadmin address, a proxy is changing the Host header. Configure the proxy to preserve it (nginx: proxy_set_header Host $http_host;), or start nsqadmin with --trusted-origin=" + origin + ".",
+		"If " + origin + " is your nsqadmin address, a proxy is changing the Host header. " +
+			"Configure the proxy to preserve it (nginx: proxy_set_header Host $http_host;), " +
+			"or start nsqadmin with --trusted-origin=" + origin + ".",
 		"Otherwise, another site attempted an action in nsqadmin. Nothing was changed.",
 	}
 }

@@ -113,6 +113,7 @@ func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes 
 	if !d.allows(r) {
 		return nil, backend.ErrForbidden
 	}
+
 	c := &confirmation{
 		Title: d.verb + " " + titleOf(topic, channel) + "?", Button: d.verb, Danger: true, Err: wrong,
 		To: p.base + link(trim("topics", topic, channel)...), Back: p.base + link(trim("topics", topic, channel)...),
@@ -131,6 +132,7 @@ func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes 
 	for _, n := range nodes {
 		c.Fields = append(c.Fields, field{"node", n})
 	}
+
 	plan := p.plan(r, name, topic, channel, nodes)
 	switch name {
 	case "empty":
@@ -142,6 +144,7 @@ func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes 
 		c.Effects, c.Beware = tombstoning(plan, nodes[0])
 	}
 	c.addPlans(plan)
+
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
 }
 
@@ -166,7 +169,8 @@ func (p *Pages) plan(r *http.Request, name, topic, channel string, nodes []strin
 }
 
 // scopeChangedText is the message for clusterinfo.ErrScopeChanged.
-const scopeChangedText = "The affected nsqds have changed since the confirmation was shown. Nothing was done. Review the numbers and confirm again."
+const scopeChangedText = "The affected nsqds have changed since the confirmation was shown. " +
+	"Nothing was done. Review the numbers and confirm again."
 
 // drops describes how many messages are dropped on each nsqd, followed by rest.
 func drops(plan *clusterinfo.Plan, rest string) string {
@@ -177,7 +181,8 @@ func drops(plan *clusterinfo.Plan, rest string) string {
 	for i, h := range plan.NSQDs {
 		parts[i] = h.NSQD + " (" + format.Integer(h.Messages) + ")"
 	}
-	return fmt.Sprintf("Drops %s on %s: %s.%s", format.Count(plan.OnNSQDs(), "message"), format.Count(len(parts), "nsqd"), format.List(parts), rest)
+	return fmt.Sprintf("Drops %s on %s: %s.%s",
+		format.Count(plan.OnNSQDs(), "message"), format.Count(len(parts), "nsqd"), format.List(parts), rest)
 }
 
 func (c *confirmation) emptying(plan *clusterinfo.Plan) {
@@ -193,13 +198,15 @@ func (c *confirmation) deleting(plan *clusterinfo.Plan) {
 	kind := "channel"
 	if plan.Channel == "" {
 		kind = "topic"
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", format.Count(plan.OnNSQDs(), "message"), format.Count(len(plan.NSQDs), "nsqd"), format.Count(plan.Channels, "channel")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.",
+			format.Count(plan.OnNSQDs(), "message"), format.Count(len(plan.NSQDs), "nsqd"), format.Count(plan.Channels, "channel")))
 		c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
 	} else {
 		c.Effects = append(c.Effects, drops(plan, ""))
 	}
 	if plan.Consumers > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the %s, without its messages.", format.Count(plan.Consumers, "consumer"), kind))
+		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the %s, without its messages.",
+			format.Count(plan.Consumers, "consumer"), kind))
 	}
 }
 
@@ -211,7 +218,8 @@ func (c *confirmation) addPlans(plans ...*clusterinfo.Plan) {
 		copies.Add(plan.Copies)
 	}
 	if len(copies.Primaries) > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.", format.List(copies.Primaries), format.Count(copies.Messages, "message")))
+		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.",
+			format.List(copies.Primaries), format.Count(copies.Messages, "message")))
 	}
 	c.Beware = slices.Concat(c.Beware, clusterinfo.Warnings(plans...), clusterinfo.Caveats(plans...))
 	c.Fields = append(c.Fields, field{"scope", clusterinfo.Scope(plans...)})
@@ -223,7 +231,8 @@ func tombstoning(plan *clusterinfo.Plan, node string) (effects, beware []string)
 		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
 	}
 	effects = append(effects, "Drops "+format.Count(plan.OnNSQDs(), "message")+", including in-flight and deferred messages.")
-	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
+	return effects, []string{"First stop publishing to this topic on that nsqd. " +
+		"A publish recreates the topic, and consumers discover it again when the tombstone expires."}
 }
 
 // act handles the form submission of a topic or channel page.
@@ -234,6 +243,7 @@ func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	if !ok || name == "tombstone" && (channel != "" || len(nodes) != 1) {
 		return nil, backend.ErrInvalidAction
 	}
+
 	if d.confirm && r.PostForm.Get("confirmed") == "" {
 		return p.confirmPage(r, name, topic, channel, nodes, "")
 	}
@@ -244,9 +254,11 @@ func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	if d.typed && r.PostForm.Get("typed") != own {
 		return p.confirmPage(r, name, topic, channel, nodes, "The name does not match. Nothing was done.")
 	}
-	if scope := r.PostForm.Get("scope"); scope != "" && d.allows(r) && clusterinfo.CheckScope(scope, p.plan(r, name, topic, channel, nodes)) != nil {
+	scope := r.PostForm.Get("scope")
+	if scope != "" && d.allows(r) && clusterinfo.CheckScope(scope, p.plan(r, name, topic, channel, nodes)) != nil {
 		return p.confirmPage(r, name, topic, channel, nodes, scopeChangedText)
 	}
+
 	a := backend.Action{Name: actionName(name, channel), Topic: topic, Channel: channel, Nodes: nodes}
 	if name == "tombstone" {
 		a.Node, a.Nodes = nodes[0], nil
@@ -255,6 +267,7 @@ func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	self := p.base + link(trim("topics", topic, channel)...)
 	back := self
 	if name == "delete" {
@@ -266,16 +279,19 @@ func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	if r.PostForm.Get("back") == "lookup" {
 		back = p.base + "/lookup"
 	}
+
 	text := d.done + " " + titleOf(topic, channel)
 	if name == "tombstone" {
 		text += " on " + a.Node
 	}
+
 	again := []field{{"action", name}, {"confirmed", "1"}, {"typed", own}}
 	return p.finish(text, outcome, again, self, back), nil
 }
 
 // noTargetText is the message for an action that had no target daemon.
-const noTargetText = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
+const noTargetText = "No nsqd has this topic or channel yet. " +
+	"Repeat the action after the first message is published or a consumer subscribes."
 
 // finish redirects to back with the message text if the action succeeded everywhere. Otherwise
 // it returns a page with the results and a form that retries the failed daemons, by posting the
@@ -284,8 +300,10 @@ func (p *Pages) finish(text string, outcome backend.Outcome, again []field, to, 
 	results := outcome.Results
 	if len(results) == 0 {
 		title := "Nothing was changed"
-		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: &report{Title: title, Text: noTargetText, To: to, Back: back}}
+		o := &report{Title: title, Text: noTargetText, To: to, Back: back}
+		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: o}
 	}
+
 	o := &report{Title: text, To: to, Back: back, Retry: again, Caveats: outcome.Caveats}
 	done := map[string]int{}
 	var failed []string
@@ -306,6 +324,7 @@ func (p *Pages) finish(text string, outcome backend.Outcome, again []field, to, 
 		}
 		o.Rows = append(o.Rows, row)
 	}
+
 	if o.Failed == 0 {
 		var where []string
 		for _, kind := range []string{"nsqd", clusterinfo.KindReplica, "nsqlookupd"} {
@@ -318,6 +337,7 @@ func (p *Pages) finish(text string, outcome backend.Outcome, again []field, to, 
 		}
 		return o.succeeded(text)
 	}
+
 	if slices.ContainsFunc(results, func(r clusterinfo.Result) bool { return r.Kind == clusterinfo.KindReplica && r.Err != nil }) {
 		failed = nil // an action that is restricted to some nsqds does not reach copies
 	}
@@ -342,7 +362,8 @@ func (o *report) succeeded(text string) *page {
 func (o *report) page(text string) *page {
 	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: o}
 	if o.Unknown > 0 {
-		o.Text = strings.TrimSpace(o.Text + " Targets marked unknown did not confirm the action, but it may still take effect. Check their state before you retry.")
+		o.Text = strings.TrimSpace(o.Text + " Targets marked unknown did not confirm the action, but it may still take effect. " +
+			"Check their state before you retry.")
 	}
 	if o.Unknown == o.Failed {
 		if o.Succeed == 0 {

@@ -71,23 +71,31 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	if !d.allows(r) {
 		return nil, backend.ErrForbidden
 	}
+
 	back := p.base + "/topics?" + url.Values{"q": {r.FormValue("q")}, "f": {r.FormValue("f")}}.Encode()
 	if !hasSelection(r) && len(rows) > 0 {
 		c := &confirmation{
-			Title: "No topic is selected.", Effects: []string{"Select topics in the list, or apply the action to all topics that match the filter."},
-			Button: "All " + format.Integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
+			Title:   "No topic is selected.",
+			Effects: []string{"Select topics in the list, or apply the action to all topics that match the filter."},
+			Button:  "All " + format.Integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
 			Fields: []field{{"action", name}, {"all", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}},
 		}
 		return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
 	}
+
 	c := &confirmation{
-		Title: d.verb + " " + format.Count(len(rows), "topic") + "?", Button: d.button(format.Count(len(rows), "topic")), Danger: d.needs == auth.Admin, Err: wrong,
+		Title:  d.verb + " " + format.Count(len(rows), "topic") + "?",
+		Button: d.button(format.Count(len(rows), "topic")),
+		Danger: d.needs == auth.Admin, Err: wrong,
 		To: p.base + "/topics", Back: back,
-		Fields: []field{{"action", name}, {"confirmed", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}, {"expect", fingerprint(rows)}},
+		Fields: []field{
+			{"action", name}, {"confirmed", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}, {"expect", fingerprint(rows)},
+		},
 	}
 	if d.typed {
 		c.Type = confirmationPhrase(rows)
 	}
+
 	var names []string
 	for _, t := range rows {
 		names = append(names, t.Name)
@@ -97,30 +105,36 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	for _, plan := range plans {
 		messages, consumers = messages+plan.OnNSQDs(), consumers+plan.Consumers
 	}
+
 	for _, n := range r.Form["name"] {
 		c.Fields = append(c.Fields, field{"name", n})
 	}
 	if r.Form.Has("all") {
 		c.Fields = append(c.Fields, field{"all", "1"})
 	}
+
 	c.Effects = []string{"Topics: " + format.List(names) + "."}
 	switch name {
 	case "delete":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", format.Count(messages, "message"), format.Count(consumers, "consumer")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.",
+			format.Count(messages, "message"), format.Count(consumers, "consumer")))
 		c.Beware = []string{"Publishing to a deleted topic recreates it."}
 	case "empty":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", format.Count(messages, "message")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.",
+			format.Count(messages, "message")))
 	case "pause":
 		c.Effects = append(c.Effects, "Messages are queued in the topics and are not passed to channels until you unpause the topics.")
 	case "unpause":
 		c.Effects = append(c.Effects, "The topics resume passing messages to their channels.")
 	}
 	c.addPlans(plans...)
+
 	switch {
 	case len(rows) == 0:
 		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
 	case len(rows) > maxBulk:
-		c.Effects = append(c.Effects[:1], fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))
+		c.Effects = append(c.Effects[:1],
+			fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))
 		c.Button, c.Type = "", ""
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
@@ -157,7 +171,8 @@ func (p *Pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 		return p.previewBulk(r, name, rows, "The set of matching topics has changed. Nothing was done. Review the list and confirm again.")
 	case d.typed && r.PostForm.Get("typed") != confirmationPhrase(rows):
 		return p.previewBulk(r, name, rows, "The confirmation does not match "+confirmationPhrase(rows)+". Nothing was done.")
-	case d.confirm && d.allows(r) && r.PostForm.Has("scope") && clusterinfo.CheckScope(r.PostForm.Get("scope"), p.planBulk(r, name, rows)...) != nil:
+	case d.confirm && d.allows(r) && r.PostForm.Has("scope") &&
+		clusterinfo.CheckScope(r.PostForm.Get("scope"), p.planBulk(r, name, rows)...) != nil:
 		return p.previewBulk(r, name, rows, scopeChangedText)
 	}
 	return p.bulk(r, name, d, rows)
@@ -180,6 +195,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 		})
 	}
 	wg.Wait()
+
 	back := p.base + "/topics?" + changeQuery(url.Values{}, "q", r.PostForm.Get("q"), "f", r.PostForm.Get("f")).Encode()
 	o := &report{To: p.base + "/topics", Back: back, Text: "The action succeeded for all topics that are not listed."}
 	var failed []*backend.TopicHealth
@@ -199,10 +215,14 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 				if res.Unknown() {
 					o.Unknown++
 				}
-				o.Rows = append(o.Rows, reportRow{Subject: rows[i].Name, Address: res.Address, Kind: res.Kind, Unknown: res.Unknown(), Err: res.Err.Error(), Took: res.Took})
+				o.Rows = append(o.Rows, reportRow{
+					Subject: rows[i].Name, Address: res.Address, Kind: res.Kind,
+					Unknown: res.Unknown(), Err: res.Err.Error(), Took: res.Took,
+				})
 				o.Failed++
 			}
 		}
+
 		switch {
 		case o.Failed > before:
 			failed = append(failed, rows[i])
@@ -212,6 +232,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 			o.Succeed++
 		}
 	}
+
 	o.Caveats = clusterinfo.Summarize(o.Caveats)
 	text := d.done + " " + format.Count(o.Succeed, "topic")
 	if len(nobody) > 0 {
@@ -220,6 +241,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 		}
 		text += fmt.Sprintf("; skipped %s, which no nsqd has yet", format.List(nobody))
 	}
+
 	if o.Failed == 0 {
 		return o.succeeded(text), nil
 	}

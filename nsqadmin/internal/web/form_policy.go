@@ -144,6 +144,7 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if role < auth.Admin {
 		return nil, backend.ErrForbidden
 	}
+
 	refuse := func(status int, why string) *page {
 		if verb == "set" {
 			return f.page(v, why+" Nothing was changed.")
@@ -153,6 +154,7 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if why := backend.PoliciesUnavailable(v); why != "" {
 		return refuse(http.StatusConflict, why), nil
 	}
+
 	change, err := planPolicyChange(p.src.CurrentPolicies(r.Context(), v), verb, f)
 	switch {
 	case errors.Is(err, policy.ErrNotFound):
@@ -168,6 +170,7 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if seen := r.PostForm.Get("revision"); seen != "" && seen != strconv.FormatUint(change.Revision, 10) {
 		return p.confirmPolicy(v, change, f, policyConflictText+" Nothing was changed."), nil
 	}
+
 	change.User = user
 	outcome, err := p.src.Execute(r, backend.Action{Name: verb + "_policy", Topic: f.Topic, Channel: f.Channel, Policy: change})
 	if err != nil {
@@ -179,6 +182,7 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	case result.Err != nil && !result.Unknown():
 		return refuse(http.StatusBadGateway, "The request to nsqlookupd failed: "+sentence(clusterinfo.Cause(result.Err))), nil
 	}
+
 	text := "Set policy " + f.String()
 	if verb == "delete" {
 		text = "Deleted policy " + f.String()
@@ -207,6 +211,7 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	preview := change.Preview(v)
 	c := &confirmation{Title: "Set policy " + f.String() + "?", Button: "Set policy", Danger: preview.Discards(), Err: wrong,
 		To: p.base + "/policies", Back: p.base + "/policies", Beware: preview.Sentences()}
+
 	verb, back := "set", url.Values{"edit": {"1"}}
 	c.Fields = f.fields()
 	for _, one := range c.Fields {
@@ -219,6 +224,7 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 		c.Effects = append(c.Effects, "New settings: "+clusterinfo.PolicySettings(change.New))
 	}
 	c.Fields = append(c.Fields, field{"action", verb}, field{"confirmed", "1"}, field{"revision", strconv.FormatUint(change.Revision, 10)})
+
 	if change.Old != nil {
 		c.Effects = append(c.Effects, "Current settings: "+clusterinfo.PolicySettings(change.Old))
 	}
@@ -229,6 +235,7 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	} else {
 		c.Effects = append(c.Effects, "No queued message is discarded now.")
 	}
+
 	if removed := change.RemovedSettings(); len(removed) > 0 {
 		c.Beware = append(c.Beware, "This change removes "+format.FullList(removed)+".")
 	}
@@ -237,6 +244,7 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	if warning := clusterinfo.AttemptsWarning(change.New); warning != "" {
 		c.Beware = append(c.Beware, warning)
 	}
+
 	return &page{Template: "confirm", Title: c.Title, Nav: "policies", Frozen: true, Status: refused(wrong), Data: c}
 }
 

@@ -37,11 +37,13 @@ func filterList[T any](q url.Values, all []T, name func(T) string, filters []lis
 			selected, list.Kind = i, f.Key
 		}
 	}
+
 	match, err := matcher(cutText(200, list.Filter))
 	if err != nil {
 		list.Invalid = err.Error()
 		return list, nil
 	}
+
 	for _, row := range all {
 		if list.Filter != "" && !match(name(row)) {
 			continue

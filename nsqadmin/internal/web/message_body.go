@@ -25,7 +25,8 @@ func formatBody(p *backend.PeekedMessage) (form, text string, shown int) {
 		return "hex", hex.Dump(p.Body[:shown]), shown
 	}
 	var indented bytes.Buffer
-	if len(body) > 0 && (body[0] == '{' || body[0] == '[') && jsonDepth(body) <= maxIndentDepth && json.Indent(&indented, body, "", "  ") == nil {
+	likeJSON := len(body) > 0 && (body[0] == '{' || body[0] == '[')
+	if likeJSON && jsonDepth(body) <= maxIndentDepth && json.Indent(&indented, body, "", "  ") == nil {
 		return "json", indented.String(), len(body)
 	}
 	return "text", string(body), len(body)

@@ -70,26 +70,40 @@ var channelNodeColumns = []column[channelNode]{
 	{Key: "node", Title: "nsqd", compare: func(a, b channelNode) int { return strings.Compare(a.Node.Address, b.Node.Address) }},
 	{Key: "state", Title: "State", compare: func(a, b channelNode) int { return cmp.Compare(b.State.Level.Rank(), a.State.Level.Rank()) }},
 	{Key: "depth", Title: "Depth", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.Depth, b.Stats.Depth) }},
-	{Key: "disk", Title: "On disk", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.BackendDepth, b.Stats.BackendDepth) }},
-	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.InFlightCount, b.Stats.InFlightCount) }},
-	{Key: "deferred", Title: "Deferred", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.DeferredCount, b.Stats.DeferredCount) }},
-	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.RequeueCount, b.Stats.RequeueCount) }},
-	{Key: "timedout", Title: "Timed out", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.TimeoutCount, b.Stats.TimeoutCount) }},
-	{Key: "messages", Title: "Messages", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.MessageCount, b.Stats.MessageCount) }},
-	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.ClientCount, b.Stats.ClientCount) }},
+	{Key: "disk", Title: "On disk", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.BackendDepth, b.Stats.BackendDepth) }},
+	{Key: "inflight", Title: "In flight", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.InFlightCount, b.Stats.InFlightCount) }},
+	{Key: "deferred", Title: "Deferred", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.DeferredCount, b.Stats.DeferredCount) }},
+	{Key: "requeued", Title: "Requeued", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.RequeueCount, b.Stats.RequeueCount) }},
+	{Key: "timedout", Title: "Timed out", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.TimeoutCount, b.Stats.TimeoutCount) }},
+	{Key: "messages", Title: "Messages", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.MessageCount, b.Stats.MessageCount) }},
+	{Key: "consumers", Title: "Consumers", Number: true,
+		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.ClientCount, b.Stats.ClientCount) }},
 }
 
 var clientColumns = []column[clientRow]{
 	{Key: "channel", Title: "Channel", compare: func(a, b clientRow) int { return strings.Compare(a.Channel, b.Channel) }},
 	{Key: "client", Title: "Consumer", compare: func(a, b clientRow) int { return strings.Compare(a.Name, b.Name) }},
-	{Key: "agent", Title: "User agent", Minor: true, compare: func(a, b clientRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
+	{Key: "agent", Title: "User agent", Minor: true,
+		compare: func(a, b clientRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
 	{Key: "nsqd", Title: "nsqd", compare: func(a, b clientRow) int { return strings.Compare(a.NSQD, b.NSQD) }},
-	{Key: "rdy", Title: "RDY", Number: true, Help: "maximum number of in-flight messages that the consumer accepts", compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
-	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.InFlightCount, b.InFlightCount) }},
-	{Key: "finished", Title: "Finished", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.FinishCount, b.FinishCount) }},
-	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.RequeueCount, b.RequeueCount) }},
-	{Key: "messages", Title: "Messages", Number: true, Minor: true, compare: func(a, b clientRow) int { return cmp.Compare(a.MessageCount, b.MessageCount) }},
-	{Key: "connected", Title: "Connected", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(b.ConnectTime, a.ConnectTime) }},
+	{Key: "rdy", Title: "RDY", Number: true, Help: "maximum number of in-flight messages that the consumer accepts",
+		compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
+	{Key: "inflight", Title: "In flight", Number: true,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.InFlightCount, b.InFlightCount) }},
+	{Key: "finished", Title: "Finished", Number: true,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.FinishCount, b.FinishCount) }},
+	{Key: "requeued", Title: "Requeued", Number: true,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.RequeueCount, b.RequeueCount) }},
+	{Key: "messages", Title: "Messages", Number: true, Minor: true,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.MessageCount, b.MessageCount) }},
+	{Key: "connected", Title: "Connected", Number: true,
+		compare: func(a, b clientRow) int { return cmp.Compare(b.ConnectTime, a.ConnectTime) }},
 }
 
 func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -101,6 +115,7 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if name := r.FormValue("confirm"); name != "" {
 		return p.confirmPage(r, name, t.Name, c.Name, r.Form["node"], "")
 	}
+
 	verdict := p.src.Verdict(v)
 	k, q := series.Key{Topic: t.Name, Channel: c.Name}, r.URL.Query()
 	data := &channelPage{
@@ -111,14 +126,18 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 	data.Policies, data.SetPolicy = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy), newPolicyQuery(v, t.Name, c.Name)
 	data.OwnPolicy = hasOwnPolicy(v, t.Name, c.Name)
-	found := cmp.Or(verdict.Channel(t.Name, c.Name), &backend.ChannelHealth{Status: backend.Status{Level: backend.Neutral, Word: "unknown", Why: "not polled yet"}})
+
+	unpolled := &backend.ChannelHealth{Status: backend.Status{Level: backend.Neutral, Word: "unknown", Why: "not polled yet"}}
+	found := cmp.Or(verdict.Channel(t.Name, c.Name), unpolled)
 	data.State, data.Delay = found.Status, found.Delay
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, found.PausedAt)
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)
+
 	var length time.Duration
 	data.Span, length = chartSpan(r)
 	data.Plots = p.plots(k, length, readings{data.Pub, data.Fin, c.Depth})
 	data.Plots[0].Title = "Received"
+
 	for _, n := range c.Nodes {
 		row := channelNode{ChannelOnNode: n, State: backend.StatusOf(health.NSQDState(n.Node, v.At)), Age: age(n.Node, v.At)}
 		if n.Node.Stale() {
@@ -129,10 +148,12 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		data.Nodes = append(data.Nodes, row)
 	}
 	data.NodeHeads = sortTable(q, "nsort", "node", channelNodeColumns, data.Nodes)
+
 	data.Clients, data.Missing = p.consumers(r, t.Name, c.Name, "")
 	data.Backoff = backoffHint(data.Clients)
 	data.ClientHeads = sortTable(q, "sort", "client", clientColumns[1:], data.Clients)
 	data.List, data.Clients = partOf(q, data.Clients, clientRow.texts)
+
 	return &page{
 		Template: "channel", Title: t.Name + " / " + c.Name, Nav: "topics", JSON: "/api" + link("topics", t.Name, c.Name),
 		Problems: verdict.OfTopic(t.Name, c.Name), Data: data,
@@ -191,7 +212,12 @@ func (p *Pages) consumers(r *http.Request, topic, channel, node string) (rows []
 		}
 	}
 	slices.SortFunc(rows, func(a, b clientRow) int {
-		return cmp.Or(strings.Compare(a.Channel, b.Channel), strings.Compare(a.Name, b.Name), strings.Compare(a.NSQD, b.NSQD), strings.Compare(a.RemoteAddress, b.RemoteAddress))
+		return cmp.Or(
+			strings.Compare(a.Channel, b.Channel),
+			strings.Compare(a.Name, b.Name),
+			strings.Compare(a.NSQD, b.NSQD),
+			strings.Compare(a.RemoteAddress, b.RemoteAddress),
+		)
 	})
 	return rows, missing
 }
@@ -233,7 +259,8 @@ func backoffHint(rows []clientRow) string {
 	if idle == 0 {
 		return ""
 	}
-	return fmt.Sprintf("RDY 0 on %d of %s: the consumers are backing off after failures, or their max_in_flight is less than the number of nsqds.", idle, format.Count(len(rows), "connection"))
+	return fmt.Sprintf("RDY 0 on %d of %s: the consumers are backing off after failures, "+
+		"or their max_in_flight is less than the number of nsqds.", idle, format.Count(len(rows), "connection"))
 }
 
 // clientsWait limits the total time that a page waits for client lists, regardless of the number of

@@ -115,7 +115,10 @@ func (d *clusterPage) describe(p *Pages, v *clusterinfo.View, c *clusterinfo.Clu
 	var nodes []string
 	for _, m := range c.Members {
 		nodes = append(nodes, m.ID)
-		row := memberRow{Member: m, State: backend.StatusOf(health.MemberState(m)), Uptime: time.Duration(m.UptimeSeconds) * time.Second, Since: -1}
+		row := memberRow{
+			Member: m, State: backend.StatusOf(health.MemberState(m)),
+			Uptime: time.Duration(m.UptimeSeconds) * time.Second, Since: -1,
+		}
 		if m.SnapshotIndex > 0 && m.AppliedIndex >= m.SnapshotIndex {
 			row.Since = int64(m.AppliedIndex - m.SnapshotIndex)
 		}
@@ -127,6 +130,7 @@ func (d *clusterPage) describe(p *Pages, v *clusterinfo.View, c *clusterinfo.Clu
 			}
 		}
 	}
+
 	periods := p.src.LeaderPeriods(time.Hour)
 	for i, r := range periods {
 		if i > 0 && r.Node != "" {
@@ -140,11 +144,13 @@ func (d *clusterPage) describe(p *Pages, v *clusterinfo.View, c *clusterinfo.Clu
 	for i := range d.Lanes {
 		d.Lanes[i].Now = c.Leader != "" && d.Lanes[i].Node == c.Leader
 	}
+
 	same, differ, _ := health.Registry(c)
 	d.Same, d.SameLevel = same, backend.Good
 	if differ {
 		d.SameLevel = backend.Bad
 	}
+
 	d.summarize(p, v, c, periods)
 }
 
@@ -165,14 +171,17 @@ func (d *clusterPage) summarize(p *Pages, v *clusterinfo.View, c *clusterinfo.Cl
 			healthy++
 		}
 	}
+
 	switch {
 	case c.Role == "alone" && health.Standalone(v) > 1:
-		d.Level, d.Summary = backend.Notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", health.Standalone(v))
+		d.Level = backend.Notice
+		d.Summary = fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", health.Standalone(v))
 	case c.Role == "alone":
 		d.Level, d.Summary = backend.Notice, "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
 	case c.Leader != "" && c.FailureTolerance < 0:
 		d.Level = backend.Bad
-		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).", healthy, format.Count(c.Voters, "voter"), health.Quorum(c.Voters), c.Leader, c.Term)
+		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).",
+			healthy, format.Count(c.Voters, "voter"), health.Quorum(c.Voters), c.Leader, c.Term)
 	case c.Leader == "":
 		d.Level = backend.Bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
@@ -188,7 +197,8 @@ func (d *clusterPage) summarize(p *Pages, v *clusterinfo.View, c *clusterinfo.Cl
 				d.Lost.Healthy++
 			}
 		}
-		d.Summary = fmt.Sprintf("%d of %s %s reachable; a quorum requires %d. No leader for %s (term %d).", d.Lost.Healthy, format.Count(c.Voters, "voter"),
+		d.Summary = fmt.Sprintf("%d of %s %s reachable; a quorum requires %d. No leader for %s (term %d).",
+			d.Lost.Healthy, format.Count(c.Voters, "voter"),
 			format.Verb(d.Lost.Healthy, "is", "are"), d.Lost.Quorum, format.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
 	default:
 		d.Level = backend.Good
@@ -203,8 +213,10 @@ func (d *clusterPage) summarize(p *Pages, v *clusterinfo.View, c *clusterinfo.Cl
 		if !d.LeaderSince.IsZero() {
 			since = " for " + format.Span(d.To.Sub(d.LeaderSince).Round(time.Second))
 		}
-		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).", healthy, format.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
+		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).",
+			healthy, format.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
 	}
+
 	if links := health.BrokenLinks(c); len(links) > 0 {
 		d.Summary += " Broken links: " + health.LinkNames(links) + "."
 		if d.Level == backend.Good {
@@ -236,6 +248,7 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	if m == nil && (node != "" || name != "transfer") || c == nil {
 		return nil, backend.ErrInvalidAction
 	}
+
 	self := p.base + "/cluster"
 	d := &confirmation{To: self, Back: self, Err: wrong, Fields: []field{{"action", name}, {"node", node}, {"confirmed", "1"}}}
 	switch name {
@@ -254,6 +267,7 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	default:
 		return nil, backend.ErrInvalidAction
 	}
+
 	return &page{Template: "confirm", Title: d.Title, Nav: "cluster", Frozen: true, Status: refused(wrong), Data: d}, nil
 }
 
@@ -272,18 +286,21 @@ func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []s
 	if !m.Voter {
 		return []string{"This member is not a voter, so the quorum does not change."}, nil
 	}
+
 	quorum := voters/2 + 1
 	effects = []string{
 		fmt.Sprintf("The cluster will have %s (%d healthy). A quorum will require %d.", format.Count(voters, "voter"), healthy, quorum),
 		"Do not restart the removed member with its old data. To rejoin, start it with an empty --data-path.",
 	}
+
 	switch {
 	case voters == 0:
 		beware = []string{"The only voter cannot be removed."}
 	case c.Leader == "":
 		beware = []string{"There is no leader to commit the removal. Restore the quorum first."}
 	case healthy < quorum:
-		beware = []string{"The remaining healthy voters would not form a quorum, so no change could be committed. Restore another voter first."}
+		beware = []string{"The remaining healthy voters would not form a quorum, so no change could be committed. " +
+			"Restore another voter first."}
 	}
 	return effects, beware
 }
@@ -297,6 +314,7 @@ func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 		"remove":   {Name: "remove_member", Node: node},
 		"snapshot": {Name: "snapshot", Node: node},
 	}[name]
+
 	switch {
 	case !ok:
 		return nil, backend.ErrInvalidAction
@@ -312,10 +330,12 @@ func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 			return p.confirmMember(r, v, name, node, "The name does not match. Nothing was done.")
 		}
 	}
+
 	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
+
 	text := map[string]string{
 		"transfer": "Transferred leadership to " + node,
 		"remove":   "Removed " + node,

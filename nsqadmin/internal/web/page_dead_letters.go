@@ -56,19 +56,23 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 	q := r.URL.Query()
 	get := func(name string) string { return strings.TrimSpace(q.Get(name)) }
 	d := &deadLettersPage{
-		DeadLetterForm: clusterinfo.DeadLetterForm{Source: get("source"), Reason: get("reason"), Since: get("since"), Until: get("until"), Contains: q.Get("contains")},
-		Topic:          get("topic"), ID: get("id"), Channel: get("channel"), Limit: queuedPageSizes[0], Sizes: queuedPageSizes,
+		DeadLetterForm: clusterinfo.DeadLetterForm{
+			Source: get("source"), Reason: get("reason"), Since: get("since"), Until: get("until"), Contains: q.Get("contains"),
+		},
+		Topic: get("topic"), ID: get("id"), Channel: get("channel"), Limit: queuedPageSizes[0], Sizes: queuedPageSizes,
 		Self: p.deadLettersLink(q),
 	}
 	if d.ID != "" {
 		d.IDs = []string{d.ID}
 	}
+
 	var err error
 	if text := get("limit"); text != "" {
 		if d.Limit, err = strconv.Atoi(text); err != nil || d.Limit < 1 || d.Limit > wire.MaxMessages {
 			return nil, backend.ErrInvalidFilter
 		}
 	}
+
 	v := p.view(r)
 	if t := v.Topic(d.Topic); t != nil {
 		d.Channels = t.DurableChannels()
@@ -78,6 +82,7 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 			return d, nil
 		}
 	}
+
 	switch {
 	case d.Channel != "" && !slices.Contains(d.Channels, d.Channel):
 		return nil, backend.ErrInvalidFilter
@@ -85,6 +90,7 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 		d.Channel = d.Channels[0]
 		d.Self = p.deadLettersLink(q, "channel", d.Channel)
 	}
+
 	d.selection.Topic = d.Topic
 	if len(d.Channels) > 1 {
 		d.selection.Channel = d.Channel
@@ -100,7 +106,9 @@ func (p *Pages) deadLettersLink(q url.Values, pairs ...any) string {
 }
 
 func (d *deadLettersPage) page() *page {
-	return &page{Template: "deadletters", Title: "Dead letters in " + d.Topic, Nav: "topics", Frozen: true, Status: refused(d.Problem), Data: d}
+	return &page{
+		Template: "deadletters", Title: "Dead letters in " + d.Topic, Nav: "topics", Frozen: true, Status: refused(d.Problem), Data: d,
+	}
 }
 
 func (p *Pages) deadLetters(_ http.ResponseWriter, r *http.Request) (*page, error) {
@@ -128,8 +136,12 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 		})
 	}
 	for _, m := range list.Messages {
-		row := deadLetterRow{shownMessage: show(&m.PeekedMessage, d.Topic), Origin: m.Origin, Key: m.Node + " " + m.ID, Busy: m.State != wire.StateWaiting}
-		row.Link = p.queuedLink(backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic, Channel: m.Channel}, Node: m.Node}, "download", m.ID)
+		row := deadLetterRow{
+			shownMessage: show(&m.PeekedMessage, d.Topic),
+			Origin:       m.Origin, Key: m.Node + " " + m.ID, Busy: m.State != wire.StateWaiting,
+		}
+		one := backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic, Channel: m.Channel}, Node: m.Node}
+		row.Link = p.queuedLink(one, "download", m.ID)
 		if m.Origin != nil {
 			row.Original = time.Unix(0, m.Origin.Timestamp)
 		}
@@ -153,9 +165,11 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	}
 	if _, role := auth.UserOf(r); role < auth.Admin {
 		pg := p.failure(r, backend.ErrForbidden)
-		pg.Data.(*errorPage).Do = "Returning or deleting dead letters requires the role admin in nsqadmin. Roles are set with --admin-user and --auth-file."
+		pg.Data.(*errorPage).Do = "Returning or deleting dead letters requires the role admin in nsqadmin. " +
+			"Roles are set with --admin-user and --auth-file."
 		return pg, nil
 	}
+
 	d, err := p.deadLettersOf(r)
 	switch {
 	case err != nil:
@@ -163,6 +177,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	case d.Problem != "":
 		return d.page(), nil
 	}
+
 	d.selection.Change = true
 	change := &backend.DeadLetterAction{DeadLetterSelection: d.selection}
 	if !all {
@@ -172,6 +187,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 			return p.listDeadLetters(r, d)
 		}
 	}
+
 	if r.PostForm.Get("confirmed") == "" {
 		return p.confirmDeadLetters(r, d, verb, change)
 	}
@@ -189,10 +205,12 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 			return nil, backend.ErrInvalidFilter
 		}
 	}
+
 	outcome, err := p.src.Execute(r, backend.Action{Name: verb + "_dead_letters", Topic: d.Topic, DeadLetters: change})
 	if err != nil {
 		return nil, err
 	}
+
 	text := "Deleted " + format.Count(change.Done.Total(), change.Done.Noun())
 	if verb == "redrive" {
 		text = "Returned " + format.Count(change.Done.Total(), "dead letter")
@@ -217,6 +235,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	for _, key := range change.Messages {
 		c.Fields = append(c.Fields, field{"message", key})
 	}
+
 	list, err := p.src.DeadLetters(r, change.DeadLetterSelection, 0)
 	if err != nil {
 		return nil, err
@@ -226,12 +245,14 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		groups, unknown = groups.Split(clusterinfo.HasOrigin)
 	}
 	if unknown != nil {
-		c.Beware = append(c.Beware, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. To move such messages, run: nsqctl redrive "+d.Topic+" --reason=unknown --to=TOPIC --channel=CHANNEL")
+		c.Beware = append(c.Beware, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. "+
+			"To move such messages, run: nsqctl redrive "+d.Topic+" --reason=unknown --to=TOPIC --channel=CHANNEL")
 	}
 	if groups == nil {
 		d.Problem = strings.Join(append([]string{"Nothing was done, because no such dead letter was found."}, c.Beware...), " ")
 		return p.listDeadLetters(r, d)
 	}
+
 	counted := make(url.Values)
 	list.Groups.Counted(change.Filter).AddTo(counted)
 	scope, err := json.Marshal(list.Scope)
@@ -240,6 +261,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	}
 	c.Fields = append(c.Fields, field{"counted", counted.Encode()}, field{"scope", string(scope)})
 	c.Beware = append(c.Beware, list.Warnings...)
+
 	what := format.Count(groups.Total(), groups.Noun()) + " of " + d.Topic + "?"
 	if verb == "delete" {
 		c.Title, c.Button, c.Danger = "Delete "+what, "Delete", true
@@ -250,11 +272,15 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		}
 	} else {
 		c.Title, c.Button = "Return "+what, "Return"
-		c.Effects = []string{"Each message returns to its source: " + groups.Sources() + ".", "It gets a new ID and publish time, and its attempts start again."}
+		c.Effects = []string{
+			"Each message returns to its source: " + groups.Sources() + ".",
+			"It gets a new ID and publish time, and its attempts start again.",
+		}
 		c.Beware = append(c.Beware, list.Overflows.Warnings()...)
 	}
 	if list.ConsumerWarning != "" {
 		c.Beware = append(c.Beware, list.ConsumerWarning)
 	}
+
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
 }

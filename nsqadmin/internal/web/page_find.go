@@ -50,6 +50,7 @@ func (p *Pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 		data.Invalid = err.Error()
 		match = func(string) bool { return false }
 	}
+
 	v := p.src.View()
 	verdict := p.src.Verdict(v)
 	consumers, missing := p.consumers(r, "", "", "")
@@ -60,6 +61,7 @@ func (p *Pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 		{Kind: "nsqds", Title: "nsqds", Rows: foundNSQDs(v, match)},
 		{Kind: "consumers", Title: "Consumers", Rows: foundConsumers(consumers, match)},
 	}
+
 	only := q.Get("kind")
 	for _, s := range all {
 		s.Total = len(s.Rows)
@@ -73,6 +75,7 @@ func (p *Pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 		}
 		data.Sections = append(data.Sections, s)
 	}
+
 	data.Nothing = len(data.Sections) == 0
 	return &page{Template: "find", Title: "Find", Nav: "find", Data: data}, nil
 }
@@ -92,7 +95,8 @@ func foundChannels(w *backend.Verdict, match func(string) bool) (rows []foundRow
 		t := &w.Topics[i]
 		for j, c := range t.Channels {
 			if match(c.Name) {
-				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name, Where: "topic " + t.Name, State: t.ChannelHealth[j].Status,
+				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name,
+					Where: "topic " + t.Name, State: t.ChannelHealth[j].Status,
 					Facts: fmt.Sprintf("%s, %s queued", format.Count(c.Clients, "consumer"), format.Count(c.Depth, "message"))})
 			}
 		}
@@ -103,7 +107,8 @@ func foundChannels(w *backend.Verdict, match func(string) bool) (rows []foundRow
 func foundNSQDs(v *clusterinfo.View, match func(string) bool) (rows []foundRow) {
 	for _, n := range v.Nodes {
 		if match(n.Address) || match(n.Hostname) || match(n.TCPAddress()) {
-			rows = append(rows, foundRow{Path: []string{"nodes", n.Address}, Name: n.Address, Where: n.Hostname, State: backend.StatusOf(health.NSQDState(n, v.At)),
+			rows = append(rows, foundRow{Path: []string{"nodes", n.Address}, Name: n.Address,
+				Where: n.Hostname, State: backend.StatusOf(health.NSQDState(n, v.At)),
 				Facts: fmt.Sprintf("%s, %s queued", format.Count(n.Clients, "consumer"), format.Count(n.Depth, "message"))})
 		}
 	}
@@ -116,8 +121,11 @@ func foundConsumers(consumers []clientRow, match func(string) bool) (rows []foun
 	})
 	for _, c := range consumers {
 		if match(c.Hostname) || match(c.RemoteAddress) || match(c.UserAgent) || match(c.ClientID) {
-			rows = append(rows, foundRow{Path: []string{"topics", c.Topic, c.Channel}, Name: c.Name, Where: c.Topic + " / " + c.Channel + " on " + c.NSQD,
-				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, format.Integer(c.FinishCount), format.Integer(c.RequeueCount))})
+			rows = append(rows, foundRow{Path: []string{"topics", c.Topic, c.Channel}, Name: c.Name,
+				Where: c.Topic + " / " + c.Channel + " on " + c.NSQD,
+				State: consumerState(c),
+				Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued",
+					c.ReadyCount, c.InFlightCount, format.Integer(c.FinishCount), format.Integer(c.RequeueCount))})
 		}
 	}
 	return rows

@@ -32,6 +32,7 @@ func (p *Pages) lookup(w http.ResponseWriter, r *http.Request) (*page, error) {
 	for _, l := range v.Lookupds {
 		data.Lookupds = append(data.Lookupds, lookupdRow{l, backend.StatusOf(health.LookupdState(l, v.At))})
 	}
+
 	for _, t := range v.Topics {
 		if t.Inactive() {
 			if len(data.Inactive) < most {
@@ -47,6 +48,7 @@ func (p *Pages) lookup(w http.ResponseWriter, r *http.Request) (*page, error) {
 			}
 		}
 	}
+
 	for _, n := range v.Nodes {
 		for _, t := range n.Topics {
 			if t.Tombstoned && len(data.Tombstones) < most {
@@ -54,7 +56,11 @@ func (p *Pages) lookup(w http.ResponseWriter, r *http.Request) (*page, error) {
 			}
 		}
 	}
-	return &page{Template: "lookup", Title: "Lookup", Nav: "lookup", JSON: "/api/topics?inactive=true", Problems: p.src.Verdict(v).OfCluster(), Data: data}, nil
+
+	return &page{
+		Template: "lookup", Title: "Lookup", Nav: "lookup", JSON: "/api/topics?inactive=true",
+		Problems: p.src.Verdict(v).OfCluster(), Data: data,
+	}, nil
 }
 
 func (p *Pages) lookupAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -101,7 +107,12 @@ type activityPage struct {
 }
 
 var eventKinds = []kindCount{
-	{"", "All", 0}, {"action", "Actions", 0}, {"leader", "Elections", 0}, {"nsqd", "nsqd", 0}, {"nsqlookupd", "nsqlookupd", 0}, {"registry", "Registry", 0},
+	{"", "All", 0},
+	{"action", "Actions", 0},
+	{"leader", "Elections", 0},
+	{"nsqd", "nsqd", 0},
+	{"nsqlookupd", "nsqlookupd", 0},
+	{"registry", "Registry", 0},
 }
 
 func (p *Pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -113,7 +124,8 @@ func (p *Pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 		if data.Kind != "" && e.Kind != data.Kind {
 			return false
 		}
-		return want == "" || strings.Contains(strings.ToLower(strings.Join([]string{e.Text, e.Topic, e.Channel, e.Node, e.User, e.Action}, "\n")), want)
+		text := strings.Join([]string{e.Text, e.Topic, e.Channel, e.Node, e.User, e.Action}, "\n")
+		return want == "" || strings.Contains(strings.ToLower(text), want)
 	})
 	if len(data.Events) > most {
 		data.Events, data.More = data.Events[:most], true

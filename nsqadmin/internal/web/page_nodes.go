@@ -38,7 +38,8 @@ type nodeRow struct {
 var nodeColumns = []column[nodeRow]{
 	{Key: "node", Title: "nsqd", compare: func(a, b nodeRow) int { return strings.Compare(a.Address, b.Address) }},
 	{Key: "state", Title: "State", compare: func(a, b nodeRow) int { return cmp.Compare(b.State.Level.Rank(), a.State.Level.Rank()) }},
-	{Key: "registered", Title: "Registered", Number: true, Help: "number of nsqlookupds that list this nsqd", compare: func(a, b nodeRow) int { return cmp.Compare(len(a.Lookupds), len(b.Lookupds)) }},
+	{Key: "registered", Title: "Registered", Number: true, Help: "number of nsqlookupds that list this nsqd",
+		compare: func(a, b nodeRow) int { return cmp.Compare(len(a.Lookupds), len(b.Lookupds)) }},
 	{Key: "topics", Title: "Topics", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.TopicCount(), b.TopicCount()) }},
 	{Key: "depth", Title: "Depth", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Depth, b.Depth) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.InFlight, b.InFlight) }},
@@ -47,8 +48,10 @@ var nodeColumns = []column[nodeRow]{
 	{Key: "replication", Title: "Replication", compare: func(a, b nodeRow) int {
 		return cmp.Compare(b.ReplicationState().Level.Rank(), a.ReplicationState().Level.Rank())
 	}},
-	{Key: "lag", Title: "Lag", Number: true, Help: "messages that the replica has not acknowledged", compare: func(a, b nodeRow) int { return cmp.Compare(a.Lag(), b.Lag()) }},
-	{Key: "disk", Title: "Disk free", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) }},
+	{Key: "lag", Title: "Lag", Number: true, Help: "messages that the replica has not acknowledged",
+		compare: func(a, b nodeRow) int { return cmp.Compare(a.Lag(), b.Lag()) }},
+	{Key: "disk", Title: "Disk free", Number: true,
+		compare: func(a, b nodeRow) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) }},
 	{Key: "uptime", Title: "Uptime", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Uptime, b.Uptime) }},
 	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return compareVersions(a.Version, b.Version) }},
 }
@@ -62,7 +65,11 @@ func (n nodeRow) TopicCount() int {
 }
 
 func (p *Pages) nodeRow(n *clusterinfo.Node, now time.Time) nodeRow {
-	row := nodeRow{Node: n, Pub: math.NaN(), Fin: math.NaN(), State: backend.StatusOf(health.NSQDState(n, now)), Age: age(n, now), Zone: strings.Trim(n.TopologyRegion+" / "+n.TopologyZone, " /")}
+	row := nodeRow{
+		Node: n, Pub: math.NaN(), Fin: math.NaN(),
+		State: backend.StatusOf(health.NSQDState(n, now)), Age: age(n, now),
+		Zone: strings.Trim(n.TopologyRegion+" / "+n.TopologyZone, " /"),
+	}
 	if n.Stats != nil && n.Stats.StartTime > 0 && !n.Stale() {
 		row.Uptime = now.Sub(time.Unix(n.Stats.StartTime, 0))
 	}
@@ -162,15 +169,18 @@ func (p *Pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 	default:
 		return nil, backend.ErrInvalidAction
 	}
+
 	data := &nodePage{nodeRow: p.nodeRow(n, v.At), Drains: strings.Contains(n.Version, "raft")}
 	for _, l := range v.Lookupds {
 		data.Lists = append(data.Lists, lookupdMark{l.Address, slices.Contains(n.Lookupds, l.Address)})
 	}
+
 	var topics []*clusterinfo.TopicStats
 	if n.Stats != nil {
 		topics, data.Memory = n.Stats.Topics, n.Stats.Memory
 	}
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
+
 	consumers := map[series.Key][]*clusterinfo.ClientStats{}
 	data.Many = data.List.All > rowsPerPage
 	if !data.Many {
@@ -185,9 +195,11 @@ func (p *Pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 			}
 		}
 	}
+
 	for _, t := range topics {
 		data.Topics = append(data.Topics, newNodeTopic(n, t, consumers))
 	}
+
 	return &page{
 		Template: "node", Title: n.Address, Nav: "nodes", JSON: "/api" + link("nodes", n.Address),
 		Problems: p.src.Verdict(v).OfNSQD(n.Address), Data: data,

@@ -45,7 +45,9 @@ type problemLocation struct {
 }
 
 // locationTexts names the pages of problemLocation.
-var locationTexts = map[string]string{"topics": "topics", "channels": "channels", "nodes": "nsqds", "cluster": "the cluster", "lookup": "nsqlookupds"}
+var locationTexts = map[string]string{
+	"topics": "topics", "channels": "channels", "nodes": "nsqds", "cluster": "the cluster", "lookup": "nsqlookupds",
+}
 
 func newProblemList(problems []backend.Problem) problemList {
 	list := problemList{Listed: problems[:min(len(problems), maxProblemsListed)], Total: len(problems)}
@@ -98,7 +100,10 @@ type ranked struct {
 func (p *Pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.View()
 	verdict := p.src.Verdict(v)
-	now := readings{published: backend.RateOf(p.src, series.Key{}, series.Published), finished: backend.RateOf(p.src, series.Key{}, series.Finished)}
+	now := readings{
+		published: backend.RateOf(p.src, series.Key{}, series.Published),
+		finished:  backend.RateOf(p.src, series.Key{}, series.Finished),
+	}
 	for _, n := range verdict.NSQDs {
 		now.depth += n.Depth
 	}
@@ -150,7 +155,9 @@ func (p *Pages) plots(k series.Key, span time.Duration, now readings) []*chart.P
 
 // rank returns up to n topics with the highest value, each with a sparkline of m. It omits
 // topics whose value is below least.
-func (p *Pages) rank(w *backend.Verdict, n int, least float64, m series.Metric, class string, value func(*backend.TopicHealth) float64) []ranked {
+func (p *Pages) rank(
+	w *backend.Verdict, n int, least float64, m series.Metric, class string, value func(*backend.TopicHealth) float64,
+) []ranked {
 	var top []*backend.TopicHealth
 	for i := range w.Topics {
 		if t := &w.Topics[i]; value(t) >= least {
@@ -161,7 +168,8 @@ func (p *Pages) rank(w *backend.Verdict, n int, least float64, m series.Metric, 
 	top = top[:min(len(top), n)]
 	out := make([]ranked, len(top))
 	for i, t := range top {
-		out[i] = ranked{t, t.GrowthRate, t.PublishRate, t.FinishRate, chart.Sparkline(class, p.src.Series(series.Key{Topic: t.Name}, m, 10*time.Minute))}
+		line := chart.Sparkline(class, p.src.Series(series.Key{Topic: t.Name}, m, 10*time.Minute))
+		out[i] = ranked{t, t.GrowthRate, t.PublishRate, t.FinishRate, line}
 	}
 	return out
 }
@@ -185,6 +193,7 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node, now readin
 			stale++
 		}
 	}
+
 	nodes := by[clusterinfo.Up] + by[clusterinfo.Suspect] + by[clusterinfo.Down] + by[clusterinfo.Draining] + by[clusterinfo.Unknown]
 	of := ""
 	if stale > 0 {
@@ -197,6 +206,7 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node, now readin
 	if of != "" {
 		grown = of
 	}
+
 	cards := []card{
 		{Label: "Published", Value: format.Rate(now.published), Unit: "/s", Note: of},
 		{Label: "Finished", Value: format.Rate(now.finished), Unit: "/s", Note: of},
@@ -209,7 +219,10 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node, now readin
 }
 
 func nodeCard(by map[clusterinfo.State]int, nodes int) card {
-	c := card{Label: "nsqds up", Value: format.Integer(by[clusterinfo.Up]), Unit: " of " + format.Integer(nodes), Level: backend.Good, Path: []string{"nodes"}}
+	c := card{
+		Label: "nsqds up", Value: format.Integer(by[clusterinfo.Up]), Unit: " of " + format.Integer(nodes),
+		Level: backend.Good, Path: []string{"nodes"},
+	}
 	var notes []string
 	for _, s := range []clusterinfo.State{clusterinfo.Down, clusterinfo.Suspect, clusterinfo.Draining, clusterinfo.Unknown} {
 		if by[s] > 0 {
@@ -239,7 +252,8 @@ func lookupCard(v *clusterinfo.View) card {
 			}
 		}
 		out := card{
-			Label: "nsqlookupds up", Value: format.Integer(healthy), Unit: " of " + format.Integer(c.Voters), Level: backend.Good, Path: []string{"cluster"},
+			Label: "nsqlookupds up", Value: format.Integer(healthy), Unit: " of " + format.Integer(c.Voters),
+			Level: backend.Good, Path: []string{"cluster"},
 			Note: "can lose " + format.Count(max(0, c.FailureTolerance), "member"),
 		}
 		switch {
@@ -250,13 +264,17 @@ func lookupCard(v *clusterinfo.View) card {
 		}
 		return out
 	}
+
 	up := 0
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
 			up++
 		}
 	}
-	out := card{Label: "nsqlookupds up", Value: format.Integer(up), Unit: " of " + format.Integer(len(v.Lookupds)), Level: backend.Good, Path: []string{"lookup"}}
+	out := card{
+		Label: "nsqlookupds up", Value: format.Integer(up), Unit: " of " + format.Integer(len(v.Lookupds)),
+		Level: backend.Good, Path: []string{"lookup"},
+	}
 	switch {
 	case clustered:
 		out.Level, out.Note = backend.Bad, "no leader"

@@ -17,11 +17,15 @@ type publisherRow struct {
 
 var publisherColumns = []column[publisherRow]{
 	{Key: "client", Title: "Publisher", compare: func(a, b publisherRow) int { return strings.Compare(a.Name, b.Name) }},
-	{Key: "agent", Title: "User agent", Minor: true, compare: func(a, b publisherRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
+	{Key: "agent", Title: "User agent", Minor: true,
+		compare: func(a, b publisherRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
 	{Key: "nsqd", Title: "nsqd", compare: func(a, b publisherRow) int { return strings.Compare(a.NSQD, b.NSQD) }},
-	{Key: "rate", Title: "Rate/s", Number: true, Help: "messages per second since the previous refresh", compare: func(a, b publisherRow) int { return byFloat(a.PerSecond, b.PerSecond) }},
-	{Key: "messages", Title: "Messages", Number: true, Help: "published to this topic over the connection", compare: func(a, b publisherRow) int { return cmp.Compare(a.Published, b.Published) }},
-	{Key: "connected", Title: "Connected", Number: true, compare: func(a, b publisherRow) int { return cmp.Compare(b.ConnectTime, a.ConnectTime) }},
+	{Key: "rate", Title: "Rate/s", Number: true, Help: "messages per second since the previous refresh",
+		compare: func(a, b publisherRow) int { return byFloat(a.PerSecond, b.PerSecond) }},
+	{Key: "messages", Title: "Messages", Number: true, Help: "published to this topic over the connection",
+		compare: func(a, b publisherRow) int { return cmp.Compare(a.Published, b.Published) }},
+	{Key: "connected", Title: "Connected", Number: true,
+		compare: func(a, b publisherRow) int { return cmp.Compare(b.ConnectTime, a.ConnectTime) }},
 }
 
 // publishers returns the publishers of a topic, and the nsqds that did not respond within clientsWait.

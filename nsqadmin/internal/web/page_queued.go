@@ -111,6 +111,7 @@ func (p *Pages) listQueued(r *http.Request, q backend.QueuedQuery) (*queuedPage,
 	if err != nil {
 		return nil, err
 	}
+
 	v := p.src.View()
 	data := &queuedPage{
 		MessageQuery: q.MessageQuery, Node: q.Node, Sizes: queuedPageSizes, Filtered: q.Filter != wire.MessageFilter{} || q.Node != "",
@@ -124,6 +125,7 @@ func (p *Pages) listQueued(r *http.Request, q backend.QueuedQuery) (*queuedPage,
 			data.Channels = append(data.Channels, c.Name)
 		}
 	}
+
 	if list.Next != nil {
 		data.Next = p.queuedLink(*list.Next)
 	}
@@ -131,13 +133,15 @@ func (p *Pages) listQueued(r *http.Request, q backend.QueuedQuery) (*queuedPage,
 		q.From, q.Cursor = "", ""
 		data.First = p.queuedLink(q)
 	}
+
 	for _, m := range list.Messages {
 		one := backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: q.Topic, Channel: q.Channel}, Node: m.Node}
 		row := queuedRow{
 			shownMessage: show(&m.PeekedMessage, q.Topic), State: stateOf(m), When: m, Key: m.Node + " " + m.ID,
 			Download: p.queuedLink(one, "download", m.ID), InFlight: m.State == wire.StateInFlight,
 		}
-		data.Messages, data.InFlight = append(data.Messages, row), data.InFlight || row.InFlight
+		data.Messages = append(data.Messages, row)
+		data.InFlight = data.InFlight || row.InFlight
 	}
 	return data, nil
 }
@@ -187,6 +191,7 @@ func (p *Pages) queuedAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	if err != nil {
 		return nil, err
 	}
+
 	a := backend.Action{Name: d.name, Topic: q.Topic, Channel: q.Channel, Messages: r.PostForm["message"]}
 	if verb == "move" {
 		a.To = strings.TrimSpace(r.PostForm.Get("to"))
@@ -194,14 +199,17 @@ func (p *Pages) queuedAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	if problem := selectionProblem(verb, a); problem != "" {
 		return p.rejectSelection(r, q, a, problem)
 	}
+
 	self := p.queuedLink(q)
 	if verb != "hurry" && r.PostForm.Get("confirmed") == "" {
 		return p.confirmSelection(verb, a, self), nil
 	}
+
 	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
+
 	pg := p.finish(d.done+" "+selectionTitle(a), outcome, nil, self, self)
 	if outcome, failed := pg.Data.(*report); failed {
 		outcome.Retry = nil

@@ -46,7 +46,8 @@ var silenceDurations = []struct {
 }
 
 var (
-	errSilenceLimit  = httpapi.NewError(http.StatusBadRequest, "INVALID_LIMIT: give a number of messages such as 5000, or an age such as 26h")
+	errSilenceLimit = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_LIMIT: give a number of messages such as 5000, or an age such as 26h")
 	errLimitExceeded = httpapi.NewError(http.StatusBadRequest, "INVALID_LIMIT: the problem already exceeds this limit")
 )
 
@@ -104,6 +105,7 @@ func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 	if f.Get("action") == "withdraw" {
 		return p.withdrawSilence(r, f.Get("id"))
 	}
+
 	n, err := p.noticeOf(r)
 	if err != nil {
 		return nil, err
@@ -111,10 +113,12 @@ func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 	if f.Has("subject") {
 		return p.silenceInAdvance(r, n)
 	}
+
 	problems := p.problemsOf(f.Get("id"), f.Get("kind"))
 	if len(problems) == 0 {
 		return nil, backend.ErrInvalidAction
 	}
+
 	a := backend.Action{Name: "acknowledge_problem", Silence: n}
 	for _, x := range problems {
 		if n.Exceeded(&x.Problem, p.now()) {
@@ -123,6 +127,7 @@ func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 		a.Problems = append(a.Problems, x.ID())
 		n.Cover([]health.Problem{x.Problem})
 	}
+
 	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
@@ -156,7 +161,8 @@ func (p *Pages) silenceInAdvance(r *http.Request, n *health.Silence) (*page, err
 	if errors.Is(n.Plan(&future), health.ErrEndlessPlan) {
 		return p.silenceForm(r, "A silence in advance requires a duration or a limit."), nil
 	}
-	outcome, err := p.src.Execute(r, backend.Action{Name: "acknowledge_problem", Problems: []string{future.ID()}, Silence: n, Planned: future.Subject()})
+	a := backend.Action{Name: "acknowledge_problem", Problems: []string{future.ID()}, Silence: n, Planned: future.Subject()}
+	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}

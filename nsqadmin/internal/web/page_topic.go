@@ -66,7 +66,10 @@ type topicNode struct {
 }
 
 func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
-	row := topicNode{TopicOnNode: n, State: backend.StatusOf(health.NSQDState(n.Node, now)), Age: age(n.Node, now), Depth: n.Stats.Depth, OnDisk: n.Stats.BackendDepth}
+	row := topicNode{
+		TopicOnNode: n, State: backend.StatusOf(health.NSQDState(n.Node, now)), Age: age(n.Node, now),
+		Depth: n.Stats.Depth, OnDisk: n.Stats.BackendDepth,
+	}
 	for _, c := range n.Stats.Channels {
 		row.Depth, row.OnDisk = row.Depth+c.Depth, row.OnDisk+c.BackendDepth
 	}
@@ -74,7 +77,9 @@ func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
 		row.State = backend.Status{Level: backend.Notice, Word: "paused", Why: "on this nsqd"}
 	}
 	if n.Tombstoned {
-		row.State = backend.Status{Level: backend.Notice, Word: "tombstoned", Why: "lookups of this topic omit this nsqd until the tombstone expires"}
+		row.State = backend.Status{
+			Level: backend.Notice, Word: "tombstoned", Why: "lookups of this topic omit this nsqd until the tombstone expires",
+		}
 	}
 	return row
 }
@@ -103,6 +108,7 @@ func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 		if noDaemonResponded(v) {
 			return nil, nil, p.notPolledYet("topic", name, "topics", backend.NoResponseText)
 		}
+
 		names := make([]string, len(v.Topics))
 		for i, t := range v.Topics {
 			names[i] = t.Name
@@ -114,6 +120,7 @@ func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 		}
 		return nil, nil, pg
 	}
+
 	name = chi.URLParam(r, "channel")
 	if name == "" {
 		return t, nil, nil
@@ -122,8 +129,10 @@ func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 	if c == nil {
 		answered := func(n *clusterinfo.TopicOnNode) bool { return !n.Node.StatsAt.IsZero() }
 		if len(t.Nodes) > 0 && !slices.ContainsFunc(t.Nodes, answered) {
-			return nil, nil, p.notPolledYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has responded since nsqadmin started.")
+			why := "None of the nsqds that have topic " + t.Name + " has responded since nsqadmin started."
+			return nil, nil, p.notPolledYet("channel", name, "topics", why)
 		}
+
 		names := make([]string, len(t.Channels))
 		for i, c := range t.Channels {
 			names[i] = c.Name
@@ -139,11 +148,16 @@ func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 var topicNodeColumns = []column[topicNode]{
 	{Key: "node", Title: "nsqd", compare: func(a, b topicNode) int { return strings.Compare(a.Node.Address, b.Node.Address) }},
 	{Key: "state", Title: "State", compare: func(a, b topicNode) int { return cmp.Compare(b.State.Level.Rank(), a.State.Level.Rank()) }},
-	{Key: "depth", Title: "Depth", Number: true, Help: "messages queued on this nsqd in the topic and its channels", compare: func(a, b topicNode) int { return cmp.Compare(a.Depth, b.Depth) }},
-	{Key: "disk", Title: "On disk", Number: true, Help: "queued messages stored on disk", compare: func(a, b topicNode) int { return cmp.Compare(a.OnDisk, b.OnDisk) }},
-	{Key: "messages", Title: "Messages", Number: true, Help: "published since the nsqd started", compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageCount, b.Stats.MessageCount) }},
-	{Key: "bytes", Title: "Bytes", Number: true, compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageBytes, b.Stats.MessageBytes) }},
-	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b topicNode) int { return cmp.Compare(len(a.Stats.Channels), len(b.Stats.Channels)) }},
+	{Key: "depth", Title: "Depth", Number: true, Help: "messages queued on this nsqd in the topic and its channels",
+		compare: func(a, b topicNode) int { return cmp.Compare(a.Depth, b.Depth) }},
+	{Key: "disk", Title: "On disk", Number: true, Help: "queued messages stored on disk",
+		compare: func(a, b topicNode) int { return cmp.Compare(a.OnDisk, b.OnDisk) }},
+	{Key: "messages", Title: "Messages", Number: true, Help: "published since the nsqd started",
+		compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageCount, b.Stats.MessageCount) }},
+	{Key: "bytes", Title: "Bytes", Number: true,
+		compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageBytes, b.Stats.MessageBytes) }},
+	{Key: "channels", Title: "Channels", Number: true,
+		compare: func(a, b topicNode) int { return cmp.Compare(len(a.Stats.Channels), len(b.Stats.Channels)) }},
 }
 
 func (p *Pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -164,12 +178,16 @@ func (p *Pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
 func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.Topic, tab string, m *messages) *page {
 	verdict := p.src.Verdict(v)
 	q := r.URL.Query()
-	data := &topicPage{Tab: tab, TopicHealth: &backend.TopicHealth{Topic: t}, Spans: chartSpans, Messages: m, DeadLetters: v.IsDeadLetterTopic(t.Name)}
+	data := &topicPage{
+		Tab: tab, TopicHealth: &backend.TopicHealth{Topic: t}, Spans: chartSpans, Messages: m,
+		DeadLetters: v.IsDeadLetterTopic(t.Name),
+	}
 	if found := verdict.Topic(t.Name); found != nil {
 		data.TopicHealth = found
 	}
 	data.Pause = p.pauseOf(t.Name, "", t.Paused || t.PausedInRegistry, data.PausedAt)
 	data.Pub, data.Fin, data.Growth, data.P99 = data.PublishRate, data.FinishRate, data.GrowthRate, p99(t.E2ELatency)
+
 	for _, n := range t.Nodes {
 		if n.Node.Stale() {
 			data.Stale = append(data.Stale, n.Node)
@@ -183,6 +201,7 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 			data.Gone = append(data.Gone, n.Address)
 		}
 	}
+
 	switch tab {
 	case "messages":
 		if data.Messages == nil {
@@ -219,6 +238,7 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 			data.Policies = appendQueuePolicy(data.Policies, v, t.Name, c.Name, c.Policy)
 		}
 	}
+
 	return &page{
 		Template: "topic", Title: t.Name, Nav: "topics", JSON: "/api" + link("topics", t.Name),
 		Problems: verdict.OfTopic(t.Name, ""), Frozen: tab == "messages", Data: data,
@@ -343,6 +363,7 @@ func newLatencies(merged *clusterinfo.LatencyStats, nodes []nodeLatency) *latenc
 		return nil
 	}
 	slices.Sort(l.Quantiles)
+
 	pick := func(s *clusterinfo.LatencyStats) []float64 {
 		out := make([]float64, len(l.Quantiles))
 		for i, q := range l.Quantiles {
@@ -362,6 +383,7 @@ func newLatencies(merged *clusterinfo.LatencyStats, nodes []nodeLatency) *latenc
 	for _, n := range nodes {
 		l.Rows = append(l.Rows, latencyRow{n.address, pick(n.stats)})
 	}
+
 	for _, v := range l.Greatest {
 		if !math.IsNaN(v) {
 			l.Top = max(l.Top, v)
@@ -457,6 +479,7 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 		pg.Status = http.StatusUnprocessableEntity
 		return pg, nil
 	}
+
 	if text := f.Get("times"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > 1000 {
@@ -475,6 +498,7 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	if m.Body == "" {
 		return again("A message needs a body. Nothing was published.")
 	}
+
 	// Browsers send line ends of a text field as CR LF, whatever was typed.
 	body := strings.ReplaceAll(m.Body, "\r\n", "\n")
 	outcome, err := p.src.Execute(r, backend.Action{
@@ -486,7 +510,9 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	if err != nil {
 		return nil, err
 	}
+
 	self := p.base + link("topics", t.Name)
-	return p.finish("Published "+format.Count(m.Times, "message")+" to topic "+t.Name, outcome,
-		[]field{{"action", "publish"}, {"body", m.Body}, {"times", strconv.Itoa(m.Times)}, {"defer", m.Defer}}, self, self+"?tab=messages"), nil
+	text := "Published " + format.Count(m.Times, "message") + " to topic " + t.Name
+	retry := []field{{"action", "publish"}, {"body", m.Body}, {"times", strconv.Itoa(m.Times)}, {"defer", m.Defer}}
+	return p.finish(text, outcome, retry, self, self+"?tab=messages"), nil
 }

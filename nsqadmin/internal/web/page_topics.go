@@ -49,14 +49,21 @@ var topicFilters = []listFilter[*backend.TopicHealth]{
 var topicColumns = []column[*backend.TopicHealth]{
 	{Key: "name", Title: "Topic", compare: func(a, b *backend.TopicHealth) int { return strings.Compare(a.Name, b.Name) }},
 	{Key: "state", Title: "State", compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(b.Level.Rank(), a.Level.Rank()) }},
-	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk", compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Total(), b.Total()) }},
-	{Key: "delay", Title: "Delay", Number: true, Help: delayHelp, compare: func(a, b *backend.TopicHealth) int { return a.Delay.Compare(b.Delay) }},
-	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true, compare: func(a, b *backend.TopicHealth) int { return byFloat(a.PublishRate, b.PublishRate) }},
+	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk",
+		compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Total(), b.Total()) }},
+	{Key: "delay", Title: "Delay", Number: true, Help: delayHelp,
+		compare: func(a, b *backend.TopicHealth) int { return a.Delay.Compare(b.Delay) }},
+	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true,
+		compare: func(a, b *backend.TopicHealth) int { return byFloat(a.PublishRate, b.PublishRate) }},
 	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b *backend.TopicHealth) int { return byFloat(a.FinishRate, b.FinishRate) }},
-	{Key: "inflight", Title: "In flight", Number: true, Minor: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.InFlight, b.InFlight) }},
-	{Key: "p99", Title: "p99", Number: true, Minor: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *backend.TopicHealth) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
-	{Key: "channels", Title: "Channels", Number: true, Minor: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
-	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Clients, b.Clients) }},
+	{Key: "inflight", Title: "In flight", Number: true, Minor: true,
+		compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.InFlight, b.InFlight) }},
+	{Key: "p99", Title: "p99", Number: true, Minor: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds",
+		compare: func(a, b *backend.TopicHealth) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
+	{Key: "channels", Title: "Channels", Number: true, Minor: true,
+		compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
+	{Key: "consumers", Title: "Consumers", Number: true,
+		compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Clients, b.Clients) }},
 }
 
 // State returns the worst status of the topic and its channels. If only a channel is paused,
@@ -97,6 +104,7 @@ func (p *Pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 	list, rows := filterTopics(p.src.Verdict(p.src.View()), q)
 	data := &topics{filteredList: list}
 	data.Heads = sortTable(q, "sort", "name", topicColumns, rows)
+
 	switch q.Get("format") {
 	case "csv":
 		return nil, sendCSV(w, rows)
@@ -106,6 +114,7 @@ func (p *Pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if name := q.Get("confirm"); name != "" {
 		return p.confirmBulk(r, name, rows)
 	}
+
 	rows, data.Pages = onPage(rows, topicsPerPage, q.Get("page"))
 	for _, t := range rows {
 		k := series.Key{Topic: t.Name}
@@ -115,6 +124,7 @@ func (p *Pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 			PubLine:   chart.Sparkline("pub", p.src.Series(k, series.Published, 10*time.Minute)),
 		})
 	}
+
 	api := url.Values{"detail": {"1"}}
 	if data.Filter != "" {
 		api.Set("q", data.Filter)
@@ -183,7 +193,8 @@ func sendCSV(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	}
 	for _, t := range rows {
 		e := export(t)
-		c.Write([]string{format.CSVText(e.Topic), e.State, format.CSVText(e.Reason), strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
+		c.Write([]string{format.CSVText(e.Topic), e.State, format.CSVText(e.Reason),
+			strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
 			strconv.FormatInt(e.InFlight, 10), float(e.P99), strconv.Itoa(e.Channels), strconv.FormatInt(e.Consumers, 10),
 			strconv.FormatBool(e.Paused), strconv.Itoa(e.Nodes), strconv.Itoa(e.Stale), float(e.Delay)})
 	}

@@ -86,6 +86,7 @@ func (p *Pages) Routes(mux chi.Router) {
 		get(pattern, show)
 		mux.Method(http.MethodPost, pattern, p.page(act))
 	}
+
 	get("/", p.overview)
 	both("/topics", p.topics, p.topicsAct)
 	both("/topics/{topic}", p.topic, p.topicAct)
@@ -103,6 +104,7 @@ func (p *Pages) Routes(mux chi.Router) {
 	get("/counter", p.counter)
 	get("/activity", p.activity)
 	get("/config", p.config)
+
 	mux.Method(http.MethodPost, "/theme", http.HandlerFunc(p.setTheme))
 	mux.Method(http.MethodGet, "/static/{file}", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.asset(w, r, chi.URLParam(r, "file"))
@@ -156,6 +158,7 @@ func (p *Pages) page(h pageHandler) http.Handler {
 				return
 			}
 		}
+
 		pg, err := h(w, r)
 		if errors.Is(err, errSent) {
 			return
@@ -163,6 +166,7 @@ func (p *Pages) page(h pageHandler) http.Handler {
 		if err != nil {
 			pg = p.failure(r, err)
 		}
+
 		if pg.redirect != "" {
 			if pg.flash != "" {
 				http.SetCookie(w, p.cookie("flash", url.QueryEscape(pg.flash), 60))
@@ -196,6 +200,7 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 		Role: role, Operator: role >= auth.Operator, Admin: role >= auth.Admin,
 		Verdict: p.src.Verdict(v), At: v.At, Now: p.now(), Query: r.URL.Query(),
 	}
+
 	if user == "" && p.cfg.LoginEnabled {
 		f.LogIn = p.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
 	}
@@ -212,11 +217,13 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	if pg.JSON != "" {
 		f.Curl = "curl -s " + format.ShellQuote(origin(r)+p.base+pg.JSON)
 	}
+
 	var b bytes.Buffer
 	if err := templates[pg.Template].ExecuteTemplate(&b, "layout", p.with(f)); err != nil {
 		// Only a mistake in a template leads here; the router logs it and answers 500.
 		panic(fmt.Errorf("page %s: %w", pg.Template, err))
 	}
+
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Cache-Control", "no-store")

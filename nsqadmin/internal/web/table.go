@@ -42,6 +42,7 @@ func sortTable[T any](q url.Values, name, standard string, columns []column[T], 
 		want = standard
 	}
 	key, down := strings.CutPrefix(want, "-")
+
 	heads := make([]heading, 0, len(columns))
 	for _, c := range columns {
 		h := heading{Title: c.Title, Help: c.Help, Line: c.Line, Number: c.Number, Minor: c.Minor}

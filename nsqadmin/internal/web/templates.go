@@ -162,7 +162,12 @@ func abs(n int64) int64 { return max(n, -n) }
 
 // checkStatus returns the answer of a health check as a status.
 func checkStatus(c health.Check) backend.Status {
-	levels := map[health.Answer]backend.Level{health.Healthy: backend.Good, health.Impaired: backend.Caution, health.Failing: backend.Bad, health.Unknown: backend.Neutral}
+	levels := map[health.Answer]backend.Level{
+		health.Healthy:  backend.Good,
+		health.Impaired: backend.Caution,
+		health.Failing:  backend.Bad,
+		health.Unknown:  backend.Neutral,
+	}
 	return backend.Status{Level: levels[c.Answer], Word: string(c.Answer), Why: c.Evidence}
 }
 
