@@ -58,21 +58,36 @@ type clusterFlags struct {
 
 func (pl *clusterFlags) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&pl.env, "env", "auto", "how to run the temporary cluster: processes (on loopback; needs no privileges), netns (one network namespace per process) or auto (netns if permitted, otherwise processes)")
-	f.StringVar(&pl.binDir, "bin-dir", "", "directory that contains nsqlookupd, nsqd and nsqctl (default: the directory of nsqdrill, then PATH)")
-	f.StringVar(&pl.olderBinDir, "older-bin-dir", "", "directory that contains the older nsqlookupd from which the drill rolling-upgrade upgrades")
-	f.StringVar(&pl.stockBinDir, "stock-bin-dir", "", "directory that contains upstream NSQ's nsqlookupd and nsqd; required by --against=stock and --against=both")
+	f.StringVar(&pl.env, "env", "auto",
+		"how to run the temporary cluster: processes (on loopback; needs no privileges), "+
+			"netns (one network namespace per process) or auto (netns if permitted, otherwise processes)")
+	f.StringVar(&pl.binDir, "bin-dir", "",
+		"directory that contains nsqlookupd, nsqd and nsqctl (default: the directory of nsqdrill, then PATH)")
+	f.StringVar(&pl.olderBinDir, "older-bin-dir", "",
+		"directory that contains the older nsqlookupd from which the drill rolling-upgrade upgrades")
+	f.StringVar(&pl.stockBinDir, "stock-bin-dir", "",
+		"directory that contains upstream NSQ's nsqlookupd and nsqd; required by --against=stock and --against=both")
 	f.BoolVar(&pl.noDisks, "no-disks", false, "do not mount a separate file system for each process, even if permitted")
 	f.IntVar(&pl.nsqds, "nsqds", 2, "number of real nsqds to start; message replication drills start at least 3")
-	f.BoolVar(&pl.consent, "yes-break-it", false, "allow faults in the running cluster named by --compose-project or --lookupd-http-address; without this flag, nsqdrill only observes that cluster")
-	f.StringVar(&pl.compose, "compose", "", "Docker Compose file of the cluster to test; nsqdrill starts the project and afterwards removes it with its volumes")
-	f.StringVar(&pl.composeProject, "compose-project", "", "name of a running Docker Compose project to test and leave running; --compose is not needed, and faults require --yes-break-it")
-	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address", "HTTP address of a member of a running cluster to test (repeat for every voter); faults require --exec-begin, --exec-end and --yes-break-it")
+	f.BoolVar(&pl.consent, "yes-break-it", false,
+		"allow faults in the running cluster named by --compose-project or --lookupd-http-address; "+
+			"without this flag, nsqdrill only observes that cluster")
+	f.StringVar(&pl.compose, "compose", "",
+		"Docker Compose file of the cluster to test; nsqdrill starts the project and afterwards removes it with its volumes")
+	f.StringVar(&pl.composeProject, "compose-project", "",
+		"name of a running Docker Compose project to test and leave running; --compose is not needed, and faults require --yes-break-it")
+	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address",
+		"HTTP address of a member of a running cluster to test (repeat for every voter); "+
+			"faults require --exec-begin, --exec-end and --yes-break-it")
 	f.Var((*command.List)(&pl.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
-	f.StringArrayVar(&pl.begin, "exec-begin", nil, "KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd'; the kind custom defines the drill custom, on any cluster (repeatable)")
+	f.StringArrayVar(&pl.begin, "exec-begin", nil,
+		"KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, "+
+			"such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd'; "+
+			"the kind custom defines the drill custom, on any cluster (repeatable)")
 	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	pl.shows.Register(f)
-	f.DurationVar(&pl.grace, "session-grace", defaultGrace, "the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
+	f.DurationVar(&pl.grace, "session-grace", defaultGrace,
+		"the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
 	f.DurationVar(&pl.inactive, "inactive-producer-timeout", defaultInactive, "the members' --inactive-producer-timeout")
 	f.DurationVar(&pl.tombstone, "tombstone-lifetime", defaultTombstone, "the members' --tombstone-lifetime")
 }
@@ -99,9 +114,11 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 			return nil, err
 		}
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	if pl.running() {
 		return pl.openRunning(ctx, dir)
 	}
@@ -112,6 +129,7 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		}
 		return env.OpenCompose(ctx, env.ComposeOptions{File: pl.compose, Project: pl.composeProject, Shown: shown, Dir: dir})
 	}
+
 	opts := env.ProcessesOptions{
 		Dir: dir, NSQDs: pl.nsqds, BinDir: pl.binDir, Stock: stock, Seed: seed, NoDisks: pl.noDisks, OlderBinDir: pl.olderBinDir,
 		Programs: map[string]localcluster.Program{},
@@ -128,9 +146,12 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		opts.Programs["nsqlookupd"] = program
 		if pl.copies {
 			opts.NSQDs = max(opts.NSQDs, minReplicationNSQDs)
-			opts.Programs["nsqd"] = localcluster.Program{Args: []string{"--copies=2", "--copies-required=2", "--takeover-after=" + drill.TakeoverAfter.String()}}
+			opts.Programs["nsqd"] = localcluster.Program{
+				Args: []string{"--copies=2", "--copies-required=2", "--takeover-after=" + drill.TakeoverAfter.String()},
+			}
 		}
 	}
+
 	switch pl.env {
 	case "processes":
 		return env.OpenProcesses(opts)
@@ -153,7 +174,8 @@ func (pl *clusterFlags) validateUpstream() error {
 	case pl.running():
 		return errors.New("--against=stock requires a cluster that nsqdrill starts; remove --lookupd-http-address")
 	case pl.compose != "" || pl.composeProject != "":
-		return errors.New("--against=stock requires a cluster that nsqdrill starts as local processes; remove --compose and --compose-project")
+		return errors.New("--against=stock requires a cluster that nsqdrill starts as local processes; " +
+			"remove --compose and --compose-project")
 	case pl.stockBinDir == "":
 		return errors.New("testing upstream NSQ requires --stock-bin-dir, the directory that contains its nsqlookupd and nsqd")
 	}

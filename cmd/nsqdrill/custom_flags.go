@@ -16,7 +16,8 @@ import (
 // registerCustom adds the flags of the drill custom.
 func (t *runFlags) registerCustom(f *pflag.FlagSet) {
 	f.DurationVar(&t.custom.Duration, "fault-duration", 10*time.Second, "time between the begin and end commands of the drill custom")
-	f.StringSliceVar(&t.custom.Targets, "fault-target", []string{"leader"}, "node that the drill custom affects: leader, follower, members (all), nsqd (a random one) or a node's name (repeatable)")
+	f.StringSliceVar(&t.custom.Targets, "fault-target", []string{"leader"},
+		"node that the drill custom affects: leader, follower, members (all), nsqd (a random one) or a node's name (repeatable)")
 }
 
 // warnOfPlaceholders prints a warning for each likely misspelt placeholder in the commands of flag.
@@ -46,7 +47,8 @@ func (t *runFlags) readCustom(f *pflag.FlagSet) error {
 	selected := slices.Contains(t.opts.Drills, drill.Custom.Name)
 	switch {
 	case !selected && (c.Begin != "" || c.End != "" || f.Changed("fault-duration") || f.Changed("fault-target")):
-		return errors.New("--fault-duration, --fault-target and commands of the kind custom require the drill custom; add its name: nsqdrill run custom")
+		return errors.New("--fault-duration, --fault-target and commands of the kind custom require the drill custom; " +
+			"add its name: nsqdrill run custom")
 	case !selected:
 		return nil
 	case len(t.opts.Drills) > 1:

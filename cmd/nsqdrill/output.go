@@ -37,12 +37,14 @@ func clearOutput(dir string, previous *report.JSON) (kept string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	if previous != nil && previous.Verdict.ExitCode == 0 && !slices.Contains(names, report.RepetitionDir) {
 		for _, name := range names {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 		}
 		return "", err
 	}
+
 	if err := os.MkdirAll(filepath.Join(dir, failedDir), 0o755); err != nil {
 		return "", err
 	}
@@ -53,6 +55,7 @@ func clearOutput(dir string, previous *report.JSON) (kept string, err error) {
 	if kept, err = os.MkdirTemp(filepath.Join(dir, failedDir), started.Format("20060102-150405-")); err != nil {
 		return "", err
 	}
+
 	err = os.Chmod(kept, 0o755)
 	for _, name := range names {
 		err = errors.Join(err, os.Rename(filepath.Join(dir, name), filepath.Join(kept, name)))

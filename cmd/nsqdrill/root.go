@@ -63,6 +63,7 @@ clients received against a set of invariants. A drill is one fault scenario.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+
 	root.SetVersionTemplate(fmt.Sprintf("nsqdrill v{{.Version}} (built w/%s)\n", runtime.Version()))
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if hint := command.Meant(cmd.Flags(), err); hint != "" {
@@ -70,6 +71,7 @@ clients received against a set of invariants. A drill is one fault scenario.`,
 		}
 		return err
 	})
+
 	root.AddCommand(p.runCommand(), p.listCommand(), p.explainCommand(), p.checkCommand())
 	for _, cmd := range root.Commands() {
 		command.Tidy(cmd.Flags())
@@ -113,6 +115,7 @@ func (p *program) printAvailability(missing func(env.Kind) string) {
 	}
 	fmt.Fprintf(table, "%s\t%s\n", drill.Custom.Name, drill.Custom.Explain)
 	table.Flush() // fails only if stdout does
+
 	var can, reasons []string
 	cannot := make(map[string][]string)
 	for _, k := range env.Kinds() {
@@ -126,6 +129,7 @@ func (p *program) printAvailability(missing func(env.Kind) string) {
 		}
 		cannot[why] = append(cannot[why], string(k))
 	}
+
 	fmt.Fprintf(p.stdout, "\nAvailable faults: %s.\n", strings.Join(can, ", "))
 	for _, why := range reasons {
 		fmt.Fprintf(p.stdout, "Unavailable (%s): %s.\n", strings.Join(cannot[why], ", "), why)
@@ -140,32 +144,37 @@ func (p *program) explainCommand() *cobra.Command {
 write outages and leader changes.`,
 		Example: "  nsqdrill explain leader-kill",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			d := drill.Named(args[0])
-			if d == nil {
-				return drill.Unknown(args[0])
-			}
-			fmt.Fprintf(p.stdout, "%s: %s.\n", d.Name, d.Explain)
-			bound, ok := history.BoundOf(d.Name)
-			if !ok {
-				fmt.Fprintln(p.stdout, "This drill has no time bounds. No acknowledged write may be lost.")
-				return nil
-			}
-			if bound.WriteGap > 0 {
-				fmt.Fprintf(p.stdout, "Maximum time without an acknowledged write: %s.\n", bound.WriteGap)
-			}
-			if bound.Recovery > 0 {
-				fmt.Fprintf(p.stdout, "Writes must resume within %s after the fault ends.\n", bound.Recovery)
-			}
-			if bound.EachMember > 0 {
-				fmt.Fprintf(p.stdout, "Each member of a connected majority must commit and serve consistent reads within %s.\n", bound.EachMember)
-			}
-			if bound.LeaderChanges >= 0 {
-				fmt.Fprintf(p.stdout, "Maximum leader changes: %d.\n", bound.LeaderChanges)
-			}
-			return nil
-		},
+		RunE:    func(_ *cobra.Command, args []string) error { return p.explain(args[0]) },
 	}
+}
+
+// explain prints the description and the time bounds of the named drill.
+func (p *program) explain(name string) error {
+	d := drill.Named(name)
+	if d == nil {
+		return drill.Unknown(name)
+	}
+	fmt.Fprintf(p.stdout, "%s: %s.\n", d.Name, d.Explain)
+
+	bound, ok := history.BoundOf(d.Name)
+	if !ok {
+		fmt.Fprintln(p.stdout, "This drill has no time bounds. No acknowledged write may be lost.")
+		return nil
+	}
+
+	if bound.WriteGap > 0 {
+		fmt.Fprintf(p.stdout, "Maximum time without an acknowledged write: %s.\n", bound.WriteGap)
+	}
+	if bound.Recovery > 0 {
+		fmt.Fprintf(p.stdout, "Writes must resume within %s after the fault ends.\n", bound.Recovery)
+	}
+	if bound.EachMember > 0 {
+		fmt.Fprintf(p.stdout, "Each member of a connected majority must commit and serve consistent reads within %s.\n", bound.EachMember)
+	}
+	if bound.LeaderChanges >= 0 {
+		fmt.Fprintf(p.stdout, "Maximum leader changes: %d.\n", bound.LeaderChanges)
+	}
+	return nil
 }
 
 func (p *program) checkCommand() *cobra.Command {
@@ -178,25 +187,28 @@ invariants, and write the report again. No cluster is needed.`,
 		Example: `  nsqdrill check report
   nsqdrill check report --out=rechecked`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if out == "" {
-				out = args[0]
-			}
-			ctx := cmd.Context()
-			r, err := recheck(ctx, args[0], out)
-			if ctx.Err() != nil { // an incomplete result must not replace the existing report
-				p.say("interrupted; the report was not written")
-				p.code = exitInterrupted
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			return p.writeVerdict(ctx, r, out)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.checkAgain(cmd.Context(), args[0], out) },
 	}
 	cmd.Flags().StringVar(&out, "out", "", "directory to write the report to (default: DIRECTORY)")
 	return cmd
+}
+
+// checkAgain checks the history in dir, and writes the report to out, or to dir if out is empty.
+func (p *program) checkAgain(ctx context.Context, dir, out string) error {
+	if out == "" {
+		out = dir
+	}
+
+	r, err := recheck(ctx, dir, out)
+	if ctx.Err() != nil { // an incomplete result must not replace the existing report
+		p.say("interrupted; the report was not written")
+		p.code = exitInterrupted
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return p.writeVerdict(ctx, r, out)
 }
 
 // writeVerdict writes the report to dir, prints the verdict and sets the exit code.

@@ -58,19 +58,28 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 			return p.drill(cmd.Context(), cmd, t)
 		},
 	}
+
 	t.place.flags(cmd)
 	f := cmd.Flags()
 	t.registerCustom(f)
-	f.StringVar(&t.opts.Profile, "profile", "smoke", "set of drills to run if none is named: smoke (one minute), standard (ten minutes), copies (message replication, two minutes) or long (random drills for --duration)")
+	f.StringVar(&t.opts.Profile, "profile", "smoke",
+		"set of drills to run if none is named: smoke (one minute), standard (ten minutes), "+
+			"copies (message replication, two minutes) or long (random drills for --duration)")
 	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill; rolling-upgrade starts a new cluster each time")
 	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")
 	f.Uint64Var(&t.opts.Seed, "seed", 0, "seed for the random choices of drills and clients (default: a random seed, shown in the report)")
-	f.StringVar(&t.out, "out", "", "directory to write the report to; an earlier run there that did not pass is moved to failed/ (default: nsqdrill-<date>-<seed>)")
-	f.StringVar(&t.against, "against", "ours", "implementation to test: ours (nsqraft), stock (upstream NSQ) or both (compare them, using the same seed)")
+	f.StringVar(&t.out, "out", "",
+		"directory to write the report to; an earlier run there that did not pass is moved to failed/ "+
+			"(default: nsqdrill-<date>-<seed>)")
+	f.StringVar(&t.against, "against", "ours",
+		"implementation to test: ours (nsqraft), stock (upstream NSQ) or both (compare them, using the same seed)")
+
 	f.IntVar(&t.opts.Load.Sessions, "sessions", 0, "number of simulated nsqds (default: 60)")
 	f.IntVar(&t.opts.Load.Messages, "messages", 0, "messages per second to publish to each real nsqd (default: 100)")
-	f.IntVar(&t.opts.Crowd, "crowd", 0, "number of topics that the rejoining member must fetch in the drills thin-link, far-node and slow-disk (default: 30,000)")
-	f.Float64Var(&t.opts.Load.TimeScale, "time-scale", 0, "factor from 1 to 10 by which to shorten the 15 s PING interval of simulated nsqds (default: 1)")
+	f.IntVar(&t.opts.Crowd, "crowd", 0,
+		"number of topics that the rejoining member must fetch in the drills thin-link, far-node and slow-disk (default: 30,000)")
+	f.Float64Var(&t.opts.Load.TimeScale, "time-scale", 0,
+		"factor from 1 to 10 by which to shorten the 15 s PING interval of simulated nsqds (default: 1)")
 	return cmd
 }
 
@@ -81,6 +90,7 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 	if t.out == "" {
 		t.out = fmt.Sprintf("nsqdrill-%s-%d", time.Now().Format("20060102-150405"), t.opts.Seed)
 	}
+
 	if err := t.check(); err != nil {
 		return err
 	}
@@ -98,6 +108,7 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 		}
 	}
 	t.command = t.repeatCommand(cmd)
+
 	previous := report.ReadPrevious(t.out)
 	kept, err := clearOutput(t.out, previous)
 	if err != nil {
@@ -106,6 +117,7 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 	if kept != "" {
 		p.say("the earlier run in this directory did not pass; it is kept in " + kept)
 	}
+
 	r, err := p.runAll(ctx, t)
 	if r == nil {
 		return errors.Join(err, ctx.Err())
@@ -203,6 +215,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	t.place.copies = !stock && t.opts.NeedCopies()
 	e, err := t.place.open(ctx, filepath.Join(dir, "nodes"), stock, t.opts.Seed)
 	if err != nil {
@@ -211,6 +224,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 		}
 		return nil, err
 	}
+
 	opts := t.opts
 	opts.Copies = t.place.copies && t.place.local()
 	opts.Dir, opts.Stock, opts.GoesOn, opts.Screen = dir, stock, t.place.external(), p.stderr
@@ -221,6 +235,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	opts.Load.Grace, opts.Load.Tombstone, opts.Like = t.place.grace, t.place.tombstone, like
 	opts.Header = p.header(t, dir)
 	opts.Runnable = runnable
+
 	run, err := drill.Run(ctx, e, opts)
 	if closed := e.Close(); closed != nil {
 		err = errors.Join(err, fmt.Errorf("%w: %w", drill.ErrLeft, closed))
@@ -228,6 +243,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	if run == nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
+
 	limits := history.Limits{Dir: dir}
 	if run.Header.Interrupted {
 		if !errors.Is(err, drill.ErrLeft) {
@@ -280,10 +296,12 @@ func (t *runFlags) check() error {
 			return drill.Unknown(name)
 		}
 	}
+
 	load := t.opts.Load
 	switch {
 	case t.place.olderBinDir != "" && !slices.Equal(t.opts.Drills, []string{"rolling-upgrade"}):
-		return errors.New("--older-bin-dir requires rolling-upgrade to be the only drill; run: nsqdrill run rolling-upgrade --older-bin-dir=DIRECTORY")
+		return errors.New("--older-bin-dir requires rolling-upgrade to be the only drill; " +
+			"run: nsqdrill run rolling-upgrade --older-bin-dir=DIRECTORY")
 	case t.place.olderBinDir != "" && t.against != "ours":
 		return errors.New("--older-bin-dir requires --against=ours, because upstream NSQ cannot run rolling-upgrade")
 	case t.opts.Times < 1:

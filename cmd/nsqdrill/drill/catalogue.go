@@ -80,8 +80,9 @@ var Catalogue = []*Drill{
 		Explain: "drop the connections to the leader's Raft port, but not those that it opens; both other members commit within 5 s",
 		script:  onLeader(env.Fault{Kind: env.Inbound}, partialOutage)},
 	{Name: "one-way-link", Needs: kinds(env.OneWay),
-		Explain: "drop the connections that a follower opens to the leader, but not those in the other direction; all members commit within 5 s",
-		script:  oneWayLink},
+		Explain: "drop the connections that a follower opens to the leader, but not those in the other direction; " +
+			"all members commit within 5 s",
+		script: oneWayLink},
 	{Name: "mtu-black-hole", Needs: kinds(env.BlackHole),
 		Explain: "drop the leader's packets of 1,400 bytes or more while its heartbeats pass; both other members commit within 5 s",
 		script:  blackHole},
@@ -116,8 +117,9 @@ var Catalogue = []*Drill{
 		Explain: "restart a follower with an empty disk on a 1 Mbit/s link; it fetches 30,000 topics without affecting the other members",
 		script:  slowCatchUp(env.Fault{Kind: env.Thin, Rate: 1_000_000})},
 	{Name: "far-node", Needs: kinds(env.Delay, env.Wipe), backsOff: true,
-		Explain: "restart a follower with an empty disk and a 250 ms round trip; it fetches 30,000 topics without affecting the other members",
-		script:  slowCatchUp(env.Fault{Kind: env.Delay, Amount: 125 * time.Millisecond})},
+		Explain: "restart a follower with an empty disk and a 250 ms round trip; " +
+			"it fetches 30,000 topics without affecting the other members",
+		script: slowCatchUp(env.Fault{Kind: env.Delay, Amount: 125 * time.Millisecond})},
 	{Name: "lossy-link", Needs: kinds(env.Loss), backsOff: true,
 		Explain: "drop 30 % of the packets that the leader sends to the other members",
 		script:  onLeader(env.Fault{Kind: env.Loss, Percent: 30}, long)},
@@ -131,14 +133,16 @@ var Catalogue = []*Drill{
 		Explain: "kill -9 all members at once and restart them; no acknowledged write is lost",
 		script:  onAll(env.Fault{Kind: env.Kill}, down)},
 	{Name: "cold-start", Needs: kinds(env.Kill),
-		Explain: "kill -9 all members and restart them one at a time; the first returns 503 or marks its responses as stale, and writes resume with the second",
-		script:  coldStart},
+		Explain: "kill -9 all members and restart them one at a time; " +
+			"the first returns 503 or marks its responses as stale, and writes resume with the second",
+		script: coldStart},
 	{Name: "wiped-node", Needs: kinds(env.Wipe), Stock: true,
 		Explain: "restart a follower with its old name and an empty disk; it does not vote until it has caught up",
 		script:  onFollower(env.Fault{Kind: env.Wipe}, time.Second)},
 	{Name: "wiped-majority", Needs: kinds(env.Kill, env.Wipe, env.Isolate),
-		Explain: "kill the leader and wipe one follower's disk while the other follower lags; both must wait for the old leader, which has the latest writes",
-		script:  wipedMajority},
+		Explain: "kill the leader and wipe one follower's disk while the other follower lags; " +
+			"both must wait for the old leader, which has the latest writes",
+		script: wipedMajority},
 	{Name: "replace-all", Needs: kinds(env.Replace),
 		Explain: "wipe the members' disks one at a time, each as soon as nsqctl cluster wait succeeds; the cluster never loses its quorum",
 		script:  replaceAll},
@@ -146,11 +150,13 @@ var Catalogue = []*Drill{
 		Explain: "remove a running follower from the cluster; it reports the removal to its clients, and later rejoins as a new member",
 		script:  removeNode},
 	{Name: "old-copies", Needs: kinds(env.Copy, env.Restore),
-		Explain: "restore all data directories from copies made at different times, and start the newest last; the members do not diverge, but one may refuse to run",
-		script:  oldCopies},
+		Explain: "restore all data directories from copies made at different times, and start the newest last; " +
+			"the members do not diverge, but one may refuse to run",
+		script: oldCopies},
 	{Name: "lost-majority", Needs: kinds(env.Recover),
-		Explain: "wipe the disks of the leader and a follower; nsqctl cluster recover forces a new cluster on the last member, and the others join it",
-		script:  lostMajority},
+		Explain: "wipe the disks of the leader and a follower; " +
+			"nsqctl cluster recover forces a new cluster on the last member, and the others join it",
+		script: lostMajority},
 	{Name: "rebuilt", Needs: kinds(env.Rebuild),
 		Explain: "wipe the disks of all members; they form a new cluster, and the registry is restored from a backup",
 		script:  onAll(env.Fault{Kind: env.Rebuild}, 0)},
@@ -167,14 +173,16 @@ var Catalogue = []*Drill{
 		Explain: "fill the leader's disk; a new leader is elected, and the member recovers when space is freed",
 		script:  onLeader(env.Fault{Kind: env.DiskFull}, long)},
 	{Name: "snapshot-room", Needs: kinds(env.Cramped),
-		Explain: "leave too little space for a snapshot on the leader's disk; it removes the incomplete snapshot, and registrations continue",
-		script:  snapshotRoom},
+		Explain: "leave too little space for a snapshot on the leader's disk; " +
+			"it removes the incomplete snapshot, and registrations continue",
+		script: snapshotRoom},
 	{Name: "slow-fsync", Needs: kinds(env.SlowFsync),
 		Explain: "delay each fsync of the leader by 100 ms",
 		script:  onLeader(env.Fault{Kind: env.SlowFsync, Amount: 100 * time.Millisecond}, long)},
 	{Name: "slow-disk", Needs: kinds(env.SlowFsync, env.Wipe),
-		Explain: "restart a follower with an empty disk that takes 500 ms per fsync; it fetches 30,000 topics without affecting the other members",
-		script:  slowCatchUp(env.Fault{Kind: env.SlowFsync, Amount: 500 * time.Millisecond})},
+		Explain: "restart a follower with an empty disk that takes 500 ms per fsync; " +
+			"it fetches 30,000 topics without affecting the other members",
+		script: slowCatchUp(env.Fault{Kind: env.SlowFsync, Amount: 500 * time.Millisecond})},
 	{Name: "disk-turns-slow", Needs: kinds(env.SlowFsync, env.Kill), Stock: true, backsOff: true,
 		Explain: "delay each fsync of a running follower by 150 ms, then kill -9 the leader; the others commit within 5 s",
 		script:  slowElection(1, 150*time.Millisecond)},
@@ -197,14 +205,17 @@ var Catalogue = []*Drill{
 		Explain: "set the leader's wall clock one hour back; no session or tombstone expires late",
 		script:  onLeader(env.Fault{Kind: env.ClockJump, Amount: -time.Hour}, long)},
 	{Name: "deleted-topics", Needs: kinds(env.Kill, env.Stop), NSQD: true,
-		Explain: "kill a follower, then delete topics on an nsqd and stop the nsqd before the follower restarts; no lookup lists the nsqd for those topics again",
-		script:  deletedTopics},
+		Explain: "kill a follower, then delete topics on an nsqd and stop the nsqd before the follower restarts; " +
+			"no lookup lists the nsqd for those topics again",
+		script: deletedTopics},
 	{Name: "deleted-pending", Needs: kinds(env.Isolate),
-		Explain: "delete topics and channels that are pending on a partitioned follower; they stay deleted, and a registration that followed a deletion is not lost",
-		script:  deletedPending},
+		Explain: "delete topics and channels that are pending on a partitioned follower; " +
+			"they stay deleted, and a registration that followed a deletion is not lost",
+		script: deletedPending},
 	{Name: "late-clock", Needs: kinds(env.LateClock),
-		Explain: "start one follower an hour behind and another an hour ahead, then correct their clocks; tombstones created through any member last for their configured lifetime",
-		script:  lateClock},
+		Explain: "start one follower an hour behind and another an hour ahead, then correct their clocks; " +
+			"tombstones created through any member last for their configured lifetime",
+		script: lateClock},
 	{Name: "hung-lookupd", Needs: kinds(env.Unreach), Stock: true,
 		Explain: "make a healthy follower unreachable for clients; nsqds and consumers use the other members",
 		script:  onFollower(env.Fault{Kind: env.Unreach}, long)},
@@ -227,17 +238,20 @@ var Catalogue = []*Drill{
 		Explain: "kill -9 a primary nsqd that has a backlog, and wipe its disk; its replica delivers the backlog",
 		script:  onOwner(hostLost)},
 	{Name: "keeper-lost", Needs: kinds(env.Wipe), Copies: true,
-		Explain: "kill and wipe a replica, wait until a new replica is in sync, then kill and wipe the primary; no acknowledged message is lost",
-		script:  onOwner(keeperLost)},
+		Explain: "kill and wipe a replica, wait until a new replica is in sync, then kill and wipe the primary; " +
+			"no acknowledged message is lost",
+		script: onOwner(keeperLost)},
 	{Name: "owner-crash", Needs: kinds(env.Kill), Copies: true,
 		Explain: "kill -9 a primary nsqd and restart it immediately; the messages that were in its memory are still delivered",
 		script:  onOwner(ownerCrash)},
 	{Name: "owner-back", Needs: kinds(env.Kill), Copies: true,
-		Explain: "kill -9 a primary nsqd and restart it with its data after the failover; it delivers only messages that the replica never received",
-		script:  onOwner(ownerBack)},
+		Explain: "kill -9 a primary nsqd and restart it with its data after the failover; " +
+			"it delivers only messages that the replica never received",
+		script: onOwner(ownerBack)},
 	{Name: "owner-cut-off", Needs: kinds(env.CutOff), Copies: true,
-		Explain: "partition a primary nsqd from its replica and all members, but not from clients, until failover occurs; no message is lost, and some are delivered twice",
-		script:  onOwner(ownerCutOff)},
+		Explain: "partition a primary nsqd from its replica and all members, but not from clients, until failover occurs; " +
+			"no message is lost, and some are delivered twice",
+		script: onOwner(ownerCutOff)},
 	{Name: "takeover-election", Needs: kinds(env.Wipe, env.Kill), Copies: true,
 		Explain: "kill and wipe a primary nsqd, and kill the leader just before the failover; the failover completes after the election",
 		script:  onOwner(takeoverElection)},
@@ -279,7 +293,8 @@ func (d *Drill) missing(kind func(env.Kind) string, files uint64) string {
 		}
 	}
 	if need := uint64(d.Clients*filesOfClient + filesBesides); d.Clients > 0 && files > 0 && files < need {
-		return fmt.Sprintf("%d clients need about %d open files, but the limit is %d; raise it with: ulimit -n %d", d.Clients, need, files, need)
+		return fmt.Sprintf("%d clients need about %d open files, but the limit is %d; raise it with: ulimit -n %d",
+			d.Clients, need, files, need)
 	}
 	return ""
 }

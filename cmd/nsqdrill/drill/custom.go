@@ -38,7 +38,8 @@ func (c *CustomFault) open(e env.Env, dir string) (*env.CustomEnv, error) {
 		switch {
 		case slices.Contains(known, target):
 		case targetRoles[target] == nil:
-			return nil, fmt.Errorf("--fault-target=%s: must be leader, follower, members, nsqd or one of %s", target, strings.Join(known, ", "))
+			return nil, fmt.Errorf("--fault-target=%s: must be leader, follower, members, nsqd or one of %s",
+				target, strings.Join(known, ", "))
 		case target == "nsqd" && len(e.NSQDs()) == 0:
 			return nil, fmt.Errorf("--fault-target=%s: the cluster has no nsqd", target)
 		}

@@ -129,6 +129,7 @@ func (b *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	if b.stopped() {
 		return new(injectedFault)
 	}
+
 	b.id++
 	f.Targets = targets
 	f.Targets = b.like.targetsFor(b.drill, f)
@@ -142,10 +143,12 @@ func (b *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	}
 	x.pids = b.pids(f.Targets)
 	x.record.Held, x.record.Note = b.memoryBacklog(f)
+
 	x.record.Begin = b.rec.Now()
 	b.rec.Fault(x.record)
 	b.open = append(b.open, x)
 	b.screen.begins(x.record)
+
 	verified, err := b.env.Begin(b.ctx, f)
 	x.record.Began, x.record.Verified = b.rec.Now(), verified
 	if err != nil {

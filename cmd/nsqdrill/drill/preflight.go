@@ -33,6 +33,7 @@ func (h *health) preflight(ctx context.Context, simulates bool) error {
 			errs = append(errs, fmt.Errorf("%s at %s: %w", n.Name, n.HTTP, err))
 			continue
 		}
+
 		if of == "" {
 			of = c.ClusterID
 		}
@@ -40,10 +41,12 @@ func (h *health) preflight(ctx context.Context, simulates bool) error {
 			errs = append(errs, fmt.Errorf("%s belongs to another cluster: its cluster ID is %s, not %s", n.Name, c.ClusterID, of))
 		}
 		if simulates && c.SimulatedNSQDs == nil {
-			errs = append(errs, fmt.Errorf("%s would give nsqdrill's simulated nsqds to real publishers; upgrade it to nsqdrill's version first", n.Name))
+			errs = append(errs, fmt.Errorf("%s would give nsqdrill's simulated nsqds to real publishers; "+
+				"upgrade it to nsqdrill's version first", n.Name))
 		}
 		errs = append(errs, h.checkPreconditions(n.Name, c))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -59,15 +62,18 @@ func (h *health) checkPreconditions(name string, c *clusterinfo.Cluster) error {
 	case c.Voters < minVoters:
 		return fmt.Errorf("%s reports %d voters; at least %d are required to tolerate a failure", name, c.Voters, minVoters)
 	case c.Voters != nodes:
-		return fmt.Errorf("%s reports %d voters, but %d members were given; pass --lookupd-http-address for every voter", name, c.Voters, nodes)
+		return fmt.Errorf("%s reports %d voters, but %d members were given; pass --lookupd-http-address for every voter",
+			name, c.Voters, nodes)
 	case c.FailureTolerance < (c.Voters-1)/2:
-		return fmt.Errorf("%s reports that the cluster tolerates %d member failures instead of %d: a member is unhealthy", name, c.FailureTolerance, (c.Voters-1)/2)
+		return fmt.Errorf("%s reports that the cluster tolerates %d member failures instead of %d: a member is unhealthy",
+			name, c.FailureTolerance, (c.Voters-1)/2)
 	case c.SimulatedNSQDs != nil && *c.SimulatedNSQDs > 0:
 		return fmt.Errorf("another nsqdrill is testing this cluster: %s reports %d simulated nsqds", name, *c.SimulatedNSQDs)
 	}
 	for _, m := range c.Members {
 		if m.Lag > maxLag || time.Duration(m.LastContactMS)*time.Millisecond > maxSilence {
-			return fmt.Errorf("%s is lagging: it is %d log entries behind, and its last contact with the leader was %d ms ago", m.ID, m.Lag, m.LastContactMS)
+			return fmt.Errorf("%s is lagging: it is %d log entries behind, and its last contact with the leader was %d ms ago",
+				m.ID, m.Lag, m.LastContactMS)
 		}
 	}
 	return nil

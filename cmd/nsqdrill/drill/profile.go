@@ -13,7 +13,10 @@ var Profiles = []string{"smoke", "standard", "copies", "long"}
 
 // smoke lists the drills that run on every change. They take at most a minute, including
 // setup.
-var smoke = []string{"leader-kill", "leader-pause", "leader-isolated", "rolling-restart", "wiped-node", "replace-all", "lost-majority", "rebuilt", "deleted-topics", "nsqd-crash", "kill-all"}
+var smoke = []string{
+	"leader-kill", "leader-pause", "leader-isolated", "rolling-restart", "wiped-node", "replace-all",
+	"lost-majority", "rebuilt", "deleted-topics", "nsqd-crash", "kill-all",
+}
 
 // A plan is the sequence of drills in a run. next returns nil after the last one.
 type plan struct {
@@ -28,6 +31,7 @@ func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, err
 	if err != nil {
 		return nil, err
 	}
+
 	p := &plan{skipped: map[string]string{}}
 	drills = slices.DeleteFunc(drills, func(d *Drill) bool {
 		why := missing(d)
@@ -39,6 +43,7 @@ func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, err
 	if len(drills) == 0 && !o.Watch {
 		return nil, fmt.Errorf("none of the drills can run in this environment: %s", p.why())
 	}
+
 	if len(o.Drills) == 0 && o.Profile == "long" {
 		until := time.Now().Add(o.Duration)
 		p.next = func() *Drill {
@@ -49,6 +54,7 @@ func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, err
 		}
 		return p, nil
 	}
+
 	queue := slices.Repeat(drills, max(1, o.Times))
 	p.next = func() *Drill {
 		if len(queue) == 0 {

@@ -56,5 +56,6 @@ func (c Commands) NetworkWarning(e Env) string {
 	if tool == nil || !local || e.Name() == "netns" && strings.Contains(c.Begin, "nsenter") {
 		return ""
 	}
-	return fmt.Sprintf("%s changes the network of this host; to affect only the target, use --env=netns and: nsenter -t {pid} -n %[1]s ...", tool[1])
+	return fmt.Sprintf("%s changes the network of this host; "+
+		"to affect only the target, use --env=netns and: nsenter -t {pid} -n %[1]s ...", tool[1])
 }

@@ -133,7 +133,8 @@ func (e *Compose) toolWords(args ...string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(e.compose, []string{"--project-name", e.opts.Project, "--project-directory", filepath.Dir(file), "--file", file}, args), nil
+	project := []string{"--project-name", e.opts.Project, "--project-directory", filepath.Dir(file), "--file", file}
+	return slices.Concat(e.compose, project, args), nil
 }
 
 // A container holds the used fields of docker inspect's output.
@@ -206,6 +207,7 @@ func (e *Compose) addContainer(c container) error {
 	if len(command) == 0 {
 		return nil
 	}
+
 	n := Node{Name: c.service()}
 	list, tcp, http := &e.nodes, "4160", "4161"
 	switch slashed.Base(command[0]) {
@@ -216,6 +218,7 @@ func (e *Compose) addContainer(c container) error {
 	default:
 		return nil
 	}
+
 	var err error
 	if n.TCP, err = c.published(listens(command, "tcp-address", tcp)); err != nil {
 		return err
@@ -229,8 +232,10 @@ func (e *Compose) addContainer(c container) error {
 			n.HTTP = "https://" + n.HTTP
 		}
 	}
+
 	if e.services[n.Name] != "" {
-		return fmt.Errorf("the name %s is already used by service %s; each service must have exactly one container", n.Name, e.services[n.Name])
+		return fmt.Errorf("the name %s is already used by service %s; each service must have exactly one container",
+			n.Name, e.services[n.Name])
 	}
 	e.services[n.Name] = c.service()
 	*list = append(*list, n)
@@ -294,9 +299,11 @@ func (e *Compose) Missing(k Kind) string {
 		}
 		return ""
 	}
+
 	if ofNetwork(k) {
 		return e.net.missing(k)
 	}
+
 	switch k {
 	case Throttle:
 		return "nsqdrill throttles only local processes"

@@ -75,6 +75,7 @@ func (n *containerNetwork) cut(to string, from map[string]effect) error {
 	if err != nil {
 		return err
 	}
+
 	wall := n.walls[to]
 	if wall != nil && wall.pid != pid {
 		for name := range wall.past {
@@ -86,6 +87,7 @@ func (n *containerNetwork) cut(to string, from map[string]effect) error {
 		}
 		wall = nil
 	}
+
 	if pid == 0 || wall == nil && len(from) == 0 {
 		return nil
 	}
@@ -95,6 +97,7 @@ func (n *containerNetwork) cut(to string, from map[string]effect) error {
 		}
 		n.walls[to] = wall
 	}
+
 	var rules []dropRule
 	for name, e := range from {
 		_, ip, err := n.whereIs(name)

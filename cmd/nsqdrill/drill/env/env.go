@@ -55,8 +55,13 @@ const (
 
 // Kinds returns the built-in fault kinds, in declaration order.
 func Kinds() []Kind {
-	return []Kind{Kill, Stop, Drain, Pause, Throttle, Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
-		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe, Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade, ClockJump, LateClock, PowerCut}
+	return []Kind{
+		Kill, Stop, Drain, Pause, Throttle,
+		Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
+		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe,
+		Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade,
+		ClockJump, LateClock, PowerCut,
+	}
 }
 
 // A Fault describes one fault to inject. Network faults affect the Raft links between members,

@@ -104,6 +104,7 @@ func (f Fault) check(nodes, nsqds []string) error {
 			return fmt.Errorf("%s: %s is not an nsqd", f, t)
 		}
 	}
+
 	switch {
 	case !slices.Contains(Kinds(), f.Kind):
 		return fmt.Errorf("unknown fault kind %q", f.Kind)
@@ -137,7 +138,8 @@ func (f Fault) ofClock() bool { return f.Kind == ClockJump || f.Kind == LateCloc
 // or data.
 func (f Fault) betweenNodes() bool {
 	switch f.Kind {
-	case Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, TornLog, FlipBit, Replace, Remove, Cramped, Copy, Restore, Recover, Rebuild, Upgrade:
+	case Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder,
+		TornLog, FlipBit, Replace, Remove, Cramped, Copy, Restore, Recover, Rebuild, Upgrade:
 		return true
 	}
 	return false
@@ -153,6 +155,7 @@ func each(ctx context.Context, targets []string, do func(target string) (undo, b
 		wg.Go(func() { undos[i], seen[i], errs[i] = do(t) })
 	}
 	wg.Wait()
+
 	all := func(ctx context.Context) error {
 		errs := make([]error, len(undos))
 		var wg sync.WaitGroup
@@ -164,6 +167,7 @@ func each(ctx context.Context, targets []string, do func(target string) (undo, b
 		wg.Wait()
 		return errors.Join(errs...)
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		undone := all(context.WithoutCancel(ctx))
 		if undone != nil {

@@ -149,6 +149,7 @@ func clockFunction(pid int) (span, error) {
 	if err != nil {
 		return span{}, err
 	}
+
 	for line := range strings.Lines(string(maps)) {
 		var from, to int64
 		if !strings.Contains(line, "[vdso]") {
@@ -157,6 +158,7 @@ func clockFunction(pid int) (span, error) {
 		if _, err := fmt.Sscanf(line, "%x-%x", &from, &to); err != nil {
 			return span{}, err
 		}
+
 		mem, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
 		if err != nil {
 			return span{}, err
@@ -166,6 +168,7 @@ func clockFunction(pid int) (span, error) {
 		if _, err := mem.ReadAt(image, from); err != nil {
 			return span{}, err
 		}
+
 		function, err := symbolIn(image, "__vdso_clock_gettime")
 		return span{from + function.from, from + function.to}, err
 	}

@@ -28,6 +28,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	if err != nil {
 		return undo, false, err
 	}
+
 	files, err := fsutil.Match(filepath.Join(p.Data, "log"), entryFiles)
 	if err == nil && len(files) == 0 {
 		err = errors.New("no log file found")
@@ -35,6 +36,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	if err != nil {
 		return undo, false, fmt.Errorf("find the log in %s: %w", p.Data, err)
 	}
+
 	file := files[len(files)-1]
 	rng := rand.New(rand.NewPCG(at, 0))
 	if k == FlipBit {
@@ -45,6 +47,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	if err != nil {
 		return undo, false, fmt.Errorf("damage %s: %w", file, err)
 	}
+
 	if err := p.Start(); err != nil {
 		return undo, false, err
 	}

@@ -33,7 +33,8 @@ func (e *Processes) ctl(ctx context.Context, except string, args ...string) erro
 	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	if err != nil {
 		out = bytes.TrimSpace(out)
-		return fmt.Errorf("nsqctl cluster %s: %w: %s", args[1], errors.Join(ctx.Err(), err), out[max(0, len(out)-500):]) // the cause is printed last
+		// nsqctl prints the cause last.
+		return fmt.Errorf("nsqctl cluster %s: %w: %s", args[1], errors.Join(ctx.Err(), err), out[max(0, len(out)-500):])
 	}
 	return nil
 }

@@ -56,6 +56,7 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 	if pid == 0 {
 		return nil, false, errors.New("the process is not running")
 	}
+
 	calls := strings.Join(m.calls, ",")
 	cmd := exec.Command("strace", "-f", "-p", strconv.Itoa(pid), "-e", "trace="+calls, "-e", "inject="+calls+":"+m.how)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
@@ -66,6 +67,7 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 	if err := cmd.Start(); err != nil {
 		return nil, false, err
 	}
+
 	shown, over := make(chan struct{}), make(chan string, 1)
 	go func() { over <- m.listen(out, shown) }()
 	end := func(context.Context) error {
@@ -81,6 +83,7 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 		cmd.Wait()   // the error only reports the signal
 		return nil
 	}
+
 	select {
 	case <-shown:
 		return end, true, nil

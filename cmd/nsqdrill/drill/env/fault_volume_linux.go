@@ -42,12 +42,14 @@ func newVolume(dir, name string, guard *guardian) (*volume, error) {
 	}
 	v := &volume{dir: filepath.Join(dir, name), image: filepath.Join(dir, name+".disk"), guard: guard}
 	v.undo = fmt.Sprintf("umount --lazy %s; rm -f %s %s", quote(v.dir), quote(v.image), quote(v.image+copySuffix))
+
 	if entries, err := os.ReadDir(v.dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("directory %s is not empty", v.dir)
 	}
 	if err := os.MkdirAll(v.dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	err = os.WriteFile(v.image, nil, 0o600)
 	if err == nil {
 		err = os.Truncate(v.image, volumeSize)
@@ -179,6 +181,7 @@ func (v *volume) freeze() error {
 	if v.freezer != nil {
 		return fmt.Errorf("%s is already frozen", v.dir)
 	}
+
 	cmd := exec.Command("sh", "-c", "trap '' INT TERM; fsfreeze -f . && echo frozen && cat >/dev/null; fsfreeze -u .")
 	cmd.Dir = v.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -192,6 +195,7 @@ func (v *volume) freeze() error {
 	if err != nil {
 		return err
 	}
+
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -203,6 +207,7 @@ func (v *volume) freeze() error {
 		}
 		return nil
 	}
+
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		return errors.Join(err, v.thaw())
 	}

@@ -90,7 +90,8 @@ func (g *guardian) write() error {
 		return nil
 	}
 	var b strings.Builder
-	b.WriteString("# Undoes the faults that nsqdrill injected and has not undone. If nsqdrill was killed, run this file with sh.\nstatus=0\n")
+	b.WriteString("# Undoes the faults that nsqdrill injected and has not undone. " +
+		"If nsqdrill was killed, run this file with sh.\nstatus=0\n")
 	for _, l := range slices.Backward(g.lines) {
 		fmt.Fprintf(&b, "(\n%s\n) || status=$?\n", l)
 	}

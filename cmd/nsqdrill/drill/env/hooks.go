@@ -80,6 +80,7 @@ func (e *Hooks) find(ctx context.Context) error {
 			}
 		}
 	}
+
 	for i, addr := range o.Lookupds {
 		name, err := nameOf(ctx, Node{HTTP: addr, Shown: o.Shown})
 		if err != nil {
@@ -89,18 +90,21 @@ func (e *Hooks) find(ctx context.Context) error {
 			name = fmt.Sprintf("n%d", i+1)
 		}
 		if !safeName.MatchString(name) {
-			return fmt.Errorf("%s reports the node ID %q, which is unsafe in a shell command: an ID must start with a letter or digit and contain only letters, digits, '.', '-' and '_'", addr, name)
+			return fmt.Errorf("%s reports the node ID %q, which is unsafe in a shell command: "+
+				"an ID must start with a letter or digit and contain only letters, digits, '.', '-' and '_'", addr, name)
 		}
 		if err := e.add(&e.nodes, name, addr, o.Shown); err != nil {
 			return err
 		}
 	}
+
 	for i, addr := range o.NSQDs {
 		if err := e.add(&e.nsqds, fmt.Sprintf("nsqd%d", i+1), addr, credentials.Credentials{TLS: o.Shown.TLS}); err != nil {
 			return err
 		}
 		e.nsqds[i] = locateNSQD(ctx, e.nsqds[i])
 	}
+
 	if o.Shown.TLS == nil && slices.ContainsFunc(e.nsqds, Node.Secure) {
 		for i := range e.nsqds {
 			e.nsqds[i].Shown.TLS = new(tls.Config) // TCP clients trust the system's CAs, as HTTPS clients do

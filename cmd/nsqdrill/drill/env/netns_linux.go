@@ -81,12 +81,16 @@ func NetnsMissing() string {
 // newNamespaces creates a namespace for each name, and connects those in linked to the packet
 // switch.
 func newNamespaces(names, linked []string) (_ *namespaces, err error) {
-	n := &namespaces{bridged: netns.None(), hosts: make(map[string]*host), nodes: linked, sw: new(switchProcess), down: make(map[string]bool), walls: make(map[string]*firewall)}
+	n := &namespaces{
+		bridged: netns.None(), hosts: make(map[string]*host), nodes: linked, sw: new(switchProcess),
+		down: make(map[string]bool), walls: make(map[string]*firewall),
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.close())
 		}
 	}()
+
 	subnet, err := freeSubnet()
 	if err != nil {
 		return nil, err
@@ -94,6 +98,7 @@ func newNamespaces(names, linked []string) (_ *namespaces, err error) {
 	if err := n.makeBridge(subnet); err != nil {
 		return nil, fmt.Errorf("create the bridge: %w", err)
 	}
+
 	for i, name := range names {
 		h := &host{ns: netns.None(), client: net.IPv4(198, 18, subnet, byte(10+i)), internal: net.IPv4(198, 19, subnet, byte(10+i))}
 		n.hosts[name] = h
@@ -101,11 +106,13 @@ func newNamespaces(names, linked []string) (_ *namespaces, err error) {
 			return nil, fmt.Errorf("create the namespace of %s: %w", name, err)
 		}
 	}
+
 	for _, name := range linked {
 		if err := n.link(name); err != nil {
 			return nil, fmt.Errorf("create the Raft link of %s: %w", name, err)
 		}
 	}
+
 	if err := n.sw.start(); err != nil {
 		return nil, fmt.Errorf("start the packet switch: %w", err)
 	}
@@ -152,6 +159,7 @@ func (n *namespaces) makeBridge(subnet byte) (err error) {
 	if err := raise(n.hub, bridge, nil); err != nil {
 		return err
 	}
+
 	name := fmt.Sprintf("%s%04x", linkPrefix, rand.IntN(1<<16))
 	const far = "up0"
 	if err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: named(name), PeerName: far, PeerNamespace: netlink.NsFd(n.bridged)}); err != nil {
@@ -160,6 +168,7 @@ func (n *namespaces) makeBridge(subnet byte) (err error) {
 	if n.uplink, err = netlink.LinkByName(name); err != nil {
 		return err
 	}
+
 	own, err := netlink.NewHandle()
 	if err != nil {
 		return err
@@ -213,6 +222,7 @@ func (n *namespaces) link(name string) error {
 		return err
 	}
 	n.sw.connect(name, hardware(h.internal), tap)
+
 	there, err := netlink.NewHandleAt(h.ns)
 	if err != nil {
 		return err
@@ -228,9 +238,11 @@ func (n *namespaces) link(name string) error {
 	if err := raise(there, internalLink, h.internal); err != nil {
 		return err
 	}
+
 	for _, other := range n.nodes {
 		if ip := n.hosts[other].internal; other != name {
-			err = errors.Join(err, there.NeighSet(&netlink.Neigh{LinkIndex: link.Attrs().Index, State: netlink.NUD_PERMANENT, IP: ip, HardwareAddr: hardware(ip)}))
+			neighbour := &netlink.Neigh{LinkIndex: link.Attrs().Index, State: netlink.NUD_PERMANENT, IP: ip, HardwareAddr: hardware(ip)}
+			err = errors.Join(err, there.NeighSet(neighbour))
 		}
 	}
 	return err

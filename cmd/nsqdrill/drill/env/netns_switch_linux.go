@@ -148,6 +148,7 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 	e, r := s.effects[p], s.of(p)
 	r.sent++
 	f := frame{to: to, route: r, number: r.sent, due: now}
+
 	hit := func(percent int) bool { return percent > 0 && rand.IntN(100) < percent }
 	queued, fits := r.leave(now, len(b), e.Rate)
 	passes := false
@@ -167,12 +168,14 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 			r.due = f.due
 		}
 	}
+
 	direct := !f.due.After(now)
 	if passes && !direct {
 		f.bytes = append([]byte(nil), b...)
 		s.hold(f)
 	}
 	s.mu.Unlock()
+
 	if passes && direct {
 		s.arrive(f, b)
 	}

@@ -79,6 +79,7 @@ func runSwitch(described string) error {
 	if err := json.Unmarshal([]byte(described), &ports); err != nil {
 		return err
 	}
+
 	s := &packetSwitch{wake: make(chan struct{}, 1), routes: make(map[path]*route)}
 	for i, p := range ports {
 		fd := switchControl + 1 + i
@@ -89,6 +90,7 @@ func runSwitch(described string) error {
 	}
 	control := os.NewFile(switchControl, "orders")
 	s.start()
+
 	dec, enc := gob.NewDecoder(control), gob.NewEncoder(control)
 	for {
 		var o switchOrder
@@ -116,6 +118,7 @@ func (s *switchProcess) start() error {
 	if len(s.ports) == 0 {
 		return nil
 	}
+
 	ports, err := json.Marshal(s.ports)
 	if err != nil {
 		return err
@@ -125,6 +128,7 @@ func (s *switchProcess) start() error {
 		return err
 	}
 	defer theirs.Close()
+
 	s.cmd = exec.Command("/proc/self/exe")
 	s.cmd.Args = []string{switchName}
 	s.cmd.Env = []string{switchPorts + "=" + string(ports)}
@@ -137,6 +141,7 @@ func (s *switchProcess) start() error {
 	}
 	s.control, s.enc, s.dec = own, gob.NewEncoder(own), gob.NewDecoder(own)
 	s.closeTaps()
+
 	if _, err := s.ask(switchOrder{}); err != nil { // wait until it is forwarding
 		return err
 	}

@@ -48,6 +48,7 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 	if len(paths) == 0 {
 		return true
 	}
+
 	total := func() (sum counts) {
 		for _, p := range paths {
 			c := n.counts(p)
@@ -59,6 +60,7 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 		}
 		return sum
 	}
+
 	first := total()
 	passed, since := first.Passed, time.Now()
 	for begun := since; ctx.Err() == nil && time.Since(begun) < seenWithin; time.Sleep(2 * time.Millisecond) {
@@ -66,6 +68,7 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 		if now.Passed != passed {
 			passed, since = now.Passed, time.Now()
 		}
+
 		switch f.Kind {
 		case Inbound, OneWay, BlackHole: // other traffic still passes
 			if now.Stopped > first.Stopped {

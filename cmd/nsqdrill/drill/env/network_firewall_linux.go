@@ -85,6 +85,7 @@ func (w *firewall) set(want []dropRule) error {
 	if slices.Equal(want, w.rules) {
 		return nil
 	}
+
 	dropped, err := w.dropped()
 	if err != nil {
 		return err
@@ -96,6 +97,7 @@ func (w *firewall) set(want []dropRule) error {
 	if err := w.conn.Flush(); err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
+
 	for name, n := range dropped {
 		w.past[name] += n
 	}

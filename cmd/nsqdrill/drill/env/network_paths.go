@@ -86,6 +86,7 @@ func pathsOf(f Fault, nodes []string) []path {
 			}
 		}
 	}
+
 	switch f.Kind {
 	case Cut, OneWay:
 		return []path{{f.Targets[0], f.Targets[1]}}

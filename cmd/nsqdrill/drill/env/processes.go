@@ -106,12 +106,14 @@ func (e *Processes) openDisks() {
 		e.noDisks = "per-process file systems are disabled by --no-disks"
 		return
 	}
+
 	guard, err := newGuardian(e.opts.Dir)
 	if err != nil {
 		e.noDisks = err.Error()
 		return
 	}
 	e.guard = guard
+
 	for _, name := range with {
 		v, err := newVolume(e.opts.Dir, name, guard)
 		if err != nil {
@@ -193,12 +195,14 @@ func (e *Processes) Missing(k Kind) string {
 	case ClockJump, LateClock:
 		return clockMissing()
 	}
+
 	if e.opts.Stock {
 		if k == Drain {
 			return "upstream nsqd does not support draining"
 		}
 		return "upstream nsqlookupd stores no data on disk"
 	}
+
 	switch k {
 	case Drain, TornLog, FlipBit, Copy, Restore:
 		return ""
@@ -266,6 +270,7 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 	for range f.Targets {
 		at = append(at, e.rng.Uint64())
 	}
+
 	return each(ctx, f.Targets, func(target string) (undo, bool, error) {
 		p, disk := e.cluster.Process(target), e.disks[target]
 		switch f.Kind {

@@ -59,6 +59,7 @@ func ready(ctx context.Context, e Env) error {
 		if err != nil || status != http.StatusOK {
 			return unready(n, status, err)
 		}
+
 		// A member that lost its disk is ready before it is a voter. No other member may be
 		// taken down until it is one.
 		var self struct {
@@ -68,6 +69,7 @@ func ready(ctx context.Context, e Env) error {
 			return errors.Join(err, fmt.Errorf("%s is not a voter yet", n.Name))
 		}
 	}
+
 	for _, n := range e.NSQDs() {
 		if status, err := statusOf(ctx, n, "/ping", askWithin); err != nil || status != http.StatusOK {
 			return unready(n, status, err)
@@ -90,7 +92,11 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 		return httpclient.Response{}, err
 	}
 	n.Shown.Authorize(req)
-	alone := &http.Transport{DialContext: (&net.Dialer{Timeout: dial}).DialContext, TLSClientConfig: n.Shown.TLS.Clone(), DisableKeepAlives: true}
+	alone := &http.Transport{
+		DialContext:       (&net.Dialer{Timeout: dial}).DialContext,
+		TLSClientConfig:   n.Shown.TLS.Clone(),
+		DisableKeepAlives: true,
+	}
 	resp, err := httpclient.Fetch(alone.RoundTrip, req, 1<<20)
 	if resp == nil {
 		return httpclient.Response{}, err

@@ -19,12 +19,15 @@ const maxLookupGap = time.Second
 // checkAge checks that members report their data age. Otherwise a member could evade
 // reads/honest-age by always reporting an unknown age.
 func checkAge(e *evidence) []*finding {
-	known := newFinding("reads/age-known", false, "While no fault is active, no member reports an unknown data age, a data age above 3 s or a loss of leader contact for more than 3 s.")
+	known := newFinding("reads/age-known", false,
+		"While no fault is active, no member reports an unknown data age, a data age above 3 s "+
+			"or a loss of leader contact for more than 3 s.")
 	known.Bound = seconds(maxUnknownAge)
 	if !e.ours {
 		known.untested = "upstream NSQ does not report the age of its responses"
 		return []*finding{known}
 	}
+
 	calm := e.faultFreeIntervals()
 	byNode := make(map[string][]*Op)
 	for i := range e.run.Ops {
@@ -32,6 +35,7 @@ func checkAge(e *evidence) []*finding {
 			byNode[op.Node] = append(byNode[op.Node], op)
 		}
 	}
+
 	var counts []string
 	longest := time.Duration(0)
 	for _, node := range e.run.Header.Nodes {
@@ -43,6 +47,7 @@ func checkAge(e *evidence) []*finding {
 			known.markInconclusive("no lookup at %s was made 3 s or more after a fault had healed", node)
 		}
 	}
+
 	known.setEvidence("default lookups made 3 s or more after a fault had healed: %s", strings.Join(counts, ", "))
 	known.Observed = "at most " + seconds(longest) + " with an unknown or excessive data age"
 	return []*finding{known}
@@ -85,17 +90,21 @@ func (e *evidence) checkAgeStreaks(node string, lookups []*Op, calm intervals, f
 		if late {
 			seen++
 		}
+
 		if l.Answer.hasAge() {
 			row, told = interval{}, false
 			continue
 		}
+
 		if row.to == 0 || row.from < now.from || l.Call-row.to > maxLookupGap {
 			row, told = interval{from: l.Call}, false
 		}
 		row.to = l.Call
 		most = max(most, l.Call-row.from)
 		if l.Call-row.from > maxUnknownAge && !told {
-			f.miss(e.starvedTimeout(row), "unknown or excessive age: %s has not reported fresh data since %s: at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
+			f.miss(e.starvedTimeout(row), "unknown or excessive age: %s has not reported fresh data since %s: "+
+				"at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)",
+				node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
 			told = true
 		}
 	}

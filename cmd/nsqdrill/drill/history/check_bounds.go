@@ -38,6 +38,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	recovery := newFinding("drill/"+name+"/recovery", false, "Writes resume after the fault ends.")
 	changes := newFinding("drill/"+name+"/leaders", false, "The leader changes no more often than the drill allows.")
 	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not fail.")
+
 	var gaps, leaders, recoveries spread
 	mostChanges, failed, lagging, restarting, made := 0, 0, 0, 0, 0
 	for _, i := range times {
@@ -48,14 +49,17 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			}
 			continue
 		}
+
 		gap.seen++
 		gaps.add(fig.WriteGap)
 		if fig.Writes < minWrites {
 			gap.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
-			gap.exceedBound(e.starvedOutages(what.gaps, b.WriteGap), fig.WriteGap, b.WriteGap, "slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
+			gap.exceedBound(e.starvedOutages(what.gaps, b.WriteGap), fig.WriteGap, b.WriteGap,
+				"slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
 		}
+
 		recovery.seen++
 		if fig.Writes < minWrites {
 			recovery.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
@@ -64,8 +68,10 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			recoveries.add(fig.Recovery)
 		}
 		if b.Recovery > 0 && fig.Recovery > b.Recovery {
-			recovery.exceedBound(e.starvedPast(what.recovery, b.Recovery), fig.Recovery, b.Recovery, "slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
+			recovery.exceedBound(e.starvedPast(what.recovery, b.Recovery), fig.Recovery, b.Recovery,
+				"slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
 		}
+
 		changes.seen++
 		if !e.sampled(what) {
 			changes.markInconclusive("%s: no member reported its leader during the fault", what)
@@ -78,6 +84,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			starved := starvedAtLeast(len(what.elections)-b.LeaderChanges, what.elections, e.starvedElection)
 			changes.miss(starved, "unstable: %s: %s", what, numbered(fig.LeaderChanges, "new leader"))
 		}
+
 		made += fig.Lookups
 		failures := slices.Concat(what.failures, what.lagging)
 		restarting += fig.LookupsRestarting
@@ -87,9 +94,11 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		}
 		failed += len(failures)
 		if len(failures) > 0 {
-			lookups.miss(starvedAtLeast(len(failures), failures, e.starvedCall), "failed: %s: %d of %d lookups failed, for up to %s", what, len(failures), fig.Lookups, seconds(fig.LookupGap))
+			lookups.miss(starvedAtLeast(len(failures), failures, e.starvedCall),
+				"failed: %s: %d of %d lookups failed, for up to %s", what, len(failures), fig.Lookups, seconds(fig.LookupGap))
 		}
 	}
+
 	if len(recoveries.values) == 0 {
 		recovery.markInconclusive("writes did not stop long enough during the fault to measure their recovery")
 	}
@@ -106,10 +115,12 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	for _, claim := range []*finding{gap, recovery, changes, lookups} {
 		claim.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
 	}
+
 	e.setBound(gap, b.WriteGap > 0, bound(b.WriteGap))
 	e.setBound(recovery, b.Recovery > 0, bound(b.Recovery))
 	e.setBound(changes, promised && b.LeaderChanges >= 0, fmt.Sprintf("≤ %d", b.LeaderChanges))
 	e.setBound(lookups, true, "0 failures")
+
 	all := []*finding{gap, recovery, changes, lookups}
 	if b.Registered > 0 {
 		all = append(all, e.registered(name, b.Registered, times, episodes))

@@ -20,10 +20,14 @@ const (
 // checkDeadline checks that surviving members respond to each nsqd command, or close the connection,
 // within deadline, and that no nsqd loses its session unless a fault explains the loss.
 func checkDeadline(e *evidence) []*finding {
-	inTime := newFinding("deadline/commands", false, "A surviving member responds to every nsqd command, or closes the connection, within 1 s.")
+	inTime := newFinding("deadline/commands", false,
+		"A surviving member responds to every nsqd command, or closes the connection, within 1 s.")
 	inTime.Bound = seconds(deadline)
-	stays := newFinding("deadline/sessions", false, "No nsqd loses its session on a surviving member that is in contact with the leader, unless its command was delayed by a write outage, a slow link or a slow disk.")
+	stays := newFinding("deadline/sessions", false,
+		"No nsqd loses its session on a surviving member that is in contact with the leader, "+
+			"unless its command was delayed by a write outage, a slow link or a slow disk.")
 	stays.Bound = "0 sessions"
+
 	var took spread
 	excused, sessions := 0, make(map[int64]bool)
 	for i := range e.run.Ops {
@@ -40,20 +44,26 @@ func checkDeadline(e *evidence) []*finding {
 			d := e.waited(op)
 			took.add(d)
 			if d > deadline+schedulingAllowance {
-				inTime.miss(e.starvedFor(interval{op.Call, op.Return}, d-deadline), "late: %s took %s%s", op, seconds(d), during(e.run, op.Call, op.Return))
+				inTime.miss(e.starvedFor(interval{op.Call, op.Return}, d-deadline),
+					"late: %s took %s%s", op, seconds(d), during(e.run, op.Call, op.Return))
 			}
 		case Lost:
 			if e.sessionLossTolerated(e.sessions[op.Session], op.Return) {
 				excused++
 				continue
 			}
-			stays.miss(e.starvedSession(e.sessions[op.Session], op.Return), "lost: session %d of %s at %s closed unexpectedly at %s: %s%s", op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
+			stays.miss(e.starvedSession(e.sessions[op.Session], op.Return),
+				"lost: session %d of %s at %s closed unexpectedly at %s: %s%s",
+				op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
 		}
 	}
+
 	stays.seen = len(sessions)
 	inTime.setEvidence("%d commands%s", inTime.seen, e.pauseNote())
 	inTime.Observed = took.String()
-	stays.setEvidence("%d sessions; %d session losses were tolerated because the member was down, partitioned from the leader or without a quorum, or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.pauseNote())
+	stays.setEvidence("%d sessions; %d session losses were tolerated "+
+		"because the member was down, partitioned from the leader or without a quorum, "+
+		"or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.pauseNote())
 	stays.Observed = numbered(stays.violations+stays.starved, "session") + " lost"
 	return []*finding{inTime, stays}
 }
@@ -100,7 +110,8 @@ func (e *evidence) sessionLossTolerated(s *session, b time.Duration) bool {
 // The machine was paused, or writes had stopped (see stopped). Packet reordering and clock
 // jumps do not count.
 func (e *evidence) delays(node string, a, b time.Duration) bool {
-	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) || e.elections(a, b) > 0 || e.writesStopped(a, b)
+	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) ||
+		e.elections(a, b) > 0 || e.writesStopped(a, b)
 }
 
 // writesStopped reports whether the time from a to b overlaps a write outage that lasted at least

@@ -8,12 +8,14 @@ import (
 // mayExitDuring contains the fault kinds during which a process may exit by itself, because it
 // cannot guarantee durability or detects that it has lost data. A custom fault may kill it.
 var mayExitDuring = map[string]bool{
-	"disk_full": true, "disk_hang": true, "slow_fsync": true, "torn_log": true, "restore": true, "flip_bit": true, "power_cut": true, custom: true,
+	"disk_full": true, "disk_hang": true, "slow_fsync": true,
+	"torn_log": true, "restore": true, "flip_bit": true, "power_cut": true, custom: true,
 }
 
 // checkExits checks that no process exits unexpectedly.
 func checkExits(e *evidence) []*finding {
-	stays := newAvailabilityFinding("cluster/no-process-ends-by-itself", "No process exits unexpectedly, except during a fault of its disk.")
+	stays := newAvailabilityFinding("cluster/no-process-ends-by-itself",
+		"No process exits unexpectedly, except during a fault of its disk.")
 	h := &e.run.Header
 	stays.seen = len(h.Nodes) + len(h.NSQDs)
 	if !h.Watched {
@@ -26,7 +28,8 @@ func checkExits(e *evidence) []*finding {
 			allowed++
 			continue
 		}
-		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s", x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
+		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s",
+			x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
 	}
 	stays.setEvidence("%d processes; %d exits during a disk fault or a custom fault were tolerated", stays.seen, allowed)
 	stays.Observed = numbered(stays.violations, "unexpected exit")

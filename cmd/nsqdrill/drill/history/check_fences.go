@@ -5,7 +5,8 @@ import "slices"
 // checkFences checks that committing a PENDING registration never undoes a later deletion. The
 // linearizability check cannot show this, because it lets a PENDING command apply at any later time.
 func checkFences(e *evidence) []*finding {
-	f := newFinding("overlay/stays-deleted", true, "A topic or channel that is deleted after a PENDING registration stays deleted until a client creates it again.")
+	f := newFinding("overlay/stays-deleted", true,
+		"A topic or channel that is deleted after a PENDING registration stays deleted until a client creates it again.")
 	if slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return f.Kind == "upgrade" }) {
 		f.untested = "a cluster with a member of version 0.5.0 or earlier does not guarantee this, so upgrades are not checked"
 		return []*finding{f}

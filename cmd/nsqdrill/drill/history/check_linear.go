@@ -61,6 +61,7 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 		}
 		return both
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, e.limits.Total)
 	defer cancel()
 	tasks, wide, unsearched := e.linearTasks()
@@ -68,6 +69,7 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 	e.allowLateCommits(ctx, tasks)
 	e.findStarvedCommits(ctx, tasks)
 	wide = append(wide, e.verdicts(ctx, tasks, whole, each)...)
+
 	if n := len(unsearched); n > 0 {
 		whole.Evidence += fmt.Sprintf("; %d topics were not checked for linearizability, for example: %s", n, unsearched[0].tooWide)
 	}
@@ -76,7 +78,8 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 			continue // checkRegistry covers this topic
 		}
 		for _, f := range both {
-			f.markInconclusive("a topic was not checked for linearizability, and no other invariant covers all its operations: %s", h.tooWide)
+			f.markInconclusive("a topic was not checked for linearizability, and no other invariant covers all its operations: %s",
+				h.tooWide)
 		}
 	}
 	if len(wide) > 0 {
@@ -106,17 +109,23 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 		case len(h.calls) > maxCalls:
 			wide = append(wide, fmt.Sprintf("%s has %d calls, and the checker's limit is %d", t.name, len(h.calls), maxCalls))
 		case h.onlyRegistrations() && atOnce(h.calls) > maxAtOnce:
-			wide = append(wide, fmt.Sprintf("%s has only registrations, with %d concurrent calls, and the checker's limit is %d", t.name, atOnce(h.calls), maxAtOnce))
+			wide = append(wide, fmt.Sprintf("%s has only registrations, with %d concurrent calls, and the checker's limit is %d",
+				t.name, atOnce(h.calls), maxAtOnce))
 		default:
-			tasks = append(tasks, &task{topic: t, what: "topic " + t.name, file: "topic-" + t.name, whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls})
+			tasks = append(tasks, &task{
+				topic: t, what: "topic " + t.name, file: "topic-" + t.name,
+				whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls,
+			})
 		}
 		if !single {
 			continue // checkRegistry covers producers that register once
 		}
 		for producer, name := range h.producers.all {
 			if h.registersAgain(producer) {
-				tasks = append(tasks, &task{topic: t, what: "producer " + name + " of topic " + t.name, file: "producer-" + name + "-" + t.name,
-					model: h.model.heldModel(producer), calls: h.of(producer)})
+				tasks = append(tasks, &task{
+					topic: t, what: "producer " + name + " of topic " + t.name, file: "producer-" + name + "-" + t.name,
+					model: h.model.heldModel(producer), calls: h.of(producer),
+				})
 			}
 		}
 	}
@@ -166,6 +175,7 @@ func (e *evidence) searchAll(ctx context.Context, tasks []*task) {
 	memory := e.limits.Memory / int64(workers)
 	todo := make(chan *task)
 	var working sync.WaitGroup
+
 	for range workers {
 		working.Go(func() {
 			for t := range todo {
@@ -182,6 +192,7 @@ func (e *evidence) searchAll(ctx context.Context, tasks []*task) {
 			}
 		})
 	}
+
 	for _, t := range tasks {
 		todo <- t
 	}
@@ -206,9 +217,11 @@ func (e *evidence) allowLateCommits(ctx context.Context, tasks []*task) {
 			lenient.topics = append(lenient.topics, t.topic)
 		}
 	}
+
 	again, _, _ := lenient.linearTasks()
 	again = slices.DeleteFunc(again, func(t *task) bool { return failed[t.what] == nil })
 	lenient.searchAll(ctx, again)
+
 	for _, second := range again {
 		if t := failed[second.what]; second.result == linear {
 			t.result, t.late = notLinear, true
@@ -271,17 +284,21 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 		}
 		calls[i] += len(t.calls)
 		unknown[i] += unknowns(t.calls)
+
 		switch {
 		case t.sets && (t.result == tooLong || t.result == tooBig):
-			left = append(left, fmt.Sprintf("%s, in which each producer registers once, has %d calls, too many for the linearizability checker", t.what, len(t.calls)))
+			left = append(left, fmt.Sprintf("%s, in which each producer registers once, has %d calls, "+
+				"too many for the linearizability checker", t.what, len(t.calls)))
 		case t.result == stopped && errors.Is(ctx.Err(), context.Canceled):
 			f.markInconclusive("%s: not checked because nsqdrill was interrupted", t.what)
 		case t.result == stopped:
 			f.markInconclusive("%s: skipped because the total time limit for linearizability checks was reached", t.what)
 		case t.result == tooLong:
-			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
+			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v",
+				t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
 		case t.result == tooBig:
-			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
+			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB",
+				t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
 		case t.late:
 			f.seen++
 			e.missCommits(t, f)
@@ -297,6 +314,7 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 			f.seen++
 		}
 	}
+
 	whole.setEvidence("%d topics, %d calls, %d with unknown outcome", whole.seen, calls[0], unknown[0])
 	each.setEvidence("%d producers, %d calls, %d with unknown outcome", each.seen, calls[1], unknown[1])
 	if slowest != nil {

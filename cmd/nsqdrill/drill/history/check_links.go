@@ -33,6 +33,7 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 		{"write", (*Op).Writes},
 		{"consistent read", func(op *Op) bool { return op.Kind == Lookup && op.Consistent }},
 	}
+
 	var outages spread
 	for _, i := range times {
 		ep := episodes[i]
@@ -47,6 +48,7 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 					each.markInconclusive("%s: no %s was attempted on %s", ep, service.name, node)
 					continue
 				}
+
 				each.seen++
 				outage := e.longest(gaps)
 				outages.add(outage)
@@ -60,6 +62,7 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 			}
 		}
 	}
+
 	each.Observed = outages.String()
 	each.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
 	e.setBound(each, true, bound(limit))

@@ -25,15 +25,21 @@ type messages struct {
 // checkMessages checks that every acknowledged message reaches every channel that existed when
 // it was published, and that no other message is delivered.
 func checkMessages(e *evidence) []*finding {
-	delivered := newFinding("messages/delivered", true, "Every acknowledged message is delivered at least once to each channel. Without message replication, a killed nsqd may lose the messages in its memory, and no more.")
+	delivered := newFinding("messages/delivered", true,
+		"Every acknowledged message is delivered at least once to each channel. "+
+			"Without message replication, a killed nsqd may lose the messages in its memory, and no more.")
 	known := newFinding("messages/nothing-from-nowhere", true, "Every delivered message was published, and its body is unchanged.")
 	twice := newFinding("messages/duplicates", false, "Duplicate deliveries are counted but allowed, because NSQ delivers at least once.")
+
 	m := &messages{published: make(map[string]*Op), channels: make(map[channelAt]time.Duration), received: make(map[[2]string]int)}
 	acknowledged := m.read(e)
 	m.fromNowhere(e, known)
 	m.lost(e, delivered)
-	stays := newFinding("messages/finished-stay-finished", true, "A message that was finished at least 2 s before a graceful stop of its nsqd is not delivered again after the restart.")
+
+	stays := newFinding("messages/finished-stay-finished", true,
+		"A message that was finished at least 2 s before a graceful stop of its nsqd is not delivered again after the restart.")
 	m.returned(e, stays)
+
 	again, times := 0, 0
 	for _, n := range m.received {
 		twice.seen++
@@ -45,7 +51,9 @@ func checkMessages(e *evidence) []*finding {
 	if times > 0 {
 		twice.Observed += fmt.Sprintf(", %.4f %%", 100*float64(again)/float64(times))
 	}
-	delivered.Evidence = fmt.Sprintf("%d acknowledged of %d published, %d channels; ", acknowledged, len(m.order), len(m.channels)) + delivered.Evidence
+	totals := fmt.Sprintf("%d acknowledged of %d published, %d channels; ", acknowledged, len(m.order), len(m.channels))
+	delivered.Evidence = totals + delivered.Evidence
+
 	if len(m.order) == 0 {
 		for _, f := range []*finding{delivered, known, stays, twice} {
 			f.untested = "nothing was published"
@@ -154,6 +162,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 		if !f.mayLoseMemory(op.Node, op.Call) {
 			continue
 		}
+
 		name := fmt.Sprintf("%s in fault %d", op.Node, f.ID)
 		held, told := f.held(c)
 		switch {
@@ -174,6 +183,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 		l.stated[name]++
 		return true
 	}
+
 	if open != "" {
 		l.open[open]++
 	}
@@ -207,6 +217,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 	for _, all := range channels {
 		slices.SortFunc(all, func(a, b channelAt) int { return strings.Compare(a.channel, b.channel) })
 	}
+
 	taken := &losses{left: make(map[*Held]int), stated: make(map[string]int), open: make(map[string]int)}
 	nobody := make(map[channelAt]int)
 	backlog := newFinalBacklog(e.run.Header.Backlog)
@@ -233,9 +244,11 @@ func (m *messages) lost(e *evidence, f *finding) {
 			if backlog.excuses(c) {
 				continue
 			}
-			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s", op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
+			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s",
+				op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
 		}
 	}
+
 	if n := len(missing); n > 0 && e.run.Header.Quiet == 0 {
 		f.markInconclusive("%d deliveries were still outstanding when the run ended", n)
 		missing = nil
@@ -244,8 +257,10 @@ func (m *messages) lost(e *evidence, f *finding) {
 		f.violate("lost: %s", m)
 	}
 	for name, n := range taken.open {
-		f.markInconclusive("%d missing deliveries may have been in the memory of %s, which did not report its in-memory backlog before the fault", n, name)
+		f.markInconclusive("%d missing deliveries may have been in the memory of %s, "+
+			"which did not report its in-memory backlog before the fault", n, name)
 	}
+
 	stated := taken.stated
 	f.setEvidence("%d deliveries were expected", f.seen)
 	f.Observed = fmt.Sprintf("%d lost", f.violations)
@@ -297,12 +312,14 @@ func (m *messages) returned(e *evidence, f *finding) {
 			}
 		case Receive:
 			if fin := finished[key]; fin != nil && e.restarted(op.Node, fin.Return+synced, op.Call) && !m.failoverDuplicate(e, fin, op) {
-				f.violate("redelivered: message %s was delivered to channel %s again at %s, after a graceful restart of %s; it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
+				f.violate("redelivered: message %s was delivered to channel %s again at %s, after a graceful restart of %s; "+
+					"it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
 			}
 			delete(finished, key) // a redelivery shows that the FIN had no effect
 			came[key] = op
 		}
 	}
+
 	// Count the messages that could have been redelivered.
 	for key, fin := range finished {
 		node := m.published[key[1]].at()
@@ -310,6 +327,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 			f.seen++
 		}
 	}
+
 	f.setEvidence("%d messages were finished before a graceful restart of their nsqd", f.seen)
 	f.Observed = fmt.Sprintf("%d redelivered", f.violations)
 	if f.seen == 0 && f.violations == 0 {

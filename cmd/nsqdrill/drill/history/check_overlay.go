@@ -8,18 +8,24 @@ import (
 // checkOverlay checks the overlay: the changes that a member has accepted from its own
 // nsqds, and shows in default reads, while it cannot commit them.
 func checkOverlay(e *evidence) []*finding {
-	visible := newFinding("overlay/visible", true, "A REGISTER or UNREGISTER that was answered with PENDING is visible in that member's default lookups.")
-	kept := newFinding("overlay/keeps-connected", true, "A member keeps listing an nsqd that is connected to it, also while the quorum is lost and while it returns.")
-	genuine := newFinding("overlay/nothing-invented", true, "A response with uncommitted state contains only topics, channels and nsqds that a client has registered.")
-	committed := newFinding("overlay/committed", true, "A PENDING change of a connected nsqd is committed within 2 s after its member has rejoined a quorum, and the overlay empties.")
+	visible := newFinding("overlay/visible", true,
+		"A REGISTER or UNREGISTER that was answered with PENDING is visible in that member's default lookups.")
+	kept := newFinding("overlay/keeps-connected", true,
+		"A member keeps listing an nsqd that is connected to it, also while the quorum is lost and while it returns.")
+	genuine := newFinding("overlay/nothing-invented", true,
+		"A response with uncommitted state contains only topics, channels and nsqds that a client has registered.")
+	committed := newFinding("overlay/committed", true,
+		"A PENDING change of a connected nsqd is committed within 2 s after its member has rejoined a quorum, and the overlay empties.")
 	unmarked := newFinding("overlay/consistent-unmarked", true, "A consistent lookup never contains uncommitted state.")
 	all := []*finding{visible, kept, genuine, committed, unmarked}
+
 	if !slices.ContainsFunc(e.run.Ops, func(op Op) bool { return op.Pending || op.Answer != nil && op.Answer.Uncommitted }) {
 		for _, f := range all {
 			f.untested = "no member answered with PENDING or with uncommitted state"
 		}
 		return all
 	}
+
 	for _, t := range e.topics {
 		for _, ps := range t.present {
 			for i, p := range ps {
@@ -41,6 +47,7 @@ func checkOverlay(e *evidence) []*finding {
 		nothingInvented(t, genuine)
 	}
 	e.marks(unmarked, committed)
+
 	for _, f := range all {
 		f.setEvidence("%d lookups", f.seen)
 		if f.seen == 0 {
@@ -88,7 +95,8 @@ func (e *evidence) expectCommit(f *finding, t *topic, op *Op, until time.Duratio
 	deadline := e.committedBy(op)
 	lookups := lookupsBetween(t.consistent, deadline, until)
 	commit := e.arrivalOf(lookups, deadline, op.reflectedIn)
-	if commit.seen == never && slices.ContainsFunc(t.lookupsAfter(op, until), func(l *Op) bool { return !l.Answer.Uncommitted && !op.reflectedIn(l) }) {
+	omitsChange := func(l *Op) bool { return !l.Answer.Uncommitted && !op.reflectedIn(l) }
+	if commit.seen == never && slices.ContainsFunc(t.lookupsAfter(op, until), omitsChange) {
 		commit.lost = true
 	}
 	for _, l := range lookups {
@@ -111,7 +119,8 @@ func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *fi
 		if shown < l.Call {
 			kept.seen++
 			if !listed {
-				kept.violate("omitted: %s omitted the connected nsqd %s from topic %s at %s, but listed it at %s%s", l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
+				kept.violate("omitted: %s omitted the connected nsqd %s from topic %s at %s, but listed it at %s%s",
+					l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
 			}
 		} else if p.register.Pending {
 			expectListing(visible, p.register, []*Op{l})
@@ -142,6 +151,7 @@ func nothingInvented(t *topic, f *finding) {
 			created[""], created[op.Channel] = op.Call, op.Call
 		}
 	}
+
 	for _, l := range t.local {
 		if !l.Answer.Uncommitted || !l.Answer.Known {
 			continue
@@ -169,6 +179,7 @@ func (e *evidence) marks(unmarked, committed *finding) {
 	for i := range e.run.Faults {
 		healed = max(healed, e.run.Faults[i].lasted().to)
 	}
+
 	last, emptied := make(map[string]time.Duration), make(map[string]bool)
 	for i := range e.run.Ops {
 		switch l := &e.run.Ops[i]; {
@@ -183,9 +194,12 @@ func (e *evidence) marks(unmarked, committed *finding) {
 			emptied[l.Node] = emptied[l.Node] || !l.Answer.Uncommitted
 		}
 	}
+
 	for _, node := range e.run.Header.Nodes {
 		if deadline := e.afterStalls(max(healed, e.confirmedBy(node)), sessionEndDeadline); !emptied[node] && last[node] > deadline {
-			committed.exceed(!e.overdue(deadline, last[node]), e.starvedChange(deadline, last[node]), "overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
+			committed.exceed(!e.overdue(deadline, last[node]), e.starvedChange(deadline, last[node]),
+				"overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state",
+				node, seconds(healed), seconds(last[node]))
 		}
 	}
 }

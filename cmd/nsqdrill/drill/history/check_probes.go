@@ -17,10 +17,14 @@ type Probe struct {
 
 // checkProbes checks each probe against its bound.
 func checkProbes(e *evidence) []*finding {
-	discovery := newFinding("available/discovery", false, "A surviving member's lookups reflect a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
-	delivery := newFinding("messages/fair-delivery", false, "A message that is always requeued never stops the channel's other messages for more than 2 s.")
+	discovery := newFinding("available/discovery", false,
+		"A surviving member's lookups reflect a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
+	delivery := newFinding("messages/fair-delivery", false,
+		"A message that is always requeued never stops the channel's other messages for more than 2 s.")
 	order := newFinding("available/silent-last", false, "Every member lists a frozen nsqd after the other nsqds within 10 s.")
-	catchUp := newFinding("cluster/slow-member-catches-up", false, "A member with an empty disk becomes a voter while its link or disk is slow.")
+	catchUp := newFinding("cluster/slow-member-catches-up", false,
+		"A member with an empty disk becomes a voter while its link or disk is slow.")
+
 	waits := map[*finding]*spread{discovery: {}, delivery: {}, order: {}, catchUp: {}}
 	for i := range e.run.Faults {
 		fault := &e.run.Faults[i]
@@ -34,18 +38,22 @@ func checkProbes(e *evidence) []*finding {
 			case p.CatchUp:
 				f = catchUp
 			}
+
 			f.seen++
 			span := interval{p.Begin, p.End}
 			took := e.elapsedWithoutPauses(p.Begin, p.End)
 			waits[f].add(took)
 			switch {
 			case p.Error != "":
-				f.miss(e.starvedPast(span, min(p.Bound, took/2)), "failed: %s, fault %d: %s: gave up at %s after %s: %s", fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), p.Error)
+				f.miss(e.starvedPast(span, min(p.Bound, took/2)), "failed: %s, fault %d: %s: gave up at %s after %s: %s",
+					fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), p.Error)
 			case took > p.Bound:
-				f.miss(e.starvedPast(span, p.Bound), "slow: %s, fault %d: %s at %s after %s; the bound is %s", fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), seconds(p.Bound))
+				f.miss(e.starvedPast(span, p.Bound), "slow: %s, fault %d: %s at %s after %s; the bound is %s",
+					fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), seconds(p.Bound))
 			}
 		}
 	}
+
 	for f, took := range waits {
 		if f.seen == 0 {
 			f.untested = "no drill of this run measures it"

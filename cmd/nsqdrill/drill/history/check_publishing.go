@@ -13,8 +13,11 @@ const reconnected = 3 * time.Second
 // not affect publishers. Reconnect storms are exempt, because they can starve the whole machine
 // of CPU.
 func checkPublishing(e *evidence) []*finding {
-	goes := newFinding("messages/publishing-goes-on", false, "Publishing to an nsqd never fails, except during a fault of that nsqd or of a possible replica, or during a reconnect storm.")
+	goes := newFinding("messages/publishing-goes-on", false,
+		"Publishing to an nsqd never fails, "+
+			"except during a fault of that nsqd or of a possible replica, or during a reconnect storm.")
 	goes.Bound = "0 failures"
+
 	storms := e.storms()
 	published := 0
 	for i := range e.run.Ops {
@@ -26,6 +29,7 @@ func checkPublishing(e *evidence) []*finding {
 		if e.publishExempt(op) || storms.overlap(op.Call, op.Return) {
 			continue
 		}
+
 		goes.seen++
 		if op.Outcome == Done {
 			continue
@@ -36,6 +40,7 @@ func checkPublishing(e *evidence) []*finding {
 		}
 		goes.miss(e.starvedCall(op), "failed: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
 	}
+
 	if published == 0 {
 		goes.untested = "nothing was published"
 	}

@@ -24,17 +24,21 @@ const (
 // checkReads checks lookups in the default mode.
 func checkReads(e *evidence) []*finding {
 	honest := newFinding("reads/honest-age", true, "A default lookup is never staler than its X-Nsq-Stale-Ms header reports.")
-	fresh := newFinding("reads/bounded-age", false, "A default lookup includes every registration acknowledged at least 250 ms earlier, provided that the member is in contact with the leader and no fault affects the member or the leader's packets.")
+	fresh := newFinding("reads/bounded-age", false,
+		"A default lookup includes every registration acknowledged at least 250 ms earlier, "+
+			"provided that the member is in contact with the leader and no fault affects the member or the leader's packets.")
 	fresh.Bound = seconds(replication)
 	monotonic := newFinding("reads/monotonic", true, "The index in a member's responses never decreases, even across restarts.")
 	equal := newFinding("reads/equal-index", true, "Responses with the same index have the same content.")
 	all := []*finding{honest, fresh, monotonic, equal}
+
 	if !e.ours {
 		for _, f := range all {
 			f.untested = "upstream NSQ responses have no age or index"
 		}
 		return all
 	}
+
 	var oldest spread
 	reads := 0
 	for _, t := range e.topics {
@@ -50,6 +54,7 @@ func checkReads(e *evidence) []*finding {
 		e.checkProducerAges(t, honest)
 		e.sameIndex(t, equal)
 	}
+
 	honest.setEvidence("%d default lookups", reads)
 	fresh.setEvidence("%d default lookups", reads)
 	fresh.Observed = "age of omitted registrations: " + oldest.String()
@@ -73,6 +78,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 			}
 		}
 	}
+
 	for _, l := range after(t.local, p.from) {
 		if l.Call >= p.until {
 			break
@@ -84,6 +90,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if l.Call <= from || l.Return >= p.until || e.leftMember(t, producer, l) {
 			continue
 		}
+
 		shown := l.Answer.shows(producer)
 		since := l.Call - from
 		stale := time.Duration(l.Answer.StaleMS) * time.Millisecond
@@ -92,16 +99,21 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if p.register.Outcome == Done && stale >= 0 && since > stale+tolerance {
 			honest.seen++
 			if !shown {
-				honest.violate("staler than reported: %s reported an age of %v at %s, but omitted %s from topic %s, acknowledged %s earlier", l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))
+				honest.violate("staler than reported: %s reported an age of %v at %s, but omitted %s from topic %s, acknowledged %s earlier",
+					l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))
 			}
 		}
+
 		heard := time.Duration(l.Answer.ContactMS) * time.Millisecond
-		if heard >= 0 && heard <= contact && l.Answer.KnownLeader && since > replication+tolerance && !e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return) && !e.loses.overlap(l.Call-2*Aftermath, l.Return) &&
+		if heard >= 0 && heard <= contact && l.Answer.KnownLeader && since > replication+tolerance &&
+			!e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return) && !e.loses.overlap(l.Call-2*Aftermath, l.Return) &&
 			(shown || !e.leaderOut(interval{l.Call - heard, l.Return})) {
 			fresh.seen++
 			if !shown {
 				oldest.add(since)
-				fresh.miss(e.starvedPast(interval{from, l.Call}, replication), "too stale: %s had leader contact %v earlier, but omitted %s from topic %s at %s, acknowledged %s earlier", l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
+				fresh.miss(e.starvedPast(interval{from, l.Call}, replication),
+					"too stale: %s had leader contact %v earlier, but omitted %s from topic %s at %s, acknowledged %s earlier",
+					l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
 			}
 		}
 	}
@@ -135,7 +147,8 @@ func (e *evidence) checkProducerAges(t *topic, honest *finding) {
 				continue
 			}
 			if p := ps.awaitingRemoval(oldest, l.Return); p == nil || removalOf(p).seen < oldest {
-				honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, phantomMessage(t, l, producer, ps))
+				honest.violate("staler than reported: the reported age was %d ms, but %s",
+					l.Answer.StaleMS, phantomMessage(t, l, producer, ps))
 			}
 		}
 	}
@@ -188,6 +201,7 @@ func (e *evidence) monotonic(f *finding) {
 			byNode[op.Node] = append(byNode[op.Node], op)
 		}
 	}
+
 	total := 0
 	for _, node := range e.run.Header.Nodes {
 		calls := byNode[node]
@@ -201,12 +215,16 @@ func (e *evidence) monotonic(f *finding) {
 					newest = returns[over]
 				}
 			}
+
 			f.seen++
-			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextRollback(newest.Call) > l.Return && !e.answeredBeforeJoining(l, newest) {
-				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s", node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
+			if newest != nil && l.Answer.Index < newest.Answer.Index &&
+				e.nextRollback(newest.Call) > l.Return && !e.answeredBeforeJoining(l, newest) {
+				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s",
+					node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
 			}
 		}
 		total += len(calls)
 	}
+
 	f.setEvidence("%s", fmt.Sprintf("%d responses from %d members", total, len(byNode)))
 }

@@ -41,14 +41,18 @@ func (op *Op) failedFast() bool { return !op.accepted() && op.Return-op.Call < c
 // invariants about failed requests, it tolerates everything that a correct but slow daemon
 // does, so a failure is Violated rather than Missed.
 func checkRefusals(e *evidence) []*finding {
-	f := newAvailabilityFinding("available/no-refusals", "A daemon that no fault affects never refuses a request: only timeouts are tolerated, and failed writes and consistent lookups while the quorum is not healthy.")
+	f := newAvailabilityFinding("available/no-refusals",
+		"A daemon that no fault affects never refuses a request: "+
+			"only timeouts are tolerated, and failed writes and consistent lookups while the quorum is not healthy.")
 	f.Bound = "0 refusals"
+
 	exempt, storms := e.rejectionAllowed(), e.storms()
 	h := &e.run.Header
 	drops := make(map[string][]*Op) // by daemon
 	refuse := func(op *Op) {
 		f.violate("refused: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
 	}
+
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if storms.overlap(op.Call, op.Return) || h.Interrupted && op.Return >= h.Length-reconnected {
@@ -66,11 +70,13 @@ func checkRefusals(e *evidence) []*finding {
 			drops[op.Node] = append(drops[op.Node], op)
 		}
 	}
+
 	for _, node := range slices.Concat(h.Nodes, h.NSQDs) {
 		for _, op := range repeatedDrops(drops[node]) {
 			refuse(op)
 		}
 	}
+
 	if f.seen == 0 {
 		f.untested = "no request was sent to a daemon without a fault"
 	}
@@ -167,7 +173,8 @@ func (e *evidence) quorumCause(op *Op) cause {
 // discarded, writes had stopped or the leader changed.
 func (e *evidence) lossCause(s *session, t time.Duration) cause {
 	from := min(s.lastDone, max(0, t-2*deadline))
-	if s.late || s.waited >= closesAfter || s.rejected <= t || e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
+	if s.late || s.waited >= closesAfter || s.rejected <= t ||
+		e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
 		return tolerated
 	}
 	return dropped

@@ -24,7 +24,9 @@ var mild = map[string]bool{"clock_jump": true, "delay": true, "reorder": true, "
 // in the cluster and the leader does not change. A streak that includes a timeout or a PENDING
 // response is a missed bound rather than a violation.
 func checkRegistrations(e *evidence) []*finding {
-	in := newAvailabilityFinding("available/registrations", "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
+	in := newAvailabilityFinding("available/registrations",
+		"While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, "+
+			"except during a reconnect storm.")
 	in.Bound = seconds(maxRejectionTime) + " of consecutive failures"
 	e.checkFailureStreaks(in, e.rejectionAllowed())
 	return []*finding{in}
@@ -49,6 +51,7 @@ func (e *evidence) rejectionAllowed() map[string]intervals {
 			all[node] = append(all[node], f.lasted())
 		}
 	}
+
 	closed := make(map[string]intervals)
 	for _, node := range e.run.Header.Nodes {
 		if e.ours { // upstream nsqlookupds do not depend on each other
@@ -85,6 +88,7 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 		}
 	}
 	slices.SortStableFunc(tries, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
+
 	rows := make(map[[2]string]*failureStreak) // by member and producer; "": all producers
 	failed, longest := 0, time.Duration(0)
 	for _, op := range tries {
@@ -108,6 +112,7 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 				rows[key] = &failureStreak{first: op, last: op, tries: 1, slow: !op.failedFast()}
 				continue
 			}
+
 			row.last = op
 			row.tries++
 			row.slow = row.slow || !op.failedFast()
@@ -116,14 +121,19 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 			if lasted <= maxRejectionTime || row.tries < minAttempts {
 				continue
 			}
+
 			what := "registrations rejected: " + op.Node + " rejected"
 			if row.slow {
 				what = "slow: " + op.Node + " did not acknowledge"
 			}
-			f.exceed(row.slow, e.starvedTimeout(interval{row.first.Call, op.Return}), "%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
+			f.exceed(row.slow, e.starvedTimeout(interval{row.first.Call, op.Return}),
+				"%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s",
+				what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return),
+				op, op.Error, during(e.run, row.first.Call, op.Return))
 			delete(rows, key) // a streak that continues is reported again
 		}
 	}
+
 	f.setEvidence("%d connections and registrations, of which %d failed", f.seen, failed)
 	f.Observed = "at most " + seconds(longest) + " of consecutive failures"
 }

@@ -18,17 +18,24 @@ import (
 // A removal or a tombstone expiry that is only late is a missed bound; see arrival.
 func checkRegistry(e *evidence) []*finding {
 	lost := newFinding("registry/no-lost-registration", true, "No acknowledged registration is lost.")
-	stale := newFinding("registry/no-stale-consistent-read", true, "A consistent lookup includes every registration that was acknowledged before the lookup started.")
-	phantom := newFinding("registry/no-phantom", true, "An nsqd that has left is no longer listed: immediately after an acknowledged UNREGISTER, within 2 s after it disconnects, and within the session grace period plus 2 s after its member is lost.")
-	hidden := newFinding("registry/tombstone", true, "A tombstoned producer is hidden from the acknowledgement until 1 s before the tombstone expires, or until the producer registers again.")
+	stale := newFinding("registry/no-stale-consistent-read", true,
+		"A consistent lookup includes every registration that was acknowledged before the lookup started.")
+	phantom := newFinding("registry/no-phantom", true,
+		"An nsqd that has left is no longer listed: immediately after an acknowledged UNREGISTER, "+
+			"within 2 s after it disconnects, and within the session grace period plus 2 s after its member is lost.")
+	hidden := newFinding("registry/tombstone", true,
+		"A tombstoned producer is hidden from the acknowledgement until 1 s before the tombstone expires, "+
+			"or until the producer registers again.")
 	back := newFinding("registry/tombstone-ends", true, "A live producer is listed again within 1 s after its tombstone expires.")
 	all := []*finding{lost, stale, phantom, hidden, back}
+
 	if !e.ours {
 		for _, f := range all {
 			f.untested = "upstream NSQ has no consistent reads"
 		}
 		return all
 	}
+
 	registrations, unread, reads, shown := 0, 0, 0, 0
 	for _, t := range e.topics {
 		reads += len(t.consistent)
@@ -46,6 +53,7 @@ func checkRegistry(e *evidence) []*finding {
 				e.checkListed(t, producer, p, lost, stale, &unread)
 			}
 		}
+
 		for _, l := range t.consistent {
 			shown += len(l.Answer.Producers)
 		}
@@ -55,8 +63,10 @@ func checkRegistry(e *evidence) []*finding {
 		}
 		hideTombstoned(e, t, present, hidden)
 	}
+
 	for _, f := range []*finding{lost, stale} {
-		f.setEvidence("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup", registrations, reads, unread)
+		f.setEvidence("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup",
+			registrations, reads, unread)
 	}
 	phantom.setEvidence("%d producers in %d consistent lookups; %d lookups after a producer's removal deadline", shown, reads, phantom.seen)
 	if phantom.seen == 0 {
@@ -96,18 +106,22 @@ func (e *evidence) checkListed(t *topic, producer string, p *presence, lost, sta
 		if l.Return >= p.until {
 			continue
 		}
+
 		read = true
 		ended := quiet > 0 && l.Call >= quiet
 		last = last || ended
 		switch {
 		case l.Answer.shows(producer):
 		case ended:
-			lost.violate("lost: %s of topic %s, registered at %s through %s, is missing from the final lookup at %s", producer, t.name, seconds(p.begin), p.register.Node, l.Node)
+			lost.violate("lost: %s of topic %s, registered at %s through %s, is missing from the final lookup at %s",
+				producer, t.name, seconds(p.begin), p.register.Node, l.Node)
 		default:
-			stale.violate("stale: a consistent lookup of %s at %s, started at %s, omitted %s, registered since %s", t.name, l.Node, seconds(l.Call), producer, seconds(p.from))
+			stale.violate("stale: a consistent lookup of %s at %s, started at %s, omitted %s, registered since %s",
+				t.name, l.Node, seconds(l.Call), producer, seconds(p.from))
 		}
 		stale.seen++
 	}
+
 	if last {
 		lost.seen++
 	}
@@ -201,6 +215,7 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 		if op.Kind != Tombstone || op.Outcome != Done || op.Status >= 400 {
 			continue
 		}
+
 		ps := present[op.Producer]
 		until := min(op.Call+e.run.Header.Tombstone-time.Second, e.nextRollback(op.Call))
 		for _, p := range ps {
@@ -208,13 +223,15 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 				until = min(until, max(p.begin, op.Call))
 			}
 		}
+
 		for _, l := range after(t.consistent, op.Return) {
 			if l.Return >= until {
 				break
 			}
 			hidden.seen++
 			if l.Answer.shows(op.Producer) {
-				hidden.violate("tombstone ignored: %s listed %s for topic %s at %s, although it was tombstoned at %s", l.Node, op.Producer, t.name, seconds(l.Call), seconds(op.Return))
+				hidden.violate("tombstone ignored: %s listed %s for topic %s at %s, although it was tombstoned at %s",
+					l.Node, op.Producer, t.name, seconds(l.Call), seconds(op.Return))
 			}
 		}
 	}
@@ -225,6 +242,7 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 func (e *evidence) checkListedAgain(t *topic, producer string, p *presence, back *finding) {
 	lists := func(l *Op) bool { return l.Answer.shows(producer) }
 	e.expectOnEachMember(back, lookupsBetween(t.consistent, p.from, p.until), p.from, lists, func(l *Op) string {
-		return fmt.Sprintf("hidden for too long: %s omitted %s from topic %s at %s, although its tombstone should have expired by %s", l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
+		return fmt.Sprintf("hidden for too long: %s omitted %s from topic %s at %s, although its tombstone should have expired by %s",
+			l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
 	})
 }

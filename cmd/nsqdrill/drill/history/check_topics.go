@@ -11,7 +11,10 @@ import (
 // create the topic again. The check covers topics that were created on an nsqd and never
 // published to.
 func checkRealTopics(e *evidence) []*finding {
-	gone := newFinding("registry/deleted-is-gone", true, "Within 2 s after an nsqd deletes a topic or stops gracefully, no member lists that nsqd for the topic. The registration does not reappear, even if a member was down.")
+	gone := newFinding("registry/deleted-is-gone", true,
+		"Within 2 s after an nsqd deletes a topic or stops gracefully, no member lists that nsqd for the topic. "+
+			"The registration does not reappear, even if a member was down.")
+
 	lookups := make(map[string][]*Op)
 	made := make(map[string]string) // the nsqd of each topic
 	deleted := make(map[string]*Op)
@@ -26,17 +29,22 @@ func checkRealTopics(e *evidence) []*finding {
 			deleted[op.Topic] = op
 		}
 	}
+
 	for topic, nsqd := range made {
 		if op := deleted[topic]; op != nil {
-			e.checkNoProducers(gone, topic, "although the topic was deleted at "+seconds(op.Return), lookups[topic], interval{op.Return, never})
+			why := "although the topic was deleted at " + seconds(op.Return)
+			e.checkNoProducers(gone, topic, why, lookups[topic], interval{op.Return, never})
 		}
 		for i := range e.run.Faults {
 			if f := &e.run.Faults[i]; f.Kind == "stop" && f.hits(nsqd) && f.Began > 0 && f.End > 0 {
-				e.checkNoProducers(gone, topic, "although the nsqd was stopped at "+seconds(f.Began), lookups[topic], interval{f.Began, f.End})
+				why := "although the nsqd was stopped at " + seconds(f.Began)
+				e.checkNoProducers(gone, topic, why, lookups[topic], interval{f.Began, f.End})
 			}
 		}
 	}
-	gone.setEvidence("%d topics created on nsqds, %d deleted, %d lookups 2 s or more after the deletion or the nsqd's stop", len(made), len(deleted), gone.seen)
+
+	gone.setEvidence("%d topics created on nsqds, %d deleted, %d lookups 2 s or more after the deletion or the nsqd's stop",
+		len(made), len(deleted), gone.seen)
 	if gone.seen == 0 {
 		gone.untested = "no topic was deleted on an nsqd"
 	}
@@ -62,6 +70,7 @@ func (e *evidence) checkNoProducers(f *finding, topic, why string, lookups []*Op
 	}
 	empty := func(l *Op) bool { return len(l.Answer.Producers) == 0 }
 	e.expectOnEachMember(f, due, from, empty, func(l *Op) string {
-		return fmt.Sprintf("still listed: %s listed %v for topic %s at %s, %s%s", l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
+		return fmt.Sprintf("still listed: %s listed %v for topic %s at %s, %s%s",
+			l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
 	})
 }

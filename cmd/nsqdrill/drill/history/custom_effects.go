@@ -46,11 +46,13 @@ func (e *evidence) effectsOf(f *Fault) (effects []string) {
 	if f.OldLeader != "" && slices.ContainsFunc(e.leaders, elected) {
 		effects = append(effects, "a leader was elected")
 	}
+
 	for _, x := range e.run.Header.Exits {
 		if f.hits(x.Node) && f.lasts(x.At) {
 			effects = append(effects, x.Node+" exited")
 		}
 	}
+
 	for _, node := range f.Targets() {
 		leaderless := func(s Sample) bool {
 			return s.Node == node && f.lasts(s.At) && s.Answered && s.Leader == "" && e.starvedElection(s.At) == nil

@@ -152,7 +152,10 @@ func readRun(run *Run) *evidence {
 
 // cutsOff contains the fault kinds that exclude a running member from the cluster: it cannot
 // receive from its peers, send to them, or write its log.
-var cutsOff = map[string]bool{"isolate": true, "deaf": true, "mute": true, "split": true, "inbound": true, "black_hole": true, "disk_hang": true, "disk_full": true}
+var cutsOff = map[string]bool{
+	"isolate": true, "deaf": true, "mute": true, "split": true,
+	"inbound": true, "black_hole": true, "disk_hang": true, "disk_full": true,
+}
 
 // hides contains the fault kinds that can keep a member from noticing a closed connection.
 var hides = map[string]bool{"unreach": true, "loss": true}
@@ -174,13 +177,17 @@ const poison = "poison"
 // readFaults computes the intervals in which faults affected each node.
 func (e *evidence) readFaults() {
 	hidden := make(map[string][]interval)
-	down, hit, out, hampered := make(map[string][]interval), make(map[string][]interval), make(map[string][]interval), make(map[string][]interval)
+	down := make(map[string][]interval)
+	hit := make(map[string][]interval)
+	out := make(map[string][]interval)
+	hampered := make(map[string][]interval)
 	e.deaths = make(map[string][]time.Duration)
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
 		if f.Kind == storm || f.Kind == poison {
 			continue
 		}
+
 		for _, node := range f.Targets() {
 			hit[node] = append(hit[node], f.lasted())
 			if f.kills(node) {
@@ -196,6 +203,7 @@ func (e *evidence) readFaults() {
 				hampered[node] = append(hampered[node], f.lasted())
 			}
 		}
+
 		if f.Kind == "recover" { // the survivor restarts to force a new cluster
 			e.forcing = append(e.forcing, interval{f.Begin, max(f.Begin, f.Began)})
 			for _, node := range e.run.Header.Nodes {
@@ -210,6 +218,7 @@ func (e *evidence) readFaults() {
 			}
 		}
 	}
+
 	e.down, e.hit, e.out, e.hampered, e.hidden = mergeEach(down), mergeEach(hit), mergeEach(out), mergeEach(hampered), mergeEach(hidden)
 	e.noQuorum = e.withoutQuorum(out)
 }
@@ -252,6 +261,7 @@ func (e *evidence) withoutQuorum(out map[string][]interval) intervals {
 		}
 	}
 	slices.SortStableFunc(edges, func(a, b edge) int { return cmp.Compare(a.at, b.at) })
+
 	majority := nodes/2 + 1
 	var found []interval
 	gone := 0
@@ -282,6 +292,7 @@ func (e *evidence) readOps() {
 		}
 		return t
 	}
+
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		switch op.Kind {
@@ -303,6 +314,7 @@ func (e *evidence) readOps() {
 			}
 		}
 	}
+
 	for _, s := range e.sessions {
 		e.nsqds[s.producer] = append(e.nsqds[s.producer], s)
 		for _, op := range s.uncommitted {
@@ -314,6 +326,7 @@ func (e *evidence) readOps() {
 			}
 		}
 	}
+
 	for name, t := range topics {
 		if real[name] {
 			continue
@@ -343,6 +356,7 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 		s = &session{id: op.Session, node: op.Node, producer: op.Producer, topics: make(map[string]bool), first: op.Call, rejected: never}
 		e.sessions[op.Session] = s
 	}
+
 	switch op.Kind {
 	case Disconnect, Vanish, Lost:
 		if s.end == nil {
@@ -365,6 +379,7 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 			s.uncommitted = append(s.uncommitted, op)
 		}
 	}
+
 	if s.producer == "" {
 		s.producer = op.Producer
 	}

@@ -49,7 +49,8 @@ func newLagEvidence(run *Run) *lagEvidence {
 // explains reports whether the failed default lookup l is a lagging member's 503 for a topic
 // that the member may not know.
 func (lag *lagEvidence) explains(l *Op) bool {
-	if l.Status != http.StatusServiceUnavailable || !strings.Contains(l.Error, "NOT_READY") || !lag.lagging[l.Node].overlap(l.Call, l.Return) {
+	if l.Status != http.StatusServiceUnavailable || !strings.Contains(l.Error, "NOT_READY") ||
+		!lag.lagging[l.Node].overlap(l.Call, l.Return) {
 		return false
 	}
 	known, deleted := lag.known[memberTopic{l.Node, l.Topic}], lag.deleted[l.Topic]

@@ -38,7 +38,9 @@ func (a arrival) late(l *Op) bool { return !a.lost && l.Call <= a.seen }
 // expectOnEachMember records a failure in f for each of lookups that does not reflect a change
 // due by deadline. The change may arrive on each member at a different time. describe returns
 // the text of a failure.
-func (e *evidence) expectOnEachMember(f *finding, lookups []*Op, deadline time.Duration, reflects func(*Op) bool, describe func(*Op) string) {
+func (e *evidence) expectOnEachMember(
+	f *finding, lookups []*Op, deadline time.Duration, reflects func(*Op) bool, describe func(*Op) string,
+) {
 	byMember := make(map[string][]*Op)
 	for _, l := range lookups {
 		byMember[l.Node] = append(byMember[l.Node], l)

@@ -26,6 +26,7 @@ func stalls(run *Run) intervals {
 		}
 	}
 	slices.SortStableFunc(done, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
+
 	var all []interval
 	last := time.Duration(0)
 	until := func(end time.Duration) {

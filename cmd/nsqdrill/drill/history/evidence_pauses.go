@@ -38,6 +38,7 @@ func freezes(run *Run) intervals {
 	}
 	slices.Sort(all)
 	slices.Sort(nsqds)
+
 	due := func(d, from, to time.Duration) bool {
 		first, _ := slices.BinarySearch(nsqds, from)
 		last, _ := slices.BinarySearch(nsqds, to+1)

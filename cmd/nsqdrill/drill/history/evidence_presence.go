@@ -68,9 +68,13 @@ func (e *evidence) presences(t *topic) map[string]presences {
 		if op.Kind != Register {
 			continue
 		}
-		p := &presence{register: op, session: e.sessions[op.Session], begin: op.Call, from: e.listedFrom(t, op), until: never, gone: never, removed: never}
+		p := &presence{
+			register: op, session: e.sessions[op.Session], begin: op.Call,
+			from: e.listedFrom(t, op), until: never, gone: never, removed: never,
+		}
 		all[p.session.producer] = append(all[p.session.producer], p)
 	}
+
 	for _, op := range t.ops {
 		switch op.Kind {
 		case Unregister:
@@ -85,6 +89,7 @@ func (e *evidence) presences(t *topic) map[string]presences {
 			all[op.Producer] = e.tombstoned(all[op.Producer], op)
 		}
 	}
+
 	ends := make(map[int64]interval)
 	for _, ps := range all {
 		slices.SortStableFunc(ps, func(a, b *presence) int { return cmp.Compare(a.begin, b.begin) })
@@ -103,6 +108,7 @@ func (e *evidence) presences(t *topic) map[string]presences {
 			e.adjustForRollbacks(p)
 		}
 	}
+
 	for producer, ps := range all {
 		if len(ps) == 1 && ps[0].register.Outcome != Done {
 			ps[0].from = min(ps[0].from, firstSeen(t.consistent, producer))
@@ -228,7 +234,10 @@ func (e *evidence) died(node string, a, b time.Duration) bool {
 
 // diesWith contains the fault kinds that end a member's process, so that it cannot notice
 // closed connections.
-var diesWith = map[string]bool{"kill": true, "stop": true, "torn_log": true, "flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true}
+var diesWith = map[string]bool{
+	"kill": true, "stop": true, "torn_log": true, "flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true,
+	"drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true,
+}
 
 // concerns reports whether s belonged to the process that f ended, rather than to its
 // successor. A removed member keeps running until f ends, and is unaffected if the removal
@@ -259,9 +268,11 @@ func (e *evidence) end(s *session) interval {
 	if s.rejected < never {
 		over.from = min(over.from, s.rejected+max(0, grace-earlyGrace))
 	}
+
 	if s.end == nil {
 		return over
 	}
+
 	wait := time.Duration(0)
 	if s.waited > 0 || s.late || s.rejected <= s.end.Return {
 		wait = grace // a member that answered too late or discarded a registration lets the nsqd reconnect
@@ -330,6 +341,7 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 		if f.Kind == storm || span.from > by || span.to < s.lastDone {
 			continue
 		}
+
 		switch {
 		case f.mayDisrupt(s): // the member may have died, or may never see the close
 			by = max(by, e.afterStalls(span.to, max(e.run.Header.Grace, e.run.Header.Inactive)+lateGrace))

@@ -76,6 +76,7 @@ func (e *evidence) episodes() []*episode {
 			ep = &episode{begin: f.Begin, verified: true}
 			all = append(all, ep)
 		}
+
 		ep.faults = append(ep.faults, f)
 		ep.healed = max(ep.healed, f.lasted().to)
 		ep.verified = ep.verified && f.Verified
@@ -83,6 +84,7 @@ func (e *evidence) episodes() []*episode {
 			ep.oldLeader = f.OldLeader
 		}
 	}
+
 	for i, ep := range all {
 		ep.end, ep.over = e.episodeEnd(ep), ep.healed
 		if ep.over < never {
@@ -183,6 +185,7 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 	for _, f := range ep.faults {
 		fig.Faults = append(fig.Faults, f.ID)
 	}
+
 	over := ep.over
 	survives := e.survivors(ep)
 	for _, l := range e.leaders {
@@ -202,6 +205,7 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 			}
 		}
 	}
+
 	var failing lookupStreaks
 	for _, op := range within(c.lookups, ep.begin, over) {
 		restarting := e.forcing.overlap(op.Call, op.Return)
@@ -226,11 +230,13 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		}
 	}
 	fig.LookupGap = failing.gap
+
 	for _, op := range c.lost {
 		if survives[op.Node] && ep.begin <= op.Return && op.Return <= over && !e.sessionLossTolerated(e.sessions[op.Session], op.Return) {
 			fig.SessionsLost++
 		}
 	}
+
 	c.writeGap(e, &fig, ep, survives)
 	return fig
 }
@@ -263,6 +269,7 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 	if later < never {
 		later += time.Minute // for the write that ends the gap
 	}
+
 	var tried, done []*Op
 	for _, op := range within(c.writes, max(0, ep.begin-LongestCall), later) {
 		if !survives[op.Node] {
@@ -277,6 +284,7 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 		}
 	}
 	slices.SortStableFunc(done, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
+
 	last := time.Duration(0) // when a write was last acknowledged
 	for i := 0; i <= len(done); i++ {
 		next := never

@@ -197,7 +197,8 @@ func (f *Fault) lasts(t time.Duration) bool {
 // takesDown contains the fault kinds that stop a node or make it unreachable for clients.
 var takesDown = map[string]bool{
 	"kill": true, "stop": true, "pause": true, "throttle": true, "unreach": true, "torn_log": true, custom: true,
-	"flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true,
+	"flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true,
+	"replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true,
 }
 
 // A Run is the complete recorded history of one invocation of nsqdrill.

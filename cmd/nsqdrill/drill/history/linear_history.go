@@ -41,6 +41,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 		}
 		return i
 	}
+
 	for _, op := range e.reducePending(t) {
 		in := &step{kind: op.Kind, op: op, channel: -1}
 		if op.Channel != "" {
@@ -61,6 +62,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 			h.model.tombstoneOf = append(h.model.tombstoneOf, in.producer)
 			h.endTombstone(e, in)
 		}
+
 		by := e.appliedBy(t, op)
 		h.add(in, op.Call, by)
 		if op.Pending && op.Kind == Register && op.Channel != "" {
@@ -68,6 +70,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 			h.add(&step{kind: Register, op: op, session: in.session, channel: -1, implied: true}, op.Call, by)
 		}
 	}
+
 	h.sessions = len(sessions)
 	if len(sessions) <= maxSessions {
 		ending := merge(h.ending)
@@ -78,17 +81,22 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 		}
 		h.endSessions(e, sessions)
 	}
+
 	for i, name := range channels.all {
 		if ephemeral(name) && i < maxChannels {
 			h.model.ephemerals |= 1 << i
 		}
 	}
+
 	for _, bound := range []struct {
 		what    string
 		n, most int
 	}{
-		{"sessions", h.sessions, maxSessions}, {"producers", len(h.producers.all), maxSessions}, {"channels", len(channels.all), maxChannels},
-		{"tombstones", len(h.model.tombstoneOf), maxTombstones}, {"members", len(nodes.all), maxNodes},
+		{"sessions", h.sessions, maxSessions},
+		{"producers", len(h.producers.all), maxSessions},
+		{"channels", len(channels.all), maxChannels},
+		{"tombstones", len(h.model.tombstoneOf), maxTombstones},
+		{"members", len(nodes.all), maxNodes},
 	} {
 		if bound.n > bound.most && h.tooWide == "" {
 			h.tooWide = fmt.Sprintf("%s has %d %s, and the checker's limit is %d", t.name, bound.n, bound.what, bound.most)
@@ -169,11 +177,13 @@ func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 	for _, p := range h.model.producerOf {
 		alone[p]++
 	}
+
 	order := make([]int64, 0, len(sessions))
 	for id := range sessions {
 		order = append(order, id)
 	}
 	slices.Sort(order)
+
 	for _, id := range order {
 		s := e.sessions[id]
 		place := sessions[id]
@@ -189,6 +199,7 @@ func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 		if over.from == never {
 			continue
 		}
+
 		from, to := over.from, never
 		if s.end != nil && s.end.Kind == Disconnect && s.end.Outcome == Done {
 			to = s.end.Return
@@ -196,9 +207,13 @@ func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 		if alone[producer] == 1 {
 			from, to = h.tighten(s, place, from, to)
 		}
+
 		op := s.end
 		if op == nil {
-			op = &Op{Kind: Lost, Node: s.node, Call: from, Return: never, Outcome: Unknown, Topic: h.topic.name, Session: s.id, Producer: s.producer}
+			op = &Op{
+				Kind: Lost, Node: s.node, Call: from, Return: never, Outcome: Unknown,
+				Topic: h.topic.name, Session: s.id, Producer: s.producer,
+			}
 		}
 		h.add(&step{kind: Disconnect, op: op, session: place, channel: -1}, from, to)
 	}
@@ -223,6 +238,7 @@ func (h *linearHistory) tighten(s *session, place int, from, to time.Duration) (
 			only = false
 		}
 	}
+
 	after, before := from, to
 	for _, l := range h.topic.consistent {
 		switch shown := l.Answer.shows(s.producer); {
@@ -232,6 +248,7 @@ func (h *linearHistory) tighten(s *session, place int, from, to time.Duration) (
 			before = min(before, l.Return)
 		}
 	}
+
 	if after > before {
 		return from, to // a contradiction, which the search will report
 	}
@@ -280,6 +297,7 @@ func dropRedundantLookups(calls []porcupine.Operation, producer int) []porcupine
 	}
 	slices.Sort(edges)
 	slices.SortFunc(lookups, func(a, b int) int { return cmp.Compare(calls[a].Call, calls[b].Call) })
+
 	drop := make(map[int]bool)
 	shown := func(i int) bool { return calls[lookups[i]].Input.(*step).producers.has(producer) }
 	for i := 1; i < len(lookups)-1; i++ {
@@ -292,6 +310,7 @@ func dropRedundantLookups(calls []porcupine.Operation, producer int) []porcupine
 			drop[lookups[i]] = true
 		}
 	}
+
 	kept := calls[:0:0]
 	for i, c := range calls {
 		if !drop[i] {
@@ -317,7 +336,9 @@ const stateSize = 600
 
 // search looks for an order of calls that the model allows. It returns tooLong if it exceeds
 // the time limit, tooBig if it exceeds approximately memory bytes, and stopped if ctx is done first.
-func search(ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) (verdict, porcupine.LinearizationInfo) {
+func search(
+	ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64,
+) (verdict, porcupine.LinearizationInfo) {
 	var taken atomic.Int64
 	var full atomic.Bool
 	each := int64(stateSize + len(calls)/8)
@@ -332,6 +353,7 @@ func search(ctx context.Context, model porcupine.Model, calls []porcupine.Operat
 		}
 		return ok, next
 	}
+
 	result, info := porcupine.CheckOperationsVerbose(within, calls, limit)
 	switch {
 	case result == porcupine.Ok:
@@ -348,7 +370,9 @@ func search(ctx context.Context, model porcupine.Model, calls []porcupine.Operat
 
 // shortest returns the shortest non-linearizable prefix of calls that it can find within limit.
 // Calls that have not returned by the end of the prefix may still take effect.
-func shortest(ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) []porcupine.Operation {
+func shortest(
+	ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64,
+) []porcupine.Operation {
 	over := time.Now().Add(limit)
 	var ends []int64
 	for _, c := range calls {
@@ -357,6 +381,7 @@ func shortest(ctx context.Context, model porcupine.Model, calls []porcupine.Oper
 		}
 	}
 	slices.Sort(ends)
+
 	least, most := 0, len(ends)-1 // range of the binary search
 	for least < most && time.Now().Before(over) {
 		middle := (least + most) / 2
@@ -370,6 +395,7 @@ func shortest(ctx context.Context, model porcupine.Model, calls []porcupine.Oper
 			return until(calls, ends[most])
 		}
 	}
+
 	if len(ends) == 0 {
 		return calls
 	}
@@ -410,6 +436,7 @@ func describeFailure(calls []porcupine.Operation, info porcupine.LinearizationIn
 			}
 		}
 	}
+
 	placed := make(map[*step]bool)
 	var b strings.Builder
 	fmt.Fprintf(&b, "only %d of %d calls can be ordered; the longest valid order ends with:", len(longest), len(calls))
@@ -419,6 +446,7 @@ func describeFailure(calls []porcupine.Operation, info porcupine.LinearizationIn
 			fmt.Fprintf(&b, "\n    %v", c.Input)
 		}
 	}
+
 	b.WriteString("\n  and none of these calls can come next:")
 	rest := slices.DeleteFunc(slices.Clone(calls), func(c porcupine.Operation) bool { return placed[c.Input.(*step)] })
 	slices.SortFunc(rest, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) })

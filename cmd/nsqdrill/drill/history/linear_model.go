@@ -276,11 +276,13 @@ func (m *topicModel) heldModel(producer int) porcupine.Model {
 		case Lookup:
 			return in.producers.has(producer) == (!s.held.empty() && s.tombstones == 0), s
 		}
+
 		if s.held.empty() {
 			s.tombstones = 0
 		}
 		return true, s
 	}
+
 	return porcupine.Model{
 		Init:              func() any { return state{} },
 		Step:              func(s, input, _ any) (bool, any) { return apply(s.(state), input.(*step)) },

@@ -12,6 +12,7 @@ func (e *evidence) reducePending(t *topic) (reduced []*Op) {
 	if ephemeral(t.name) || !slices.ContainsFunc(t.ops, func(op *Op) bool { return op.Pending }) {
 		return t.ops
 	}
+
 	observed := e.observedProducers(t)
 	deletions := slices.ContainsFunc(t.ops, func(op *Op) bool { return op.Kind == DeleteTopic || op.Kind == DeleteChannel })
 	created := make(map[string]bool)
@@ -21,6 +22,7 @@ func (e *evidence) reducePending(t *topic) (reduced []*Op) {
 			created[channel], reduced = true, append(reduced, &op)
 		}
 	}
+
 	for _, op := range t.ops {
 		switch {
 		case op.Pending && op.Kind == Unregister && op.Channel != "" && !ephemeral(op.Channel):

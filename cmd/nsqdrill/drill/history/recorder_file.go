@@ -72,6 +72,7 @@ func read(r io.Reader) (*Run, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var (
 		run      Run
 		complete bool
@@ -106,6 +107,7 @@ func read(r io.Reader) (*Run, error) {
 			run.Header, complete = *l.Header, true
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return nil, err
 	}

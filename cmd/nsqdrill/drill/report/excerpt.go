@@ -94,11 +94,13 @@ func (f *finder) read(sentence string) mentions {
 			break
 		}
 	}
+
 	for _, found := range sessions.FindAllStringSubmatch(sentence, -1) {
 		if n, err := strconv.ParseInt(found[1], 10, 64); err == nil && !slices.Contains(m.sessions, n) {
 			m.sessions = append(m.sessions, n)
 		}
 	}
+
 	for _, found := range moments.FindAllStringSubmatch(sentence, -1) {
 		if seconds, err := strconv.ParseFloat(found[1], 64); err == nil {
 			m.times = append(m.times, dur(seconds))
@@ -132,6 +134,7 @@ func (f *finder) about(sentence string, cluster bool) *excerpt {
 			writes = append(writes, op)
 		}
 	}
+
 	var lines []line
 	for _, op := range append(m.nearest(writes), m.near(lookups)...) {
 		lines = append(lines, lineOf(op))
@@ -142,6 +145,7 @@ func (f *finder) about(sentence string, cluster bool) *excerpt {
 	if len(lines) == 0 {
 		return nil
 	}
+
 	for _, node := range m.nodes {
 		lines = append(lines, f.logs.about(node, m.times, slices.Concat(m.topics, m.producers))...)
 	}
@@ -210,7 +214,8 @@ func (f *finder) samples(m mentions) []line {
 			l := line{time: s.At, At: at(sec(s.At)), Node: oneLine(s.Node), What: "status sample", Outcome: "no response", Class: "failing"}
 			if s.Answered {
 				l.Class = "fine"
-				l.Outcome = oneLine(fmt.Sprintf("%s in term %d, leader %s, applied index %d, commit index %d, hash %s", s.Role, s.Term, cmp.Or(s.Leader, "none"), s.Applied, s.Committed, cmp.Or(s.Hash, "unknown")))
+				l.Outcome = oneLine(fmt.Sprintf("%s in term %d, leader %s, applied index %d, commit index %d, hash %s",
+					s.Role, s.Term, cmp.Or(s.Leader, "none"), s.Applied, s.Committed, cmp.Or(s.Hash, "unknown")))
 			}
 			lines = append(lines, l)
 		}
@@ -238,7 +243,10 @@ func (m *mentions) String() string {
 }
 
 func lineOf(op *history.Op) line {
-	l := line{time: op.Call, At: at(sec(op.Call)), Took: short(sec(op.Return - op.Call)), Node: oneLine(op.Node), What: oneLine(callText(op)), Outcome: oneLine(outcomeText(op)), Class: "fine"}
+	l := line{
+		time: op.Call, At: at(sec(op.Call)), Took: short(sec(op.Return - op.Call)),
+		Node: oneLine(op.Node), What: oneLine(callText(op)), Outcome: oneLine(outcomeText(op)), Class: "fine",
+	}
 	switch {
 	case op.Outcome != history.Done && classOf(op) != "":
 		l.Class = "failing"

@@ -60,12 +60,14 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 	if ok {
 		return all
 	}
+
 	f, err := os.Open(l.file(node))
 	if err != nil {
 		l.known[node] = nil
 		return nil
 	}
 	defer f.Close()
+
 	r := bufio.NewReaderSize(f, 64<<10)
 	last, offset := "", int64(0)
 	for {
@@ -86,6 +88,7 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 			break
 		}
 	}
+
 	if n := len(all); n > 0 {
 		all[n-1].to = offset
 	}
@@ -105,6 +108,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 		return nil
 	}
 	defer f.Close()
+
 	distance := func(t time.Duration) time.Duration {
 		best := time.Duration(1<<63 - 1)
 		for _, m := range times {
@@ -116,6 +120,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 		distance time.Duration
 		line     line
 	}
+
 	var all []found
 	for _, s := range l.seconds(node) {
 		if distance(s.at) > mentionedLogWindow+2*time.Second {
@@ -125,6 +130,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 		if _, err := f.ReadAt(content, s.from); err != nil {
 			break // the log was truncated
 		}
+
 		for text := range bytes.Lines(content) {
 			t, ok := l.stampOf(text)
 			d := distance(t)
@@ -134,9 +140,12 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 				continue
 			}
 			_, rest, _ := strings.Cut(string(text), "] ")
-			all = append(all, found{d, line{time: t, At: at(sec(t)), Node: oneLine(node), What: "log", Outcome: oneLine(rest[len(logStamp):]), Class: "log"}})
+			all = append(all, found{d, line{
+				time: t, At: at(sec(t)), Node: oneLine(node), What: "log", Outcome: oneLine(rest[len(logStamp):]), Class: "log",
+			}})
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.distance, b.distance) })
 	var lines []line
 	for _, x := range all[:min(len(all), maxOfAKind)] {

@@ -42,6 +42,7 @@ func short(seconds float64) string {
 	case d < time.Minute:
 		return strconv.FormatFloat(seconds, 'f', 1, 64) + " s"
 	}
+
 	s := int(d.Round(time.Second).Seconds())
 	switch hours, minutes, rest := s/3600, s/60%60, s%60; {
 	case hours > 0:

@@ -22,6 +22,7 @@ func (r *Report) document() *JSON {
 	if r.doc != nil {
 		return r.doc
 	}
+
 	run := r.Run
 	down := newOutages(run)
 	stretches := rolePeriodsOf(run, down)
@@ -30,12 +31,14 @@ func (r *Report) document() *JSON {
 		Episodes: []Episode{}, Faults: []Fault{},
 		Leaders: leadershipsOf(stretches), Calls: callsOf(run, down), Series: r.series,
 	}
+
 	c := &episodeEffects{run: run, none: leaderless(run, stretches), samples: run.Samples}
 	c.lacking, j.Missing = missing(run, down)
 	for _, fig := range history.Figures(run) {
 		j.Episodes = append(j.Episodes, c.episode(fig))
 	}
 	c.attributeOmissions(j.Episodes)
+
 	for _, f := range run.Faults {
 		j.Faults = append(j.Faults, Fault{ID: f.ID, Drill: f.Drill, Kind: f.Kind, Target: f.Target, Detail: f.Detail,
 			Begin: sec(f.Begin), Began: sec(f.Began), End: sec(f.End), Healed: sec(f.Healed), Verified: f.Verified, Note: f.Note})
@@ -44,6 +47,7 @@ func (r *Report) document() *JSON {
 	for _, d := range rollbackDrills(j) {
 		j.Missing.AfterRollback += d.LookupsLacking
 	}
+
 	j.Verdict = Verdict{ExitCode: r.ExitCode(), Outcome: outcome(r.ExitCode()), Broken: r.Broken}
 	j.Verdict.Sentence = sentence(r, j)
 	if r.Baseline != nil {
@@ -53,6 +57,7 @@ func (r *Report) document() *JSON {
 	if r.Previous != nil {
 		j.Changes = changes(r.Previous, j)
 	}
+
 	r.doc = j
 	return j
 }
@@ -81,9 +86,13 @@ func changes(before, after *JSON) []Change {
 	var all []Change
 	for _, c := range after.Claims {
 		if old, ok := was[c.ID]; ok && old != c.Status && !strings.HasPrefix(c.ID, "drill/") {
-			all = append(all, Change{Subject: c.ID, Before: oneLine(string(old)), After: oneLine(string(c.Status)), Worse: severity(c.Status) > severity(old)})
+			all = append(all, Change{
+				Subject: c.ID, Before: oneLine(string(old)), After: oneLine(string(c.Status)),
+				Worse: severity(c.Status) > severity(old),
+			})
 		}
 	}
+
 	gaps := make(map[string]Drill)
 	for _, d := range before.Drills {
 		gaps[d.Name] = d

@@ -55,8 +55,13 @@ type (
 
 func (r *Report) junit() ([]byte, error) {
 	j := r.document()
-	s := suite{Name: strings.TrimSpace("nsqdrill " + oneLine(j.Run.Profile)), Timestamp: j.Run.Started.UTC().Format("2006-01-02T15:04:05"), Time: fmt.Sprintf("%.3f", j.Run.Length),
-		Properties: []property{{"command", plain(j.Run.Command)}, {"seed", fmt.Sprint(j.Run.Seed)}, {"verdict", j.Verdict.Sentence}}}
+	s := suite{
+		Name:       strings.TrimSpace("nsqdrill " + oneLine(j.Run.Profile)),
+		Timestamp:  j.Run.Started.UTC().Format("2006-01-02T15:04:05"),
+		Time:       fmt.Sprintf("%.3f", j.Run.Length),
+		Properties: []property{{"command", plain(j.Run.Command)}, {"seed", fmt.Sprint(j.Run.Seed)}, {"verdict", j.Verdict.Sentence}},
+	}
+
 	for _, c := range r.Claims {
 		tc := caseOf(c)
 		switch {
@@ -71,10 +76,15 @@ func (r *Report) junit() ([]byte, error) {
 	}
 	if r.Broken != "" {
 		s.Errors++
-		s.Cases = append(s.Cases, testCase{Class: "nsqdrill.run", Name: "the run ends well", Time: "0", Error: &problem{Message: oneLine(r.Broken), Type: "broken"}})
+		s.Cases = append(s.Cases, testCase{
+			Class: "nsqdrill.run", Name: "the run ends well", Time: "0",
+			Error: &problem{Message: oneLine(r.Broken), Type: "broken"},
+		})
 	}
+
 	s.Tests = len(s.Cases)
 	all := suites{Name: s.Name, Tests: s.Tests, Failures: s.Failures, Errors: s.Errors, Skipped: s.Skipped, Time: s.Time, Suite: s}
+
 	var b bytes.Buffer
 	b.WriteString(xml.Header)
 	e := xml.NewEncoder(&b)
@@ -91,15 +101,23 @@ func caseOf(c history.Claim) testCase {
 	if !ok {
 		class, name = "claim", class
 	}
-	tc := testCase{Class: "nsqdrill." + class, Name: name, Time: fmt.Sprintf("%.3f", c.Took), Output: plain(c.Title) + "\n" + plain(c.Evidence)}
+	tc := testCase{
+		Class: "nsqdrill." + class, Name: name, Time: fmt.Sprintf("%.3f", c.Took),
+		Output: plain(c.Title) + "\n" + plain(c.Evidence),
+	}
 	if c.Observed != "" {
 		tc.Output += "\n" + plain(c.Observed)
 	}
+
 	var texts []string
 	for _, v := range c.Violations {
 		texts = append(texts, plain(v))
 	}
-	p := &problem{Message: failureHeading(c.Status) + ". Expected: " + oneLine(c.Title), Type: string(c.Status), Text: strings.Join(texts, "\n")}
+	p := &problem{
+		Message: failureHeading(c.Status) + ". Expected: " + oneLine(c.Title),
+		Type:    string(c.Status),
+		Text:    strings.Join(texts, "\n"),
+	}
 	switch c.Status {
 	case history.Violated, history.Missed:
 		tc.Failure = p

@@ -22,6 +22,7 @@ func (r *Report) markdown() ([]byte, error) {
 	j := r.document()
 	var b strings.Builder
 	say := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+
 	say("# %s\n\n%s\n", r.verdictMark().Word, mdParagraph(j.Verdict.Sentence))
 	if r.Broken != "" {
 		say("The run did not finish normally: %s\n", md(r.Broken))
@@ -32,13 +33,17 @@ func (r *Report) markdown() ([]byte, error) {
 	}
 	b.WriteString(stockTable(j))
 	b.WriteString(drillTable(j))
+
 	say("## Invariants\n\n| | invariant | observed | bound | evidence |\n|---|---|---|---|---|")
 	for _, c := range r.Claims {
-		if strings.HasPrefix(c.ID, "drill/") && c.Status != history.Violated && c.Status != history.Missed && c.Status != history.Inconclusive {
+		if strings.HasPrefix(c.ID, "drill/") &&
+			c.Status != history.Violated && c.Status != history.Missed && c.Status != history.Inconclusive {
 			continue // shown in the table of drills
 		}
-		say("| %s | %s | %s | %s | %s |", md(statusMark(c.Status).Word), md(title(c)), md(formatMeasurement(c.Observed)), md(formatMeasurement(c.Bound)), md(formatCounts(c.Evidence)))
+		say("| %s | %s | %s | %s | %s |", md(statusMark(c.Status).Word), md(title(c)),
+			md(formatMeasurement(c.Observed)), md(formatMeasurement(c.Bound)), md(formatCounts(c.Evidence)))
 	}
+
 	for _, v := range r.violations(nil) {
 		if len(v.Told) == 0 {
 			continue
@@ -48,12 +53,14 @@ func (r *Report) markdown() ([]byte, error) {
 			say("- %s", md(t.Text))
 		}
 	}
+
 	if len(j.Run.Skipped) > 0 {
 		say("\n## Skipped drills\n")
 		for _, p := range pairs(j.Run.Skipped) {
 			say("- %s: %s", md(p.Name), md(p.Value))
 		}
 	}
+
 	say("\n## Conditions\n")
 	for _, p := range conditionPairs(j) {
 		say("- %s: %s", md(p.Name), md(p.Value))
@@ -71,12 +78,14 @@ func drillTable(j *JSON) string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("## Drills\n\n| drill | runs | write outage | bound | write recovery time | leader changes | failed lookups | lookups omitting a live nsqd |")
+	b.WriteString("## Drills\n\n| drill | runs | write outage | bound | write recovery time " +
+		"| leader changes | failed lookups | lookups omitting a live nsqd |")
 	line := "|---|--:|--:|--:|--:|--:|--:|--:|"
 	b.WriteString("\n" + line + "\n")
 	text := func(c cell) string { return md(strings.TrimSpace(c.Value + " " + c.More)) }
 	for _, d := range rows {
-		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %s | %s | %s |", md(d.Name), d.Times, text(d.Writes), md(d.Writes.Bound), text(d.Recovery), text(d.Leaders), text(d.Lookups), d.LookupsLacking)
+		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %s | %s | %s |",
+			md(d.Name), d.Times, text(d.Writes), md(d.Writes.Bound), text(d.Recovery), text(d.Leaders), text(d.Lookups), d.LookupsLacking)
 		b.WriteByte('\n')
 	}
 	return b.String() + "\n"
@@ -88,7 +97,10 @@ func stockTable(j *JSON) string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("## Comparison with upstream NSQ\n\n| drill | target | responses omitting a live nsqd: nsqraft | upstream | longest omission: nsqraft | upstream | write outage: nsqraft | upstream |\n|---|---|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("## Comparison with upstream NSQ\n\n" +
+		"| drill | target | responses omitting a live nsqd: nsqraft | upstream " +
+		"| longest omission: nsqraft | upstream | write outage: nsqraft | upstream |\n" +
+		"|---|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, c := range comparisons(j) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s | %s |\n", md(c.Drill), md(c.Targets),
 			c.Ours.Lacking, c.Stock.Lacking, c.Ours.LackingFor, c.Stock.LackingFor, c.Ours.Writes, c.Stock.Writes)

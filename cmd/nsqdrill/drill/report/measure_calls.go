@@ -105,11 +105,13 @@ func callsOf(run *history.Run, down outages) []Calls {
 		if k.class == "" {
 			continue
 		}
+
 		c := counts[k]
 		if c == nil {
 			c = &Calls{Node: op.Node, Class: k.class}
 			counts[k] = c
 		}
+
 		c.Count++
 		switch op.Outcome {
 		case history.Done:
@@ -125,6 +127,7 @@ func callsOf(run *history.Run, down outages) []Calls {
 			c.Reachable++
 		}
 	}
+
 	all := make([]Calls, 0, len(counts))
 	for k, c := range counts {
 		c.Took = spread(took[k])

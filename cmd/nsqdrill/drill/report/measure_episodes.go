@@ -26,6 +26,7 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 		Writes: fig.Writes, WriteGap: sec(fig.WriteGap), Recovery: sec(fig.Recovery),
 		Lookups: fig.Lookups, LookupsFailed: fig.LookupsFailed, LookupGap: sec(fig.LookupGap), SessionsLost: fig.SessionsLost,
 	}
+
 	var targets []string
 	lasted := window{from: -1}
 	ended, healed := time.Duration(0), true
@@ -48,6 +49,7 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 		ended, lasted.to = max(ended, f.End), max(lasted.to, f.Healed)
 		healed = healed && f.Healed > 0
 	}
+
 	slices.Sort(targets)
 	ep.Target, ep.Begin, ep.End = strings.Join(targets, ","), sec(lasted.from), sec(ended)
 	if healed {
@@ -56,6 +58,7 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 	} else {
 		lasted.to = c.run.Header.Length
 	}
+
 	hit := func(node string) bool { return slices.Contains(targets, node) }
 	someLeft := slices.ContainsFunc(c.run.Header.Nodes, func(node string) bool { return !hit(node) })
 	survives := func(node string) bool { return !someLeft || !hit(node) }
@@ -94,7 +97,8 @@ func (c *episodeEffects) attributeOmissions(episodes []Episode) {
 // rollbackDrills returns the drills of j that rolled the registry back and have omissions.
 func rollbackDrills(j *JSON) []Drill {
 	return slices.DeleteFunc(slices.Clone(j.Drills), func(d Drill) bool {
-		return d.LookupsLacking == 0 || !slices.ContainsFunc(j.Faults, func(f Fault) bool { return f.Drill == d.Name && history.RollsBack(f.Kind) })
+		rollsBack := func(f Fault) bool { return f.Drill == d.Name && history.RollsBack(f.Kind) }
+		return d.LookupsLacking == 0 || !slices.ContainsFunc(j.Faults, rollsBack)
 	})
 }
 
@@ -141,6 +145,7 @@ func drillsOf(episodes []Episode) []Drill {
 	for _, ep := range episodes {
 		byName[ep.Drill] = append(byName[ep.Drill], ep)
 	}
+
 	drills := []Drill{}
 	for name, all := range byName {
 		d := Drill{Name: name, Times: len(all)}
@@ -165,6 +170,7 @@ func drillsOf(episodes []Episode) []Drill {
 			d.LackingFor = max(d.LackingFor, ep.LackingFor)
 			d.SessionsLost += ep.SessionsLost
 		}
+
 		d.WriteGap, d.NoLeader, d.NewLeader = spread(gaps), spread(none), spread(leaders)
 		d.Recovery, d.Healing = spread(recoveries), spread(healing)
 		drills = append(drills, d)

@@ -29,11 +29,13 @@ func rolePeriodsOf(run *history.Run, down outages) map[string][]rolePeriod {
 				now.term = s.Term
 			}
 		}
+
 		list := all[s.Node]
 		n := len(list)
 		if n > 0 && list[n-1].state == now.state && list[n-1].term == now.term {
 			continue
 		}
+
 		if n > 0 {
 			if now.state == "leader" {
 				now.from = cmp.Or(elected[*s], s.At)
@@ -93,6 +95,7 @@ func leaderless(run *history.Run, stretches map[string][]rolePeriod) []window {
 	if len(led) == 0 || len(run.Samples) == 0 {
 		return nil
 	}
+
 	var none []window
 	at := run.Samples[0].At
 	for _, w := range joined(led) {

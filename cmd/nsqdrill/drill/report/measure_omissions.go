@@ -29,9 +29,17 @@ type presence struct {
 }
 
 func presences(run *history.Run) *presence {
-	p := &presence{open: make(map[registrationKey]time.Duration), lost: make(map[registrationKey]time.Duration), closed: make(map[registrationKey][]window),
-		bySession: make(map[int64][]registrationKey), byHost: make(map[[2]string][]registrationKey), tombs: make(map[[2]string]bool),
-		deleted: make(map[string]time.Duration), heard: make(map[[2]string]time.Duration)}
+	p := &presence{
+		open:      make(map[registrationKey]time.Duration),
+		lost:      make(map[registrationKey]time.Duration),
+		closed:    make(map[registrationKey][]window),
+		bySession: make(map[int64][]registrationKey),
+		byHost:    make(map[[2]string][]registrationKey),
+		tombs:     make(map[[2]string]bool),
+		deleted:   make(map[string]time.Duration),
+		heard:     make(map[[2]string]time.Duration),
+	}
+
 	for i := range run.Ops {
 		op := &run.Ops[i]
 		p.take(op)
@@ -46,6 +54,7 @@ func presences(run *history.Run) *presence {
 			}
 		}
 	}
+
 	for s := range p.open {
 		until, lost := p.lost[s]
 		if !lost {
@@ -115,6 +124,7 @@ func (p *presence) take(op *history.Op) {
 		if _, ok := p.open[s]; !ok && !op.Pending && op.Call >= p.deleted[op.Topic] {
 			p.open[s] = op.Return
 		}
+
 		p.bySession[op.Session] = append(p.bySession[op.Session], s)
 		host := [2]string{op.Producer, op.Node}
 		if !slices.Contains(p.byHost[host], s) {
@@ -181,11 +191,13 @@ func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing
 			want(place{s.topic, node}, s.producer, windows)
 		}
 	}
+
 	for _, producers := range wanted {
 		for producer, windows := range producers {
 			producers[producer] = joined(windows)
 		}
 	}
+
 	lacking = make([]time.Duration, len(run.Ops))
 	since := make(map[place]time.Duration)
 	for i := range run.Ops {
@@ -198,6 +210,7 @@ func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing
 			delete(since, at)
 			continue
 		}
+
 		m.Lookups++
 		if len(op.Answer.Producers) == 0 {
 			m.Empty++

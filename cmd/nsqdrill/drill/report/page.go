@@ -99,17 +99,20 @@ func (r *Report) page() *page {
 	if !j.Run.Started.IsZero() {
 		p.Started = j.Run.Started.UTC().Format("2 January 2006, 15:04:05 UTC")
 	}
+
 	for i, v := range p.Violations {
 		if len(v.Told) == 0 && v.Word == statusMark(history.Inconclusive).Word {
 			p.Violations, p.Undecided = p.Violations[:i], p.Violations[i:] // inconclusive ones are sorted last
 			break
 		}
 	}
+
 	p.Episodes, p.LeftOut = episodeRows(j.Episodes)
 	for _, c := range j.Changes {
 		c.Subject = oneLine(c.Subject)
 		p.Changes = append(p.Changes, c)
 	}
+
 	if b := r.Baseline; b != nil {
 		p.Stock, p.Compared, p.Caveats = r.stockFacts(), comparisons(j), caveats(j)
 		p.Results, p.Comparison = j.Versus, r.versusSentence()
@@ -183,13 +186,16 @@ func cards(j *JSON, noLeader []window) []card {
 	made, failed := lookups(j)
 	cards := []card{
 		{Label: "Fault episodes", Value: count(len(j.Episodes)), Note: fmt.Sprintf("in %s", plural(len(j.Drills), "drill", "drills"))},
-		{Label: "Failed lookups", Value: count(failed), Note: fmt.Sprintf("of %s on members that were up", count(made)), Class: ifBad(failed > 0, "warn")},
+		{Label: "Failed lookups", Value: count(failed), Note: fmt.Sprintf("of %s on members that were up", count(made)),
+			Class: ifBad(failed > 0, "warn")},
 	}
+
 	lacking := card{Label: "Incomplete lookups", Value: count(j.Missing.Lookups), Note: "omitted a live nsqd"}
 	if j.Missing.Lookups > 0 {
 		lacking.Class, lacking.Note = "warn", lacking.Note+", for up to "+short(j.Missing.Longest)
 	}
 	cards = append(cards, lacking)
+
 	if b := j.Baseline; b != nil {
 		stock := card{Label: "Incomplete in upstream NSQ", Value: count(b.Missing.Lookups), Note: "with the same drills"}
 		if b.Missing.Lookups > 0 {
@@ -197,20 +203,27 @@ func cards(j *JSON, noLeader []window) []card {
 		}
 		cards = append(cards, stock)
 	}
+
 	var longest Drill
 	for _, d := range j.Drills {
 		if leavesMajority(d.Name) && d.WriteGap.Max > longest.WriteGap.Max {
 			longest = d
 		}
 	}
-	outage := card{Label: "Longest write outage", Value: short(longest.WriteGap.Max), Note: "during " + cmp.Or(oneLine(longest.Name), "the drills")}
+	outage := card{
+		Label: "Longest write outage",
+		Value: short(longest.WriteGap.Max),
+		Note:  "during " + cmp.Or(oneLine(longest.Name), "the drills"),
+	}
 	if slices.ContainsFunc(j.Drills, func(d Drill) bool { return !leavesMajority(d.Name) }) {
 		outage.Note += "; excludes drills without a quorum"
 	}
 	cards = append(cards, outage)
+
 	if len(j.Leaders) > 0 {
 		cards = append(cards, leaderlessCard(j, noLeader))
 	}
+
 	for _, x := range []struct {
 		kind      history.Kind
 		id, label string
@@ -285,8 +298,10 @@ func pairs(m map[string]string) []pair {
 // conditionPairs returns the conditions that are needed to repeat the run.
 func conditionPairs(j *JSON) []pair {
 	c := j.Run
+	system := map[string]string{"stock": "upstream NSQ", "ours": "nsqraft"}[c.Against]
 	all := []pair{
-		{"Cluster", fmt.Sprintf("%s, %s, %s", map[string]string{"stock": "upstream NSQ", "ours": "nsqraft"}[c.Against], plural(len(c.Nodes), "nsqlookupd", "nsqlookupds"), plural(len(c.NSQDs), "nsqd", "nsqds"))},
+		{"Cluster", fmt.Sprintf("%s, %s, %s",
+			system, plural(len(c.Nodes), "nsqlookupd", "nsqlookupds"), plural(len(c.NSQDs), "nsqd", "nsqds"))},
 		{"Environment", oneLine(c.Env)},
 		{"Profile", cmp.Or(oneLine(c.Profile), "none (drills selected by name)")},
 		{"Seed", fmt.Sprint(c.Seed)},
@@ -297,6 +312,7 @@ func conditionPairs(j *JSON) []pair {
 		{"Inactive timeout", short(c.Inactive)},
 		{"Tombstone lifetime", short(c.Tombstone)},
 	}
+
 	if c.Dropped > 0 {
 		all = append(all, pair{"Not recorded", count(int(c.Dropped)) + " operations"})
 	}

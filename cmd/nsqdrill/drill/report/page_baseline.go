@@ -69,20 +69,37 @@ func targetsOf(j *JSON) map[string]string {
 // caveats returns the limitations of the comparison. j must have a baseline.
 func caveats(j *JSON) []string {
 	all := []string{
-		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills and targets. Upstream NSQ has no leader, so a drill that targeted the nsqraft leader targeted the upstream nsqlookupd of the same name.",
-		"nsqraft acknowledges a write once a quorum has stored it. Upstream NSQ acknowledges it on a single nsqlookupd, so a successful upstream write shows only that one nsqlookupd was up.",
-		"An upstream nsqlookupd is expected to list only the nsqds connected to it. An nsqraft member is expected to list all nsqds. In both runs, a connection that an nsqd closes because the nsqlookupd is paused or unreachable does not count until the nsqd registers again, since it depends on when the nsqd sends its PING.",
-		"After each drill, upstream NSQ gets up to a minute for its nsqds to reconnect, so that one drill does not affect the results of the next. nsqraft gets such time only after a rollback of the registry.",
-		"Upstream NSQ has no consistent lookups, and its responses have no index or age, so the invariants that depend on them were not tested. Behaviour that upstream does not guarantee is measured here, but is not a violation.",
-		"A waiting time counts as worse if it exceeds both its bound and upstream’s time. The time without a committed write is not rated, because upstream NSQ commits nothing. Lookups at a restarted member are not counted until the cluster is healthy: without a quorum the member responds with 503 until --serve-stale-after, while upstream responds immediately from an empty registry.",
-		"Upstream nsqlookupds have no connections to each other and no data on disk. In the upstream run, a partition or a slow disk has no effect, and the rest of the drill is the same.",
+		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills and targets. " +
+			"Upstream NSQ has no leader, so a drill that targeted the nsqraft leader " +
+			"targeted the upstream nsqlookupd of the same name.",
+		"nsqraft acknowledges a write once a quorum has stored it. " +
+			"Upstream NSQ acknowledges it on a single nsqlookupd, " +
+			"so a successful upstream write shows only that one nsqlookupd was up.",
+		"An upstream nsqlookupd is expected to list only the nsqds connected to it. " +
+			"An nsqraft member is expected to list all nsqds. " +
+			"In both runs, a connection that an nsqd closes because the nsqlookupd is paused or unreachable " +
+			"does not count until the nsqd registers again, since it depends on when the nsqd sends its PING.",
+		"After each drill, upstream NSQ gets up to a minute for its nsqds to reconnect, " +
+			"so that one drill does not affect the results of the next. " +
+			"nsqraft gets such time only after a rollback of the registry.",
+		"Upstream NSQ has no consistent lookups, and its responses have no index or age, " +
+			"so the invariants that depend on them were not tested. " +
+			"Behaviour that upstream does not guarantee is measured here, but is not a violation.",
+		"A waiting time counts as worse if it exceeds both its bound and upstream’s time. " +
+			"The time without a committed write is not rated, because upstream NSQ commits nothing. " +
+			"Lookups at a restarted member are not counted until the cluster is healthy: " +
+			"without a quorum the member responds with 503 until --serve-stale-after, " +
+			"while upstream responds immediately from an empty registry.",
+		"Upstream nsqlookupds have no connections to each other and no data on disk. " +
+			"In the upstream run, a partition or a slow disk has no effect, and the rest of the drill is the same.",
 	}
 	if n := len(j.Baseline.Run.Skipped); n > 0 {
 		names := make([]string, 0, n)
 		for _, p := range pairs(j.Baseline.Run.Skipped) {
 			names = append(names, p.Name)
 		}
-		all = append(all, fmt.Sprintf("These drills were skipped for upstream NSQ, whose nsqlookupds have no peers and no storage: %s.", strings.Join(names, ", ")))
+		all = append(all, fmt.Sprintf("These drills were skipped for upstream NSQ, whose nsqlookupds have no peers and no storage: %s.",
+			strings.Join(names, ", ")))
 	}
 	return all
 }

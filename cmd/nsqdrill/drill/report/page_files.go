@@ -28,6 +28,7 @@ func (r *Report) beside(dir string) []file {
 			all = append(all, f)
 		}
 	}
+
 	quoted := strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace
 	add(filepath.Join(quoted(dir), "porcupine-*.html"), "linearizability visualization of a topic’s calls (Porcupine)")
 	if r.Dir != "" {

@@ -32,6 +32,7 @@ func drillRows(j *JSON) []drillRow {
 	for _, c := range j.Claims {
 		status[c.ID] = c
 	}
+
 	var rows []drillRow
 	for _, d := range j.Drills {
 		of := func(claim string) (mark, string) {
@@ -41,7 +42,11 @@ func drillRows(j *JSON) []drillRow {
 			}
 			return statusMark(c.Status), formatMeasurement(c.Bound)
 		}
-		row := drillRow{Name: oneLine(d.Name), Times: d.Times, NoLeader: d.NoLeader, Healing: d.Healing, StaleLookups: count(d.StaleLookups), LookupsLacking: count(d.LookupsLacking), SessionsLost: count(d.SessionsLost)}
+
+		row := drillRow{
+			Name: oneLine(d.Name), Times: d.Times, NoLeader: d.NoLeader, Healing: d.Healing,
+			StaleLookups: count(d.StaleLookups), LookupsLacking: count(d.LookupsLacking), SessionsLost: count(d.SessionsLost),
+		}
 		row.Writes = durations(d.WriteGap)
 		row.Writes.mark, row.Writes.Bound = of("writes")
 		row.Recovery = durations(d.Recovery)
@@ -110,18 +115,21 @@ func groups(j *JSON) []group {
 			stock[c.ID] = c
 		}
 	}
+
 	var all []group
 	for _, c := range j.Claims {
 		first, _, _ := strings.Cut(c.ID, "/")
 		if first == "drill" {
 			continue
 		}
+
 		name := cmp.Or(groupNames[first], oneLine(first))
 		i := slices.IndexFunc(all, func(g group) bool { return g.Name == name })
 		if i < 0 {
 			i = len(all)
 			all = append(all, group{Name: name})
 		}
+
 		row := claimRow{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: oneLine(c.Title), Bound: formatMeasurement(c.Bound),
 			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture, Safety: c.Safety}
 		if s, ok := stock[c.ID]; ok {
@@ -156,15 +164,18 @@ func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
 		all = all[:maxEpisodes]
 		slices.SortStableFunc(all, func(a, b Episode) int { return cmp.Compare(a.Begin, b.Begin) })
 	}
+
 	for _, ep := range all {
 		row := episodeRow{
-			Fault: ep.Fault, Drill: oneLine(ep.Drill), What: oneLine(ep.Kind + " " + ep.Target), Begin: at(ep.Begin), Lasted: "until the run ended",
+			Fault: ep.Fault, Drill: oneLine(ep.Drill), What: oneLine(ep.Kind + " " + ep.Target),
+			Begin: at(ep.Begin), Lasted: "until the run ended",
 			Detected: known(ep.Detected), NoLeader: known(ep.NoLeader), NewLeader: known(ep.NewLeader), WriteGap: short(ep.WriteGap),
 			Writes:   fmt.Sprintf("%s of %s", count(ep.WritesFailed), count(ep.Writes)),
 			Lookups:  fmt.Sprintf("%s of %s", count(ep.LookupsFailed), count(ep.Lookups)),
 			Recovery: known(ep.Recovery), Healed: "did not recover",
 			Stale: ep.StaleLookups, Lacking: ep.LookupsLacking, Sessions: ep.SessionsLost, Verified: ep.Verified, Note: oneLine(ep.Note),
 		}
+
 		if n := len(ep.Faults); n > 1 {
 			row.What = fmt.Sprintf("%s, %d times", row.What, n)
 		}
@@ -191,7 +202,8 @@ func callRows(j *JSON) []callRow {
 	var rows []callRow
 	for _, c := range j.Calls {
 		rows = append(rows, callRow{
-			Node: oneLine(c.Node), Class: oneLine(c.Class), Count: count(c.Count), OK: count(c.OK), Refused: count(c.Refused), Unknown: count(c.Unknown),
+			Node: oneLine(c.Node), Class: oneLine(c.Class),
+			Count: count(c.Count), OK: count(c.OK), Refused: count(c.Refused), Unknown: count(c.Unknown),
 			Failed: count(c.Reachable), P50: known(c.Took.P50), P99: known(c.Took.P99), Max: known(c.Took.Max),
 		})
 	}

@@ -53,13 +53,16 @@ type shownViolation struct {
 // violations returns the failed and inconclusive invariants, most severe first. If s is not
 // nil, it adds up to maxExcerpts excerpts and timelines.
 func (r *Report) violations(s *scene) []violation {
-	claims := slices.DeleteFunc(slices.Clone(r.Claims), func(c history.Claim) bool { return severity(c.Status) < severity(history.Inconclusive) })
+	claims := slices.DeleteFunc(slices.Clone(r.Claims), func(c history.Claim) bool {
+		return severity(c.Status) < severity(history.Inconclusive)
+	})
 	slices.SortStableFunc(claims, func(a, b history.Claim) int { return cmp.Compare(severity(b.Status), severity(a.Status)) })
 	show := &violationRenderer{scene: s, dir: r.Dir}
 	var all []violation
 	for _, c := range claims {
 		v := violation{mark: statusMark(c.Status), status: c.Status, ID: oneLine(c.ID), Title: title(c), Bound: formatMeasurement(c.Bound),
-			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture, Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
+			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture,
+			Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
 		for i, text := range c.Violations {
 			if i == maxShownViolations {
 				v.More = len(c.Violations) - maxShownViolations
@@ -95,6 +98,7 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 	if s.shown >= maxExcerpts {
 		return
 	}
+
 	if s.finder == nil {
 		s.finder, s.drawn = newFinder(s.run, newNodeLogs(s.dir, s.run.Header.Started)), make(map[int]bool)
 	}
@@ -103,6 +107,7 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 		s.shown++
 		return
 	}
+
 	found := faultNumber.FindStringSubmatch(text)
 	if found == nil {
 		return
@@ -112,6 +117,7 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 	if err != nil || i < 0 || s.drawn[s.episodes[i].Fault] {
 		return
 	}
+
 	s.drawn[s.episodes[i].Fault] = true
 	s.shown++
 	t.Picture = s.closeup(s.episodes[i])

@@ -26,6 +26,7 @@ func (r *Report) Print(w io.Writer) {
 		fmt.Fprintf(table, "%s\t%s\t%s\n", statusMark(c.Status).Word, oneLine(c.ID), cut(oneLine(text), 100))
 	}
 	table.Flush() // printing is best effort
+
 	for _, v := range r.violations(nil) {
 		if len(v.Told) == 0 {
 			continue
@@ -41,6 +42,7 @@ func (r *Report) Print(w io.Writer) {
 			fmt.Fprintf(w, "  to reproduce: %s\n", v.Again)
 		}
 	}
+
 	if skipped := pairs(j.Run.Skipped); len(skipped) > 0 {
 		fmt.Fprintln(w, "\nSkipped drills:")
 		for _, p := range skipped {
@@ -50,6 +52,7 @@ func (r *Report) Print(w io.Writer) {
 	if r.Broken != "" {
 		fmt.Fprintf(w, "\nThe run did not finish normally: %s\n", plain(r.Broken))
 	}
+
 	if r.Baseline != nil {
 		fmt.Fprintf(w, "\nUpstream NSQ, with the same drills and seed: %s\n", r.stockFacts())
 		fmt.Fprintln(table, "\nDRILL\tMEASURE\tNSQRAFT\tUPSTREAM\t")
@@ -59,6 +62,7 @@ func (r *Report) Print(w io.Writer) {
 		table.Flush() // printing is best effort
 		fmt.Fprintf(w, "\n%s\n", r.versusSentence())
 	}
+
 	fmt.Fprintf(w, "\n%s\n", j.Verdict.Sentence)
 	if j.Run.Command != "" {
 		fmt.Fprintf(w, "To repeat this run: %s\n", oneLine(j.Run.Command))

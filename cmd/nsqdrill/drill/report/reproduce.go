@@ -43,6 +43,7 @@ func drillOf(run *history.Run, c history.Claim) string {
 		drill, _, _ := strings.Cut(of, "/")
 		return drill
 	}
+
 	for _, text := range c.Violations {
 		if found := faultNumber.FindStringSubmatch(text); found != nil {
 			id, _ := strconv.Atoi(found[1]) // digits
@@ -50,9 +51,12 @@ func drillOf(run *history.Run, c history.Claim) string {
 				return run.Faults[i].Drill
 			}
 		}
+
 		if found := moments.FindStringSubmatch(text); found != nil {
 			seconds, _ := strconv.ParseFloat(found[1], 64) // digits
-			i, there := slices.BinarySearchFunc(run.Faults, dur(seconds), func(f history.Fault, t time.Duration) int { return cmp.Compare(f.Begin, t) })
+			i, there := slices.BinarySearchFunc(run.Faults, dur(seconds), func(f history.Fault, t time.Duration) int {
+				return cmp.Compare(f.Begin, t)
+			})
 			if there {
 				i++
 			}

@@ -80,12 +80,14 @@ func (t *timeline) draw() template.HTML {
 		}
 	}
 	t.terse = shown > maxTitled
+
 	rows := 0
 	if !t.terse {
 		t.labels, rows = t.named()
 	}
 	t.top = float64(max(rows, 1) * labelHeight)
 	bottom := t.top + gap + t.height()
+
 	t.faults(bottom)
 	if t.led {
 		t.leaderless()
@@ -95,8 +97,10 @@ func (t *timeline) draw() template.HTML {
 	}
 	t.messages()
 	t.axis(bottom)
-	return t.svg(pictureWidth, bottom+18, fmt.Sprintf("Timeline from %s to %s: faults, leaders, and the outcomes of lookups and writes on each member. The tables contain the same data.",
-		at(sec(t.from)), at(sec(t.to))))
+
+	description := fmt.Sprintf("Timeline from %s to %s: faults, leaders, and the outcomes of lookups and writes on each member. "+
+		"The tables contain the same data.", at(sec(t.from)), at(sec(t.to)))
+	return t.svg(pictureWidth, bottom+18, description)
 }
 
 // height returns the height of the area between the labels and the axis.
@@ -130,6 +134,7 @@ func (t *timeline) faults(bottom float64) {
 			}
 		}
 	}
+
 	var broken, healing []window
 	for i := range t.run.Faults {
 		f := &t.run.Faults[i]
@@ -141,6 +146,7 @@ func (t *timeline) faults(bottom float64) {
 	}
 	shade("healing", healing)
 	shade("band", broken)
+
 	for _, l := range t.labels {
 		y := float64((l.row + 1) * labelHeight)
 		t.rect("stem", l.at, y-labelHeight+3, 1, t.top-y+labelHeight-3, "")
@@ -186,6 +192,7 @@ func (t *timeline) named() (all []label, rows int) {
 			continue
 		}
 		last = ep.Drill
+
 		l := label{name: oneLine(ep.Drill), at: t.x(begin)}
 		width := letter*float64(utf8.RuneCountInString(l.name)) + 8
 		l.x = min(l.at, plotRight-width)
@@ -195,6 +202,7 @@ func (t *timeline) named() (all []label, rows int) {
 		if l.row == maxRows {
 			continue
 		}
+
 		free[l.row] = l.x + width
 		rows = max(rows, l.row+1)
 		l.x += 4
@@ -245,6 +253,7 @@ func (t *timeline) stretch(name string, s rolePeriod) {
 	if s.to < t.from || s.from > t.to || s.state == "follower" || s.to == s.from {
 		return
 	}
+
 	x, width := t.x(s.from), max(t.x(s.to)-t.x(s.from), minWidth)
 	from := fmt.Sprintf(" for %s, starting at %s", short(sec(s.to-s.from)), at(sec(s.from)))
 	title := func(format string, args ...any) string {
@@ -253,6 +262,7 @@ func (t *timeline) stretch(name string, s rolePeriod) {
 		}
 		return oneLine(fmt.Sprintf(format, args...) + from)
 	}
+
 	switch s.state {
 	case "leader":
 		t.rect("reign", x, t.y, width, laneHeight, title("%s was leader in term %d", name, s.term))

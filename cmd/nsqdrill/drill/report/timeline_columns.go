@@ -63,12 +63,14 @@ func (s *scene) columns(w window) *columns {
 			lookup: make([]float64, points), write: make([]float64, points)}
 		took[node] = &[2][][]time.Duration{make([][]time.Duration, points), make([][]time.Duration, points)}
 	}
+
 	i, _ := slices.BinarySearchFunc(run.Ops, w.from-history.LongestCall, byCall)
 	for ; i < len(run.Ops) && run.Ops[i].Call <= w.to; i++ {
 		op := &run.Ops[i]
 		if op.Return < w.from {
 			continue
 		}
+
 		p := min(int((op.Return-w.from)/point), points-1)
 		inside := op.Return <= w.to
 		switch {
@@ -77,6 +79,7 @@ func (s *scene) columns(w window) *columns {
 		case op.Kind == history.Receive && inside:
 			c.received[p] += 1 / point.Seconds()
 		}
+
 		node, lists := c.nodes[op.Node], took[op.Node]
 		if node == nil {
 			continue
@@ -93,6 +96,7 @@ func (s *scene) columns(w window) *columns {
 			lists[kind][p] = append(lists[kind][p], op.Return-op.Call)
 		}
 	}
+
 	for name, lists := range took {
 		for p := range points {
 			c.nodes[name].lookup[p] = spread(lists[0][p]).P99

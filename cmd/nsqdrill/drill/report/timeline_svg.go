@@ -21,7 +21,8 @@ func coordinate(v float64) string {
 
 // rect draws a rectangle. A non-empty title becomes its tooltip.
 func (d *drawing) rect(class string, x, y, width, height float64, title string) {
-	d.printf(`<rect class="%s" x="%s" y="%s" width="%s" height="%s"`, class, coordinate(x), coordinate(y), coordinate(width), coordinate(height))
+	d.printf(`<rect class="%s" x="%s" y="%s" width="%s" height="%s"`,
+		class, coordinate(x), coordinate(y), coordinate(width), coordinate(height))
 	if title == "" {
 		d.printf("/>")
 		return
@@ -31,7 +32,8 @@ func (d *drawing) rect(class string, x, y, width, height float64, title string) 
 
 // text writes s; anchor is start, middle or end.
 func (d *drawing) text(class, anchor string, x, y float64, s string) {
-	d.printf(`<text class="%s" text-anchor="%s" x="%s" y="%s">%s</text>`, class, anchor, coordinate(x), coordinate(y), template.HTMLEscapeString(s))
+	d.printf(`<text class="%s" text-anchor="%s" x="%s" y="%s">%s</text>`,
+		class, anchor, coordinate(x), coordinate(y), template.HTMLEscapeString(s))
 }
 
 // path draws the SVG path shape, unless it is empty.
@@ -90,15 +92,18 @@ func strips(all []state, x, y, width, height float64) map[state]string {
 			b = new(strings.Builder)
 			shapes[s] = b
 		}
+
 		w := step * float64(to-from)
 		if s != fine {
 			w = max(w, minWidth)
 		}
 		left := min(x+step*float64(from), x+width-w)
 		for _, p := range forms[s] {
-			fmt.Fprintf(b, "M%s %sh%sv%sh-%[3]sz", coordinate(left), coordinate(y+p.from*height), coordinate(w), coordinate(p.height*height))
+			fmt.Fprintf(b, "M%s %sh%sv%sh-%[3]sz",
+				coordinate(left), coordinate(y+p.from*height), coordinate(w), coordinate(p.height*height))
 		}
 	})
+
 	out := make(map[state]string, len(shapes))
 	for s, b := range shapes {
 		out[s] = b.String()

@@ -27,6 +27,7 @@ func versus(r *Report, j *JSON) (all []Result) {
 		if i < 0 {
 			continue
 		}
+
 		s, name := j.Baseline.Drills[i], oneLine(d.Name)
 		stockProbes := worstProbes(r.Baseline.Run, d.Name)
 		for _, p := range worstProbes(r.Run, d.Name) {
@@ -36,6 +37,7 @@ func versus(r *Report, j *JSON) (all []Result) {
 				all = append(all, Result{name, oneLine(p.Name), probeText(p), probeText(q), missed && slower(p, q)})
 			}
 		}
+
 		counts := func(measure string, ours, stock int) Result {
 			return Result{name, measure, count(ours), count(stock), ours > stock}
 		}
@@ -43,6 +45,7 @@ func versus(r *Report, j *JSON) (all []Result) {
 			counts("failed lookups", d.LookupsFailed, s.LookupsFailed),
 			counts("answers without a live nsqd", d.LookupsLacking, s.LookupsLacking))
 	}
+
 	for _, c := range j.Claims {
 		i := slices.IndexFunc(j.Baseline.Claims, func(s history.Claim) bool { return s.ID == c.ID })
 		if i >= 0 && slices.Contains(comparedClaims, c.ID) {
@@ -99,9 +102,11 @@ func (r *Report) versusSentence() string {
 	incomplete := func(r *Report) bool { return r.Broken != "" || len(r.Run.Header.Failed) > 0 }
 	switch {
 	case len(worse) > 0:
-		return fmt.Sprintf("WORSE than upstream NSQ in %d of %d availability and delivery results: %s.", len(worse), len(results), strings.Join(worse, "; "))
+		return fmt.Sprintf("WORSE than upstream NSQ in %d of %d availability and delivery results: %s.",
+			len(worse), len(results), strings.Join(worse, "; "))
 	case len(results) == 0 || incomplete(r) || incomplete(r.Baseline):
 		return "The comparison with upstream NSQ is incomplete: a drill or a run did not finish."
 	}
-	return fmt.Sprintf("None of %d availability and delivery results is worse than upstream NSQ’s. A waiting time within its bound counts as equal.", len(results))
+	return fmt.Sprintf("None of %d availability and delivery results is worse than upstream NSQ’s. "+
+		"A waiting time within its bound counts as equal.", len(results))
 }

@@ -72,6 +72,7 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 	op := s.op(history.Connect)
 	err := s.dial(ctx, &op, host)
 	op.Return = w.rec.Now()
+
 	op.Outcome = history.Done
 	if err != nil {
 		op.Error = err.Error()
@@ -83,12 +84,14 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 		op.Outcome, op.Error = history.Unknown, wire.Pending
 	}
 	w.record(op)
+
 	if err != nil {
 		if s.conn != nil {
 			s.conn.Close()
 		}
 		return nil
 	}
+
 	s.heard, s.ping = op.Return, time.Now().Add(w.tick())
 	s.release = context.AfterFunc(w.run, func() {
 		s.cut.Store(int64(w.rec.Now()))
@@ -118,6 +121,7 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	s.conn, op.Dialed = conn, s.w.rec.Now()
 	s.in = bufio.NewReaderSize(conn, answerSize)
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
+
 	identity := map[string]any{
 		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": wire.SimulatedVersion,
 	}
@@ -131,11 +135,13 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	if err != nil {
 		return err
 	}
+
 	command := append([]byte("  V1IDENTIFY\n"), binary.BigEndian.AppendUint32(nil, uint32(len(body)))...)
 	answer, err := s.exchange(append(command, body...))
 	if err != nil {
 		return err
 	}
+
 	var welcome struct {
 		Pending bool `json:"pending"`
 		Closing bool `json:"closing"`
@@ -255,6 +261,7 @@ func (s *session) readResponse(op *history.Op, c command, err error) error {
 			err = fmt.Errorf("%s: %w", c.verb, err)
 		}
 	}
+
 	op.Return = s.w.rec.Now()
 	switch {
 	case err != nil:
@@ -267,6 +274,7 @@ func (s *session) readResponse(op *history.Op, c command, err error) error {
 	default:
 		op.Outcome, s.heard = history.Done, op.Return
 	}
+
 	if op.Writes() {
 		s.pending++
 		if !op.Pending {

@@ -49,6 +49,7 @@ func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) 
 	}
 	q := &queueConn{conn: conn, r: bufio.NewReaderSize(conn, 8<<10)}
 	q.release = context.AfterFunc(ctx, func() { conn.Close() })
+
 	interval := heartbeat.Milliseconds()
 	if !beat {
 		interval = -1
@@ -58,6 +59,7 @@ func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) 
 		"heartbeat_interval": interval, "msg_timeout": messageTimeout.Milliseconds(),
 		"feature_negotiation": secure != nil, "tls_v1": secure != nil,
 	})
+
 	if err == nil {
 		conn.SetWriteDeadline(time.Now().Add(queueTimeout))
 		if _, err = conn.Write(nsq.MagicV2); err == nil && secure != nil {
@@ -79,6 +81,7 @@ func (q *queueConn) negotiate(identify *nsq.Command, addr string, secure *tls.Co
 	if err := q.send(identify); err != nil {
 		return err
 	}
+
 	_, body, err := q.next()
 	if err != nil {
 		return err
@@ -89,12 +92,14 @@ func (q *queueConn) negotiate(identify *nsq.Command, addr string, secure *tls.Co
 	if err := json.Unmarshal(body, &has); err != nil || !has.TLS {
 		return err
 	}
+
 	config := secure.Clone()
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 	}
 	q.conn = tls.Client(q.conn, config)
 	q.r.Reset(q.conn)
+
 	kind, body, err := q.next()
 	if err == nil && (kind != nsq.FrameTypeResponse || string(body) != "OK") {
 		err = fmt.Errorf("unexpected response from nsqd: %.100s", body)

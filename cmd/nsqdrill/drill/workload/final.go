@@ -61,6 +61,7 @@ func (w *Workload) Remove(ctx context.Context) error {
 			first = err
 		}
 	}
+
 	topics := w.names.all()
 	if w.opts.Mutators > 0 {
 		topics = append(topics, w.names.timedWrites())
@@ -72,10 +73,12 @@ func (w *Workload) Remove(ctx context.Context) error {
 			note(remove(ctx, []*daemon{n}, messages)) // 404 if the nsqd never had the topic
 		}
 	}
+
 	for _, topic := range topics {
 		note(remove(ctx, w.nodes, topic))
 	}
 	w.closeIdle()
+
 	if left > 0 {
 		return fmt.Errorf("%d of %d topics could not be deleted; first error: %w", left, len(topics), first)
 	}
@@ -134,6 +137,7 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 		})
 	}
 	readers.Wait()
+
 	var errs []error
 	for i, n := range w.nodes {
 		if missed[i] > 0 {

@@ -132,6 +132,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 	if q.do(nsq.Subscribe(w.names.messages(), ownChannel)) != nil || q.send(nsq.Ready(ownInFlight)) != nil {
 		return
 	}
+
 	for {
 		m, err := q.nextMessage()
 		if _, refused := errors.AsType[protocolError](err); refused {
@@ -140,10 +141,12 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 		if err != nil {
 			return
 		}
+
 		op := w.received(client, ownChannel, m)
 		if w.slow.Load() {
 			ctxtime.Sleep(w.run, slowConsumerDelay)
 		}
+
 		op.Kind, op.Error, op.Call, op.Return = history.Finish, "", w.rec.Now(), 0
 		if err = q.send(nsq.Finish(m.ID)); err != nil {
 			op.Outcome, op.Error = history.Unknown, err.Error()
@@ -188,6 +191,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.MsgTimeout, config.MaxAttempts = messageTimeout, 0
 	config.TlsConfig = w.consumerTLS()
 	config.TlsV1 = config.TlsConfig != nil
+
 	c, err := nsq.NewConsumer(w.names.messages(), gonsqChannel, config)
 	if err != nil {
 		panic(err) // the names and configuration are fixed and valid
@@ -201,11 +205,13 @@ func (w *Workload) consumeWithGoNSQ() {
 		w.received(client, gonsqChannel, m)
 		return nil
 	}))
+
 	for _, n := range w.nodes {
 		if err := c.ConnectToNSQLookupd(n.HTTP); err != nil {
 			panic(fmt.Sprintf("the HTTP address of %s: %v", n.Name, err)) // the address has already been used successfully
 		}
 	}
+
 	<-w.run.Done()
 	stopGoNSQ(c, &found)
 }

@@ -54,6 +54,7 @@ func (w *Workload) publishBacklog(ctx context.Context, d *daemon, topic string) 
 		return nil, err
 	}
 	defer q.close()
+
 	healthy := make(map[string]bool)
 	for bodies := [][]byte{[]byte(poisonBody)}; len(healthy) < maxBacklog; bodies = nil {
 		for range diskBacklog {
@@ -67,6 +68,7 @@ func (w *Workload) publishBacklog(ctx context.Context, d *daemon, topic string) 
 		if err := q.do(command); err != nil {
 			return nil, err
 		}
+
 		stats, err := statsOf(ctx, d, topic)
 		if err != nil {
 			return nil, err
@@ -91,6 +93,7 @@ func (w *Workload) consumeBacklog(ctx context.Context, d *daemon, topic string, 
 	if err := q.do(nsq.Subscribe(topic, ownChannel)); err != nil {
 		return probe, fmt.Errorf("subscribe at %s: %w", d.Name, err)
 	}
+
 	starved := time.AfterFunc(starvedAfter, giveUp)
 	defer starved.Stop()
 	total, requeues, last := len(missing), 0, w.rec.Now()
@@ -99,6 +102,7 @@ func (w *Workload) consumeBacklog(ctx context.Context, d *daemon, topic string, 
 		if m, err = q.nextMessage(); err != nil {
 			break
 		}
+
 		reply := nsq.Finish(m.ID)
 		switch body := string(m.Body); {
 		case body == poisonBody:
@@ -115,9 +119,11 @@ func (w *Workload) consumeBacklog(ctx context.Context, d *daemon, topic string, 
 		}
 		err = q.send(reply)
 	}
+
 	if len(missing) > 0 {
 		probe.Begin, probe.End = last, w.rec.Now()
-		probe.Error = fmt.Sprintf("%d of %d healthy messages were not delivered; the poison message was delivered %d times", len(missing), total, requeues)
+		probe.Error = fmt.Sprintf("%d of %d healthy messages were not delivered; the poison message was delivered %d times",
+			len(missing), total, requeues)
 		if consuming.Err() == nil {
 			probe.Error += ": " + err.Error()
 		}

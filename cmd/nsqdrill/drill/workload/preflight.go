@@ -20,8 +20,9 @@ const preflightWithin = 20 * time.Second
 
 // Fixes for the failures of the preflight check.
 const (
-	fixHTTP = "check the address; if the nsqd uses TLS or --auth-file, give its https:// address, --tls-root-ca-file, and --tls-cert and --tls-key with the role operator"
-	fixTCP  = "make that address reachable from this host; if the nsqd uses TLS, give --tls-root-ca-file, --tls-cert and --tls-key"
+	fixHTTP = "check the address; if the nsqd uses TLS or --auth-file, " +
+		"give its https:// address, --tls-root-ca-file, and --tls-cert and --tls-key with the role operator"
+	fixTCP = "make that address reachable from this host; if the nsqd uses TLS, give --tls-root-ca-file, --tls-cert and --tls-key"
 )
 
 // Preflight returns an error, which names the fix, unless the workload can read /stats, publish
@@ -46,6 +47,7 @@ func (noRecorder) Now() time.Duration { return 0 }
 func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, preflightWithin)
 	defer cancel()
+
 	topic := w.names.messages()
 	if _, err := statsOf(ctx, n, topic); err != nil {
 		return fmt.Errorf("read the statistics: %w; %s", err, fixHTTP)
@@ -56,12 +58,14 @@ func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 	if n.TCP == "" {
 		return errors.New("/info reported no TCP port; start the nsqd with --tcp-address=HOST:PORT")
 	}
+
 	// Create nothing that cannot be deleted. The topic does not exist yet.
 	for _, daemons := range [][]*daemon{{n}, w.nodes} {
 		if err := remove(ctx, daemons, topic); err != nil {
 			return fmt.Errorf("%w; give credentials with the role operator", err)
 		}
 	}
+
 	defer func() { err = errors.Join(err, w.removePreflightTopic(context.WithoutCancel(ctx), n)) }()
 	if err := postOK(ctx, n, "/topic/create?topic="+url.QueryEscape(topic), ""); err != nil {
 		return fmt.Errorf("create a topic: %w; %s", err, fixHTTP)
@@ -69,6 +73,7 @@ func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 	if !w.awaitListed(ctx, n, true) {
 		return fmt.Errorf("the members did not list its new topic within %s; check the nsqd's --lookupd-tcp-address", listedWithin)
 	}
+
 	return w.roundTrip(ctx, n)
 }
 
@@ -81,12 +86,14 @@ func (w *Workload) roundTrip(ctx context.Context, n *daemon) error {
 		return fmt.Errorf("connect to %s: %w; %s", n.TCP, err, fixTCP)
 	}
 	defer q.close()
+
 	if err := postOK(ctx, n, "/pub?topic="+url.QueryEscape(topic), string(body)); err != nil {
 		return fmt.Errorf("publish by HTTP: %w; see the nsqd's log", err)
 	}
 	if err := q.do(nsq.Publish(topic, body)); err != nil {
 		return fmt.Errorf("publish at %s: %w; %s", n.TCP, err, fixTCP)
 	}
+
 	err = q.do(nsq.Subscribe(topic, ownChannel))
 	if err == nil {
 		err = q.send(nsq.Ready(publishers))

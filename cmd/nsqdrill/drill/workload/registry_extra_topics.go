@@ -39,6 +39,7 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 	all := make([]*session, (topics+crowdTopicsPerNSQD-1)/crowdTopicsPerNSQD)
 	registering, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	var coming sync.WaitGroup
 	places := make(chan struct{}, crowdComing)
 	for i := range all {
@@ -56,6 +57,7 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 		})
 	}
 	coming.Wait()
+
 	return func() {
 		for _, s := range all {
 			if s != nil {

@@ -45,7 +45,10 @@ type registration struct{ topic, channel string }
 // or nsqraft behaviour, connected to all members or to one.
 func (w *Workload) startNSQDs() {
 	for i := range w.opts.Sessions {
-		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i), rng: w.rng(kindNSQD, i), reconnect: w.reconnect[i]}
+		n := &simulated{
+			w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i),
+			rng: w.rng(kindNSQD, i), reconnect: w.reconnect[i],
+		}
 		for _, topic := range w.topicsOf(i) {
 			n.names = append(n.names, registration{topic: topic})
 		}
@@ -113,10 +116,12 @@ func (n *simulated) asStock() {
 			sessions[i] = s
 		}
 	}
+
 	for i := range n.nodes {
 		connect(i)
 	}
 	n.once(&n.tried)
+
 	pingAll := func() {
 		for i, s := range sessions {
 			if s == nil {
@@ -131,6 +136,7 @@ func (n *simulated) asStock() {
 			}
 		}
 	}
+
 	ticker := time.NewTicker(n.w.tick())
 	defer ticker.Stop()
 	for n.here.Err() == nil {
@@ -145,6 +151,7 @@ func (n *simulated) asStock() {
 			pingAll()
 		}
 	}
+
 	for _, s := range sessions {
 		if s != nil {
 			s.close()
@@ -164,6 +171,7 @@ func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 	for i := range clients {
 		clients[i] = n.w.rec.Client()
 	}
+
 	backoff := minBackoff
 	for n.here.Err() == nil {
 		if s := n.w.connect(n.here, clients[0], at, n.host, ourTimeout); s != nil {
@@ -226,10 +234,12 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 	if !runs {
 		return func() {}, ErrNotRunning
 	}
+
 	storm := int(w.storms.Add(1))
 	here, end := context.WithCancel(run)
 	var guests sync.WaitGroup
 	leave = func() { end(); guests.Wait() }
+
 	window, registered := make(chan struct{}, stormWindow), make(chan struct{}, max(0, n))
 	in := 0
 	for i := 0; in < n; {
@@ -261,7 +271,10 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 // stormNSQD returns nsqd i of a storm, which stays connected until ctx is done.
 func (w *Workload) stormNSQD(ctx context.Context, storm, i, topics int) *simulated {
 	at := i % len(w.nodes)
-	s := &simulated{w: w, here: ctx, host: w.names.producer(fmt.Sprintf("w%d.", storm), i), nodes: w.nodes[at : at+1], rng: w.rng(kindStorm, storm<<20|i)}
+	s := &simulated{
+		w: w, here: ctx, host: w.names.producer(fmt.Sprintf("w%d.", storm), i),
+		nodes: w.nodes[at : at+1], rng: w.rng(kindStorm, storm<<20|i),
+	}
 	for k := range topics {
 		topic := fmt.Sprintf("%sw%d.%d", w.names.tag, storm, (i+k)%max(topics, stormTopics))
 		s.names = append(s.names, registration{topic: w.names.use(topic)})

@@ -33,6 +33,7 @@ type pendingRace struct {
 func (w *Workload) DeletePending(ctx context.Context, partitioned, connected string, heal func() error) (err error) {
 	r := &pendingRace{w: w, client: w.rec.Client()}
 	defer r.close()
+
 	r.partitioned, err = w.member(partitioned)
 	if err != nil {
 		return err
@@ -41,6 +42,7 @@ func (w *Workload) DeletePending(ctx context.Context, partitioned, connected str
 	if err != nil {
 		return err
 	}
+
 	for _, channel := range []string{"", pendingChannel} {
 		for _, disconnect := range []bool{false, true} {
 			err = r.registerThenDelete(ctx, channel, disconnect)
@@ -49,10 +51,12 @@ func (w *Workload) DeletePending(ctx context.Context, partitioned, connected str
 			}
 		}
 	}
+
 	err = r.deleteThenRegister(ctx, heal)
 	if err != nil {
 		return err
 	}
+
 	r.lookUp(ctx)
 	return ctx.Err()
 }

@@ -107,6 +107,7 @@ func readAnswerInOrder(r *httpclient.Response) (*history.Answer, error) {
 	if err := readFreshness(a, r.Header); err != nil {
 		return nil, err
 	}
+
 	if !a.Known {
 		var refusal struct {
 			Message string `json:"message"`
@@ -116,6 +117,7 @@ func readAnswerInOrder(r *httpclient.Response) (*history.Answer, error) {
 		}
 		return a, nil
 	}
+
 	var body cluster.Lookup
 	if err := json.Unmarshal(r.Body, &body); err != nil {
 		return nil, fmt.Errorf("parse the lookup response: %w", err)
@@ -123,6 +125,7 @@ func readAnswerInOrder(r *httpclient.Response) (*history.Answer, error) {
 	if body.Channels == nil || body.Producers == nil {
 		return nil, errors.New("the lookup response lacks the channels or producers field")
 	}
+
 	a.Channels = body.Channels
 	for _, p := range body.Producers {
 		a.Producers = append(a.Producers, net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.TCPPort)))

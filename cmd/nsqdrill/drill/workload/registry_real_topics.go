@@ -21,6 +21,7 @@ func (w *Workload) MakeTopics(ctx context.Context, nsqd string, n int) ([]string
 	if err != nil {
 		return nil, err
 	}
+
 	number, client := w.made.Add(1), w.rec.Client()
 	var topics []string
 	for i := range n {
@@ -30,6 +31,7 @@ func (w *Workload) MakeTopics(ctx context.Context, nsqd string, n int) ([]string
 		}
 		topics = append(topics, topic)
 	}
+
 	within, cancel := context.WithTimeout(ctx, listedWithin)
 	defer cancel()
 	for _, topic := range topics {

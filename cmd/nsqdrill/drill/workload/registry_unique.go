@@ -46,6 +46,7 @@ func (w *Workload) runUniqueProducer(i int, arrived func()) {
 		return
 	}
 	defer s.close()
+
 	topic, channel := w.names.unique(rng), ""
 	if rng.IntN(4) == 0 {
 		channel = "c"
@@ -57,6 +58,7 @@ func (w *Workload) runUniqueProducer(i int, arrived func()) {
 		w.lookup(w.run, client, n, topic, false) // check read-your-writes on the same member
 	}
 	arrived()
+
 	going := time.Now().Add(time.Duration(rng.Int64N(int64(maxLifetime))))
 	switch dice := rng.IntN(100); {
 	case dice < 25:
@@ -75,6 +77,7 @@ func (w *Workload) runUniqueProducer(i int, arrived func()) {
 		w.linger(s)
 		return
 	}
+
 	// A producer that is connected when the load stops stays for the final reads.
 	if w.load.Err() != nil {
 		s.keepAlive(w.run, time.Time{})
