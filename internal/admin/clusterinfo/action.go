@@ -120,7 +120,8 @@ func (c *Client) delete(ctx context.Context, address string, o object) error {
 
 // ignoreMissing returns err, unless it reports that the topic or channel does not exist.
 func ignoreMissing(err error) error {
-	if e, ok := errors.AsType[*StatusError](err); ok && (e.is(http.StatusNotFound, "TOPIC_NOT_FOUND") || e.is(http.StatusNotFound, "CHANNEL_NOT_FOUND")) {
+	e, ok := errors.AsType[*StatusError](err)
+	if ok && (e.is(http.StatusNotFound, "TOPIC_NOT_FOUND") || e.is(http.StatusNotFound, "CHANNEL_NOT_FOUND")) {
 		return nil
 	}
 	return err
@@ -277,7 +278,8 @@ func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, d
 
 // Drain starts draining an nsqd (PUT /config/drain). An upstream nsqd causes a *StatusError.
 func (c *Client) Drain(ctx context.Context, nsqd string) error {
-	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
+	q := &request{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, q))
 }
 
 // MayDrain returns the error with which an nsqd would deny Drain, or nil. It changes nothing: it
@@ -301,7 +303,8 @@ func (c *Client) Advertised(ctx context.Context, nsqd string) (string, error) {
 
 // HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.
 func (c *Client) HandOver(ctx context.Context, nsqd string) error {
-	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
+	q := &request{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, q))
 }
 
 // TransferLeadership makes node the leader of lookupd's cluster. An empty node selects the most

@@ -129,7 +129,9 @@ func journalError(err error) error {
 // WatchJournal calls changed with the distinct audit log entries of all lookupds, initially and
 // whenever there are new ones. It otherwise behaves like WatchTopics. failed is also called while no
 // nsqlookupd supports the audit log.
-func (c *Client) WatchJournal(ctx context.Context, lookupds []string, interval time.Duration, changed func([]JournalEntry), failed func(error)) {
+func (c *Client) WatchJournal(
+	ctx context.Context, lookupds []string, interval time.Duration, changed func([]JournalEntry), failed func(error),
+) {
 	journals := make(map[string]*[]JournalEntry, len(lookupds)) // entries received so far, by address
 	for _, address := range lookupds {
 		journals[address] = new([]JournalEntry)

@@ -38,7 +38,8 @@ func (c *Client) Restore(ctx context.Context, lookupd string, backup []byte, dry
 	}
 	restored := new(cluster.Restored)
 	err := c.do(ctx, lookupd, &request{
-		method: http.MethodPost, path: "/cluster/restore", query: query, body: backup, again: true, limit: listLimit, timeout: backupTimeout,
+		method: http.MethodPost, path: "/cluster/restore", query: query, body: backup,
+		again: true, limit: listLimit, timeout: backupTimeout,
 		read: func(body io.Reader, h http.Header) error { return decodeJSON(body, h, restored) },
 	})
 	if err != nil {

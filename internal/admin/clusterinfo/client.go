@@ -50,7 +50,9 @@ type Client struct {
 	opts        Options
 	turns       chan struct{} // semaphore that limits concurrent reads of large responses; nil: no limit
 
-	unresponsiveAfter time.Duration // abort a request if the daemon responds neither to it nor to /ping for this long; 0: only the request timeout applies
+	// unresponsiveAfter aborts a request if the daemon responds neither to it nor to /ping for this
+	// long. If it is 0, only the request timeout applies.
+	unresponsiveAfter time.Duration
 
 	*discoveryCache // shared with Clients derived from this one
 }
@@ -75,10 +77,16 @@ func NewClient(opts Options) *Client {
 	}
 	t := newConnections(opts)
 	return &Client{
-		opts:           opts,
-		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy), challenged: make(map[string]bool), origins: make(map[string]*origin)},
-		http:           &http.Client{Transport: t},
-		connections:    t,
+		opts: opts,
+		discoveryCache: &discoveryCache{
+			elsewhere:  make(map[string]*url.URL),
+			tokens:     make(map[string]bool),
+			secrecy:    make(map[string]tlsPolicy),
+			challenged: make(map[string]bool),
+			origins:    make(map[string]*origin),
+		},
+		http:        &http.Client{Transport: t},
+		connections: t,
 	}
 }
 
@@ -268,11 +276,13 @@ func (c *Client) do(ctx context.Context, address string, q *request) error {
 		q.timeout = c.opts.RequestTimeout
 	}
 	q.token = c.isLookupd(address, q.path) && c.opts.LookupdToken != ""
+
 	asked, cancel := context.WithCancelCause(context.WithValue(ctx, originKey{}, c.originOf(address)))
 	defer cancel(nil)
 	t := &decodePermit{ctx: asked, turns: c.turns, deadline: time.Now().Add(q.timeout)}
 	t.timer = time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer t.end()
+
 	if c.unresponsiveAfter > 0 {
 		defer time.AfterFunc(c.unresponsiveAfter/4, func() {
 			if !c.alive(asked, address) {
@@ -280,6 +290,7 @@ func (c *Client) do(ctx context.Context, address string, q *request) error {
 			}
 		}).Stop()
 	}
+
 	err := c.exchange(asked, address, q, t)
 	if err != nil && ctx.Err() == nil {
 		switch context.Cause(asked) {
@@ -342,6 +353,7 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 	if err != nil {
 		return err
 	}
+
 	resp, err := c.send(ctx, base, q) //nolint:bodyclose // it is closed below, and sent again only after an error
 	if c.lacksTLS(address, err) {
 		if base, known, err = c.base(address); err != nil {
@@ -362,6 +374,7 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 		}
 		return err
 	}
+
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusForbidden && base.Scheme == "http" && !deniesAddress(resp) {
 		secure, refusal := demandsTLS(base, resp)
@@ -376,10 +389,12 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 		c.requireTLS(address)
 		base = secure
 	}
+
 	if resp, err = c.retryDenied(ctx, address, base, q, resp); err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		e := refused(resp)
 		e.certificateUnused = e.Status == http.StatusUnauthorized && resp.TLS == nil && c.hasCertificate()
@@ -396,6 +411,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 		params[key] = values
 	}
 	to.RawQuery = params.Encode()
+
 	method := q.method
 	if method == "" {
 		method = http.MethodGet
@@ -409,6 +425,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	if value := c.authorization(base, q.token); value != "" {
 		req.Header.Set("Authorization", value)
@@ -421,6 +438,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 	if c.opts.UserAgent != "" {
 		req.Header.Set("User-Agent", c.opts.UserAgent)
 	}
+
 	resp, err := c.http.Do(req)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // omit the URL; callers add the address

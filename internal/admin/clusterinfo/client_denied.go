@@ -15,7 +15,9 @@ import (
 // retryDenied repeats a request that an nsqd has denied with resp, if the Client can remove the
 // cause: it presents its certificate on the HTTPS port, sends NSQDToken, or connects from loopback.
 // It returns the last response and closes the others.
-func (c *Client) retryDenied(ctx context.Context, address string, base *url.URL, q *request, resp *http.Response) (_ *http.Response, err error) {
+func (c *Client) retryDenied(
+	ctx context.Context, address string, base *url.URL, q *request, resp *http.Response,
+) (_ *http.Response, err error) {
 	if secure := httpsURL(base, resp); secure != nil && c.hasTLS() {
 		resp.Body.Close()
 		if resp, err = c.send(ctx, secure, q); err != nil {
@@ -24,15 +26,18 @@ func (c *Client) retryDenied(ctx context.Context, address string, base *url.URL,
 		base = secure
 		c.setAlternativeURL(address, secure)
 	}
+
 	if c.noteChallenge(address, base, resp) {
 		resp.Body.Close()
 		if resp, err = c.send(ctx, base, q); err != nil {
 			return nil, err
 		}
 	}
+
 	if !deniesAddress(resp) || !q.onHost.Load() {
 		return resp, nil
 	}
+
 	// The nsqd runs on this host, and --allow-config-from-cidr allows only loopback by default. The
 	// destination stays the same, because the nsqd may not listen on loopback, and its certificate
 	// may not list it.

@@ -18,7 +18,8 @@ import (
 // Copies returns the replication state of an nsqraft nsqd, both as a primary and as a replica.
 func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, error) {
 	copies := new(cluster.Copies)
-	err := c.do(ctx, nsqd, &request{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
+	read := func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }
+	err := c.do(ctx, nsqd, &request{path: "/copies", read: read})
 	if err != nil {
 		return nil, wrapDaemonError(nsqd, err)
 	}
@@ -55,7 +56,8 @@ func (c *Client) changeCopy(ctx context.Context, nsqd, path, id string) (int, er
 	var changed struct {
 		Messages int `json:"messages"`
 	}
-	err := c.do(ctx, nsqd, &request{method: http.MethodPost, path: path, query: url.Values{"id": {id}}, read: func(body io.Reader, _ http.Header) error {
+	query := url.Values{"id": {id}}
+	err := c.do(ctx, nsqd, &request{method: http.MethodPost, path: path, query: query, read: func(body io.Reader, _ http.Header) error {
 		return json.NewDecoder(body).Decode(&changed)
 	}})
 	return changed.Messages, err
@@ -115,17 +117,20 @@ func (c *Client) DeadLetterAuthWarning(ctx context.Context, v *View, p *policy.P
 	if p == nil || p.DeadLetterTopic == "" || !slices.ContainsFunc(v.Nodes, func(n *Node) bool { return n.Replication() != nil }) {
 		return ""
 	}
+
 	var asked []string
 	for _, n := range v.Nodes {
 		if !n.Stale() && n.Copies != nil && (n.Replication() != nil || len(n.Copies.Kept) > 0) {
 			asked = append(asked, n.Address)
 		}
 	}
+
 	servers := make([][]string, len(asked))
 	onEach("nsqd", asked, func(address string) error {
 		_, err := c.getJSON(ctx, address, "/config/auth_http_addresses", nil, 0, &servers[slices.Index(asked, address)])
 		return err
 	})
+
 	var users []string
 	for i, address := range asked {
 		if len(servers[i]) > 0 {
@@ -135,5 +140,6 @@ func (c *Client) DeadLetterAuthWarning(ctx context.Context, v *View, p *policy.P
 	if users == nil {
 		return ""
 	}
-	return fmt.Sprintf("The auth server of nsqd %s must allow --copies-auth-secret to publish to %s. Otherwise, dead letters are not replicated.", format.List(users), p.DeadLetterTopic)
+	return fmt.Sprintf("The auth server of nsqd %s must allow --copies-auth-secret to publish to %s. "+
+		"Otherwise, dead letters are not replicated.", format.List(users), p.DeadLetterTopic)
 }

@@ -46,6 +46,7 @@ func (c *Client) CopyHolders(ctx context.Context, v *View) (holders []string) {
 			asked = append(asked, n.Address)
 		}
 	}
+
 	var mu sync.Mutex
 	onEach(KindReplica, asked, func(address string) error {
 		copies, err := c.Copies(ctx, address)
@@ -62,6 +63,7 @@ func (c *Client) CopyHolders(ctx context.Context, v *View) (holders []string) {
 		}
 		return nil
 	})
+
 	slices.Sort(holders)
 	return holders
 }
@@ -81,6 +83,7 @@ func (c *Client) discardOn(ctx context.Context, holders []string, d Discard, dry
 	if dry {
 		query.Set("dry_run", "true")
 	}
+
 	answers := make([]cluster.Discarded, len(holders))
 	return onEach(KindReplica, holders, func(address string) error {
 		answer := &answers[slices.Index(holders, address)]
@@ -140,6 +143,7 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 	if (object{d.Topic, d.Channel}).check() != nil {
 		return p
 	}
+
 	results, answers := c.discardOn(ctx, holders, d, true)
 	var unreached, older []string
 	for i, r := range results {
@@ -155,19 +159,23 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 		}
 	}
 	p.Primaries = sortedSet(p.Primaries)
+
 	if older != nil {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s stay unchanged, because its version cannot change them. A failover may restore the messages; repeat the action after it.", format.List(older)))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s stay unchanged, because its version cannot change them. "+
+			"A failover may restore the messages; repeat the action after it.", format.List(older)))
 	}
 	unreached = sortedSet(append(unreached, v.silentHolders()...))
 	if unreached != nil {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s cannot be reached now. A failover may restore the messages; repeat the action when that nsqd is available.", format.List(unreached)))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s cannot be reached now. "+
+			"A failover may restore the messages; repeat the action when that nsqd is available.", format.List(unreached)))
 	}
 	if absent := v.mayRestore(d, p.Primaries); absent != nil {
 		what := "queue"
 		if d.Empty {
 			what = "messages"
 		}
-		p.Warnings = append(p.Warnings, fmt.Sprintf("The absent nsqd %s may restore the %s from its own disk. Repeat the action if it returns.", format.List(absent), what))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("The absent nsqd %s may restore the %s from its own disk. "+
+			"Repeat the action if it returns.", format.List(absent), what))
 	}
 	return p
 }
@@ -205,7 +213,8 @@ func (v *View) silentHolders() (holders []string) {
 // primaries whose copies d changes; such a primary drops the discarded messages when it returns.
 func (v *View) mayRestore(d Discard, reached []string) (absent []string) {
 	for _, n := range v.Nodes {
-		if n.Stale() && !n.GoneSince.IsZero() && (n.Stats == nil || n.failedOver && n.Stats.hasTopic(d.Topic)) && !(d.Empty && v.FailedOver(n)) {
+		if n.Stale() && !n.GoneSince.IsZero() &&
+			(n.Stats == nil || n.failedOver && n.Stats.hasTopic(d.Topic)) && !(d.Empty && v.FailedOver(n)) {
 			absent = append(absent, n.Address)
 		}
 	}

@@ -15,6 +15,7 @@ func (v *View) DeadLetterTopics() map[string]bool {
 			topics[p.DeadLetterTopic] = true
 		}
 	}
+
 	add := func(s *policy.Status) {
 		if s != nil && s.Applied != nil {
 			topics[s.Applied.DeadLetterTopic] = true
@@ -51,6 +52,7 @@ func (v *View) DeadLetterSource(t *Topic, channel string) *DeadLetterSource {
 	if v.Policies() != nil {
 		stored = v.Policies().Set
 	}
+
 	s := &DeadLetterSource{Topic: t.Name}
 	add := func(queue string, status *policy.Status) {
 		policies := []*policy.Policy{stored.Resolve(t.Name, queue)}
@@ -63,6 +65,7 @@ func (v *View) DeadLetterSource(t *Topic, channel string) *DeadLetterSource {
 			}
 		}
 	}
+
 	named := t.Channel(channel)
 	if named != nil {
 		add(channel, named.Policy)
@@ -71,6 +74,7 @@ func (v *View) DeadLetterSource(t *Topic, channel string) *DeadLetterSource {
 		add(c.Name, c.Policy)
 	}
 	add("", t.Policy)
+
 	if s.Destinations == nil || v.DeadLetterTopics()[t.Name] {
 		return nil
 	}

@@ -67,7 +67,8 @@ func parseMoment(name, text string, now time.Time) (time.Time, error) {
 	}
 	ago, err := units.ParseDuration(text)
 	if err != nil || ago <= 0 {
-		return time.Time{}, fmt.Errorf("%s must be a duration such as 2h or 7d, or a time such as 2006-01-02, 2006-01-02 15:04 UTC or 2006-01-02T15:04:05+01:00, not %q", name, text)
+		return time.Time{}, fmt.Errorf("%s must be a duration such as 2h or 7d, "+
+			"or a time such as 2006-01-02, 2006-01-02 15:04 UTC or 2006-01-02T15:04:05+01:00, not %q", name, text)
 	}
 	return now.Add(-ago), nil
 }
@@ -153,7 +154,8 @@ func (g DeadLetterGroups) DeletionWarning(topic string) string {
 	case 1:
 		return "nsqd has no record of moving 1 message to " + topic + " as a dead letter. It may be a live message."
 	}
-	return "nsqd has no record of moving " + format.Count(unknown.Total(), "message") + " to " + topic + " as dead letters. They may be live messages."
+	return "nsqd has no record of moving " + format.Count(unknown.Total(), "message") + " to " + topic + " as dead letters. " +
+		"They may be live messages."
 }
 
 // HasOrigin reports whether the source of the group's messages is known.
@@ -240,7 +242,8 @@ func (c *Client) CountDeadLetters(ctx context.Context, nsqd string, d DeadLetter
 	for _, queue := range d.Queues {
 		for cursor, more := "", true; more; {
 			var page wire.DeadLetterCounts
-			if err := c.deadLetterRequest(ctx, nsqd, d, queue, &request{path: "/dead-letters/counts", query: url.Values{"cursor": {cursor}}}, &page); err != nil {
+			q := &request{path: "/dead-letters/counts", query: url.Values{"cursor": {cursor}}}
+			if err := c.deadLetterRequest(ctx, nsqd, d, queue, q, &page); err != nil {
 				return nil, err
 			}
 			more = page.Next != ""
@@ -263,6 +266,7 @@ func (c *Client) ListDeadLetters(ctx context.Context, nsqd string, d DeadLetters
 			if err := c.deadLetterRequest(ctx, nsqd, d, queue, &request{path: "/dead-letters", query: query}, &page); err != nil {
 				return messages, err
 			}
+
 			for _, m := range page.Messages[:min(len(page.Messages), limit-len(messages))] {
 				if len(m.Body) > maxBody {
 					m.Body, m.Truncated = slices.Clone(m.Body[:maxBody]), true
@@ -272,6 +276,7 @@ func (c *Client) ListDeadLetters(ctx context.Context, nsqd string, d DeadLetters
 			if page.Damaged {
 				err = errQueueDamaged
 			}
+
 			more = page.Next != ""
 			if more && page.Next == cursor && len(page.Messages) == 0 {
 				return messages, invalid(errCursorStuck)
@@ -295,24 +300,32 @@ type DeadLetterChange struct {
 // batch. If fewer are changed because some cannot be, the error gives the reasons. If ctx is cancelled,
 // it finishes the current batch, so that changed has reported every message unless the error wraps
 // ErrUnknownOutcome.
-func (c *Client) ChangeDeadLetters(ctx context.Context, nsqd string, change DeadLetterChange, limit int64, changed func(DeadLetterGroups)) error {
+func (c *Client) ChangeDeadLetters(
+	ctx context.Context, nsqd string, change DeadLetterChange, limit int64, changed func(DeadLetterGroups),
+) error {
 	var left wire.DeadLettersChanged
 	for _, queue := range change.Queues {
 		for cursor, more := "", true; more && limit > 0; {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
+
 			var batch wire.DeadLettersChanged
-			if err := c.deadLetterRequest(context.WithoutCancel(ctx), nsqd, change.DeadLetters, queue, change.request(cursor, limit), &batch); err != nil {
+			q := change.request(cursor, limit)
+			if err := c.deadLetterRequest(context.WithoutCancel(ctx), nsqd, change.DeadLetters, queue, q, &batch); err != nil {
 				return err
 			}
 			if batch.Done < 0 || batch.Done > limit {
 				return invalid(fmt.Errorf("it reports %d changed messages for a limit of %d", batch.Done, limit))
 			}
+
 			changed(batch.Groups)
 			limit -= batch.Done
-			left.Busy, left.UnknownOrigin, left.MissingSource = left.Busy+batch.Busy, left.UnknownOrigin+batch.UnknownOrigin, left.MissingSource+batch.MissingSource
+			left.Busy += batch.Busy
+			left.UnknownOrigin += batch.UnknownOrigin
+			left.MissingSource += batch.MissingSource
 			left.Blocked = cmp.Or(left.Blocked, batch.Blocked)
+
 			more = batch.Next != ""
 			if more && batch.Next == cursor && batch.Done == 0 {
 				return invalid(errCursorStuck)
@@ -320,6 +333,7 @@ func (c *Client) ChangeDeadLetters(ctx context.Context, nsqd string, change Dead
 			cursor = batch.Next
 		}
 	}
+
 	if limit == 0 {
 		return nil
 	}

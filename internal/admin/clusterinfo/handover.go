@@ -17,23 +17,29 @@ func (v *View) HandOverWarnings(n *Node) (warnings []string) {
 		return nil
 	}
 	if own.Keeper == "" {
-		return []string{"It has no replica. Unless it finds one before its --drain-timeout, the hand-over fails and the messages stay on its disk."}
+		return []string{"It has no replica. " +
+			"Unless it finds one before its --drain-timeout, the hand-over fails and the messages stay on its disk."}
 	}
+
 	replica := v.Responding(own.KeeperID, own.Keeper)
 	if replica == nil || replica.Stats == nil {
 		return []string{fmt.Sprintf("Its replica, nsqd %s, does not respond, so the effect of size limits there is unknown.", own.Keeper)}
 	}
+
 	if excess, queues := excessAfterMerge(n.Stats, replica.Stats); excess > 0 {
-		warnings = append(warnings, fmt.Sprintf("On nsqd %s, the hand-over takes %s over the drop-oldest limit by about %s. It discards none, but the backlog is discarded once newer messages alone exceed the limit.",
+		warnings = append(warnings, fmt.Sprintf("On nsqd %s, the hand-over takes %s over the drop-oldest limit by about %s. "+
+			"It discards none, but the backlog is discarded once newer messages alone exceed the limit.",
 			replica.Address, format.List(queues), format.Count(excess, "message")))
 	}
+
 	third := func(o *Node) bool {
 		return o != n && o != replica && o.State == Up && o.Copies != nil && o.DiskFailure() == ""
 	}
 	if replica.Replication() == nil {
 		warnings = append(warnings, fmt.Sprintf("The messages will have one copy, because nsqd %s runs with --copies=1.", replica.Address))
 	} else if !slices.ContainsFunc(v.Nodes, third) {
-		warnings = append(warnings, fmt.Sprintf("The messages will have one copy, because no other nsqd can be the replica of nsqd %s.", replica.Address))
+		warnings = append(warnings, fmt.Sprintf("The messages will have one copy, because no other nsqd can be the replica of nsqd %s.",
+			replica.Address))
 	}
 	return warnings
 }
@@ -69,11 +75,13 @@ func queueSizes(s *NodeStats) map[policy.Selector]queueSize {
 		}
 		return status.Applied
 	}
+
 	sizes := make(map[policy.Selector]queueSize)
 	for _, t := range s.Topics {
 		if wire.Ephemeral(t.Name) {
 			continue
 		}
+
 		var own, passed queueSize
 		own.messages = t.Depth
 		if t.Progress != nil {
@@ -84,9 +92,11 @@ func queueSizes(s *NodeStats) map[policy.Selector]queueSize {
 		}
 		own.limit = applied(t.Policy)
 		sizes[policy.Selector{Topic: t.Name}] = own
+
 		for _, c := range t.Channels {
 			if !wire.Ephemeral(c.Name) {
-				sizes[policy.Selector{Topic: t.Name, Channel: c.Name}] = queueSize{c.Unfinished(), c.State().Bytes, applied(c.Policy)}.plus(passed)
+				size := queueSize{c.Unfinished(), c.State().Bytes, applied(c.Policy)}
+				sizes[policy.Selector{Topic: t.Name, Channel: c.Name}] = size.plus(passed)
 			}
 		}
 	}

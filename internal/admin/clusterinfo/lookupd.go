@@ -224,6 +224,7 @@ func mergeProducers(answers []daemonResponse[[]*Producer]) []*Producer {
 			if p.HTTPPort == 0 {
 				key = "tcp " + p.TCPAddress()
 			}
+
 			first := known[key]
 			if first == nil {
 				first = new(Producer)
@@ -236,6 +237,7 @@ func mergeProducers(answers []daemonResponse[[]*Producer]) []*Producer {
 			first.Topics = mergeTopics(first.Topics, p.Topics)
 		}
 	}
+
 	for _, p := range merged {
 		slices.Sort(p.RemoteAddresses)
 		p.RemoteAddresses = slices.Compact(p.RemoteAddresses)

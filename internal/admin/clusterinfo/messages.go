@@ -76,7 +76,8 @@ func lacksQueue(err error) bool {
 // Messages returns up to limit unfinished messages of a channel on one nsqd, or of a topic without
 // channels, in delivery order. It does not consume them.
 func (c *Client) Messages(ctx context.Context, nsqd, topic, channel string, limit int) ([]Message, error) {
-	answer, err := c.listMessages(ctx, nsqd, object{topic, channel}, &request{query: url.Values{"limit": {strconv.Itoa(limit)}}, limit: messagesLimit})
+	q := &request{query: url.Values{"limit": {strconv.Itoa(limit)}}, limit: messagesLimit}
+	answer, err := c.listMessages(ctx, nsqd, object{topic, channel}, q)
 	return answer.Messages.Messages, err
 }
 
@@ -106,6 +107,7 @@ func (c *Client) MessagePage(ctx context.Context, nsqd string, q MessageQuery) (
 		r.query.Set("body", "full")
 		r.limit = wholeBodyLimit
 	}
+
 	answer, err := c.listMessages(ctx, nsqd, object{q.Topic, q.Channel}, r)
 	if lacksQueue(err) {
 		return MessagePage{}, nil
@@ -113,10 +115,12 @@ func (c *Client) MessagePage(ctx context.Context, nsqd string, q MessageQuery) (
 	if err != nil {
 		return MessagePage{}, err
 	}
+
 	page := MessagePage{Messages: answer.Messages.Messages, Next: answer.Next}
 	if answer.Damaged {
 		page.Incomplete = wrapDaemonError(nsqd, errQueueDamaged)
 	}
+
 	if answer.More == nil {
 		if n := len(page.Messages); n >= min(q.Limit, wire.MaxMessages) || int64(n) < answer.Depth {
 			page.Incomplete = wrapDaemonError(nsqd, errNoPaging)
@@ -147,12 +151,14 @@ func (c *Client) FindMessages(ctx context.Context, nsqd, topic, channel string, 
 		if err != nil {
 			return nil, err
 		}
+
 		for _, m := range answer.Messages.Messages {
 			if len(ids) > 1 {
 				m.Body, m.Truncated = nil, true
 			}
 			found = append(found, m)
 		}
+
 		if answer.More == nil {
 			asked = asked[:1]
 		}
@@ -191,6 +197,7 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 	if err := o.check(); err != nil {
 		return 0, err
 	}
+
 	ids = distinct(ids)
 	total := UnchangedError{Requested: len(ids)}
 	for part := range slices.Chunk(ids, wire.MaxMessages) {
@@ -199,6 +206,7 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 		if to != "" {
 			query.Set("to", to)
 		}
+
 		var answer wire.Changed
 		err := c.do(ctx, nsqd, &request{
 			method: http.MethodPost, path: "/messages/" + verb, query: query, timeout: max(c.opts.RequestTimeout, searchTimeout),
@@ -207,6 +215,7 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 		if err != nil {
 			return total.Done, wrapDaemonError(nsqd, messagesError(err))
 		}
+
 		total.Done += answer.Done
 		total.InFlight += answer.InFlight
 		total.OverMemoryLimit += answer.OverMemoryLimit
@@ -215,6 +224,7 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 			break
 		}
 	}
+
 	if total.Done < total.Requested || total.Changed.Error != "" {
 		return total.Done, wrapDaemonError(nsqd, &total)
 	}
@@ -225,12 +235,15 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 // an operator may not expect. Each is one or two sentences.
 func (v *View) MoveWarnings(to string) (warnings []string) {
 	if wire.Ephemeral(to) {
-		warnings = append(warnings, "Topic "+to+" is ephemeral: it drops messages that do not fit in memory, and loses all of them in a restart.")
+		warnings = append(warnings,
+			"Topic "+to+" is ephemeral: it drops messages that do not fit in memory, and loses all of them in a restart.")
 	}
+
 	t := v.Topic(to)
 	if t == nil {
 		return append(warnings, "Topic "+to+" does not exist and will be created.", noChannelWarning)
 	}
+
 	var channels []string
 	for _, c := range t.Receivers() {
 		channels = append(channels, c.Name)
@@ -238,20 +251,24 @@ func (v *View) MoveWarnings(to string) (warnings []string) {
 	if len(channels) == 0 {
 		return append(warnings, noChannelWarning)
 	}
+
 	if len(channels) > 1 {
 		names := format.List(channels[:min(len(channels), 10)])
 		if len(channels) > 10 {
 			names = "among them " + names
 		}
-		warnings = append(warnings, fmt.Sprintf("Each of the %d channels of %s receives a copy (%s), even if it has processed the message before.", len(channels), to, names))
+		warnings = append(warnings, fmt.Sprintf("Each of the %d channels of %s receives a copy (%s), "+
+			"even if it has processed the message before.", len(channels), to, names))
 	}
 	if !slices.ContainsFunc(channels, func(name string) bool { return !wire.Ephemeral(name) }) {
-		warnings = append(warnings, "Topic "+to+" has only ephemeral channels, which drop their messages when the last consumer disconnects.")
+		warnings = append(warnings,
+			"Topic "+to+" has only ephemeral channels, which drop their messages when the last consumer disconnects.")
 	}
 	return warnings
 }
 
-const noChannelWarning = "The destination has no channel. Its messages stay in the topic until you create one or move them back with nsqctl redrive."
+const noChannelWarning = "The destination has no channel. " +
+	"Its messages stay in the topic until you create one or move them back with nsqctl redrive."
 
 func (o object) query() url.Values {
 	query := url.Values{"topic": {o.topic}}

@@ -195,14 +195,17 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 	if f.Channel != "" {
 		query.Set("channel", f.Channel)
 	}
+
 	node := new(NodeStats)
-	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, h http.Header) error {
+	read := func(body io.Reader, h http.Header) error {
 		node.clock, _ = http.ParseTime(h.Get("Date"))
 		return decodeStats(json.NewDecoder(body), node, false)
-	}})
+	}
+	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: read})
 	if err != nil {
 		return nil, err
 	}
+
 	if !f.Clients { // versions before 1.0 always include clients
 		for _, t := range node.Topics {
 			for _, ch := range t.Channels {
@@ -221,6 +224,7 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 	if err := delim(dec, '{'); err != nil {
 		return err
 	}
+
 	for dec.More() {
 		key, err := dec.Token()
 		if err != nil {
@@ -232,6 +236,7 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			}
 			continue
 		}
+
 		switch key {
 		case "version":
 			err = dec.Decode(&s.Version)
@@ -271,6 +276,7 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			return invalid(err)
 		}
 	}
+
 	s.Topics = byName(s.Topics, func(t *TopicStats) string { return t.Name })
 	return delim(dec, '}')
 }

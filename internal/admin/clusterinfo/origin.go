@@ -29,7 +29,8 @@ type LoopbackError struct {
 }
 
 func (e *LoopbackError) Error() string {
-	return fmt.Sprintf("it advertises a loopback address (%v), and was not found at %s, from which it registered", e.Err, strings.Join(e.Origins, " or "))
+	return fmt.Sprintf("it advertises a loopback address (%v), and was not found at %s, from which it registered",
+		e.Err, strings.Join(e.Origins, " or "))
 }
 
 // Unwrap returns the error at the advertised address.

@@ -56,21 +56,27 @@ func (v *View) PlanDeadLetters(q DeadLetterQuery) (*DeadLetterPlan, error) {
 	if source := v.DeadLetterSource(t, q.Channel); source != nil && !q.AllowLive {
 		return nil, source
 	}
+
 	p := &DeadLetterPlan{DeadLetters: DeadLetters{Topic: q.Topic, Filter: q.Filter}, view: v}
 	switch durable := t.DurableChannels(); {
 	case q.Channel != "":
 		p.Queues = []string{q.Channel}
 		if t.Depth > 0 {
-			p.Omitted = fmt.Sprintf("Topic %s also has %s not yet passed to its channels. Only those in %s are selected.", t.Name, format.Count(t.Depth, "message"), q.Channel)
+			p.Omitted = fmt.Sprintf("Topic %s also has %s not yet passed to its channels. Only those in %s are selected.",
+				t.Name, format.Count(t.Depth, "message"), q.Channel)
 		}
 	case len(durable) > 1:
-		return nil, fmt.Errorf("topic %s has %s (%s), and each has its own copy of the messages", t.Name, format.Count(len(durable), "channel"), format.List(durable))
+		return nil, fmt.Errorf("topic %s has %s (%s), and each has its own copy of the messages",
+			t.Name, format.Count(len(durable), "channel"), format.List(durable))
 	default:
 		p.Queues = append([]string{""}, durable...)
 	}
+
 	if c := t.Channel(p.Queues[len(p.Queues)-1]); c != nil && c.Clients > 0 {
-		p.ConsumerWarning = fmt.Sprintf("Channel %s/%s has %s, which will not receive these messages.", t.Name, c.Name, format.Count(c.Clients, "consumer"))
+		p.ConsumerWarning = fmt.Sprintf("Channel %s/%s has %s, which will not receive these messages.",
+			t.Name, c.Name, format.Count(c.Clients, "consumer"))
 	}
+
 	held := make(map[*Node]*TopicStats)
 	for _, on := range t.Nodes {
 		held[on.Node] = on.Stats
@@ -151,7 +157,8 @@ func (p *DeadLetterPlan) AddOverflows(o Overflows, h *DeadLetterHolder, moved De
 // Warnings returns one sentence for each channel, sorted by name.
 func (o Overflows) Warnings() (warnings []string) {
 	for _, name := range slices.Sorted(maps.Keys(o)) {
-		warnings = append(warnings, fmt.Sprintf("The drop-oldest limit of %s may discard about %s.", name, format.Count(o[name], "message")))
+		warnings = append(warnings,
+			fmt.Sprintf("The drop-oldest limit of %s may discard about %s.", name, format.Count(o[name], "message")))
 	}
 	return warnings
 }

@@ -57,6 +57,7 @@ func (c *Client) ApplyPolicyChange(ctx context.Context, lookupds []string, chang
 			return nil, err
 		}
 	}
+
 	query.Set("if_revision", strconv.FormatUint(change.Revision, 10))
 	if change.User != "" {
 		query.Set("user", change.User)
@@ -64,6 +65,7 @@ func (c *Client) ApplyPolicyChange(ctx context.Context, lookupds []string, chang
 	if dry {
 		query.Set("dry_run", "true")
 	}
+
 	for begun := time.Now(); ; {
 		doc, err := c.firstPolicyResponse(lookupds, func(address string) (*policy.Document, error) {
 			doc, err := c.policyRequest(ctx, address, &request{method: http.MethodPost, path: path, query: query, body: body})
@@ -91,7 +93,8 @@ func (c *Client) firstPolicyResponse(lookupds []string, ask func(address string)
 		case err == nil:
 			return doc, nil
 		case errors.Is(err, ErrNoPolicies):
-		case errors.Is(err, ErrUnknownOutcome), errors.Is(err, ErrPolicyConflict), answered && status.Status < http.StatusInternalServerError:
+		case errors.Is(err, ErrUnknownOutcome), errors.Is(err, ErrPolicyConflict),
+			answered && status.Status < http.StatusInternalServerError:
 			return nil, wrapDaemonError(address, err)
 		default:
 			failed = append(failed, &DaemonError{address, err})

@@ -26,7 +26,8 @@ func PlanPolicySet(doc *policy.Document, p policy.Policy) (*PolicyChange, error)
 		return nil, err
 	}
 	if p.MaxBytes > 0 && p.MaxBytes <= messageOverhead {
-		return nil, fmt.Errorf("%w: no message fits max-bytes %d, because each counts as its body plus %d bytes; add a unit, as in %[2]dMiB", policy.ErrInvalid, p.MaxBytes, messageOverhead)
+		return nil, fmt.Errorf("%w: no message fits max-bytes %d, because each counts as its body plus %d bytes; "+
+			"add a unit, as in %[2]dMiB", policy.ErrInvalid, p.MaxBytes, messageOverhead)
 	}
 	return planPolicyChange(doc, p.Selector, func(s *policy.Set) (*policy.Set, error) { return s.With(p) })
 }
@@ -43,7 +44,10 @@ func planPolicyChange(doc *policy.Document, selector policy.Selector, edit func(
 	if err != nil {
 		return nil, err
 	}
-	return &PolicyChange{Selector: selector, Old: before.Get(selector), New: after.Get(selector), Revision: doc.Revision, before: before, after: after}, nil
+	return &PolicyChange{
+		Selector: selector, Old: before.Get(selector), New: after.Get(selector), Revision: doc.Revision,
+		before: before, after: after,
+	}, nil
 }
 
 // Unchanged reports whether the change sets a policy that already has these settings.
@@ -106,6 +110,7 @@ func AttemptsWarning(p *policy.Policy) string {
 	if p == nil || p.MaxAttempts <= clientMaxAttempts {
 		return ""
 	}
-	return fmt.Sprintf("By default, go-nsq discards a message after %d attempts, before it becomes a dead letter, and so does pynsq. Set MaxAttempts in go-nsq, or max_tries in pynsq, to 0 or to at least %d.",
+	return fmt.Sprintf("By default, go-nsq discards a message after %d attempts, before it becomes a dead letter, and so does pynsq. "+
+		"Set MaxAttempts in go-nsq, or max_tries in pynsq, to 0 or to at least %d.",
 		clientMaxAttempts, p.MaxAttempts)
 }

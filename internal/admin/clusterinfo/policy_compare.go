@@ -67,6 +67,7 @@ func (c *PolicyChange) mayDiscard() bool {
 	if !c.Old.Enforces() && !c.New.Enforces() {
 		return false
 	}
+
 	broader, _ := c.Overlaps()
 	candidates := func(p *policy.Policy) []policy.Policy {
 		if p.Enforces() {
@@ -78,6 +79,7 @@ func (c *PolicyChange) mayDiscard() bool {
 	feedsLossyQueue := func(source policy.Policy) bool {
 		return source.DeadLetterTopic != "" && c.MatchesTopic(source.DeadLetterTopic) && search.topicLoses(source.DeadLetterTopic)
 	}
+
 	opens := false
 	for _, old := range candidates(c.Old) {
 		for _, now := range candidates(c.New) {

@@ -48,17 +48,22 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 	case err != nil:
 		return Enforcement{nsqd, Unreachable, err.Error()}
 	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.HasHealthLimits() }):
-		return Enforcement{nsqd, Unsupported, "its version lacks delay-limit and loss-limit, so it enforces no policy in the queues of the policies that have them; upgrade it"}
+		return Enforcement{nsqd, Unsupported, "its version lacks delay-limit and loss-limit, " +
+			"so it enforces no policy in the queues of the policies that have them; upgrade it"}
 	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.MaxIdle > 0 }):
-		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
+		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, " +
+			"so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
 	case exemptsInstead(registry, enforced):
-		return Enforcement{nsqd, Unsupported, "its version lacks a setting or value of some policies, so it enforces no policy in their queues; upgrade it"}
+		return Enforcement{nsqd, Unsupported, "its version lacks a setting or value of some policies, " +
+			"so it enforces no policy in their queues; upgrade it"}
 	case len(registry.Policies) == 0 && len(enforced.Policies) == 0:
 	case enforced.Revision == registry.Revision && enforced.Changed == registry.Changed: // a recovery changes only the cluster ID
 	case enforced.Cluster != "" && enforced.Cluster != registry.Cluster:
-		return Enforcement{nsqd, OtherCluster, fmt.Sprintf("it has the policies of cluster %s; check its --lookupd-tcp-address, or restore a backup if the registry was rebuilt", enforced.Cluster)}
+		return Enforcement{nsqd, OtherCluster, fmt.Sprintf("it has the policies of cluster %s; "+
+			"check its --lookupd-tcp-address, or restore a backup if the registry was rebuilt", enforced.Cluster)}
 	case enforced.Revision <= registry.Revision:
-		return Enforcement{nsqd, Outdated, fmt.Sprintf("it has revision %d of the policies instead of %d; check its connection to nsqlookupd", enforced.Revision, registry.Revision)}
+		return Enforcement{nsqd, Outdated, fmt.Sprintf("it has revision %d of the policies instead of %d; "+
+			"check its connection to nsqlookupd", enforced.Revision, registry.Revision)}
 	}
 	return Enforcement{NSQD: nsqd, State: Enforcing}
 }
@@ -104,7 +109,9 @@ func (c *Client) PolicyEnforcement(ctx context.Context, registry *policy.Documen
 			for {
 				enforced, err := c.NSQDPolicies(ctx, n.Address)
 				results[i] = EnforcementOf(registry, n.Address, enforced, err).explainedBy(n.Stats, registry.Cluster)
-				if state := results[i].State; err != nil || state == Enforcing || state == Untrusted || !time.Now().Before(deadline) || !ctxtime.Sleep(ctx, enforcementRetry) {
+				state := results[i].State
+				settled := err != nil || state == Enforcing || state == Untrusted
+				if settled || !time.Now().Before(deadline) || !ctxtime.Sleep(ctx, enforcementRetry) {
 					return
 				}
 			}

@@ -59,6 +59,7 @@ func (f *policyFlow) follow() {
 	for _, t := range topics {
 		byName[t.Name] = t
 	}
+
 	// Dead-letter topics form no cycle, so each topic can be handled after all that send to it.
 	var targetsFirst []*TopicStats
 	seen := map[string]bool{"": true}
@@ -81,6 +82,7 @@ func (f *policyFlow) follow() {
 	for _, t := range topics {
 		visit(t.Name)
 	}
+
 	for _, t := range slices.Backward(targetsFirst) {
 		f.followTopic(t)
 	}
@@ -154,7 +156,8 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 	before := effect
 	ready := f.readyMessages(t, q)
 	groups := []messageGroup{ready, {count: max(q.DeferredCount, 0), size: ready.size, age: unknownAge}}
-	if held := mergeGroups(groups); f.node.Measures() && change.old != now && now.Overflow == policy.Reject && held.count > 0 && held.count >= capacity(now, held) {
+	held := mergeGroups(groups)
+	if f.node.Measures() && change.old != now && now.Overflow == policy.Reject && held.count > 0 && held.count >= capacity(now, held) {
 		effect.FullOn++
 	}
 
@@ -203,7 +206,8 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 // send moves messages to a dead-letter topic, where their age starts again.
 func (f *policyFlow) send(topic string, groups []messageGroup, diverted bool) {
 	if all := mergeGroups(groups); all.count > 0 {
-		f.deadLetters[topic] = append(f.deadLetters[topic], messageGroup{count: min(all.count, maxGroup), size: all.size, diverted: diverted})
+		group := messageGroup{count: min(all.count, maxGroup), size: all.size, diverted: diverted}
+		f.deadLetters[topic] = append(f.deadLetters[topic], group)
 	}
 }
 

@@ -48,8 +48,9 @@ func idleSentences(effects []IdleEffect) (sentences []string) {
 		messages[e.MaxIdle] += e.Messages
 	}
 	for _, d := range slices.Sorted(maps.Keys(names)) {
-		sentences = append(sentences, fmt.Sprintf("Unless a consumer subscribes within %s, max-idle deletes %s with all messages (%s now): %s.",
-			d, format.Count(len(names[d]), "channel"), format.Count(messages[d], "message"), format.List(names[d])))
+		sentences = append(sentences,
+			fmt.Sprintf("Unless a consumer subscribes within %s, max-idle deletes %s with all messages (%s now): %s.",
+				d, format.Count(len(names[d]), "channel"), format.Count(messages[d], "message"), format.List(names[d])))
 	}
 	return sentences
 }

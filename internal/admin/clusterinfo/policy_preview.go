@@ -41,7 +41,8 @@ type QueueEffect struct {
 
 // Discards reports whether the change may discard existing messages, and so needs a confirmation.
 func (p *PolicyPreview) Discards() bool {
-	return len(p.Unknown)+len(p.Idle) > 0 || slices.ContainsFunc(p.Effects, func(e QueueEffect) bool { return e.Dropped+e.Expired+e.ExpiredLater > 0 })
+	return len(p.Unknown)+len(p.Idle) > 0 ||
+		slices.ContainsFunc(p.Effects, func(e QueueEffect) bool { return e.Dropped+e.Expired+e.ExpiredLater > 0 })
 }
 
 // Sentences describes the preview with one sentence for each kind of effect, and one each for the
@@ -57,6 +58,7 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 		}
 		return format.Count(total, "message"), format.List(names)
 	}
+
 	if messages, queues := sum(func(e QueueEffect) int64 { return e.Dropped }); queues != "" {
 		sentences = append(sentences, fmt.Sprintf("The size limit discards about %s from %s.", messages, queues))
 	}
@@ -70,17 +72,21 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 		sentences = append(sentences, fmt.Sprintf("Expiry later discards up to %s that the change moves to %s.", messages, queues))
 	}
 	if _, queues := sum(func(e QueueEffect) int64 { return int64(e.FullOn) }); queues != "" {
-		sentences = append(sentences, fmt.Sprintf("The size limit is already reached in %s, so publishes are rejected until the backlog shrinks.", queues))
+		sentences = append(sentences,
+			fmt.Sprintf("The size limit is already reached in %s, so publishes are rejected until the backlog shrinks.", queues))
 	}
 	sentences = append(sentences, idleSentences(p.Idle)...)
+
 	if len(p.AfterUpgrade) > 0 {
-		sentences = append(sentences, fmt.Sprintf("This includes the messages on %s, where the policy applies after an upgrade.", format.List(p.AfterUpgrade)))
+		sentences = append(sentences,
+			fmt.Sprintf("This includes the messages on %s, where the policy applies after an upgrade.", format.List(p.AfterUpgrade)))
 	}
 	if warning := (Distrust{p.Untrusted, p.distrust}).Warning("this change"); warning != "" {
 		sentences = append(sentences, warning+".")
 	}
 	if len(p.Unknown) > 0 {
-		sentences = append(sentences, fmt.Sprintf("An unknown number of messages may be discarded on %s, which did not respond.", format.List(p.Unknown)))
+		sentences = append(sentences,
+			fmt.Sprintf("An unknown number of messages may be discarded on %s, which did not respond.", format.List(p.Unknown)))
 	}
 	return sentences
 }
@@ -96,6 +102,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 			changed[policy.Selector{Topic: topic, Channel: channel}] = true
 		}
 	}
+
 	mayDiscard := c.mayDiscard()
 	for _, n := range v.Nodes {
 		switch {
@@ -113,6 +120,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 					count(t.Name, ch.Name)
 				}
 			}
+
 			flow := policyFlow{change: c, view: v, node: n, deadLetters: make(map[string][]messageGroup), effects: effects}
 			flow.follow()
 			if flow.affected && !n.Measures() {
@@ -120,6 +128,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 			}
 		}
 	}
+
 	distrust := v.Distrust(v.Nodes)
 	preview.Queues, preview.Untrusted, preview.distrust = len(changed), distrust.NSQDs, distrust.Reason
 	for _, queue := range slices.SortedFunc(maps.Keys(effects), policy.Selector.Compare) {

@@ -37,16 +37,20 @@ func (c *PolicyChange) LostSettings() (sentences []string) {
 	if c.New == nil {
 		return nil
 	}
+
 	channels := []string{c.Channel}
 	for _, other := range c.before.All() {
 		if c.Channel == "" && other.MatchesTopic(c.Topic) {
 			channels = append(channels, other.Channel)
 		}
 	}
-	why := "because only the most specific policy applies. To keep a setting, add it to this policy; nsqctl policy update starts from the policy that applies now"
+
+	why := "because only the most specific policy applies. " +
+		"To keep a setting, add it to this policy; nsqctl policy update starts from the policy that applies now"
 	if c.New.Exempt {
 		why = "because it becomes exempt"
 	}
+
 	removed := c.RemovedSettings()
 	var general []string // lost by the channels that no policy names
 	for _, channel := range sortedSet(channels) {
@@ -58,7 +62,8 @@ func (c *PolicyChange) LostSettings() (sentences []string) {
 		if channel == "" {
 			general = lost
 		}
-		sentences = append(sentences, fmt.Sprintf("%s loses %s, %s.", policy.Selector{Topic: c.Topic, Channel: channel}, strings.Join(lost, " "), why))
+		queue := policy.Selector{Topic: c.Topic, Channel: channel}
+		sentences = append(sentences, fmt.Sprintf("%s loses %s, %s.", queue, strings.Join(lost, " "), why))
 	}
 	return sentences
 }
@@ -87,6 +92,7 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 			topics[p.DeadLetterTopic] = true
 		}
 	}
+
 	names, visited := slices.Sorted(maps.Keys(channels)), make(map[string]bool)
 	var visit func(topic string, onlyChanged bool)
 	visit = func(topic string, onlyChanged bool) {
@@ -111,6 +117,7 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 			visit(q.now.DeadLetterTopic, false)
 		}
 	}
+
 	visit(orNone(c.New).DeadLetterTopic, false)
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		visit(topic, true)

@@ -114,6 +114,7 @@ func NewPoller(c *Client, o PollerOptions, log hclog.Logger) *Poller {
 	if o.Timeout == 0 {
 		o.Timeout = 2 * time.Second
 	}
+
 	p := &Poller{
 		client:  c.forPolling(o.Timeout),
 		opts:    o,
@@ -124,6 +125,7 @@ func NewPoller(c *Client, o PollerOptions, log hclog.Logger) *Poller {
 		changed: make(map[string]time.Time),
 	}
 	p.published.Store(&published{view: &View{}, superseded: make(chan struct{})})
+
 	for _, address := range distinct(o.Lookupds) {
 		p.lookupds = append(p.lookupds, newLookupdPoll(address))
 	}
@@ -147,6 +149,7 @@ func (p *Poller) Run(ctx context.Context) {
 		p.mu.Unlock()
 		cancel()
 	}()
+
 	p.mu.Lock()
 	p.running = ctx
 	for _, l := range p.lookupds {
@@ -156,12 +159,14 @@ func (p *Poller) Run(ctx context.Context) {
 		p.startNode(n)
 	}
 	p.mu.Unlock()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.dirty:
 		}
+
 		start := time.Now()
 		p.update(start)
 		select {
@@ -210,6 +215,7 @@ func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 		p.refreshing--
 		p.mu.Unlock()
 	}()
+
 	signal(p.dirty) // needed if no daemon is reachable
 	for {
 		newest := p.published.Load()
@@ -328,12 +334,15 @@ func (p *Poller) start(s *pollState, ask round) {
 
 // finish records the result of a round that began in generation, and returns the delay until the next
 // round. ok is false if the daemon is no longer polled.
-func (p *Poller) finish(ctx context.Context, s *pollState, generation uint64, apply func(), cost time.Duration, err error) (pause time.Duration, ok bool) {
+func (p *Poller) finish(
+	ctx context.Context, s *pollState, generation uint64, apply func(), cost time.Duration, err error,
+) (pause time.Duration, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ctx.Err() != nil {
 		return 0, false
 	}
+
 	before := s.state
 	now := time.Now()
 	s.err = err
@@ -346,6 +355,7 @@ func (p *Poller) finish(ctx context.Context, s *pollState, generation uint64, ap
 	if s.state != before && (before != Unknown || s.state != Up) {
 		p.log.Info("daemon is "+string(s.state), "address", mask.Text(s.address), "before", string(before), "err", err)
 	}
+
 	s.generation = generation
 	p.total -= s.cost
 	s.cost = 0
@@ -353,10 +363,12 @@ func (p *Poller) finish(ctx context.Context, s *pollState, generation uint64, ap
 		s.cost = cost
 		p.total += cost
 	}
+
 	signal(p.dirty)
 	if p.refreshing > 0 && p.refreshedLocked() == p.generation || before == Unknown && !p.unknownLocked() {
 		signal(p.urgent)
 	}
+
 	if err != nil {
 		return p.pause(cost, 0), true // ignore the total cost, to detect recovery quickly
 	}

@@ -17,7 +17,9 @@ const channelRequests = 8
 // channelsOfAll returns the sorted channels of topics, which it requests in order, in
 // batches. It starts no further batch after a failure or, unless until is zero, after that
 // time. The map holds the answers received, also with an error.
-func (c *Client) channelsOfAll(ctx context.Context, address string, topics []string, until time.Time) (channels map[string][]string, err error) {
+func (c *Client) channelsOfAll(
+	ctx context.Context, address string, topics []string, until time.Time,
+) (channels map[string][]string, err error) {
 	channels = make(map[string][]string, len(topics))
 	for batch := range slices.Chunk(topics, channelRequests) {
 		names, errs := make([][]string, len(batch)), make([]error, len(batch))
@@ -92,7 +94,8 @@ func (v *View) withRegistries(complete func(*Lookupd) error) (*View, error) {
 		}
 		errs = append(errs, complete(&own))
 		lookupds[slices.Index(v.Lookupds, l)] = &own
-		changed = changed || len(own.ChannelsUnread) != len(l.ChannelsUnread) || !maps.EqualFunc(own.RegistryOnly, l.RegistryOnly, slices.Equal)
+		changed = changed || len(own.ChannelsUnread) != len(l.ChannelsUnread) ||
+			!maps.EqualFunc(own.RegistryOnly, l.RegistryOnly, slices.Equal)
 	}
 	if changed {
 		v = NewView(v.At, lookupds, v.Nodes)
@@ -119,7 +122,8 @@ func (c *Client) searchActive(ctx context.Context, l *Lookupd, v *View) error {
 		for topic, names := range answers {
 			known := l.RegistryOnly[topic]
 			l.setRegistryOnly(v, topic, slices.DeleteFunc(names, wire.Ephemeral))
-			locate(unlocated, slices.DeleteFunc(slices.Clone(l.RegistryOnly[topic]), func(name string) bool { return contains(known, name) }))
+			unknown := slices.DeleteFunc(slices.Clone(l.RegistryOnly[topic]), func(name string) bool { return contains(known, name) })
+			locate(unlocated, unknown)
 		}
 		if err != nil || len(unlocated) == 0 {
 			return err

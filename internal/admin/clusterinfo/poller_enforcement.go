@@ -27,14 +27,15 @@ func (v *View) Policies() *RegistryPolicies {
 // pollPolicies returns the policies of l, or nil if it does not support them. A failed request does not
 // fail the round; the previous policies then remain.
 func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Duration) *RegistryPolicies {
-	_, _, err := fetchCached(ctx, p.client, l.address, "/policies", &l.policies, cost, func(text []byte, h http.Header) (*RegistryPolicies, error) {
-		stored := new(RegistryPolicies)
-		if err := decodePolicies(text, h, &stored.Document); err != nil {
-			return nil, err
-		}
-		stored.Set = policy.StoredSet(stored.Policies)
-		return stored, nil
-	})
+	_, _, err := fetchCached(ctx, p.client, l.address, "/policies", &l.policies, cost,
+		func(text []byte, h http.Header) (*RegistryPolicies, error) {
+			stored := new(RegistryPolicies)
+			if err := decodePolicies(text, h, &stored.Document); err != nil {
+				return nil, err
+			}
+			stored.Set = policy.StoredSet(stored.Policies)
+			return stored, nil
+		})
 	if errorCode(err) == "NOT_FOUND" {
 		l.policies = responseCache[*RegistryPolicies]{}
 	}
@@ -46,7 +47,8 @@ func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Du
 func (p *Poller) policiesForLocked(n *nodePoll) (newest *RegistryPolicies) {
 	for _, l := range p.lookupds {
 		stored := l.answer.policies
-		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) && (newest == nil || stored.Changed > newest.Changed) {
+		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) &&
+			(newest == nil || stored.Changed > newest.Changed) {
 			newest = stored
 		}
 	}
@@ -62,7 +64,9 @@ type syncedPolicies struct {
 
 // pollEnforcement compares the policies of n with want, which must have been read before. Once they
 // match, it sends no request until want changes or the nsqd restarts.
-func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *RegistryPolicies, stats *NodeStats, cost *time.Duration) Enforcement {
+func (p *Poller) pollEnforcement(
+	ctx context.Context, n *nodePoll, want *RegistryPolicies, stats *NodeStats, cost *time.Duration,
+) Enforcement {
 	if want == nil || want.Revision == 0 && !stats.appliesPolicies() { // a rebuilt registry has revision 0 too
 		return Enforcement{}
 	}

@@ -25,15 +25,19 @@ import (
 
 // pollUnregistered returns the response to GET /unregistered. ok is false if the nsqlookupd does not
 // support it. After a failure, it returns the previous response.
-func (p *Poller) pollUnregistered(ctx context.Context, l *lookupdPoll, cost *time.Duration) (channels []cluster.UnregisteredChannel, ok bool) {
+func (p *Poller) pollUnregistered(
+	ctx context.Context, l *lookupdPoll, cost *time.Duration,
+) (channels []cluster.UnregisteredChannel, ok bool) {
 	if time.Since(l.noUnregisteredAt) < recheck {
 		return nil, false
 	}
-	_, _, err := fetchCached(ctx, p.client, l.address, "/unregistered", &l.unregistered, cost, func(text []byte, h http.Header) ([]cluster.UnregisteredChannel, error) {
-		var answer cluster.Unregistered
-		err := decodeText(text, h, &answer)
-		return slices.DeleteFunc(answer.Channels, func(c cluster.UnregisteredChannel) bool { return invalidName(c.Topic) || invalidName(c.Channel) }), err
-	})
+	_, _, err := fetchCached(ctx, p.client, l.address, "/unregistered", &l.unregistered, cost,
+		func(text []byte, h http.Header) ([]cluster.UnregisteredChannel, error) {
+			var answer cluster.Unregistered
+			err := decodeText(text, h, &answer)
+			invalid := func(c cluster.UnregisteredChannel) bool { return invalidName(c.Topic) || invalidName(c.Channel) }
+			return slices.DeleteFunc(answer.Channels, invalid), err
+		})
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status < 500 {
 		l.noUnregisteredAt = time.Now()
 		return nil, false
@@ -45,21 +49,24 @@ func (p *Poller) pollUnregistered(ctx context.Context, l *lookupdPoll, cost *tim
 }
 
 // countChannels returns, by durable channel name, how many topics have it in the registry at address.
-func (c *Client) countChannels(ctx context.Context, address string, last *responseCache[map[string]int], cost *time.Duration) (map[string]int, error) {
-	err := c.do(ctx, address, &request{path: "/channels", query: url.Values{"topic": {"*"}}, limit: listLimit, cost: cost, read: func(body io.Reader, h http.Header) error {
-		_, err := last.read(body, func(text []byte) (map[string]int, error) {
-			var answer cluster.Channels
-			err := decodeText(text, h, &answer)
-			counts := make(map[string]int)
-			for _, name := range answer.Channels {
-				if !invalidName(name) && !wire.Ephemeral(name) {
-					counts[name]++
+func (c *Client) countChannels(
+	ctx context.Context, address string, last *responseCache[map[string]int], cost *time.Duration,
+) (map[string]int, error) {
+	err := c.do(ctx, address, &request{path: "/channels", query: url.Values{"topic": {"*"}}, limit: listLimit, cost: cost,
+		read: func(body io.Reader, h http.Header) error {
+			_, err := last.read(body, func(text []byte) (map[string]int, error) {
+				var answer cluster.Channels
+				err := decodeText(text, h, &answer)
+				counts := make(map[string]int)
+				for _, name := range answer.Channels {
+					if !invalidName(name) && !wire.Ephemeral(name) {
+						counts[name]++
+					}
 				}
-			}
-			return counts, err
-		})
-		return err
-	}})
+				return counts, err
+			})
+			return err
+		}})
 	return last.value, err
 }
 
@@ -151,6 +158,7 @@ type channelSearch struct {
 func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *lookupdResponse, cost *time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout*3/4)
 	defer cancel()
+
 	s, listed := &poll.search, false
 	if a.cluster != nil {
 		a.unregistered, listed = p.pollUnregistered(ctx, poll, cost)
@@ -159,6 +167,7 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 		*s = channelSearch{}
 		return
 	}
+
 	now, before := time.Now(), s.counts.value
 	counts, err := p.client.countChannels(ctx, poll.address, &s.counts, cost)
 	if err != nil {
@@ -166,11 +175,17 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 		a.registryOnly = s.found
 		return
 	}
+
 	start, v := time.Now(), p.View()
-	l := &Lookupd{Address: poll.address, Topics: a.topics, Channels: a.channels, ChannelsUnread: a.unread, ChannelCounts: counts, RegistryOnly: make(map[string][]string)}
+	l := &Lookupd{
+		Address: poll.address, Topics: a.topics, Channels: a.channels, ChannelsUnread: a.unread,
+		ChannelCounts: counts, RegistryOnly: make(map[string][]string),
+	}
 	due := s.due(l, v, before, p.changedTopics(now), now)
 	*cost += time.Since(start)
-	answers, err := p.client.channelsOfAll(ctx, poll.address, due[:min(len(due), channelsAtOnce)], now.Add(min(p.opts.Interval, p.opts.Timeout)/2))
+
+	until := now.Add(min(p.opts.Interval, p.opts.Timeout) / 2)
+	answers, err := p.client.channelsOfAll(ctx, poll.address, due[:min(len(due), channelsAtOnce)], until)
 	if err != nil {
 		p.log.Debug("failed to read the channels of active topics", "err", err)
 	}
@@ -192,6 +207,7 @@ func (s *channelSearch) due(l *Lookupd, v *View, before map[string]int, changed 
 		s.readAt = make(map[string]time.Time)
 	}
 	maps.DeleteFunc(s.readAt, func(topic string, _ time.Time) bool { return !active(topic) })
+
 	var due []string
 	for topic, names := range s.found {
 		if !active(topic) {
@@ -207,6 +223,7 @@ func (s *channelSearch) due(l *Lookupd, v *View, before map[string]int, changed 
 	}
 	due = append(due, s.search(l, v, now)...)
 	slices.SortFunc(due, func(a, b string) int { return cmp.Or(s.readAt[a].Compare(s.readAt[b]), cmp.Compare(a, b)) })
+
 	var awaited []string
 	for topic, at := range changed {
 		if active(topic) && !at.Before(s.readAt[topic]) {

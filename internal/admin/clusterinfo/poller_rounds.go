@@ -37,7 +37,10 @@ func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREF
 // forPolling returns a Client like c that gives up on an unresponsive daemon after timeout. It reads
 // large responses one at a time, so that the cost of each can be measured.
 func (c *Client) forPolling(timeout time.Duration) *Client {
-	return &Client{http: c.http, connections: c.connections, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: timeout, discoveryCache: c.discoveryCache}
+	return &Client{
+		http: c.http, connections: c.connections, opts: c.opts,
+		turns: make(chan struct{}, 1), unresponsiveAfter: timeout, discoveryCache: c.discoveryCache,
+	}
 }
 
 // A lookupdPoll is the polling state of an nsqlookupd.
@@ -134,15 +137,18 @@ func (s *responseCache[T]) read(body io.Reader, decode func(text []byte) (T, err
 }
 
 // pollLookupd sends an nsqlookupd all requests that a View needs.
-func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Duration) (a lookupdResponse, roundTrip time.Duration, err error) {
+func (p *Poller) pollLookupd(
+	ctx context.Context, l *lookupdPoll, cost *time.Duration,
+) (a lookupdResponse, roundTrip time.Duration, err error) {
 	start := time.Now()
-	newTopics, _, err := fetchCached(ctx, p.client, l.address, "/topics", &l.topics, cost, func(text []byte, h http.Header) ([]string, error) {
-		var answer cluster.Topics
-		err := decodeText(text, h, &answer)
-		topics := slices.DeleteFunc(answer.Topics, invalidName)
-		slices.Sort(topics)
-		return slices.Compact(topics), err
-	})
+	newTopics, _, err := fetchCached(ctx, p.client, l.address, "/topics", &l.topics, cost,
+		func(text []byte, h http.Header) ([]string, error) {
+			var answer cluster.Topics
+			err := decodeText(text, h, &answer)
+			topics := slices.DeleteFunc(answer.Topics, invalidName)
+			slices.Sort(topics)
+			return slices.Compact(topics), err
+		})
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusServiceUnavailable {
 		switch c, _ := p.client.Cluster(ctx, l.address); {
 		case c == nil:
@@ -158,24 +164,29 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 		return a, 0, err
 	}
 	roundTrip = time.Since(start)
-	newNodes, header, err := fetchCached(ctx, p.client, l.address, "/nodes", &l.nodes, cost, func(text []byte, h http.Header) ([]*Producer, error) {
-		var answer cluster.Nodes
-		err := decodeText(text, h, &answer)
-		return producersOf(l.address, answer.Producers), err
-	})
+
+	newNodes, header, err := fetchCached(ctx, p.client, l.address, "/nodes", &l.nodes, cost,
+		func(text []byte, h http.Header) ([]*Producer, error) {
+			var answer cluster.Nodes
+			err := decodeText(text, h, &answer)
+			return producersOf(l.address, answer.Producers), err
+		})
 	if err != nil {
 		return a, 0, err
 	}
 	p.client.noteOrigins(l.address, l.nodes.value, true)
+
 	if newTopics || newNodes {
 		start := time.Now()
 		l.inactive = inactiveTopics(l.topics.value, l.nodes.value)
 		*cost += time.Since(start)
 	}
+
 	a = lookupdResponse{producers: l.nodes.value, topics: l.topics.value, index: indexOf(header), staleMS: -1}
 	if stale, err := strconv.ParseInt(header.Get("X-Nsq-Stale-Ms"), 10, 64); err == nil {
 		a.staleMS = stale
 	}
+
 	if a.cluster, err = p.pollCluster(ctx, l); err != nil {
 		return a, 0, err
 	}
@@ -183,6 +194,7 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 		a.paused, a.cluster.Paused = a.cluster.Paused, nil
 		a.policies = p.pollPolicies(ctx, l, cost)
 	}
+
 	if a.version, err = p.pollVersion(ctx, l); err != nil {
 		return a, 0, err
 	}
@@ -192,7 +204,10 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 }
 
 // fetchCached requests path and updates last if the response differs from the previous one.
-func fetchCached[T any](ctx context.Context, c *Client, address, path string, last *responseCache[T], cost *time.Duration, decode func([]byte, http.Header) (T, error)) (changed bool, header http.Header, err error) {
+func fetchCached[T any](
+	ctx context.Context, c *Client, address, path string, last *responseCache[T], cost *time.Duration,
+	decode func([]byte, http.Header) (T, error),
+) (changed bool, header http.Header, err error) {
 	err = c.do(ctx, address, &request{path: path, limit: listLimit, cost: cost, read: func(body io.Reader, h http.Header) (err error) {
 		header = h
 		changed, err = last.read(body, func(text []byte) (T, error) { return decode(text, h) })
@@ -253,6 +268,7 @@ func (p *Poller) pollChannels(ctx context.Context, l *lookupdPoll) (channels map
 		l.channels = nil
 		return nil, nil
 	}
+
 	now := time.Now()
 	changed := p.changedTopics(now)
 	known := make(map[string]channelsResponse, len(l.inactive))
@@ -267,6 +283,7 @@ func (p *Poller) pollChannels(ctx context.Context, l *lookupdPoll) (channels map
 		}
 	}
 	slices.SortStableFunc(due, func(a, b string) int { return known[a].at.Compare(known[b].at) })
+
 	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout*3/4)
 	defer cancel()
 	until := now.Add(min(p.opts.Interval, p.opts.Timeout) / 2)
@@ -278,6 +295,7 @@ func (p *Poller) pollChannels(ctx context.Context, l *lookupdPoll) (channels map
 		known[topic] = channelsResponse{names: names, read: true, at: now}
 	}
 	l.channels = known
+
 	channels = make(map[string][]string, len(known))
 	for _, topic := range l.inactive {
 		channels[topic] = known[topic].names
@@ -387,18 +405,21 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 		return a, err
 	}
 	a.roundTrip = time.Since(start)
+
 	start = time.Now()
 	a.sums = sumsOf(a.stats)
 	if n.static {
 		a.topics = a.stats.producerTopics()
 	}
 	*cost += time.Since(start)
+
 	if n.static && time.Since(n.infoAt) >= recheck {
 		if a.self, err = p.client.infoOf(ctx, n.address); err != nil {
 			return a, err
 		}
 		n.infoAt = time.Now()
 	}
+
 	if time.Since(n.upstreamAt) < recheck {
 		return a, nil
 	}
@@ -412,6 +433,7 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 		a.gauges = &unknownGauges
 		return a, nil
 	}
+
 	if time.Since(n.gaugesAt) >= gaugesEvery || consumers != n.probed {
 		n.gaugesAt, n.probed = time.Now(), consumers
 		a.gauges = p.client.gaugesOf(ctx, n.address)
@@ -474,7 +496,8 @@ func (c *Client) gaugesOf(ctx context.Context, nsqd string) *gauges {
 		"nsqd_disk_free_bytes": &g.diskFree, "nsqd_disk_growth_bytes_per_second": &g.growth,
 		"nsqd_certificate_expiry_timestamp_seconds": &g.expiry, "nsqd_connections_full": &g.full, "nsqd_copies_complete": &g.copied,
 	}
-	c.do(ctx, nsqd, &request{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error { // after an error, the remaining gauges stay unknown
+	names := url.Values{"name[]": slices.Sorted(maps.Keys(values))}
+	read := func(body io.Reader, _ http.Header) error {
 		lines := bufio.NewScanner(body)
 		for lines.Scan() {
 			name, value, _ := strings.Cut(lines.Text(), " ")
@@ -483,7 +506,10 @@ func (c *Client) gaugesOf(ctx context.Context, nsqd string) *gauges {
 			}
 		}
 		return lines.Err()
-	}})
+	}
+	q := &request{path: "/metrics", query: names, limit: metricsLimit, read: read}
+	c.do(ctx, nsqd, q) // after an error, the remaining gauges stay unknown
+
 	g.copies, _ = c.Copies(ctx, nsqd)
 	return &g
 }

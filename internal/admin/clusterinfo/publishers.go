@@ -38,6 +38,7 @@ func Publishers(nsqd, topic string, before, now *NodeStats, elapsed time.Duratio
 			earlier[connection{c.RemoteAddress, c.ConnectTime}] = c.published(topic)
 		}
 	}
+
 	var attributed float64
 	for _, c := range now.Producers {
 		p := Publisher{NSQD: nsqd, Client: c, Messages: c.published(topic), PerSecond: math.NaN()}
@@ -50,6 +51,7 @@ func Publishers(nsqd, topic string, before, now *NodeStats, elapsed time.Duratio
 		}
 		publishers = append(publishers, p)
 	}
+
 	if !measured {
 		return publishers
 	}

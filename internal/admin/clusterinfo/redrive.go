@@ -47,6 +47,7 @@ func (c *Client) Redrive(ctx context.Context, nsqd string, r Redrive, limit int6
 			if err := ctx.Err(); err != nil {
 				return err
 			}
+
 			batch, err := c.redriveOnce(context.WithoutCancel(ctx), nsqd, r, queue, min(limit, redriveBatch))
 			if err != nil {
 				return err
@@ -60,13 +61,15 @@ func (c *Client) Redrive(ctx context.Context, nsqd string, r Redrive, limit int6
 				break // the earlier queue has the older messages
 			}
 		}
+
 		switch {
 		case limit < before:
 			progressed = time.Now()
 		case remaining <= 0:
 			return nil
 		case time.Since(progressed) > c.opts.RequestTimeout:
-			return fmt.Errorf("no message was moved for %v although the source has %s", c.opts.RequestTimeout, format.Count(remaining, "message"))
+			return fmt.Errorf("no message was moved for %v although the source has %s",
+				c.opts.RequestTimeout, format.Count(remaining, "message"))
 		case !ctxtime.Sleep(ctx, redriveRetry):
 			return ctx.Err()
 		}

@@ -49,7 +49,8 @@ func (v *View) Distrust(nodes []*Node) (d Distrust) {
 // Ignores returns a clause such as "nsqd a:4151 ignores WHAT, because ...". NSQDs must not be empty.
 func (d Distrust) Ignores(what string) string {
 	n := len(d.NSQDs)
-	return fmt.Sprintf("%s %s %s %s, because %s", format.Verb(n, "nsqd", "nsqds"), format.List(d.NSQDs), format.Verb(n, "ignores", "ignore"), what, d.Reason)
+	return fmt.Sprintf("%s %s %s %s, because %s",
+		format.Verb(n, "nsqd", "nsqds"), format.List(d.NSQDs), format.Verb(n, "ignores", "ignore"), what, d.Reason)
 }
 
 // Warning returns Ignores with the remedy, or "" if NSQDs is empty.

@@ -101,7 +101,8 @@ func (p *Poller) reconcile(now time.Time) {
 		if n.stats != nil && n.stats.Left() > 0 && !delivered {
 			retention = goneWithMessagesFor
 		}
-		if !alive && !strays[address] && absent[address].IsZero() && now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
+		if !alive && !strays[address] && absent[address].IsZero() &&
+			now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
 			p.dropLocked(&n.pollState)
 			delete(p.nodes, address)
 		}
@@ -185,7 +186,8 @@ func (n *nodePoll) node() *Node {
 		Enforcement: n.enforcement,
 		Failover:    n.failover,
 
-		DiskFreeBytes: n.gauges.diskFree, DiskGrowth: n.gauges.growth, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
+		DiskFreeBytes: n.gauges.diskFree, DiskGrowth: n.gauges.growth, CertificateExpires: n.gauges.expiry,
+		Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
 		Deaf: n.gauges.refusedAt != "" && n.gauges.refusedAt == n.tcpAddress(),
 	}
 	switch {
@@ -240,6 +242,7 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 		on[i] = topicsOn(n)
 		all += len(on[i])
 	}
+
 	b := &builder{index: make(map[string]*entry), order: make([]*entry, 0, all)}
 	for _, topics := range on {
 		b.count(topics)
@@ -254,6 +257,7 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 		b.addRegistryOnly(l)
 		b.addPauses(l)
 	}
+
 	slices.SortFunc(b.topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 	return &View{At: at, Lookupds: lookupds, Nodes: nodes, Topics: b.topics}
 }
@@ -412,6 +416,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	c.ZoneLocal += s.ZoneLocalCount
 	c.RegionLocal += s.RegionLocalCount
 	c.Global += s.GlobalCount
+
 	if s.Paused {
 		c.Paused = true
 		c.PausedOn++
@@ -419,6 +424,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	if n.Stale() {
 		c.StaleNodes++
 	}
+
 	c.Policy = addStatus(c.Policy, s.Policy)
 	c.E2ELatency = maxLatency(c.E2ELatency, s.E2ELatency)
 }

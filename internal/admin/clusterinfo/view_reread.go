@@ -19,6 +19,7 @@ func (c *Client) Reread(ctx context.Context, v *View, topic string, wait time.Du
 	for i, n := range v.Nodes {
 		nodes[i] = n.withOnly(topic)
 	}
+
 	current := &View{Nodes: nodes}
 	for _, p := range c.listedProducers(ctx, v, topic, wait) {
 		if p.HTTPPort == 0 {
@@ -36,6 +37,7 @@ func (c *Client) Reread(ctx context.Context, v *View, topic string, wait time.Du
 			}
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -45,6 +47,7 @@ func (c *Client) Reread(ctx context.Context, v *View, topic string, wait time.Du
 		}
 	}
 	wg.Wait()
+
 	slices.SortFunc(nodes, func(a, b *Node) int { return strings.Compare(a.Address, b.Address) })
 	lookupds := make([]*Lookupd, len(v.Lookupds))
 	for i, l := range v.Lookupds {

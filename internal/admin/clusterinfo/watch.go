@@ -37,13 +37,17 @@ const (
 // While an nsqlookupd fails, its earlier response is ignored and the others are used. While all fail,
 // changed is not called; failed, if not nil, is called with a backoff that grows to interval. The two
 // callbacks never run concurrently.
-func (c *Client) WatchTopics(ctx context.Context, lookupds []string, interval time.Duration, changed func(topics []string), failed func(error)) {
+func (c *Client) WatchTopics(
+	ctx context.Context, lookupds []string, interval time.Duration, changed func(topics []string), failed func(error),
+) {
 	w := &watch[[]string]{ask: c.topicsOf, merge: union, same: slices.Equal[[]string], changed: changed, failed: failed}
 	w.run(ctx, lookupds, interval)
 }
 
 // WatchProducers is like WatchTopics, but watches the nsqds that have topic.
-func (c *Client) WatchProducers(ctx context.Context, lookupds []string, topic string, interval time.Duration, changed func([]*Producer), failed func(error)) {
+func (c *Client) WatchProducers(
+	ctx context.Context, lookupds []string, topic string, interval time.Duration, changed func([]*Producer), failed func(error),
+) {
 	w := &watch[[]*Producer]{merge: mergeProducers, same: sameProducers, changed: changed, failed: failed}
 	w.ask = func(ctx context.Context, address string, wait wait) ([]*Producer, http.Header, error) {
 		return c.producersOf(ctx, address, topic, wait)
@@ -106,6 +110,7 @@ func (w *watch[T]) notify(ctx context.Context, interval time.Duration, news <-ch
 	var told *T
 	var retry time.Duration // delay between calls of failed
 	var next time.Time      // earliest time for the next call of failed
+
 	for over := false; ; {
 		select {
 		case <-ctx.Done():
@@ -114,6 +119,7 @@ func (w *watch[T]) notify(ctx context.Context, interval time.Duration, news <-ch
 			over = true
 		case <-news:
 		}
+
 		answers, err, all := w.responses()
 		switch {
 		case !all && !over:
@@ -168,6 +174,7 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 		}
 		fresh := w.store(s, value, err)
 		signal(news)
+
 		switch {
 		case err != nil:
 			// A restarted nsqlookupd may have a lower index.

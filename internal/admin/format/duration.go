@@ -25,6 +25,7 @@ func Span(d time.Duration) string {
 	case d < time.Minute-time.Second/2:
 		return strconv.FormatFloat(d.Seconds(), 'f', 0, 64) + " s"
 	}
+
 	s := int64(d.Round(time.Second).Seconds())
 	days, hours, minutes, seconds := s/86400, s/3600%24, s/60%60, s%60
 	switch {

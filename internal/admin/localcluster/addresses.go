@@ -133,6 +133,7 @@ func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []
 			*slot.at = first
 			continue
 		}
+
 		if *slot.at, err = c.free(); err != nil {
 			return nil, err
 		}
@@ -148,7 +149,8 @@ func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []
 func (c *claims) placeRaft(p *Process, before, wanted string) error {
 	if before != "" {
 		if c.take(before) != nil {
-			return fmt.Errorf("%s is in use, but the existing cluster data requires it as the Raft address of %s; stop the process that listens there, or use another data directory", before, p.Name)
+			return fmt.Errorf("%s is in use, but the existing cluster data requires it as the Raft address of %s; "+
+				"stop the process that listens there, or use another data directory", before, p.Name)
 		}
 		p.Raft = before
 		return nil

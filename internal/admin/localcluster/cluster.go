@@ -107,6 +107,7 @@ func (c *Cluster) Open() error {
 	if c.cfg.Dir == "" {
 		return errors.New("the cluster requires a data directory")
 	}
+
 	dir, err := filepath.Abs(c.cfg.Dir)
 	if err != nil {
 		return err
@@ -115,6 +116,7 @@ func (c *Cluster) Open() error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	var member *tls.Config
 	if c.cfg.Secure != "" {
 		operator, err := c.secureConfig(OperatorName)
@@ -126,6 +128,7 @@ func (c *Cluster) Open() error {
 			return err
 		}
 	}
+
 	if err := c.prepare(member); err != nil {
 		return err
 	}
@@ -150,6 +153,7 @@ func (c *Cluster) prepare(secure *tls.Config) error {
 	if c.cfg.Admin {
 		c.add(Admin, "nsqadmin")
 	}
+
 	for _, p := range c.processes {
 		if err := c.findProgram(p); err != nil {
 			return err
@@ -160,10 +164,12 @@ func (c *Cluster) prepare(secure *tls.Config) error {
 			}
 		}
 	}
+
 	behind, err := c.place()
 	if err != nil {
 		return err
 	}
+
 	for _, p := range c.processes {
 		at := behind[p]
 		if p.Raft != at.Raft {
@@ -215,6 +221,7 @@ func (c *Cluster) place() (behind map[*Process]addresses, err error) {
 	if err := c.sameMembers(before); err != nil {
 		return nil, err
 	}
+
 	claims := newClaims(before)
 	defer claims.release()
 	behind = make(map[*Process]addresses)
@@ -226,6 +233,7 @@ func (c *Cluster) place() (behind map[*Process]addresses, err error) {
 			behind[p] = addresses{p.TCP, p.HTTP, p.Raft}
 			continue
 		}
+
 		wanted := addresses{}
 		if !c.cfg.FreePorts {
 			wanted = usual(p.Role, numbers[p.Role])
@@ -235,6 +243,7 @@ func (c *Cluster) place() (behind map[*Process]addresses, err error) {
 			return nil, err
 		}
 		c.moved = append(c.moved, moved...)
+
 		at := addresses{TCP: p.TCP, HTTP: p.HTTP}
 		var proxied []*string
 		if c.cfg.ClientProxies && p.Role != Admin {
@@ -295,6 +304,7 @@ func (c *Cluster) args(p *Process, at addresses) []string {
 		}
 		return args
 	}
+
 	host, _, _ := net.SplitHostPort(at.TCP) // it is well formed
 	args = append(args, "--tcp-address="+at.TCP, "--broadcast-address="+host)
 	if p.Role == NSQD {
@@ -309,6 +319,7 @@ func (c *Cluster) args(p *Process, at addresses) []string {
 		}
 		return append(args, "--data-path="+p.Data)
 	}
+
 	if p.Raft == "" {
 		return args
 	}

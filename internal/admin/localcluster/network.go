@@ -57,7 +57,12 @@ type network struct {
 }
 
 func newNetwork() *network {
-	return &network{isolated: make(map[string]bool), free: make(map[Link]time.Time), traffic: make(map[Link]*Traffic), changed: make(chan struct{})}
+	return &network{
+		isolated: make(map[string]bool),
+		free:     make(map[Link]time.Time),
+		traffic:  make(map[Link]*Traffic),
+		changed:  make(chan struct{}),
+	}
 }
 
 // change calls f under the lock and wakes the goroutines that wait for a change.

@@ -97,17 +97,20 @@ func (p *Process) StartBy(begin func(*exec.Cmd) error) error {
 	if p.current() != nil {
 		return fmt.Errorf("start %s: it is already running", p.Name)
 	}
+
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
 	defer log.Close() // the child has its own copy
+
 	for _, proxy := range p.proxies {
 		if err := proxy.listen(); err != nil {
 			p.refuse()
 			return fmt.Errorf("start %s: %w", p.Name, err)
 		}
 	}
+
 	r := &run{cmd: exec.Command(p.path, p.args...), exited: make(chan struct{})}
 	r.cmd.Stdout, r.cmd.Stderr = log, log
 	r.cmd.Env = cleanEnvironment()
@@ -116,6 +119,7 @@ func (p *Process) StartBy(begin func(*exec.Cmd) error) error {
 		p.refuse()
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
+
 	p.mu.Lock()
 	p.run = r
 	p.mu.Unlock()

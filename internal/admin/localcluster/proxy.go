@@ -51,7 +51,10 @@ type proxy struct {
 }
 
 func newProxy(name, addr, target string, n *network) *proxy {
-	return &proxy{name: name, addr: addr, target: target, net: n, chunk: chunkSize, stop: make(chan struct{}), slots: make(chan struct{}, maxConns), conns: make(map[net.Conn]struct{})}
+	return &proxy{
+		name: name, addr: addr, target: target, net: n, chunk: chunkSize,
+		stop: make(chan struct{}), slots: make(chan struct{}, maxConns), conns: make(map[net.Conn]struct{}),
+	}
 }
 
 func newClientProxy(name, addr, target string, n *network) *proxy {

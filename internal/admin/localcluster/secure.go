@@ -40,7 +40,8 @@ func (c *Cluster) secureArgs(role Role) []string {
 		}
 		return args
 	case NSQD:
-		return append(pair("", NSQDName), "--tls-root-ca-file="+ca, "--lookupd-tls", "--https-address="+loopback(0)) // the default port would conflict between nsqds
+		// The default HTTPS port would conflict between nsqds.
+		return append(pair("", NSQDName), "--tls-root-ca-file="+ca, "--lookupd-tls", "--https-address="+loopback(0))
 	default:
 		return append(pair("http-client-", OperatorName), "--http-client-tls-root-ca-file="+ca, "--auth-file="+c.secret(AdminUsersFile))
 	}
