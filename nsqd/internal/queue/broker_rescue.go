@@ -8,11 +8,18 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// salvage is the last attempt to write memory-only messages. It writes as many as possible, and omits a deadline
-// only to save a message: on a full disk, or if the deadline cannot be written. The error reports the number lost.
-// mu is not held.
+// salvage is the last attempt to write the messages that exist only in memory, when their queue closes.
+// It saves as many as possible. If it must choose, it keeps a deferred message and gives up its deadline,
+// because an early delivery is better than a loss.
+//
+// It first writes the whole batch, and then the remaining chunks one at a time: with the deadline if
+// that can still succeed, and otherwise without it. It stops at the first chunk that cannot be written
+// either way. The error reports the number of lost messages. mu is not held.
 func (b *backlog) salvage(batch []chunk) error {
 	left, err := b.write(batch) // a lasting error recurs below
+
+	// On a full disk, the remaining space is for messages. After any other error, an append to the deadline
+	// file may still succeed, because it needs no fsync.
 	withDeadlines := hasDeferred(left) && !diskspace.IsFull(err) && b.store.deadlines.ResumeFile() == nil
 
 	for i, p := range left {

@@ -6,6 +6,42 @@
 //
 // Small files that are replaced as a whole, such as read positions, share the same commits; see small.go.
 //
+// # Terms
+//
+// These terms describe the files:
+//
+//   - A covered file is an append-only file whose writes the log records; see Config.Covers.
+//   - An entry is the log's state of one covered file. The file is tracked while it has an entry, that is,
+//     while it is open, announced or not synced. To announce a file is to commit its size before it is opened.
+//   - To end an entry is to record that recovery must leave the file as it is.
+//   - An inherited file already had content when its entry was created. That content may not be synced, so
+//     the next write to the file is direct.
+//   - A small file is replaced as a whole, and the log has its whole content. A checkpoint retires a small
+//     file that has not changed for a while: it syncs the file and drops it from the log. A bypass drops it
+//     because the file is about to be changed without the log.
+//
+// These terms describe a commit:
+//
+//   - A change is a write, a new size, an end, or a new content of a small file. Changes are numbered in
+//     order, and a caller waits until the number of its change is committed.
+//   - A round is one attempt to commit the batch, which holds all changes since the previous round began.
+//     The round writes the batch to the log as one frame.
+//   - A direct write is not copied to the log, for example because it is large. The round syncs its file instead.
+//   - A full round syncs all files, so that recovery needs none of the earlier frames. The first round is
+//     full, and so is each round after a failure.
+//   - A generation is the series of frames in one of the two log files. The table is the part of its first
+//     frame that lists all tracked and small files.
+//   - A checkpoint syncs the files that the previous generation has changed, so that the next generation can
+//     overwrite it.
+//   - To linger is to wait for another writer's round instead of starting one.
+//
+// These terms describe failures:
+//
+//   - A repair writes the unsynced bytes of a covered file again after its fsync has failed.
+//   - An incomplete file lacks bytes until its repair succeeds. An overlay gives them to readers from memory.
+//   - A suspect log file may have had a failed fsync, so its content is discarded before it is written again.
+//   - A plan is the committed state of all files, as read from a stored log. Recovery and repairs apply it.
+//
 // # Guarantees
 //
 // After a crash and Recover, a covered file has all committed writes and no torn one. These rules ensure that:
@@ -51,6 +87,6 @@
 // # Concurrency
 //
 // One round runs at a time, in a goroutine that waits for a commit. The locks are acquired in this order: the
-// round, entry.syncing, entry.writing or smallFile.writing, Log.mu. The only goroutine is that of a background checkpoint. A later
-// round or Close waits for it.
+// round, entry.syncing, entry.writing or smallFile.writing, Log.mu. The only goroutine is that of a background
+// checkpoint. A later round or Close waits for it.
 package redo

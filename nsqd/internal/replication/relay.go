@@ -65,21 +65,31 @@ func (l *Link) Assign(problem error) {
 	switch {
 	case l.assigned, l.phase == ended:
 	case problem != nil:
-		p.explain("all messages are replicated to " + l.node.TCP + ", but failover is not possible until the registry records that replica: " + problem.Error())
+		p.explain("all messages are replicated to " + l.node.TCP +
+			", but failover is not possible until the registry records that replica: " + problem.Error())
 	default:
 		l.assigned, p.linkProblem = true, ""
 		p.advanceSwitchover()
 	}
 }
 
-// Translate passes the requests of a relayed link to s and answers them, until the link ends.
+// Translate stands in for the holder of a relayed link, which understands only the first replication
+// protocol. It takes each request that the Primary has queued, passes its content to s, and waits until
+// s has flushed it. It then gives the link the response that a current holder would have sent, so the
+// Primary needs no special case. The hello is answered with the summary of an empty copy, which makes the
+// Primary send all its messages.
+//
+// Translate returns nil when the link ends, or the first error of s or of decoding a request.
 func (l *Link) Translate(s Stream) error {
 	for {
 		for command := l.Next(); command != nil; command = l.Next() {
+			// A request starts with its kind and its number. A response starts with that number and its flags.
 			request := command[commandHeader:]
-			response := append(binary.BigEndian.AppendUint64(nil, binary.BigEndian.Uint64(request[1:])), 0)
+			kind, number := requestKind(request[0]), binary.BigEndian.Uint64(request[1:])
+			response := append(binary.BigEndian.AppendUint64(nil, number), 0)
+
 			var err error
-			if kind := requestKind(request[0]); kind == requestHello {
+			if kind == requestHello {
 				response = appendWithHeader(response, summary{Holder: relayedID})
 				s.Begin(l.p.OpenQueues())
 			} else {
@@ -91,6 +101,7 @@ func (l *Link) Translate(s Stream) error {
 			if err != nil {
 				return err
 			}
+
 			l.Receive(response)
 		}
 
@@ -127,6 +138,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 			return err
 		}
 	}
+
 	switch kind {
 	case requestSync:
 		s.Complete()
