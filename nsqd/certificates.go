@@ -35,10 +35,12 @@ func loadCertificates(o *Options) (*certificates, error) {
 			files.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 	}
+
 	reloader, err := tlsconfig.NewReloader(files)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &certificates{Reloader: reloader}
 	if files.Cert != "" {
 		c.listening = &tls.Config{

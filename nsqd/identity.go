@@ -32,7 +32,8 @@ func loadDataID(fsys datadir.FS, dir string) (string, error) {
 		return "", fmt.Errorf("load or create the replication ID: %w", err)
 	}
 	if !replicaset.ValidID(string(id)) {
-		return "", fmt.Errorf("%s does not contain a valid replication ID: restore the file, or delete it and accept duplicate messages from the replica", path)
+		return "", fmt.Errorf("%s does not contain a valid replication ID: "+
+			"restore the file, or delete it and accept duplicate messages from the replica", path)
 	}
 	return string(id), nil
 }

@@ -43,6 +43,7 @@ func (s *Server) openReplication() (err error) {
 	} else if err != nil {
 		s.log.Warn("continuing without an ID for the data directory", "err", err)
 	}
+
 	peers := replication.Peers{
 		Connect: func(ctx context.Context, address string) (net.Conn, error) {
 			return s.dial(ctx, address)
@@ -54,6 +55,7 @@ func (s *Server) openReplication() (err error) {
 	if s.opts.TLSCert != "" || s.opts.TLSRootCAFile != "" {
 		peers.TLS = s.certs.lookupd
 	}
+
 	id := s.dataID
 	if id == "" {
 		id = s.instance
@@ -70,6 +72,7 @@ func (s *Server) openReplication() (err error) {
 	if err != nil {
 		return err
 	}
+
 	s.replication.id, s.replication.node = id, node
 	if p := node.Primary; p != nil {
 		s.queues.Replicate(p, randomNumber)

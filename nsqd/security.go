@@ -35,8 +35,13 @@ type security struct {
 type tlsHolder func(check func(tls.ConnectionState) error)
 
 // loadSecurity reads the files that o names; o must be valid.
-func loadSecurity(o *Options, log hclog.Logger, status *reload.Status, registrations *lookup.Client, holders ...tlsHolder) (_ *security, err error) {
-	s := &security{files: filewatch.New(status, o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), status: status, log: log, holders: holders, registrations: registrations}
+func loadSecurity(
+	o *Options, log hclog.Logger, status *reload.Status, registrations *lookup.Client, holders ...tlsHolder,
+) (_ *security, err error) {
+	s := &security{
+		files:  filewatch.New(status, o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile),
+		status: status, log: log, holders: holders, registrations: registrations,
+	}
 	if s.certs, err = loadCertificates(o); err != nil {
 		return nil, err
 	}

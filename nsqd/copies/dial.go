@@ -70,6 +70,7 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 	if err := c.command("  V2IDENTIFY", about); err != nil {
 		return err
 	}
+
 	answer, err := c.answer()
 	if err != nil {
 		return err
@@ -81,6 +82,7 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 	if err := json.Unmarshal(answer, &has); err != nil {
 		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
+
 	if has.TLS {
 		config = config.Clone()
 		if config.ServerName, _, err = net.SplitHostPort(addr); err != nil {
@@ -95,6 +97,7 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 			return err
 		}
 	}
+
 	if !has.Auth {
 		return nil
 	}
@@ -166,10 +169,12 @@ func (c *connection) read(most int) ([]byte, error) {
 	if size < 0 || size > most {
 		return nil, fmt.Errorf("invalid response size of %d bytes", size)
 	}
+
 	body := make([]byte, size)
 	if _, err := io.ReadFull(c.in, body); err != nil {
 		return nil, err
 	}
+
 	switch kind := binary.BigEndian.Uint32(head[4:]); kind {
 	case frameResponse:
 		if string(body) == "_heartbeat_" {

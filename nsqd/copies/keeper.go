@@ -63,6 +63,7 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 		o.MaxMessage += deferredSize
 	}
 	k := &Keeper{dir: dir, options: o, shelves: make(map[string]*shelf)}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list the replica store: %w", err)
@@ -99,7 +100,8 @@ func (k *Keeper) newShelf(id string) *shelf {
 
 // ValidOwner reports whether id is a valid replication ID, which is also safe as a directory name.
 func ValidOwner(id string) bool {
-	return len(id) > 0 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return (r < 'A' || r > 'Z') && (r < '0' || r > '9') })
+	invalid := func(r rune) bool { return (r < 'A' || r > 'Z') && (r < '0' || r > '9') }
+	return len(id) > 0 && len(id) <= 64 && !strings.ContainsFunc(id, invalid)
 }
 
 func validQueue(name string) bool {
@@ -114,6 +116,7 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	if !ValidOwner(id) {
 		return nil, nil, fmt.Errorf("%q is not a valid replication ID", id)
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
@@ -123,6 +126,7 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	if s == nil {
 		s = k.newShelf(id)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -131,6 +135,7 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	case s.ending:
 		return nil, nil, errTaking
 	}
+
 	s.about.Connected = true
 	return func(records []byte) error { return s.apply(records, allowed) }, func() {
 		s.mu.Lock()
@@ -297,6 +302,7 @@ func (k *Keeper) with(id string, end func(*shelf) (int, error)) (taken int, err 
 	if s == nil {
 		return 0, ErrNotKept
 	}
+
 	s.mu.Lock()
 	busy := s.about.Connected || s.ending
 	s.ending = s.ending || !busy // prevents the primary from reconnecting in the meantime
@@ -304,6 +310,7 @@ func (k *Keeper) with(id string, end func(*shelf) (int, error)) (taken int, err 
 	if busy {
 		return 0, ErrConnected
 	}
+
 	taken, err = end(s)
 	k.mu.Lock()
 	defer k.mu.Unlock()

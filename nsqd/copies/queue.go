@@ -135,6 +135,7 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 		if err != nil || len(frames) == 0 {
 			return taken, err
 		}
+
 		var messages []Message
 		for _, f := range frames {
 			m := decode(f)
@@ -143,6 +144,7 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 			}
 			messages = append(messages, q.current(m))
 		}
+
 		if len(messages) > 0 {
 			if err := give(messages); err != nil {
 				for _, m := range messages {
@@ -153,6 +155,7 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 				return taken, err
 			}
 		}
+
 		taken += len(messages)
 		q.disk.Release(int64(len(frames)))
 	}

@@ -135,6 +135,7 @@ func (r *reader) put() (put Batch, ids []ID) {
 	}
 	put.Until, put.Count = int64(r.number(8)), int(r.number(4))
 	put.Frames = [][]byte{r.rest}
+
 	ids = make([]ID, 0, min(put.Count, len(r.rest)/frameHeader))
 	for rest := r.rest; len(rest) > 0; {
 		if len(rest) <= frameHeader {

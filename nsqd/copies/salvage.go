@@ -104,6 +104,7 @@ func (k *Keeper) salvage(dir string, give func(queue string, messages []Message)
 			q.close() // best effort
 		}
 	}()
+
 	resent := readResent(dir)
 	for _, name := range slices.Sorted(maps.Keys(queues)) {
 		q, skip := queues[name], resent[name]
@@ -126,6 +127,7 @@ func (k *Keeper) salvage(dir string, give func(queue string, messages []Message)
 		if err != nil {
 			return err
 		}
+
 		delete(queues, name)
 		if err := q.disk.Delete(); err != nil {
 			return err

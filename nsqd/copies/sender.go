@@ -157,6 +157,7 @@ func (s *Sender) Run(ctx context.Context, known string) {
 	s.mu.Lock()
 	s.known = known
 	s.mu.Unlock()
+
 	for ctx.Err() == nil {
 		addrs, err := s.o.Keepers(ctx)
 		if err == nil && len(addrs) == 0 {
@@ -165,6 +166,7 @@ func (s *Sender) Run(ctx context.Context, known string) {
 		if err != nil {
 			s.explain("cannot find a replica: " + err.Error())
 		}
+
 		var failed []string
 		for _, addr := range addrs {
 			for err = errAgain; errors.Is(err, errAgain); {
@@ -179,6 +181,7 @@ func (s *Sender) Run(ctx context.Context, known string) {
 		if len(failed) > 0 {
 			s.explain("cannot replicate to any nsqd: " + strings.Join(failed[:min(len(failed), maxExplained)], "; "))
 		}
+
 		select {
 		case <-time.After(lookAgain):
 		case <-ctx.Done():
@@ -225,6 +228,7 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if err != nil {
 		return err
 	}
+
 	begin := appendBegin(nil, s.o.Name(), s.o.TakeoverAfter, s.o.Queues())
 	s.mu.Lock()
 	s.last++
@@ -232,6 +236,7 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	s.link = l
 	s.mu.Unlock()
 	s.tell(l.epoch, func(c *command) { c.text, c.finished = append(c.text, begin...), -1 })
+
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	all.Go(func() { s.end(l, s.write(ctx, l, conn)) })
@@ -242,9 +247,11 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	case <-ctx.Done():
 		s.end(l, ctx.Err())
 	}
+
 	cancel()
 	conn.Close()
 	all.Wait()
+
 	if !l.complete {
 		return l.ended
 	}
@@ -289,6 +296,7 @@ func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command 
 	if l == nil || l.epoch != epoch {
 		return nil
 	}
+
 	if l.open == nil {
 		l.open = s.command(l)
 	}
@@ -299,6 +307,7 @@ func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command 
 	if c.size >= commandSize {
 		l.full, l.open = append(l.full, c), nil
 	}
+
 	switch {
 	case waited || l.open == nil:
 		signal(l.wake)
@@ -393,17 +402,20 @@ func (s *Sender) synchronize(l *link) {
 				return errOver
 			}
 		}
+
 		if s.Put(l.epoch, b) == nil {
 			return errOver
 		}
 		return nil
 	}
+
 	if err := s.o.All(l.epoch, put); err != nil {
 		if !errors.Is(err, errOver) {
 			s.end(l, fmt.Errorf("read the backlog for the replica: %w", err))
 		}
 		return
 	}
+
 	again := false
 	end := s.tell(l.epoch, func(c *command) {
 		again = l.again
@@ -430,7 +442,8 @@ func (s *Sender) announce(l *link) {
 		switch {
 		case complete: // a failed repetition is harmless, because the registry already has the record
 		case err != nil:
-			s.explain("all messages are replicated to " + l.addr.TCP + ", but failover is not possible until the registry records that replica: " + err.Error())
+			s.explain("all messages are replicated to " + l.addr.TCP +
+				", but failover is not possible until the registry records that replica: " + err.Error())
 			pause = lookAgain
 		default:
 			s.mu.Lock()
@@ -478,6 +491,7 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		for {
 			c, err := s.next(l, asked)
 			if c == nil || err != nil {
@@ -486,6 +500,7 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 				}
 				break
 			}
+
 			asked = false
 			binary.BigEndian.PutUint32(c.text[len(s.head)-4:], uint32(len(c.text)-len(s.head)))
 			conn.SetWriteDeadline(time.Now().Add(patience))
@@ -520,6 +535,7 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	case len(l.sent) >= maxInFlight:
 		return nil, nil
 	}
+
 	var c *command
 	switch {
 	case len(l.full) > 0:
@@ -531,6 +547,7 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	default:
 		return nil, nil
 	}
+
 	c.sent = time.Now()
 	l.sent = append(l.sent, c)
 	return c, nil

@@ -76,6 +76,7 @@ func (s *shelf) record(kind byte, in *reader) error {
 	if s.folder == 0 {
 		return errors.New("received a replication record before the primary began its resend")
 	}
+
 	switch kind {
 	case recordPut:
 		put, ids := in.put()
@@ -246,6 +247,7 @@ func (s *shelf) begin(in *reader) error {
 	if in.bad {
 		return errRecord
 	}
+
 	if err := s.close(); err != nil {
 		return err
 	}
@@ -260,9 +262,11 @@ func (s *shelf) begin(in *reader) error {
 	if err := os.MkdirAll(s.path(next), 0o700); err != nil {
 		return err
 	}
+
 	s.queues, s.folder, s.syncing = make(map[string]*queue), next, true
 	s.listed = there
 	s.failed.Store(nil)
+
 	// The primary starts a resend only after it has asked which messages were taken over.
 	if err := os.Remove(s.taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -324,6 +328,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 			err = errors.Join(err, s.close())
 		}
 	}()
+
 	folders, err := s.folders()
 	if err != nil {
 		return 0, err
@@ -337,6 +342,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 			return 0, err
 		}
 	}
+
 	for _, n := range folders {
 		queues := s.queues
 		if n != s.folder {
@@ -349,6 +355,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 				}
 			}()
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(queues)) {
 			some, err := queues[name].take(func(messages []Message) error {
 				if err := give(name, messages); err != nil {
@@ -366,6 +373,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 			delete(queues, name)
 		}
 	}
+
 	s.queues, s.folder = nil, 0
 	return taken, os.RemoveAll(s.dir)
 }

@@ -175,12 +175,14 @@ func (r *entryReader) find(offset, size, end int64) (entry, error) {
 		r.buf, r.limit, consecutive = r.buf[:0], end, consecutive && !r.missed
 	}
 	r.expected, r.missed = -1, true
+
 	if !consecutive {
 		var err error
 		if r.cursor, err = r.search(offset, size); err != nil {
 			return nil, err
 		}
 	}
+
 	for ; ; r.cursor++ {
 		e, err := r.at(r.cursor)
 		switch {

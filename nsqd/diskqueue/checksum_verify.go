@@ -93,13 +93,17 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 	if e == nil {
 		return r.unverified(message, offset), nil
 	}
+
 	sameContent := e.length() == int64(len(message)) && e.content() == contentChecksum(message)
 	sameID := bytes.Equal(e.id(), message[idAt:headerSize])
 	switch {
 	case sameContent && bytes.Equal(e.attemptsAndID(), message[attemptsAt:headerSize]):
 		return nil, nil
 	case sameContent:
-		m := &mismatch{reason: "the message header was corrected from the checksum file", next: offset + size, header: slices.Clone(e.attemptsAndID())}
+		m := &mismatch{
+			reason: "the message header was corrected from the checksum file",
+			next:   offset + size, header: slices.Clone(e.attemptsAndID()),
+		}
 		if sameID {
 			return m, nil
 		}

@@ -29,6 +29,7 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 	if err != nil {
 		return f, err
 	}
+
 	var keep int64
 	size, err := sizeOf(checksums)
 	if err == nil && size > 0 && s.size > 0 {
@@ -46,6 +47,7 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		checksums.Close()
 		return f, err
 	}
+
 	s.checksummed.Store(true)
 	return &checksumWriter{file: f, checksums: checksums, size: keep, previous: keep}, nil
 }
@@ -120,6 +122,7 @@ func (q *Queue) findChecksums(recorded position) error {
 			s.checksummed.Store(true)
 			continue
 		}
+
 		// Of the new segments, only the last ones can be unsynced.
 		if q.o.Checksums && !(position{segment: s.number}).before(recorded) && len(q.segments)-i <= maxRolled+1 {
 			if q.o.Unchecked {

@@ -57,7 +57,8 @@ func (q *Queue) letGo() error {
 	}
 	err := q.o.MayLetGo()
 	if err != nil && !q.keeping {
-		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): keeping consumed messages, because the queue that received them may lose them; a restart repeats them", q.name), "err", err)
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): keeping consumed messages, because the queue that received them may lose them; "+
+			"a restart repeats them", q.name), "err", err)
 	}
 	q.keeping = err != nil
 	if q.keeping {

@@ -137,6 +137,7 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 		r.number = record.Segment
 		r.file, r.end, err = r.q.openNumber(record.Segment)
 	}
+
 	frame := make([]byte, prefix+record.Length)
 	if err == nil {
 		var got int
@@ -150,9 +151,12 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 	case err != nil:
 		return nil, "", err
 	}
+
 	if n, ok := r.q.format.length(frame); !ok || n != int64(record.Length) {
-		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", binary.BigEndian.Uint32(frame), record.Length), nil
+		found := binary.BigEndian.Uint32(frame)
+		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", found, record.Length), nil
 	}
+
 	m, err := verify(r.file, frame[prefix:], record.Offset, r.end)
 	switch {
 	case err != nil:

@@ -104,6 +104,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 	if start.offset >= end {
 		return false, false, nil
 	}
+
 	f, _, err := q.openNumber(start.segment)
 	if errors.Is(err, fs.ErrNotExist) { // not damage if the segment was consumed in the meantime
 		return false, q.IsUnread(Position{start.segment, end - 1}), nil
@@ -112,6 +113,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 		return false, false, err
 	}
 	defer f.Close()
+
 	w := window{format: q.format, file: f, end: end, ahead: 4 << 10} // many callers want only the first message
 	for offset := start.offset; offset < w.end; {
 		message, next, ok, err := w.message(offset)

@@ -95,7 +95,8 @@ func (q *Queue) putFrames(frames []byte, n int, records []Record) error {
 
 func (q *Queue) checkLength(n int) error {
 	if n < q.o.MinMessage || n > q.o.MaxMessage {
-		return fmt.Errorf("put to disk queue %s: message size %d is outside the allowed range of %d to %d bytes", q.name, n, q.o.MinMessage, q.o.MaxMessage)
+		return fmt.Errorf("put to disk queue %s: message size %d is outside the allowed range of %d to %d bytes",
+			q.name, n, q.o.MinMessage, q.o.MaxMessage)
 	}
 	return nil
 }
@@ -370,6 +371,7 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 		f.Close()
 		q.begun = true
 	}
+
 	for {
 		f, err := q.dir.Open(q.file(number), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 		if err == nil {

@@ -130,12 +130,14 @@ func (o Options) withDefaults() Options {
 	}
 	o.MaxMessage = min(o.MaxMessage, 1<<31-1)
 	o.MinMessage = max(o.MinMessage, 0)
+
 	if o.SyncEvery == 0 {
 		o.SyncEvery = 2500
 	}
 	if o.SyncTimeout <= 0 {
 		o.SyncTimeout = 2 * time.Second
 	}
+
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
@@ -489,6 +491,7 @@ func (q *Queue) advanceLocked() {
 		if q.head.offset < s.size {
 			return
 		}
+
 		if s.left > 0 {
 			// These messages were lost to corruption.
 			q.countSkipped(s.left)
@@ -502,6 +505,7 @@ func (q *Queue) advanceLocked() {
 				q.settleDepthLocked(s, q.segments[i+1:])
 			}
 		}
+
 		if i+1 == len(q.segments) {
 			if q.depth != 0 {
 				q.depth = 0
@@ -525,7 +529,10 @@ func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 	missing := q.depth - depth
 	q.countSkipped(missing)
 	if missing > 0 && !q.skipped {
-		q.missed = &Damage{File: q.file(last.number), Reason: fmt.Sprintf("%d messages are missing from the segments up to and including this one", missing)}
+		q.missed = &Damage{
+			File:   q.file(last.number),
+			Reason: fmt.Sprintf("%d messages are missing from the segments up to and including this one", missing),
+		}
 	}
 	if missing != 0 {
 		q.depth = depth
@@ -578,7 +585,8 @@ func (q *Queue) report(err error) {
 	}
 
 	if damage && d.Unsynced {
-		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): skipping data that was not synced before a crash", q.name), "file", d.File, "from", d.From, "to", d.To, "reason", d.Reason)
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): skipping data that was not synced before a crash", q.name),
+			"file", d.File, "from", d.From, "to", d.To, "reason", d.Reason)
 	} else {
 		q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s) failed", q.name), "err", err)
 	}

@@ -64,12 +64,14 @@ func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) 
 			q.lengths = append(q.lengths, int32(n))
 			end, maxBytes = end+prefix+n, maxBytes-n
 		}
+
 		at.offset += int64(end)
 		taken := p.frames[:end]
 		if end < len(p.frames) || p.split { // a few messages must not retain a large buffer
 			taken = slices.Clone(taken)
 		}
 		messages = appendMessages(messages, taken, q.lengths[len(messages):])
+
 		if end < len(p.frames) {
 			q.o.Budget.recent.Add(-int64(end))
 			*p = recentPut{at, p.frames[end:], p.split || end > 0}
@@ -79,6 +81,7 @@ func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) 
 		*p = recentPut{}
 		r.puts = r.puts[1:]
 	}
+
 	if len(messages) == 0 {
 		q.forgetRecentLocked()
 		return nil

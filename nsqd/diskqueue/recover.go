@@ -46,6 +46,7 @@ func parseState(text []byte) (s state, err error) {
 	if len(fields) != 4 {
 		return state{}, fmt.Errorf("found %d position fields, expected 4", len(fields))
 	}
+
 	if s.depth, err = strconv.ParseInt(string(lines[0]), 10, 64); err != nil {
 		return state{}, err
 	}
@@ -57,6 +58,7 @@ func parseState(text []byte) (s state, err error) {
 			return state{}, fmt.Errorf("position %d is out of range", *into)
 		}
 	}
+
 	if s.tail.before(s.released) {
 		return state{}, fmt.Errorf("the read position %d,%d is beyond the write position %d,%d",
 			s.released.segment, s.released.offset, s.tail.segment, s.tail.offset)
@@ -78,7 +80,8 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
 	}
 	q.mu.Lock()
-	q.moved = q.stateLocked() != s || slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
+	q.moved = q.stateLocked() != s ||
+		slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
 	q.mu.Unlock()
 	return nil
 }
@@ -253,6 +256,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 	if meta.released == meta.tail {
 		return nil // there was nothing to read
 	}
+
 	from, to := meta.released.segment, meta.tail.segment
 	// least returns the minimum expected size of segment n.
 	least := func(n int64) int64 {
@@ -274,6 +278,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 		all = append(all, d)
 	}
+
 	next := from
 	for _, s := range q.segments {
 		if s.number > to {
@@ -285,11 +290,15 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		next = s.number + 1
 		switch end := least(s.number); {
 		case s.size < end:
-			all = append(all, &Damage{File: q.file(s.number), From: s.size, To: end, Reason: "the file is shorter than the queue's metadata records"})
+			all = append(all, &Damage{
+				File: q.file(s.number), From: s.size, To: end,
+				Reason: "the file is shorter than the queue's metadata records",
+			})
 		case s.size == 0 && s.number < to:
 			all = append(all, &Damage{File: q.file(s.number), Reason: emptied})
 		}
 	}
+
 	if meta.tail.offset == 0 {
 		to-- // the last segment may not have been created yet
 	}

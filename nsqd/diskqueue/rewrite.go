@@ -40,5 +40,6 @@ func (q *Queue) checkRewrites(s state, errSync error) error {
 		r.failed = nil
 		return nil
 	}
-	return fmt.Errorf("disk queue %s keeps its consumed messages, because those that were written again may be lost: %w", q.name, r.failed.err)
+	return fmt.Errorf("disk queue %s keeps its consumed messages, because those that were written again may be lost: %w",
+		q.name, r.failed.err)
 }

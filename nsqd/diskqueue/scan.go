@@ -65,6 +65,7 @@ func (w *window) load(offset, n int64) error {
 	if w.has(offset, n) {
 		return nil
 	}
+
 	n = min(max(n, cmp.Or(w.ahead, windowSize)), w.end-offset)
 	var buf []byte
 	if n <= windowSize {
@@ -75,6 +76,7 @@ func (w *window) load(offset, n int64) error {
 	} else {
 		buf = make([]byte, n)
 	}
+
 	w.at, w.buf = offset, nil
 	got, err := w.file.ReadAt(buf, offset)
 	if got == len(buf) {
@@ -236,6 +238,7 @@ func (w *window) torn(offset int64) (bool, error) {
 	if rest < prefix {
 		return true, nil
 	}
+
 	if err := w.load(offset, prefix); err != nil {
 		return false, err
 	}
@@ -243,6 +246,7 @@ func (w *window) torn(offset int64) (bool, error) {
 	if n >= int64(w.min) && n <= int64(w.max) && prefix+n > rest {
 		return true, nil
 	}
+
 	for offset < w.end {
 		if err := w.load(offset, 1); err != nil {
 			return false, err

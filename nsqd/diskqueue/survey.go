@@ -58,7 +58,10 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	}
 
 	if torn {
-		q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Unsynced: unsyncedEnd, Reason: "removed an incomplete message from the end of the file"})
+		q.report(&Damage{
+			File: q.file(s.number), From: sound, To: s.size, Unsynced: unsyncedEnd,
+			Reason: "removed an incomplete message from the end of the file",
+		})
 		if err := f.Truncate(sound); err != nil { // this process still ignores the excess bytes
 			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 		}

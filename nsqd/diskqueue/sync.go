@@ -175,7 +175,8 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	errRewrites := q.checkRewrites(state, err)
 	var errMeta error
 	if positions {
-		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil }) // the first failure was reported
+		// The first failure was reported.
+		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
@@ -206,6 +207,7 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	if moved {
 		err = q.writeMeta(s, u)
 	}
+
 	q.mu.Lock()
 	removes := q.indexLocked(s.released.segment) > 0
 	q.mu.Unlock()
@@ -220,6 +222,7 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 		}
 		err = errors.Join(err, errRemove)
 	}
+
 	if full || isFull(err) {
 		if drained, errDrained := q.removeDrained(s.released, true); drained {
 			return errDrained

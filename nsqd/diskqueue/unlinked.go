@@ -35,7 +35,8 @@ func (q *Queue) restoreUnlinked(f file) {
 			err = q.copyBack(name, open)
 		}
 		if err != nil {
-			q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s): cannot restore a file that was deleted while in use", q.name), "file", name, "err", err)
+			q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s): cannot restore a file that was deleted while in use", q.name),
+				"file", name, "err", err)
 		} else {
 			q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): restored a file that was deleted while in use", q.name), "file", name)
 		}

@@ -123,6 +123,7 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 		case err != nil:
 			return damaged, err
 		}
+
 		w := window{format: s.q.format, file: f, end: e.to}
 		skipped, err := w.show(s.q, e.from, func(frames []byte, n int) error {
 			shown += int64(n)
@@ -137,6 +138,7 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 			return damaged, err
 		}
 	}
+
 	s.q.replaceable.CompareAndSwap(s.replaceable, nil)
 	return damaged || shown < s.depth, nil
 }
@@ -209,11 +211,13 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 		} else if err != nil {
 			return damaged, err
 		}
+
 		damaged = damaged || !ok
 		if ok {
 			frames, n = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...), n+1
 		}
 		offset = next
+
 		if len(frames) >= unreadChunk {
 			if err := show(frames, n); err != nil {
 				return damaged, err
@@ -221,6 +225,7 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 			frames, n = frames[:0], 0
 		}
 	}
+
 	if n == 0 {
 		return damaged, nil
 	}

@@ -61,6 +61,7 @@ func New(config Config) *Client {
 		}
 		c.urls = append(c.urls, address)
 	}
+
 	bounded := func(ctx context.Context) (context.Context, context.CancelFunc) {
 		if config.ConnectTimeout <= 0 {
 			return context.WithCancel(ctx)
@@ -125,6 +126,7 @@ func (c *Client) queryOne(ctx context.Context, address string, query url.Values)
 		return nil, err
 	}
 	request.Header.Set("Accept", "application/vnd.nsq; version=1.0")
+
 	response, err := c.HTTP.Do(request)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // drop the URL, which contains the client's secret
@@ -133,6 +135,7 @@ func (c *Client) queryOne(ctx context.Context, address string, query url.Values)
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	switch {
 	case err != nil:

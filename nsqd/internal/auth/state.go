@@ -53,6 +53,7 @@ func parse(body []byte, now time.Time) (*State, error) {
 	if decoded.TTL <= 0 {
 		return nil, fmt.Errorf("invalid TTL %d (must be >0)", decoded.TTL)
 	}
+
 	ttl := time.Duration(min(decoded.TTL, int(maxTTL/time.Second))) * time.Second
 	state := &State{Expires: now.Add(ttl), Identity: decoded.Identity, IdentityURL: decoded.IdentityURL}
 	for _, a := range decoded.Authorizations {
@@ -62,6 +63,7 @@ func parse(body []byte, now time.Time) (*State, error) {
 				return nil, fmt.Errorf("unknown permission %s", p)
 			}
 		}
+
 		var err error
 		if g.topic, err = regexp.Compile(a.Topic); err != nil {
 			return nil, fmt.Errorf("unable to compile topic %q: %w", a.Topic, err)

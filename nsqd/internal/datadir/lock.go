@@ -32,7 +32,8 @@ func (osFS) Lock(dir string) (io.Closer, error) {
 	if err != nil {
 		l.Close()
 		// Upstream's text.
-		return nil, fmt.Errorf("failed to lock data-path: cannot flock directory %s - %w (possibly in use by another instance of nsqd)", dir, err)
+		return nil, fmt.Errorf("failed to lock data-path: cannot flock directory %s - %w "+
+			"(possibly in use by another instance of nsqd)", dir, err)
 	}
 	return l, nil
 }

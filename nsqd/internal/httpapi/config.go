@@ -49,6 +49,7 @@ func (a *API) putConfig(r *http.Request) (any, error) {
 	if !a.mayConfigure(r) {
 		return nil, errForbidden
 	}
+
 	key := chi.URLParam(r, "opt")
 	body, err := readBody(r, maxConfigValue, errValueTooBig)
 	if err != nil {
@@ -57,6 +58,7 @@ func (a *API) putConfig(r *http.Request) (any, error) {
 	if len(body) == 0 && key != "drain" {
 		return nil, errValueTooBig
 	}
+
 	switch key {
 	case "log_level":
 		var level logline.Level
@@ -83,11 +85,13 @@ func (a *API) putConfig(r *http.Request) (any, error) {
 		default:
 			return nil, errInvalidValue
 		}
+
 		a.log.Info("drain requested over HTTP", "remote", r.RemoteAddr)
 		drain()
 	default:
 		return nil, errInvalidOption
 	}
+
 	return a.getConfig(r)
 }
 
@@ -96,7 +100,8 @@ func (a *API) mayConfigure(r *http.Request) bool {
 	if a.fromAdminNetwork(r) {
 		return true
 	}
-	a.log.Warn("request denied: "+outsideCIDR, "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", a.opts.AllowConfigFromCIDR)
+	a.log.Warn("request denied: "+outsideCIDR,
+		"method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", a.opts.AllowConfigFromCIDR)
 	return false
 }
 

@@ -72,6 +72,7 @@ func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error
 			h.Close()
 		}
 	}()
+
 	if h.opts.HTTPAddress != "" {
 		if h.plain, err = h.Listen(h.opts.HTTPAddress); err != nil {
 			return fmt.Errorf("listen for HTTP: %w", err)
@@ -82,6 +83,7 @@ func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error
 			return fmt.Errorf("listen for HTTPS: %w", err)
 		}
 	}
+
 	if h.plain != nil {
 		var plain http.Handler = handler
 		if h.opts.TLSRequired == options.TLSRequiredForAll {

@@ -27,8 +27,9 @@ const (
 )
 
 var (
-	errInvalidID       = invalidParameter("INVALID_MESSAGE_ID", "at least one id is required, and each has 16 characters")
-	errTooManyIDs      = invalidParameter("TOO_MANY_MESSAGE_IDS", fmt.Sprintf("a request accepts at most %d id parameters", wire.MaxMessages))
+	errInvalidID  = invalidParameter("INVALID_MESSAGE_ID", "at least one id is required, and each has 16 characters")
+	errTooManyIDs = invalidParameter("TOO_MANY_MESSAGE_IDS",
+		fmt.Sprintf("a request accepts at most %d id parameters", wire.MaxMessages))
 	errInvalidLimit    = invalidParameter("INVALID_LIMIT", "limit must be a positive integer")
 	errInvalidCursor   = invalidParameter("INVALID_CURSOR", "cursor must be empty, or the value of next in the previous response")
 	errInvalidState    = invalidParameter("INVALID_STATE", wire.ErrInvalidState.Error())
@@ -56,6 +57,7 @@ func (a *API) messages(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	source, err := a.browsedQueue(r, params)
 	var listed wire.Messages
 	switch {
@@ -102,6 +104,7 @@ func parsePageQuery(params url.Values) (q queue.PageQuery, err error) {
 		}
 		q.Limit = min(q.Limit, wire.MaxMessages)
 	}
+
 	switch params.Get("body") {
 	case "":
 	case "full", "raw":
@@ -127,6 +130,7 @@ func messagesByID(r *http.Request, params url.Values, source queue.Ref) (any, er
 	if err != nil {
 		return nil, err
 	}
+
 	maxBody := math.MaxInt
 	if len(ids) > 1 {
 		maxBody = bodyShown
@@ -134,6 +138,7 @@ func messagesByID(r *http.Request, params url.Values, source queue.Ref) (any, er
 			return nil, errInvalidBodyMode
 		}
 	}
+
 	found, err := source.Find(r.Context(), ids, maxBody)
 	switch {
 	case err != nil:

@@ -29,8 +29,10 @@ var (
 	errBodyTooBig    = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG")
 
 	errNotWritten = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED")
-	errNoReplica  = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message was not queued, because no replica is available (--copies-required)")
-	errOneCopy    = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message is queued and will be delivered, but it was not replicated (--copies-required)")
+	errNoReplica  = httpapi.NewError(http.StatusServiceUnavailable,
+		"WRITE_FAILED: the message was not queued, because no replica is available (--copies-required)")
+	errOneCopy = httpapi.NewError(http.StatusServiceUnavailable,
+		"WRITE_FAILED: the message is queued and will be delivered, but it was not replicated (--copies-required)")
 
 	// errBodyBroken is upstream's response to a truncated or stalled request body.
 	errBodyBroken = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
@@ -187,7 +189,8 @@ func (a *API) publishError(err error) error {
 	if errors.Is(err, replication.ErrNoReplica) {
 		return errNoReplica
 	}
-	if a.queues.DataPathError() == nil && !errors.Is(err, queue.ErrReserved) && !errors.Is(err, replication.ErrDiskFailed) { // those are logged once, by health
+	// The health status logs the other errors, once.
+	if a.queues.DataPathError() == nil && !errors.Is(err, queue.ErrReserved) && !errors.Is(err, replication.ErrDiskFailed) {
 		a.log.Error("publish failed", "err", err)
 	}
 	return errNotWritten
@@ -239,11 +242,13 @@ func readBody(r *http.Request, limit int64, tooBig error) ([]byte, error) {
 	if r.ContentLength > limit {
 		return nil, tooBig
 	}
+
 	// For a chunked body, read one extra byte to detect that it exceeds the limit.
 	most := min(limit, math.MaxInt-1) + 1
 	if r.ContentLength >= 0 {
 		most = r.ContentLength
 	}
+
 	buf := make([]byte, 0, min(most, protocol.BodyChunk))
 	for {
 		n, err := r.Body.Read(buf[len(buf):cap(buf)])
@@ -258,6 +263,7 @@ func readBody(r *http.Request, limit int64, tooBig error) ([]byte, error) {
 		case int64(len(buf)) == most:
 			return buf, nil
 		}
+
 		if len(buf) == cap(buf) {
 			size := 2 * int64(cap(buf))
 			if size > most-protocol.BodyChunk {

@@ -62,6 +62,7 @@ func (a *API) changeCopy(req *http.Request, failed string, change func(id string
 	if err := a.replication.AwaitOpen(); err != nil {
 		return nil, httpError(err)
 	}
+
 	id := params.Get("id")
 	messages, err := change(id)
 	switch {
@@ -74,7 +75,8 @@ func (a *API) changeCopy(req *http.Request, failed string, change func(id string
 	case errors.Is(err, legacy.ErrOldFormat):
 		return nil, httpapi.NewError(http.StatusConflict, failed+": "+err.Error())
 	case err != nil:
-		a.log.Error("failed to change the copy of another nsqd's messages", "path", req.URL.Path, "id", id, "messages", messages, "err", err)
+		a.log.Error("failed to change the copy of another nsqd's messages",
+			"path", req.URL.Path, "id", id, "messages", messages, "err", err)
 		return nil, httpapi.NewError(http.StatusInternalServerError, failed)
 	}
 	return struct {
@@ -89,6 +91,7 @@ func (a *API) discardInCopies(deletes bool) httpapi.Handler {
 		if err != nil {
 			return nil, err
 		}
+
 		m := replication.Removal{Delete: deletes}
 		if m.Queue, err = topicArg(params); err != nil {
 			return nil, err
@@ -104,6 +107,7 @@ func (a *API) discardInCopies(deletes bool) httpapi.Handler {
 				return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_DRY_RUN: the value must be true or false")
 			}
 		}
+
 		if err := a.replication.AwaitOpen(); err != nil {
 			return nil, httpError(err)
 		}

@@ -19,6 +19,7 @@ func (a *API) stats(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	yes := func(name string) bool {
 		value, known := boolArg(params, name)
 		return value || !known
@@ -33,6 +34,7 @@ func (a *API) stats(r *http.Request) (any, error) {
 		memory := stats.ReadMemory()
 		s.Memory = &memory
 	}
+
 	if params.Get("format") == "json" {
 		if params.Get("include_finished") == "true" { // opt-in, like include_unready
 			return withFinishCounts(s), nil
@@ -79,6 +81,7 @@ func statsText(s *stats.Stats, started, now time.Time) []byte {
 	fmt.Fprintf(w, "start_time %s\n", started.Format(time.RFC3339))
 	fmt.Fprintf(w, "uptime %s\n", now.Sub(started))
 	fmt.Fprintf(w, "\nHealth: %s\n", s.Health)
+
 	if m := s.Memory; m != nil {
 		fmt.Fprintf(w, "\nMemory:\n")
 		for _, line := range []struct {
@@ -98,6 +101,7 @@ func statsText(s *stats.Stats, started, now time.Time) []byte {
 			fmt.Fprintf(w, "   %-25s\t%d\n", line.name, line.value)
 		}
 	}
+
 	if len(s.Topics) == 0 {
 		fmt.Fprintf(w, "\nTopics: None\n")
 	} else {
@@ -106,6 +110,7 @@ func statsText(s *stats.Stats, started, now time.Time) []byte {
 	for i := range s.Topics {
 		writeTopicText(w, &s.Topics[i], now)
 	}
+
 	if len(s.Producers) == 0 {
 		fmt.Fprintf(w, "\nProducers: None\n")
 	} else {

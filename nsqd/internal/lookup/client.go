@@ -97,7 +97,8 @@ func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 // Open starts connecting to the nsqlookupds. It does not block.
 func (l *Client) Open() {
 	if self := l.config.Identity(); len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
-		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; set --broadcast-tcp-port and --broadcast-http-port",
+		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; "+
+			"set --broadcast-tcp-port and --broadcast-http-port",
 			"tcp_port", self.TCPPort, "http_port", self.HTTPPort)
 	}
 	l.SetAddresses(l.config.Addresses)

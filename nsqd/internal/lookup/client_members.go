@@ -35,6 +35,7 @@ func (l *Client) follow() {
 	if len(known.Members) > 0 {
 		l.connectTo(l.withKnown(known.Members))
 	}
+
 	wait := firstLook
 	for {
 		select {
@@ -42,6 +43,7 @@ func (l *Client) follow() {
 		case <-l.ctx.Done():
 			return
 		}
+
 		l.mu.Lock()
 		if !slices.Equal(known.Given, l.configured) {
 			known = newMembership(l.configured)
@@ -51,6 +53,7 @@ func (l *Client) follow() {
 			known = next
 			l.saveMembers(file, known)
 		}
+
 		if len(known.Members) > 0 {
 			l.connectTo(l.withKnown(known.Members))
 			wait = followInterval

@@ -126,7 +126,10 @@ func (k *link) stream() error {
 		return err
 	}
 	ctx, end := context.WithCancelCause(k.ctx)
-	s := &stream{link: k, topics: k.client.topics, source: k.source, out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout}
+	s := &stream{
+		link: k, topics: k.client.topics, source: k.source,
+		out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout,
+	}
 	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no response within %v", timeout)) })
 	defer s.overdue.Stop()
 	var others sync.WaitGroup
@@ -247,6 +250,7 @@ func (k *link) poll() error {
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
 	k.pollPolicies()
+
 	for {
 		questions, _ := k.client.topics.take(k.source, maxQueries)
 		errs := make([]error, len(questions))
@@ -258,6 +262,7 @@ func (k *link) poll() error {
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
+
 		select {
 		case <-k.source.wake:
 		case <-sweep.C:
@@ -307,6 +312,7 @@ func (k *link) query(q question) error {
 		// This answer has no cluster ID by which a lagging member could be recognized.
 		params.Set("consistent", "true")
 	}
+
 	var known cluster.Channels
 	protection, err := k.askSettings("/channels", params, &known)
 	if err != nil {
@@ -316,12 +322,14 @@ func (k *link) query(q question) error {
 		k.client.topics.askAgain(k.source, q)
 		return err
 	}
+
 	settings := &wire.TopicSettings{Name: q.sub.name, Paused: known.Paused}
 	slices.Sort(known.PausedChannels)
 	for _, name := range known.Channels {
 		_, paused := slices.BinarySearch(known.PausedChannels, name)
 		settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: name, Paused: paused})
 	}
+
 	k.client.trust.weaken(k, protection)
 	k.forward(wire.SubscriptionEvent{Topic: settings}, q)
 	return nil

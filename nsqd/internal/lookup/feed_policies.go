@@ -54,8 +54,10 @@ func (f *policyFeed) received(k *link, p *wire.Policies, consistent bool) {
 		return
 	}
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
-	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 && (p.Cluster != current.Cluster || !f.offeredByAny(current)) {
-		f.log.Warn("LOOKUPD("+k.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
+	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 &&
+		(p.Cluster != current.Cluster || !f.offeredByAny(current)) {
+		f.log.Warn("LOOKUPD("+k.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
+			"to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
 			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
 	}
 }

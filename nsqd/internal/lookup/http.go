@@ -50,6 +50,7 @@ func (l *Client) newHTTPClient() *http.Client {
 		}
 		return conn, nil
 	}
+
 	return &http.Client{
 		Timeout: l.config.RequestTimeout,
 		Transport: &http.Transport{

@@ -600,7 +600,8 @@ func explainReadError(err error) error {
 	}
 	if size, ok := errors.AsType[*wire.SizeError](err); ok {
 		if size.Size == httpAsSize {
-			return errors.New("this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address (port 4160 by default)")
+			return errors.New("this address is an HTTP port; " +
+				"set --lookupd-tcp-address to nsqlookupd's --tcp-address (port 4160 by default)")
 		}
 		return fmt.Errorf("invalid response: %w", size)
 	}

@@ -132,7 +132,8 @@ func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (fin
 		r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
 	}
 	left := r.copies[name]
-	if slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address }) || (!final && !slices.ContainsFunc(left, configured)) {
+	if slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address }) ||
+		(!final && !slices.ContainsFunc(left, configured)) {
 		r.doubt(a.address)
 	}
 	return final

@@ -22,7 +22,8 @@ type Topic interface {
 }
 
 // A Subscription keeps one topic up to date with the registry. Its methods, except for
-// AwaitFirstQuery, do not block. They call only StateChanged of the Topic. The caller must serialize them with the changes that they report.
+// AwaitFirstQuery, do not block. They call only StateChanged of the Topic.
+// The caller must serialize them with the changes that they report.
 type Subscription struct {
 	topics *topics
 	name   string

@@ -101,7 +101,11 @@ func newTopics(c Config, log hclog.Logger) *topics {
 }
 
 func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
-	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode), heard: make(map[*source]bool), queried: make(chan struct{})}
+	s = &Subscription{
+		topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode),
+		heard: make(map[*source]bool), queried: make(chan struct{}),
+	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.all[name] = s
@@ -113,12 +117,14 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 		s.rules.former = t.deleted[i].channels
 		t.deleted = slices.Delete(t.deleted, i, i+1)
 	}
+
 	if t.configured {
 		t.waiting[s], s.held = true, state.Phase != phaseAdopting
 		t.schedule(s)
 	} else {
 		s.endFirstQuery()
 	}
+
 	for _, src := range t.sources {
 		src.ask(name, true)
 		if isNew && src.failing {
@@ -139,6 +145,7 @@ func (t *topics) setSources(sources []*source) {
 			t.askAll(src)
 		}
 	}
+
 	for _, src := range t.sources {
 		if !slices.Contains(sources, src) {
 			for _, s := range t.all {
@@ -150,6 +157,7 @@ func (t *topics) setSources(sources []*source) {
 			}
 		}
 	}
+
 	if t.configured != (len(sources) > 0) {
 		for _, s := range t.all {
 			s.topic.StateChanged()
@@ -412,6 +420,7 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 	if unanswered && t.configured && t.mode != CopyNone && !wire.Ephemeral(s.name) {
 		limit = minHold - t.outageAt(s.since)
 	}
+
 	for _, src := range t.sources {
 		represented, consistent := false, false // by another member of its cluster
 		for _, a := range s.answers {
@@ -419,6 +428,7 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 				represented, consistent = true, consistent || a.Consistent
 			}
 		}
+
 		_, stored := s.stored[src] // does not shorten minHold: the member may soon know more
 		switch {
 		case unanswered && src.failing && s.number > src.missed: // it may have recovered, and add has started a retry
@@ -468,7 +478,8 @@ func (t *topics) apply(s *Subscription) {
 		return
 	}
 	if unanswered {
-		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no response; the topic starts without them")
+		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name +
+			" - no response; the topic starts without them")
 	}
 	s.topic.Release()
 }

@@ -134,7 +134,8 @@ func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
 		vouched = vouched || slices.Contains(configured, other.addr)
 	}
 	if !vouched {
-		return &UntrustedError{fmt.Sprintf("nsqlookupd %s was discovered without --lookupd-tls, and no --lookupd-tcp-address of its cluster has responded", k.addr)}
+		return &UntrustedError{fmt.Sprintf("nsqlookupd %s was discovered without --lookupd-tls, "+
+			"and no --lookupd-tcp-address of its cluster has responded", k.addr)}
 	}
 	return nil
 }
@@ -225,7 +226,10 @@ func (l *Client) Untrusted() (all []cluster.UntrustedLookupd) {
 		if !ok || !k.isNsqraft() {
 			continue
 		}
-		u := cluster.UntrustedLookupd{Address: k.addr, Cluster: k.standing.statement.cluster, Reason: why.Reason, ReplicationOnly: replicationOnly}
+		u := cluster.UntrustedLookupd{
+			Address: k.addr, Cluster: k.standing.statement.cluster,
+			Reason: why.Reason, ReplicationOnly: replicationOnly,
+		}
 		for s := range t.ignored {
 			if s.cluster == u.Cluster {
 				u.Ignored = append(u.Ignored, s.kind)

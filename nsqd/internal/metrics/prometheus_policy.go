@@ -17,14 +17,22 @@ var policyMetrics = []struct {
 	kind  prometheus.ValueType
 	value func(*policy.Status) float64
 }{
-	{policyDesc("dead_lettered_total", "Messages that were moved to the dead-letter topic after their last attempt."), prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.DeadLettered.Total) }},
-	{policyDesc("expired_total", "Messages that reached max-age, and were discarded or moved to the dead-letter topic."), prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Expired.Total) }},
-	{policyDesc("dropped_total", "Messages that drop-oldest discarded."), prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Dropped.Total) }},
-	{policyDesc("rejected_total", "Messages in publishes that a size limit refused."), prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Rejected.Total) }},
-	{policyDesc("oversized_total", "The part of nsqd_policy_rejected_total that an empty queue could not hold either."), prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Oversized.Total) }},
-	{policyDesc("full", "1 from a rejected publish until the queue has space for it."), prometheus.GaugeValue, func(s *policy.Status) float64 { return boolValue(s.Full) }},
-	{policyDesc("pending_dead_letters", "Messages that wait for the dead-letter topic."), prometheus.GaugeValue, func(s *policy.Status) float64 { return float64(s.Pending) }},
-	{policyDesc("dead_letter_blocked", "1 while the dead-letter topic is full or cannot be written."), prometheus.GaugeValue, func(s *policy.Status) float64 { return boolValue(s.Blocked != "") }},
+	{policyDesc("dead_lettered_total", "Messages that were moved to the dead-letter topic after their last attempt."),
+		prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.DeadLettered.Total) }},
+	{policyDesc("expired_total", "Messages that reached max-age, and were discarded or moved to the dead-letter topic."),
+		prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Expired.Total) }},
+	{policyDesc("dropped_total", "Messages that drop-oldest discarded."),
+		prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Dropped.Total) }},
+	{policyDesc("rejected_total", "Messages in publishes that a size limit refused."),
+		prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Rejected.Total) }},
+	{policyDesc("oversized_total", "The part of nsqd_policy_rejected_total that an empty queue could not hold either."),
+		prometheus.CounterValue, func(s *policy.Status) float64 { return float64(s.Oversized.Total) }},
+	{policyDesc("full", "1 from a rejected publish until the queue has space for it."),
+		prometheus.GaugeValue, func(s *policy.Status) float64 { return boolValue(s.Full) }},
+	{policyDesc("pending_dead_letters", "Messages that wait for the dead-letter topic."),
+		prometheus.GaugeValue, func(s *policy.Status) float64 { return float64(s.Pending) }},
+	{policyDesc("dead_letter_blocked", "1 while the dead-letter topic is full or cannot be written."),
+		prometheus.GaugeValue, func(s *policy.Status) float64 { return boolValue(s.Blocked != "") }},
 }
 
 var (

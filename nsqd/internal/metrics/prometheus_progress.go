@@ -23,8 +23,13 @@ var (
 	descTopicFailing  = describe("topic_publishes_failing", "1 while nsqd_topic_refusing_publishes is 1 and publishers keep trying.", "topic")
 
 	descChannelProblem   = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
-	descChannelCondition = describe("channel_condition", "1 while a condition holds that qualifies the channel's problem: receiving (a consumer is ready or has just finished messages), wait-accepted (within a delay limit that a policy sets), starved (not-ready does harm), or dead-lettering (failures cause high-loss).", "topic", "channel", "kind", "dead_letter_topic")
-	descChannelDropped   = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
+	descChannelCondition = describe("channel_condition",
+		"1 while a condition holds that qualifies the channel's problem: "+
+			"receiving (a consumer is ready or has just finished messages), "+
+			"wait-accepted (within a delay limit that a policy sets), "+
+			"starved (not-ready does harm), or dead-lettering (failures cause high-loss).",
+		"topic", "channel", "kind", "dead_letter_topic")
+	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
 )
 
 // progressGauges are the gauges of each channel that come from its progress measurements.
@@ -32,17 +37,30 @@ var progressGauges = []struct {
 	desc  *prometheus.Desc
 	value func(*progress.Channel) float64
 }{
-	{channelGauge("oldest_message_age_seconds", "Time that the oldest ready message has waited."), func(p *progress.Channel) float64 { return p.OldestAge }},
-	{channelGauge("delay_seconds", "Time that the oldest unfinished message has been due, wherever it is. Retries do not reset it."), func(p *progress.Channel) float64 { return p.Delay }},
-	{channelGauge("loss_ratio", "Share of the messages that recently left the channel that a policy dead-lettered, expired or dropped, or that a client library discarded."), func(p *progress.Channel) float64 { return p.Result.Loss() }},
-	{channelGauge("queued_bytes", "Size of the unfinished messages, in bytes."), func(p *progress.Channel) float64 { return float64(p.Bytes) }},
-	{channelGauge("last_finish_timestamp_seconds", "Time of the last finish, in Unix seconds; 0 if there was none since nsqd started."), func(p *progress.Channel) float64 { return float64(p.LastFinish) }},
-	{channelGauge("max_attempts", "Highest attempt count of the unfinished messages in memory and of the deliveries that failed in the last 15 seconds."), func(p *progress.Channel) float64 { return float64(p.MaxAttempts) }},
-	{channelGauge("publishes_per_second", "Messages received per second in the last minute."), func(p *progress.Channel) float64 { return p.PublishRate }},
-	{channelGauge("finishes_per_second", "Messages finished per second in the last minute."), func(p *progress.Channel) float64 { return p.FinishRate }},
-	{channelGauge("requeues_per_second", "Messages requeued per second in the last minute."), func(p *progress.Channel) float64 { return p.RequeueRate }},
-	{channelGauge("timeouts_per_second", "Message timeouts per second in the last minute."), func(p *progress.Channel) float64 { return p.TimeoutRate }},
-	{channelGauge("growth_per_second", "Sustained growth of the backlog in messages per second; 0 once it shrinks."), func(p *progress.Channel) float64 { return p.Growth }},
+	{channelGauge("oldest_message_age_seconds", "Time that the oldest ready message has waited."),
+		func(p *progress.Channel) float64 { return p.OldestAge }},
+	{channelGauge("delay_seconds", "Time that the oldest unfinished message has been due, wherever it is. Retries do not reset it."),
+		func(p *progress.Channel) float64 { return p.Delay }},
+	{channelGauge("loss_ratio", "Share of the messages that recently left the channel "+
+		"that a policy dead-lettered, expired or dropped, or that a client library discarded."),
+		func(p *progress.Channel) float64 { return p.Result.Loss() }},
+	{channelGauge("queued_bytes", "Size of the unfinished messages, in bytes."),
+		func(p *progress.Channel) float64 { return float64(p.Bytes) }},
+	{channelGauge("last_finish_timestamp_seconds", "Time of the last finish, in Unix seconds; 0 if there was none since nsqd started."),
+		func(p *progress.Channel) float64 { return float64(p.LastFinish) }},
+	{channelGauge("max_attempts", "Highest attempt count of the unfinished messages in memory "+
+		"and of the deliveries that failed in the last 15 seconds."),
+		func(p *progress.Channel) float64 { return float64(p.MaxAttempts) }},
+	{channelGauge("publishes_per_second", "Messages received per second in the last minute."),
+		func(p *progress.Channel) float64 { return p.PublishRate }},
+	{channelGauge("finishes_per_second", "Messages finished per second in the last minute."),
+		func(p *progress.Channel) float64 { return p.FinishRate }},
+	{channelGauge("requeues_per_second", "Messages requeued per second in the last minute."),
+		func(p *progress.Channel) float64 { return p.RequeueRate }},
+	{channelGauge("timeouts_per_second", "Message timeouts per second in the last minute."),
+		func(p *progress.Channel) float64 { return p.TimeoutRate }},
+	{channelGauge("growth_per_second", "Sustained growth of the backlog in messages per second; 0 once it shrinks."),
+		func(p *progress.Channel) float64 { return p.Growth }},
 }
 
 func channelGauge(name, help string) *prometheus.Desc {
@@ -50,7 +68,11 @@ func channelGauge(name, help string) *prometheus.Desc {
 }
 
 func describeProgress(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descChannelCondition, descTopicAge, descTopicQueued, descTopicRefusing, descTopicFailing, descChannelDropped} {
+	for _, d := range []*prometheus.Desc{
+		descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop,
+		descChannelProblem, descChannelCondition,
+		descTopicAge, descTopicQueued, descTopicRefusing, descTopicFailing, descChannelDropped,
+	} {
 		ch <- d
 	}
 	for _, gauge := range progressGauges {
@@ -60,7 +82,10 @@ func describeProgress(ch chan<- *prometheus.Desc) {
 
 // refusals emits a series for every reason, so that the first refusal is an increase.
 func (g gatherer) refusals(r *progress.Refusals) {
-	for _, reason := range []string{progress.TooLarge, progress.Invalid, progress.Unauthorized, progress.NotReplicated, progress.WriteFailed, progress.Closing, progress.QueueFull} {
+	for _, reason := range []string{
+		progress.TooLarge, progress.Invalid, progress.Unauthorized,
+		progress.NotReplicated, progress.WriteFailed, progress.Closing, progress.QueueFull,
+	} {
 		g.counter(descRefused, r.Publishes[reason].Count, reason)
 		problem, total := r.PublishProblem(reason)
 		g.gauge(descRefusing, boolValue(problem)+boolValue(total), reason)

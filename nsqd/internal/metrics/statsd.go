@@ -179,6 +179,7 @@ func (l *statsdLines) channels(prefix string, channels, last []stats.Channel, ex
 	for i := range last {
 		before[last[i].Name] = &last[i]
 	}
+
 	for i := range channels {
 		c := &channels[i]
 		if excludeEphemeral && wire.Ephemeral(c.Name) {
@@ -188,6 +189,7 @@ func (l *statsdLines) channels(prefix string, channels, last []stats.Channel, ex
 		if was == nil {
 			was = new(stats.Channel)
 		}
+
 		key := prefix + c.Name + "."
 		l.count(key+"message_count", counterDelta(c.MessageCount, was.MessageCount))
 		l.gauge(key+"depth", c.Depth)

@@ -228,7 +228,8 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 		}
 	}
 	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
-		return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8, or a comma-separated list of networks", o.AllowConfigFromCIDR)
+		return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8, or a comma-separated list of networks",
+			o.AllowConfigFromCIDR)
 	}
 	return nil
 }
@@ -271,13 +272,15 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 			return err
 		}
 	}
+
 	switch {
 	case o.Copies > 1 && len(o.LookupdTCPAddresses) == 0:
 		return errors.New("--copies=2 requires --lookupd-tcp-address, because replicas are discovered through nsqlookupd")
 	case o.CopiesRequired > o.Copies:
 		return errors.New("--copies-required=2 requires --copies=2")
 	case o.TakeoverAfter > 0 && o.TakeoverAfter < minTakeoverAfter:
-		return fmt.Errorf("--takeover-after %v is shorter than any nsqd restart; a number without a unit is in milliseconds, so write 5s for five seconds", o.TakeoverAfter)
+		return fmt.Errorf("--takeover-after %v is shorter than any nsqd restart; "+
+			"a number without a unit is in milliseconds, so write 5s for five seconds", o.TakeoverAfter)
 	case o.TakeoverAfterStop > 0 && o.TakeoverAfter == 0:
 		w.Addf("--takeover-after-stop has no effect: it requires automatic failover, which --takeover-after=0 disables")
 		o.TakeoverAfterStop = 0
@@ -285,6 +288,7 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 		w.Addf("--takeover-after-stop=%v is shorter than --takeover-after; using %v", o.TakeoverAfterStop, o.TakeoverAfter)
 		o.TakeoverAfterStop = o.TakeoverAfter
 	}
+
 	for _, e := range o.EnableExperiments {
 		if e != ExperimentTopology {
 			return fmt.Errorf("--enable-experiment %q is unknown; the only experiment is %s", e, ExperimentTopology)
@@ -310,26 +314,31 @@ func (o *Options) validateTLS(w *typed.Warnings) error {
 	if (o.TLSCert == "") != (o.TLSKey == "") {
 		return errors.New("--tls-cert and --tls-key must be set together")
 	}
+
 	if policy := o.TLSClientAuthPolicy; policy != "" && policy != "require" && policy != "require-verify" {
 		// Upstream reads every unknown policy as "none". A misspelled request for client
 		// certificates must not admit clients without one.
 		if lower := strings.ToLower(policy); strings.Contains(lower, "requi") || strings.Contains(lower, "verif") || o.TLSCert == "" {
 			return fmt.Errorf("--tls-client-auth-policy must be require, require-verify or empty, not %q", policy)
 		}
-		w.Addf("--tls-client-auth-policy %q is neither require nor require-verify; TLS is required, but client certificates are not checked", policy)
+		w.Addf("--tls-client-auth-policy %q is neither require nor require-verify; "+
+			"TLS is required, but client certificates are not checked", policy)
 	}
 	if o.AuthFile != "" && o.TLSClientAuthPolicy == "require" {
 		w.Addf("--tls-client-auth-policy=require does not verify certificates, so they match no user in --auth-file; use require-verify")
 	}
+
 	if o.TLSClientAuthPolicy != "" && o.TLSRequired == TLSOptional {
 		o.TLSRequired = TLSRequiredForAll
 	}
+
 	if o.TLSMinVersion == 0 {
 		o.TLSMinVersion = TLS12
 	}
 	if o.TLSMinVersion < tls.VersionTLS10 || o.TLSMinVersion > tls.VersionTLS13 {
 		return fmt.Errorf("--tls-min-version must be one of %s", strings.Join(tlsVersions, ", "))
 	}
+
 	if o.TLSRequired != TLSOptional && o.TLSCert == "" {
 		return errors.New("cannot require TLS client connections without TLS key and cert") // upstream's text
 	}

@@ -58,17 +58,20 @@ func (o *Options) clampLimits(w *typed.Warnings) {
 	const ms, day = time.Millisecond, 24 * time.Hour
 	defaults := Default()
 	if o.SyncEvery < 1 {
-		w.Addf("--sync-every=%d disables fsync by message count; only --sync-timeout applies. Use --sync-every=1 to sync every message", o.SyncEvery)
+		w.Addf("--sync-every=%d disables fsync by message count; only --sync-timeout applies. "+
+			"Use --sync-every=1 to sync every message", o.SyncEvery)
 		o.SyncEvery = math.MaxInt32
 	}
 	if o.DiskReserve > 0 && o.DiskReserve < 64<<10 {
 		w.Addf("--disk-reserve is only %d bytes, so publishes fail on a full disk. Give a unit, as in --disk-reserve=64MiB", o.DiskReserve)
 	}
 	if o.MemQueueBytes > 0 && o.MemQueueBytes < 64<<10 {
-		w.Addf("--mem-queue-bytes is only %d bytes, so most messages are queued on disk. Give a unit, as in --mem-queue-bytes=256MiB", o.MemQueueBytes)
+		w.Addf("--mem-queue-bytes is only %d bytes, so most messages are queued on disk. "+
+			"Give a unit, as in --mem-queue-bytes=256MiB", o.MemQueueBytes)
 	}
 	if o.MaxBytesPerFile > 0 && o.MaxBytesPerFile <= 1000 {
-		w.Addf("--max-bytes-per-file is only %d bytes, so nsqd creates a file for every few messages. Give a unit, as in --max-bytes-per-file=100MiB", o.MaxBytesPerFile)
+		w.Addf("--max-bytes-per-file is only %d bytes, so nsqd creates a file for every few messages. "+
+			"Give a unit, as in --max-bytes-per-file=100MiB", o.MaxBytesPerFile)
 	}
 	typed.Fit(w, "sync-every", &o.SyncEvery, 1, math.MaxInt32, 1)
 	typed.Fit(w, "sync-timeout", &o.SyncTimeout, ms, day, ms)

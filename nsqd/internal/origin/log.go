@@ -89,6 +89,7 @@ func Open(fsys datadir.FS, path string) (*Log, error) {
 		return nil, err
 	}
 	fsys.Remove(path + rewriteSuffix) // only a crash leaves one, and the next Retain overwrites it
+
 	window := make([]byte, 2*maxExtent)
 	for offset := int64(0); offset < info.Size(); {
 		n, err := l.read(window, offset)
@@ -97,10 +98,12 @@ func Open(fsys datadir.FS, path string) (*Log, error) {
 		}
 		used, found := l.add(offset, window[:n])
 		if found > format {
-			return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, found, format)
+			return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
+				"run the later version", path, found, format)
 		}
 		offset += int64(max(used, len(window)-maxBlock)) // the window may end within a block
 	}
+
 	l.end = info.Size()
 	l.entries.Store(l.count)
 	return l, nil
@@ -124,6 +127,7 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 	if l.removed {
 		return ErrRemoved
 	}
+
 	err := l.writeLocked(b)
 	if err == nil {
 		l.entries.Add(int64(len(entries))) // first, so that a reader of the message looks for its origin
@@ -133,6 +137,7 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 		}
 		l.entries.Store(l.count)
 	}
+
 	if l.end > 0 {
 		l.synced = l.truncateLocked() == nil && l.synced // otherwise the next Append repeats it
 	} else {
@@ -221,6 +226,7 @@ func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 	if l.removed {
 		return nil
 	}
+
 	var kept index
 	var f datadir.File // is created for the first entry, so that a full disk can be freed
 	err := l.eachNeededLocked(n, needed, func(b []byte) (err error) {
@@ -238,6 +244,7 @@ func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 	} else if kept.count == 0 {
 		return err
 	}
+
 	if err == nil {
 		err = f.Sync()
 	}
@@ -267,6 +274,7 @@ func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func(
 		later -= int64(len(entries))
 		skip = int(max(0, -later))
 	}
+
 	for i, x := range l.extents {
 		entries, err := l.readLocked(x)
 		if err != nil {
@@ -338,11 +346,13 @@ func (r *Reader) Find(key Key) ([]byte, error) {
 	if l.Len() == 0 {
 		return nil, nil
 	}
+
 	for _, c := range r.cached {
 		if found := c.origins[key]; found != nil {
 			return found, nil
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, x := range l.extents {
@@ -350,6 +360,7 @@ func (r *Reader) Find(key Key) ([]byte, error) {
 			slices.ContainsFunc(r.cached, func(c cachedExtent) bool { return c.extent == x && c.generation == l.generation }) {
 			continue
 		}
+
 		entries, err := l.readLocked(x)
 		if err != nil {
 			return nil, fmt.Errorf("read the origins of dead letters: %w", err)

@@ -72,6 +72,7 @@ func ReadWithHeader(r *bufio.Reader, header, n int) ([]byte, error) {
 		body = first[:]
 		clear(body[:header])
 	}
+
 	for have := header; ; {
 		read, err := io.ReadFull(r, body[have:])
 		if err != nil {
@@ -81,6 +82,7 @@ func ReadWithHeader(r *bufio.Reader, header, n int) ([]byte, error) {
 		if have == n {
 			return body, nil
 		}
+
 		grown := make([]byte, min(n, 4*len(body)))
 		copy(grown, body)
 		body = grown

@@ -408,6 +408,7 @@ func (b *backlog) doneLocked(m *Message) {
 		b.recovered.remove(m)
 	}
 	m.finished = true
+
 	if b.suspects != nil {
 		delete(b.suspects, m.ID)
 		if len(b.suspects) == 0 {
@@ -416,6 +417,7 @@ func (b *backlog) doneLocked(m *Message) {
 	}
 	b.retries.remove(&m.ID)
 	b.reportFinishLocked(m.ID)
+
 	if m.hasUnreadRewrite {
 		b.rewrites.finish()
 		m.dropBody()
@@ -463,7 +465,8 @@ func (b *backlog) releaseFinishedLocked() {
 	b.replication.flush()
 	b.share.Settle()
 	b.known = shrunk(b.known, &b.knownPeak)
-	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
+	r := &b.recovered
+	if (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
 		r.setMeasured(queueSize{})
 	}
 	if b.held.releasable > 0 {
@@ -560,10 +563,12 @@ func (b *backlog) empty(meanwhile func()) error {
 	defer b.mu.Unlock()
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
+
 	b.replication.emptied()
 	if meanwhile != nil {
 		meanwhile()
 	}
+
 	b.memory.clear()
 	b.emptied++
 	b.held.forget() // emptying the disk queue drops its held records too
@@ -575,6 +580,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.releaseFinishedLocked()
 	b.rewrites.clear()
 	b.recovered.clear()
+
 	if b.store == nil {
 		return nil
 	}

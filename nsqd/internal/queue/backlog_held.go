@@ -127,6 +127,7 @@ func (h *held) finish(ticket int64) {
 	if r.finished {
 		return
 	}
+
 	if r.message != nil {
 		h.detach(ticket)
 	}
@@ -134,6 +135,7 @@ func (h *held) finish(ticket int64) {
 	block.weights[i] = -block.weights[i]
 	h.unfinished -= r.weight
 	h.finished += r.weight
+
 	for ; h.count > 0 && h.blocks[0].weights[h.first%blockTickets] < 0; h.releasable++ {
 		h.finished += int(h.blocks[0].weights[h.first%blockTickets])
 		h.first, h.count = h.first+1, h.count-1

@@ -162,6 +162,7 @@ func (s *store) nextIf(n int, admit func(int64) bool) ([]*Message, error) {
 func (s *store) read(n int, admit func(int64) bool) ([]*Message, error) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
+
 	bodies, err := s.queue.NextIf(n, readSizeLimit, admit)
 	if errors.Is(err, diskqueue.ErrNotAdmitted) {
 		return nil, err
@@ -174,6 +175,7 @@ func (s *store) read(n int, admit func(int64) bool) ([]*Message, error) {
 		}
 		return nil, err
 	}
+
 	batch := make([]*Message, len(bodies))
 	for i, b := range bodies {
 		m := newMessage()

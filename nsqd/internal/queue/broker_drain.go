@@ -83,5 +83,6 @@ func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	due := c.backlog.parked.FirstDue() <= c.env.clock()
-	return c.flights.count > 0 || (len(c.consumers) > 0 && !c.paused && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
+	return c.flights.count > 0 ||
+		(len(c.consumers) > 0 && !c.paused && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
 }

@@ -44,10 +44,12 @@ func (tt *topicTable) close() error {
 	}
 	topics := slices.Collect(maps.Values(tt.topics))
 	tt.mu.Unlock()
+
 	var errs []error
 	if tt.env.metadata.IsLoaded() { // otherwise this would overwrite a file that was not loaded
 		errs = append(errs, tt.env.metadata.Save())
 	}
+
 	tt.env.log.Info("NSQ: closing topics")
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
 	errs = append(errs, parallel.Try(topics, func(t *Topic) error {
@@ -58,6 +60,7 @@ func (tt *topicTable) close() error {
 		return nil
 	}))
 	errs = append(errs, parallel.Try(topics, (*Topic).close))
+
 	errs = append(errs, tt.env.disk.SaveRescued())
 	tt.env.dir.RecordExit()
 	return errors.Join(errs...)

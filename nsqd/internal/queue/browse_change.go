@@ -108,6 +108,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 		highest = max(highest, msgid.Number(m.ID))
 	}
 	b.store.mark.Cover(highest)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.acquireDiskUnlocking() // waits for a read in progress, whose messages are not indexed yet
@@ -115,6 +116,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	if c.closing {
 		return 0, ErrClosing
 	}
+
 	ids := make([]MessageID, len(batch))
 	for i, m := range batch {
 		ids[i] = m.ID

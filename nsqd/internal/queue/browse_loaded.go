@@ -222,6 +222,7 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	if err := c.CheckMoveTo(to.name); err != nil {
 		return 0, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	found, _ := partition(c.Ref().loadedLocked(), newIDSet(ids).has)
@@ -230,6 +231,7 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	for i, m := range found {
 		moved[i] = m.ID
 	}
+
 	for done := 0; done < len(moved); {
 		end, size := done, 0
 		for ; end < len(moved) && size < changeBytes; end++ { // the destination copies the bodies

@@ -53,12 +53,14 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 			b.mu.Unlock()
 			return damaged, nil
 		}
+
 		views, skipped, err := br.channel.viewParkedUnlocking(list)
 		b.mu.Unlock()
 		damaged = damaged || skipped
 		if err != nil {
 			return damaged, err
 		}
+
 		for i := range views {
 			if !visit(views[i].at, &views[i].WaitingMessage) {
 				return damaged, nil
@@ -95,6 +97,7 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 	b := br.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	keys := make(map[uint64]bool)
 	for id := range wanted {
 		if b.isParkedLocked(id) {
@@ -109,6 +112,7 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 			tickets = append(tickets, p.Ticket)
 		}
 	}
+
 	for id := range wanted {
 		if m := b.known[id]; m != nil && m.unloaded() {
 			tickets = append(tickets, m.ticket)

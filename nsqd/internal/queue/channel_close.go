@@ -159,7 +159,8 @@ func (c *Channel) close() error {
 func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
-	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight && !b.pressure.critical() {
+	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold &&
+		b.held.unfinished < maxWeight && !b.pressure.critical() {
 		if c.readAheadUnlocking() != nil {
 			return // the state file covers the rest
 		}

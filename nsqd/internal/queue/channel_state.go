@@ -190,6 +190,7 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 		}
 		previous = state
 	}
+
 	if len(ranges) == 0 {
 		return start, nil
 	}

@@ -80,7 +80,8 @@ func (h *held) check() error {
 		}
 	}
 	if unfinished != h.unfinished || finished != h.finished {
-		return fmt.Errorf("held records weigh %d unfinished and %d finished, but count as %d and %d", unfinished, finished, h.unfinished, h.finished)
+		return fmt.Errorf("held records weigh %d unfinished and %d finished, but count as %d and %d",
+			unfinished, finished, h.unfinished, h.finished)
 	}
 	if h.releasable != 0 || (h.count > 0 && h.at(h.first).finished) {
 		return fmt.Errorf("finished records at the head were not released; %d are releasable", h.releasable)
@@ -231,7 +232,8 @@ func (c *Channel) checkResourcesLocked() error {
 	}
 
 	if len(b.known) > loaded.count+b.rewrites.obsolete {
-		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.rewrites.obsolete)
+		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete",
+			len(b.known), loaded.count, b.rewrites.obsolete)
 	}
 	if loaded.volatile != b.share.Size() {
 		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.Size())

@@ -67,7 +67,9 @@ func (o *outgoingMoves) resume() { o.pauses-- }
 // moveUnlocking moves as many as possible of the messages, which the caller has taken from the queue. It
 // calls moved, if not nil, just before it finishes them. The caller must requeue the messages in left;
 // err is not nil if the destination accepted none. mayRemove is true. For queued, see transfer.
-func (q Ref) moveUnlocking(messages []*Message, queued queueSize, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+func (q Ref) moveUnlocking(
+	messages []*Message, queued queueSize, to destination, moved func([]*Message),
+) (n int, left []*Message, err error) {
 	emptied := q.emptied
 	to.recovered = to.channel == nil && slices.ContainsFunc(messages, func(m *Message) bool { return q.recovered.includes(m.ID) })
 	n, err = q.transferUnlocking(bodiesOf(messages), queued, to)
@@ -282,7 +284,8 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
 	origins := d.origins[:min(len(d.origins), len(bodies))]
-	claim, err := diskspace.Admit(t.env.reserve, destinations{t, channels}, diskspace.Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: diskspace.StraightToDisk})
+	request := diskspace.Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: diskspace.StraightToDisk}
+	claim, err := diskspace.Admit(t.env.reserve, destinations{t, channels}, request)
 	if err != nil {
 		return s, receipt, err
 	}

@@ -37,11 +37,13 @@ func (q Ref) redriveToSource(ctx context.Context, to *Channel, limit int) (resul
 	dead := &q.topic.dead
 	dead.selecting.Lock()
 	defer dead.selecting.Unlock()
+
 	r := q.newRemover(Removal{To: to, Limit: limit, Deadline: time.Now().Add(time.Hour)})
 	var err error
 	for err == nil && !r.progress.Rotating {
 		err = r.scan()
 	}
+
 	// A client repeats the request, and the channel must still count as a source once its dead letters are gone.
 	if r.own > 0 {
 		if dead.sources == nil {
@@ -52,9 +54,12 @@ func (q Ref) redriveToSource(ctx context.Context, to *Channel, limit int) (resul
 	if err == nil && !dead.sources[to.queueName()] && !to.sendsDeadLettersTo(q.topic) {
 		return result, false
 	}
-	for ended := r.progress.Pending == 0; err == nil && !ended && r.result.Done < int64(limit) && (r.result.Done == 0 || ctx.Err() == nil); {
+
+	for ended := r.progress.Pending == 0; err == nil && !ended && r.result.Done < int64(limit) &&
+		(r.result.Done == 0 || ctx.Err() == nil); {
 		ended, err = r.step()
 	}
+
 	result = policy.Redriven{Moved: r.result.Done, Remaining: max(0, r.progress.Pending), Left: r.result.OtherSources}
 	if err != nil {
 		result.Blocked = err.Error()

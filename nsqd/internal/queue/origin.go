@@ -274,6 +274,7 @@ func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 	q.mu.Unlock()
 	defer held.Close()
 	defer unread.Close()
+
 	for _, s := range []*diskqueue.Snapshot{held, unread} {
 		_, err := s.Read(func(frames []byte, n int) error {
 			eachMessage([]chunk{{count: n, frames: frames}}, func(m *Message) { ids.add(idset.Key(m.ID)) })
@@ -283,6 +284,7 @@ func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 			return err
 		}
 	}
+
 	if err := q.store.queue.SyncPositions(); errors.Is(err, diskqueue.ErrClosed) {
 		return ErrClosing
 	} else if !diskspace.IsFull(err) { // a full disk needs the space more than duplicates need their origins

@@ -26,7 +26,8 @@ func (r *remover) returnPending() {
 		}
 	}
 	if returned > 0 {
-		r.result.Blocked += fmt.Sprintf("; dead letters that could not be moved and were returned to their channels: %d; repeat the redrive after their delivery", returned)
+		r.result.Blocked += fmt.Sprintf("; dead letters that could not be moved and were returned to their channels: %d; "+
+			"repeat the redrive after their delivery", returned)
 	}
 }
 

@@ -153,6 +153,7 @@ func (r *remover) scan() (err error) {
 	if r.progress.Rescans > 0 {
 		stay = new(wire.DeadLettersChanged)
 	}
+
 	r.progress.Rotating, _, err = r.q.scan(&r.From.Scan, r.Deadline, r.selector, func(m *WaitingMessage, o *wire.Origin) {
 		if r.To != nil && o != nil && r.To.queueName() == (queueName{o.Topic, o.Channel}) {
 			r.own++
@@ -357,6 +358,7 @@ func (r *remover) group(candidates []candidate) (groups []*removalGroup, examine
 		if !ok || r.refusing[to] {
 			continue
 		}
+
 		room--
 		if room < 0 {
 			return groups, i
@@ -381,18 +383,23 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 			m := rest[len(batch)].message
 			batch, size = append(batch, m), size+m.frameSize()
 		}
+
 		n := len(batch)
 		if g.to == nil {
 			q.discardLocked(batch...)
 		} else {
 			n, _, err = q.moveUnlocking(batch, queueSize{}, *g.to, nil)
 		}
+
 		for _, c := range rest[:n] {
 			c.message = nil
 			r.removed.add(c.origin, c.view.Time)
 		}
-		rest, r.result.Done, r.progress.Pending = rest[n:], r.result.Done+int64(n), r.progress.Pending-int64(n)
+		rest = rest[n:]
+		r.result.Done += int64(n)
+		r.progress.Pending -= int64(n)
 	}
+
 	r.diskFull = r.diskFull || diskspace.IsFull(err)
 	if err == nil || r.To != nil {
 		return err

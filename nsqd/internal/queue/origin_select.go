@@ -123,7 +123,9 @@ func ParseDeadLetterCursor(text string) (c DeadLetterCursor, err error) {
 // scan calls visit with the unfinished messages that s selects, from the cursor on, and advances the cursor.
 // It reports whether it has reached the end; otherwise it has passed the deadline. It holds no mutex during
 // the calls.
-func (q Ref) scan(c *scanCursor, deadline time.Time, s *selector, visit func(*WaitingMessage, *wire.Origin)) (complete, damaged bool, err error) {
+func (q Ref) scan(
+	c *scanCursor, deadline time.Time, s *selector, visit func(*WaitingMessage, *wire.Origin),
+) (complete, damaged bool, err error) {
 	br := q.browser()
 	if !c.Started {
 		var loaded []WaitingMessage
@@ -169,7 +171,8 @@ func (q Ref) CountDeadLetters(f wire.DeadLetterFilter, from DeadLetterCursor, de
 	q.topic.dead.selecting.Lock()
 	defer q.topic.dead.selecting.Unlock()
 	groups := make(tally)
-	complete, damaged, err := q.scan(&from.Scan, deadline, q.topic.newSelector(f), func(m *WaitingMessage, o *wire.Origin) { groups.add(o, m.Time) })
+	count := func(m *WaitingMessage, o *wire.Origin) { groups.add(o, m.Time) }
+	complete, damaged, err := q.scan(&from.Scan, deadline, q.topic.newSelector(f), count)
 	counts := wire.DeadLetterCounts{Groups: groups.sorted(), Damaged: damaged}
 	if !complete {
 		counts.Next = from.String()

@@ -143,6 +143,7 @@ func (e *enforcer) scheduleLocked() {
 	if len(e.warnings) > 0 || e.unmarked {
 		e.armLocked(0)
 	}
+
 	earliest := e.readRetryAt
 	if e.suspendedLocked() {
 		earliest = now + int64(readRetry)
@@ -154,6 +155,7 @@ func (e *enforcer) scheduleLocked() {
 	if e.pending.len() > 0 {
 		e.armLocked(max(earliest, e.retryAt))
 	}
+
 	published, ok := e.oldestPublishedLocked()
 	expired := ok && e.policy.Expired(published, now)
 	switch {

@@ -72,12 +72,14 @@ func (c *Channel) countTimeoutLocked(m *Message) {
 	if !b.limitsAttemptsLocked() {
 		return
 	}
+
 	alone := co.alone && !co.behind
 	overtaken := !co.unsubscribed && co.overtaken > m.sent
 	failed := alone || overtaken
 	if failed && c.env.stopping.Err() == nil {
 		return
 	}
+
 	if !co.alone {
 		co.overdue++
 	}

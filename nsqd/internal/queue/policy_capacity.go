@@ -89,7 +89,8 @@ func (t *Topic) checkPossible(channels []*Channel, s *Batch, delay time.Duration
 		return nil
 	}
 	p := queues[0].currentPolicy()
-	return fmt.Errorf("%w: policy %s discards the message after %s, before its delay of %s ends", ErrExceedsMaxAge, p.Selector, p.MaxAge, delay)
+	return fmt.Errorf("%w: policy %s discards the message after %s, before its delay of %s ends",
+		ErrExceedsMaxAge, p.Selector, p.MaxAge, delay)
 }
 
 // appendEnforcers appends the enforcer of each of the channels, or of the topic and all its channels if channels
@@ -140,5 +141,6 @@ func (e *enforcer) refuseBatchLocked(size queueSize) error {
 func (e *enforcer) refuseOversizedLocked(size queueSize, cause, unit string) error {
 	e.countLocked(&e.counts.Rejected, int(size.messages), "rejects a publish, because "+cause)
 	e.counts.Oversized.Add(int(size.messages), e.counts.Rejected.Last)
-	return fmt.Errorf("%w: %s of policy %s on %s; publish smaller %s or raise the limit", ErrExceedsLimit, cause, e.policy.Selector, e.describe(), unit)
+	return fmt.Errorf("%w: %s of policy %s on %s; publish smaller %s or raise the limit",
+		ErrExceedsLimit, cause, e.policy.Selector, e.describe(), unit)
 }

@@ -153,6 +153,7 @@ func (e *enforcer) expireUnlocking() {
 	if !ok || !p.Expired(published, now) || e.suspendedLocked() || now < e.retryAt {
 		return
 	}
+
 	var to *Topic
 	if p.DeadLetterTopic != "" {
 		to = e.deadLetterTopicUnlocking()
@@ -160,6 +161,7 @@ func (e *enforcer) expireUnlocking() {
 			return
 		}
 	}
+
 	batch := e.takeOldestUnlocking(moveMessages, now-int64(p.MaxAge))
 	switch {
 	case len(batch) == 0:

@@ -93,7 +93,8 @@ func (t *Topic) deleteIfIdle(name string) {
 		return
 	}
 	defer t.env.metadata.Persist() // persist logs a failure and retries
-	t.env.log.Warn("TOPIC("+t.name+"): deleting channel("+name+"), because it has had no consumer on any nsqd for its max-idle", "messages", c.unfinished())
+	t.env.log.Warn("TOPIC("+t.name+"): deleting channel("+name+"), because it has had no consumer on any nsqd for its max-idle",
+		"messages", c.unfinished())
 	if err := t.discard(c); err != nil {
 		t.env.log.Error(err.Error(), "topic", t.name, "channel", name)
 	}

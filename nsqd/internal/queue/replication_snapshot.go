@@ -53,7 +53,10 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	b.acquireDiskUnlocking()
 	messages := slices.DeleteFunc(inMemory(), (*Message).unloaded)
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
-	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead}
+	s := &queueSnapshot{
+		queues: []string{queue}, disk: b.store.queue.Snapshot(),
+		deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead,
+	}
 	if b.hasStoredBodiesLocked() {
 		s.parked = c.snapshotParkedLocked()
 	}
@@ -110,12 +113,14 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 		s.memory = s.memory[n:]
 		return s.batchesOf(part)
 	}
+
 	if s.disk == nil {
 		return nil, io.EOF
 	}
 	if s.next == nil {
 		s.next, s.stop = iter.Pull2(s.readDisk)
 	}
+
 	batch, err, ok := s.next()
 	switch {
 	case !ok:
@@ -216,7 +221,9 @@ func (s *parkedSnapshot) selectFrom(records chunk) (batch []chunk) {
 		s.sorted = true
 	}
 	for _, m := range records.unpacked() {
-		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkindex.Entry, key uint64) int { return cmp.Compare(p.Key, key) })
+		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkindex.Entry, key uint64) int {
+			return cmp.Compare(p.Key, key)
+		})
 		if found && s.messages[i].Ticket != 0 {
 			p := &s.messages[i]
 			m.Attempts, p.Ticket = p.Attempts, 0

@@ -20,13 +20,18 @@ func (t *Topic) invalidateSaved() {
 func (t *Topic) saved() datapath.SavedTopic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	saved := datapath.SavedTopic{Name: t.name, Paused: t.paused, PausedAt: int64(t.pausedAt), DeadLetters: t.deadLetters, Subscription: t.subscription.State()}
+	saved := datapath.SavedTopic{
+		Name: t.name, Paused: t.paused, PausedAt: int64(t.pausedAt),
+		DeadLetters: t.deadLetters, Subscription: t.subscription.State(),
+	}
 	for _, c := range byName(t.channels) {
 		if c.ephemeral {
 			continue
 		}
 		c.mu.Lock()
-		saved.Channels = append(saved.Channels, datapath.SavedChannel{Name: c.name, Paused: c.paused, PausedAt: int64(c.pausedAt), Copied: c.copied})
+		saved.Channels = append(saved.Channels, datapath.SavedChannel{
+			Name: c.name, Paused: c.paused, PausedAt: int64(c.pausedAt), Copied: c.copied,
+		})
 		c.mu.Unlock()
 	}
 	return saved

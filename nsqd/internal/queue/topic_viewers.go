@@ -151,6 +151,7 @@ func (t *Topic) showBacklogUnlocking() error {
 				break
 			}
 		}
+
 		switch {
 		case len(scan.unsent) > 0:
 		case scan.next == nil:
@@ -160,6 +161,7 @@ func (t *Topic) showBacklogUnlocking() error {
 			return t.readPageUnlocking(scan)
 		}
 	}
+
 	t.mu.Unlock()
 	<-t.pumpWake
 	t.mu.Lock()

@@ -192,6 +192,7 @@ func (l *Log) prepare(b batch, begins bool) error {
 			return err
 		}
 	}
+
 	var err error
 	switch {
 	case b.full:

@@ -39,6 +39,7 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &file{log: l, entry: e, buffered: l.isBuffered(e.name)}
 	if flag&os.O_CREATE != 0 { // the log may still have the records of an earlier file with this name
 		var size int64
@@ -54,6 +55,7 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 		l.release(e)
 		return nil, err
 	}
+
 	e.syncing.Lock()
 	defer e.syncing.Unlock()
 	e.handle = f.File

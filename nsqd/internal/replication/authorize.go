@@ -26,6 +26,7 @@ func (s *Session) authorize(records []record) (kept []record, refused refusals, 
 			if topic == allowed {
 				continue
 			}
+
 			switch denied := s.allow(topic); {
 			case denied == nil:
 				allowed = topic

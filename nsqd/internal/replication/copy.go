@@ -101,10 +101,14 @@ func (c *heldCopy) loadFacts() error {
 		return fmt.Errorf("load the copy of another nsqd's messages: %w", err)
 	}
 	if json.Unmarshal(b, &c.facts) != nil || c.facts.Format == 0 {
-		c.facts = copyFacts{Session: c.r.o.Random(), Changed: c.r.o.Now(), Taken: true, Provisional: true, Moved: watermark{Intact: c.r.o.Random()}}
+		c.facts = copyFacts{
+			Session: c.r.o.Random(), Changed: c.r.o.Now(), Taken: true, Provisional: true,
+			Moved: watermark{Intact: c.r.o.Random()},
+		}
 	}
 	if c.facts.Format > format {
-		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", c.dir, c.facts.Format, format)
+		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
+			"run the later version", c.dir, c.facts.Format, format)
 	}
 	if c.facts.Whole {
 		c.completeness = replicaset.Complete
@@ -249,7 +253,8 @@ func (c *heldCopy) load() {
 		return
 	}
 	if damaged {
-		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again", "primary", c.facts.Address)
+		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again",
+			"primary", c.facts.Address)
 		c.completeness = replicaset.Unknown
 	}
 	if c.facts.Imported && !c.facts.Provisional { // damage may have removed the finishes

@@ -57,7 +57,9 @@ func (r *Replica) StepFailover(ctx context.Context) time.Duration {
 		switch more, _ := c.importSome(); { // the status reports an error
 		case more:
 			next = 0
-		case c.facts.Importing, c.facts.Provisional && (c.session != nil || (c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute)), c.orphaned():
+		case c.facts.Importing,
+			c.facts.Provisional && (c.session != nil || (c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute)),
+			c.orphaned():
 			next = min(next, retryInterval)
 		}
 		c.confirm()
@@ -88,7 +90,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	}
 
 	// These imports do not depend on the registry, so they also begin while it is unavailable.
-	if c.session == nil && !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
+	if c.session == nil && !c.facts.Importing && !c.facts.Imported &&
+		(c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
 		c.explain(c.beginImport())
 	}
 	due := !now.Before(c.pollAt)
@@ -125,7 +128,10 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	c.recorded = c.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
 	c.checkReboot(status)
 	act, why := c.decide(status, o.Now())
-	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self, Failover: c.failover(status)}
+	proposal := replicaset.Proposal{
+		Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self,
+		Failover: c.failover(status),
+	}
 	switch act {
 	case wait:
 		if c.facts.Imported {
@@ -177,8 +183,11 @@ func (r *Replica) leavingSince() time.Time {
 }
 
 var (
-	errNoRecord = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or the registry was rebuilt. If the primary is permanently lost, run nsqctl nsqd failover with its address")
-	errRetired  = errors.New("the primary runs with --copies=1 and has not merged this copy. To deliver its messages, run nsqctl nsqd failover with the primary's address")
+	errNoRecord = errors.New("this replica's nsqlookupds have no record of the copy: " +
+		"its primary may belong to another cluster, or the registry was rebuilt. " +
+		"If the primary is permanently lost, run nsqctl nsqd failover with its address")
+	errRetired = errors.New("the primary runs with --copies=1 and has not merged this copy. " +
+		"To deliver its messages, run nsqctl nsqd failover with the primary's address")
 )
 
 // decide returns the action for the copy of a disconnected primary. With wait, the error explains

@@ -60,13 +60,16 @@ func (l *Link) endHandOver() error {
 		}
 	}
 	if l.provisional {
-		p.o.Log.Warn("the messages were handed over, but their new nsqd has no replica; they also remain on this disk", "replica", l.holder.Address)
+		p.o.Log.Warn("the messages were handed over, but their new nsqd has no replica; they also remain on this disk",
+			"replica", l.holder.Address)
 	}
 	p.mu.Unlock()
+
 	p.Save()
 	for _, queue := range slices.Sorted(maps.Keys(dropped)) {
 		p.o.Queues.Discard(queue, dropped[queue])
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.handedOver = true

@@ -338,7 +338,8 @@ func (l *Link) share(frames []byte, keys *idset.Set) (channels []string) {
 		}
 	}
 	for _, other := range l.scan.siblings {
-		if need := l.need[other]; len(channels) < maxShared && keys.Intersect(need).Intersect(&l.p.ledger.account(other).unfinished).Count() == keys.Count() {
+		if need := l.need[other]; len(channels) < maxShared &&
+			keys.Intersect(need).Intersect(&l.p.ledger.account(other).unfinished).Count() == keys.Count() {
 			need.RemoveAll(keys)
 			channels, l.shared = append(channels, other), true
 		}
@@ -357,6 +358,7 @@ func (l *Link) endScan() {
 	if l.phase == ended {
 		return
 	}
+
 	l.phase, l.want, l.need = repairing, make(ledger), nil
 	p.verified = p.verified || l.verifies
 	for queue, theirs := range l.remote.ledger {
@@ -370,6 +372,7 @@ func (l *Link) endScan() {
 			l.want[queue] = &account{unfinished: *keys}
 		}
 	}
+
 	if n := l.want.count(); n > 0 {
 		p.o.Log.Warn("restoring messages that are missing on this nsqd from another nsqd", "replica", l.holder.Address, "messages", n)
 	}
@@ -387,11 +390,13 @@ func (l *Link) fetch() {
 			break
 		}
 	}
+
 	if payload != nil {
 		l.fetching = asked
 		l.send(requestFetch, payload)
 		return
 	}
+
 	l.phase, l.repaired = verifying, true
 	if l.readOnly {
 		l.trim()

@@ -52,7 +52,8 @@ func (l *Link) trim() {
 // trimmed handles the response to the last request of a read-only link. p.mu is held.
 func (l *Link) trimmed() {
 	if p := l.p; l.last.kind == requestRelease {
-		p.o.Log.Warn("released the copy on an nsqd that lacks disk space; this nsqd's messages have one copy until another nsqd has space", "replica", l.holder.Address)
+		p.o.Log.Warn("released the copy on an nsqd that lacks disk space; "+
+			"this nsqd's messages have one copy until another nsqd has space", "replica", l.holder.Address)
 		p.refreshed = time.Time{}
 	}
 	l.end(errMerged)

@@ -90,6 +90,7 @@ func writeRequests(l *Link, conn *Conn) error {
 				return err
 			}
 		}
+
 		select {
 		case <-l.urgent:
 			continue

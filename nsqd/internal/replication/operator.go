@@ -47,7 +47,8 @@ func (r *Replica) Discard(m Removal) cluster.Discarded {
 		c.mu.Lock()
 		switch messages, found, err := c.discard(m); {
 		case err != nil:
-			r.o.Log.Warn("failed to apply a deletion to the copy of another nsqd's messages", "primary", c.facts.Address, "queue", m.Queue, "err", err)
+			r.o.Log.Warn("failed to apply a deletion to the copy of another nsqd's messages",
+				"primary", c.facts.Address, "queue", m.Queue, "err", err)
 			result.Unreached = append(result.Unreached, c.facts.Address)
 		case found:
 			result.Messages, result.Primaries = result.Messages+messages, append(result.Primaries, c.facts.Address)

@@ -182,10 +182,12 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 		if size < 0 || size > int64(limit) {
 			return nil, fmt.Errorf("invalid response size of %d bytes", size)
 		}
+
 		body, err := c.readBody(size)
 		if err != nil {
 			return nil, err
 		}
+
 		switch kind := binary.BigEndian.Uint32(head[4:]); {
 		case kind == frameResponse && string(body) == "_heartbeat_":
 		case kind == frameResponse:

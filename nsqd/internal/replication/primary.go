@@ -110,6 +110,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	if p.retired {
 		return Receipt{}
 	}
+
 	for _, queue := range b.Queues {
 		p.ledger.account(queue).add(keys)
 		for _, r := range keys {
@@ -117,6 +118,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 		}
 	}
 	p.dirty = true
+
 	var req *request
 	if l := p.streaming(); l != nil {
 		req = l.out.add(putRecord(b.forRevision(l.remote.Revision)))
@@ -262,7 +264,8 @@ func (p *Primary) Damaged() {
 // lose records that messages in the ledger are not in their queue. They become unknown, not
 // finished, so any holder that has them restores them. mu is held.
 func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
-	p.o.Log.Warn("messages are missing from a disk queue, because it is damaged or they were finished just before a crash; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
+	p.o.Log.Warn("messages are missing from a disk queue, because it is damaged or they were finished just before a crash; "+
+		"they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
 	p.ledger[queue].unfinished.RemoveAll(keys)
 	p.ledger[queue].lost.AddAll(keys)
 	p.dirty, p.intact = true, p.o.Random()
@@ -392,7 +395,8 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	} else if len(l.refused) > 0 {
 		s.Problem = l.refusalProblem()
 	} else if l.phase == synced && p.registryFails() {
-		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configErr.Error()
+		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) +
+			", but failover is not possible until the registry records that replica: " + p.configErr.Error()
 	}
 	l.describeRelay(s)
 

@@ -70,7 +70,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	}
 
 	// A series of failures is logged once. The detection of a clone is logged even within a series.
-	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) || errors.Is(err, context.Canceled)
+	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) ||
+		errors.Is(err, context.Canceled)
 	if !routine && ((!p.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.cloned && !errors.Is(err, p.configErr))) {
 		p.warned = true
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
@@ -216,7 +217,8 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 		}
 	case l != nil && (!l.recorded() || (c.Joining.ID != "" && c.Joining.ID != l.holder.ID)):
 		next.Kind, next.Member = replicaset.Join, l.holder
-	case c.State == replicaset.InSync, p.renewalDue(), next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
+	case c.State == replicaset.InSync, p.renewalDue(),
+		next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
 		next.Kind = replicaset.Degrade
 	}
 	return next

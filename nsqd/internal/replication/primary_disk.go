@@ -96,6 +96,7 @@ func (p *Primary) failoverDelay() time.Duration { return delayOrDefault(p.o.Take
 func (p *Primary) StepHealth() time.Duration {
 	p.checkFence()
 	stall := p.o.stall()
+
 	p.mu.Lock()
 	now, next := p.o.Now(), time.Second
 	if p.fenced || stall.For > 0 {
@@ -108,6 +109,7 @@ func (p *Primary) StepHealth() time.Duration {
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))
 	}
+
 	p.noteStall(stall, now)
 	cause, failed := p.diagnose(stall, now), p.failure != nil
 	wasHung := errors.Is(p.failure, datadir.ErrHung)
@@ -115,6 +117,7 @@ func (p *Primary) StepHealth() time.Duration {
 	p.holding = p.holding && !expired
 	idle := p.left || p.o.Copies < 2 || len(p.config.Holders()) == 0
 	p.mu.Unlock()
+
 	switch {
 	case failed && cause == nil:
 		p.comeBack()

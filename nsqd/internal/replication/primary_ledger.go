@@ -82,7 +82,8 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	}
 	switch {
 	case header.Format > format:
-		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", ledgerFile, header.Format, format)
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
+			"run the later version", ledgerFile, header.Format, format)
 	case err != nil:
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
@@ -195,12 +196,15 @@ func (p *Primary) awaitsFinishes() bool {
 func (p *Primary) StepLedger() time.Duration {
 	p.updateDelivery()
 	unhealthy := p.o.Queues.Health() != nil
+
 	p.mu.Lock()
 	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
 		p.dirty = true
 	}
+
 	limit, holding := memoryDegraded, p.holding && p.failure == nil
-	if l := p.inSync(); l != nil && l.holder.ID == p.config.Replica.ID && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
+	if l := p.inSync(); l != nil && l.holder.ID == p.config.Replica.ID &&
+		len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
 		limit = memoryInSync
 		for _, a := range p.ledger {
 			a.lost = idset.Set{}
@@ -211,6 +215,7 @@ func (p *Primary) StepLedger() time.Duration {
 	}
 	p.ledger.forget(limit)
 	p.mu.Unlock()
+
 	size := p.save()
 	if holding {
 		return retryInterval

@@ -161,6 +161,7 @@ func (s *Session) admit(c *heldCopy) error {
 		}
 		return busy("this nsqd is loading its copy")
 	}
+
 	for _, queue := range c.store.ledger.names() {
 		if !c.store.ledger[queue].unfinished.Empty() {
 			if err := s.allow(topicOf(queue)); err != nil {
@@ -168,6 +169,7 @@ func (s *Session) admit(c *heldCopy) error {
 			}
 		}
 	}
+
 	guarded := c.facts.KeyHash != "" && (c.store.ledger.count() > 0 || c.session != nil)
 	if known := c.facts.KeyHash; guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
 		c.stranger = s.hello.Instance

@@ -118,6 +118,7 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 	o := c.r.o
 	s := o.space()
 	tight := s.spare() <= 0
+
 	wanted = make(ledger)
 	for _, queue := range c.store.ledger.names() {
 		a := c.store.ledger[queue]
@@ -134,6 +135,7 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 			wanted[queue] = a
 		}
 	}
+
 	if tight {
 		return wanted, s.free / 4, blocked
 	}
@@ -214,7 +216,8 @@ func (c *heldCopy) endImport() error {
 	c.reclaimAll, c.pollAt, c.problem = true, time.Time{}, ""
 	signal(c.r.wakeDisk)
 	signal(c.r.wakeFailover)
-	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "primary", c.facts.Address, "id", c.primary, "messages", c.facts.Messages)
+	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd",
+		"primary", c.facts.Address, "id", c.primary, "messages", c.facts.Messages)
 	return nil
 }
 

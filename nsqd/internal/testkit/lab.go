@@ -66,6 +66,7 @@ func NewLabOn(t testing.TB, fsys datadir.FS, log hclog.Logger, change func(*opti
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	l := &Lab{Server: testhook.New(fsys, o, log), T: t, Network: nsqtest.NewNetwork()}
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil && !l.CloseMayFail {
@@ -75,6 +76,7 @@ func NewLabOn(t testing.TB, fsys datadir.FS, log hclog.Logger, change func(*opti
 	if err := l.OpenDataPath(); err != nil {
 		t.Fatal(err)
 	}
+
 	l.Lookupd.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return l.Network.Dial(ctx, "nsqd", addr) }
 	ln, err := l.Network.Listen("nsqd:4150")
 	if err != nil {
@@ -146,6 +148,7 @@ func (l *Lab) AcceptAsLookupd(addr string) {
 	if err != nil {
 		l.T.Fatal(err)
 	}
+
 	go func() {
 		for r := bufio.NewReader(conn); ; {
 			line, err := r.ReadString('\n')

@@ -86,6 +86,7 @@ func StartServer(t testing.TB, change func(*options.Options)) *Server {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	s := New(o, Log(t))
 	if err := s.Open(); err != nil {
 		t.Fatal(err)

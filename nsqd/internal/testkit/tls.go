@@ -25,7 +25,8 @@ func OpenSecured(t *testing.T, change func(*options.Options)) (*Server, *nsqtest
 		ca.Leaf(role.String())
 	}
 	o := Options(t)
-	o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile = ca.File("server.pem"), ca.File("server.key"), ca.File("ca.pem"), accesstest.UsersFile(t)
+	o.TLSCert, o.TLSKey, o.TLSRootCAFile = ca.File("server.pem"), ca.File("server.key"), ca.File("ca.pem")
+	o.AuthFile = accesstest.UsersFile(t)
 	if change != nil {
 		change(o)
 	}

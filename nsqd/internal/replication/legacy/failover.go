@@ -31,8 +31,12 @@ const (
 )
 
 var (
-	errNoAssignment = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or may have only just sent it. If the primary is permanently lost, run nsqctl nsqd failover with its address")
-	errRegistered   = errors.New("an nsqd is still registered at the primary's address. If the primary is down, the registration expires within a minute; if a different nsqd uses that address, run nsqctl nsqd failover with it")
+	errNoAssignment = errors.New("this replica's nsqlookupds have no record of the copy: " +
+		"its primary may belong to another cluster, or may have only just sent it. " +
+		"If the primary is permanently lost, run nsqctl nsqd failover with its address")
+	errRegistered = errors.New("an nsqd is still registered at the primary's address. " +
+		"If the primary is down, the registration expires within a minute; " +
+		"if a different nsqd uses that address, run nsqctl nsqd failover with it")
 )
 
 // A verdict is what a Replica does with the copy of a disconnected primary.
@@ -89,10 +93,12 @@ func (r *Replica) run(ctx context.Context) {
 				r.explain(k, r.supervise(ctx, k))
 			}
 		}
+
 		if err := r.salvage(); err != nil && err.Error() != salvageProblem {
 			salvageProblem = err.Error()
 			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
 		}
+
 		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
 			takenAt = now
 			for _, primary := range r.keeper.Given() {
@@ -102,6 +108,7 @@ func (r *Replica) run(ctx context.Context) {
 				}
 			}
 		}
+
 		select {
 		case <-time.After(pollInterval):
 		case <-r.wake:
@@ -141,6 +148,7 @@ func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) 
 func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	orphaned := r.orphanedSince(k)
 	due := copies.Due(k, r.o.Now()) || !orphaned.IsZero()
+
 	f, err := r.ask(ctx, k.ID)
 	v := wait
 	if err == nil {
@@ -151,6 +159,7 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	if v == failOver {
 		err = r.recordFailover(ctx, k.ID, f.assigned.Keeper, false)
 	}
+
 	switch {
 	case v == discard:
 		if err = r.keeper.ForgetListed(k); err == nil {
@@ -177,7 +186,8 @@ func (r *Replica) deliver(primary string) (int, error) {
 	k, _ := r.find(primary)
 	messages, err := r.keeper.Take(primary, r.give)
 	if err == nil {
-		r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "primary", k.Owner, "id", primary, "messages", messages)
+		r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd",
+			"primary", k.Owner, "id", primary, "messages", messages)
 	}
 	return messages, err
 }
@@ -185,7 +195,8 @@ func (r *Replica) deliver(primary string) (int, error) {
 func (r *Replica) salvage() error {
 	messages, err := r.keeper.Salvage(r.give)
 	if messages > 0 {
-		r.o.Log.Warn("delivering messages that another nsqd neither sent again nor reported as finished; they may be duplicates", "messages", messages)
+		r.o.Log.Warn("delivering messages that another nsqd neither sent again nor reported as finished; they may be duplicates",
+			"messages", messages)
 	}
 	return err
 }
@@ -200,7 +211,8 @@ func (r *Replica) give(queue string, messages []copies.Message) error {
 
 // appendMessage appends a copy of m to the last batch, or to a new one.
 func appendMessage(batches []replication.Batch, queue string, m copies.Message) []replication.Batch {
-	if n := len(batches) - 1; n < 0 || batches[n].Queues[0] != queue || batches[n].Until != m.Until || len(batches[n].Frames) >= commandSize {
+	n := len(batches) - 1
+	if n < 0 || batches[n].Queues[0] != queue || batches[n].Until != m.Until || len(batches[n].Frames) >= commandSize {
 		batches = append(batches, replication.Batch{Queues: []string{queue}, Until: m.Until})
 	}
 	last := &batches[len(batches)-1]
@@ -215,6 +227,7 @@ func appendMessage(batches []replication.Batch, queue string, m copies.Message) 
 func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 	r.setConverting(k.ID)
 	defer r.setConverting("")
+
 	names, err := r.keeper.Queues(k.ID)
 	if err != nil {
 		return err
@@ -226,6 +239,7 @@ func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 		part.Batches, size = nil, 0
 		return err
 	}
+
 	err = r.keeper.Export(k.ID, func(queue string, m copies.Message) error {
 		part.Batches = appendMessage(part.Batches, queue, m)
 		size += idOffset + idSize + len(m.Body)
@@ -264,7 +278,10 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		return err
 	}
 	if r.adopted[primary] != len(list) {
-		err := r.node.Replica.Adopt(replication.Adoption{Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter, Taken: parseTaken(list)})
+		err := r.node.Replica.Adopt(replication.Adoption{
+			Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter,
+			Taken: parseTaken(list),
+		})
 		if err != nil {
 			return err
 		}

@@ -93,7 +93,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // assignment returns the registry's assignment of a replica to a primary. It is zero if there is
 // none.
 func (o *Options) assignment(ctx context.Context, primary string) (c cluster.Copy, err error) {
-	err = o.Lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/copies", Query: url.Values{"id": {primary}, "consistent": {"true"}}}, &c)
+	query := url.Values{"id": {primary}, "consistent": {"true"}}
+	err = o.Lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/copies", Query: query}, &c)
 	if refused, ok := errors.AsType[*lookup.StatusError](err); ok && (refused.Code() == "NO_COPIES" || refused.UnknownPath()) {
 		return cluster.Copy{}, nil
 	}

@@ -178,9 +178,11 @@ func (p *Primary) recall(running context.Context) {
 	case running.Err() != nil:
 		return
 	case err != nil && p.powerLost:
-		p.o.Log.Error("failed to reach the replica after a power failure; messages that were not synced to this disk may be lost", "err", err)
+		p.o.Log.Error("failed to reach the replica after a power failure; messages that were not synced to this disk may be lost",
+			"err", err)
 	case err != nil:
-		p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica of an earlier version; some may be delivered twice", "err", err)
+		p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica of an earlier version; "+
+			"some may be delivered twice", "err", err)
 	}
 	if err := p.mark(); err != nil {
 		p.o.Log.Warn("failed to record the recovery from a power failure; the next start may cause duplicates", "err", err)
@@ -227,7 +229,8 @@ func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last 
 	if err != nil {
 		return fmt.Errorf("ask the replica at %s which messages it took over: %w", replica.HTTP, err)
 	}
-	p.o.Log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that failed over", "replica", replica.HTTP)
+	p.o.Log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that failed over",
+		"replica", replica.HTTP)
 	if !p.finishTaken(list) {
 		return nil
 	}
@@ -242,7 +245,8 @@ func (p *Primary) withdraw(ctx context.Context) {
 		return
 	}
 	if p.powerLost {
-		p.o.Log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd failover with this nsqd's address")
+		p.o.Log.Warn("messages may be missing here after a power failure, and the former replica still has them; " +
+			"to deliver them, run nsqctl nsqd failover with this nsqd's address")
 		return
 	}
 	for !p.o.Lookupd.Committed() || !final(p.assignSelf(ctx)) {
@@ -258,7 +262,8 @@ func (p *Primary) withdraw(ctx context.Context) {
 func (p *Primary) assignSelf(ctx context.Context) error {
 	last, err := p.o.assignment(ctx, p.o.ID)
 	self := p.o.Self().HTTP
-	if err != nil || last.Taken || last.NSQD != self || last.Keeper == self { // another address may belong to the original of a copied directory
+	// Another address may belong to the original of a copied directory.
+	if err != nil || last.Taken || last.NSQD != self || last.Keeper == self {
 		return err
 	}
 	if err = p.assign(ctx, self); err == nil {

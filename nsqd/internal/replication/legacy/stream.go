@@ -146,7 +146,8 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 func (s *keepStream) Requeue(queue string, key uint64, attempts uint16, until int64) {
 	if unfinished := s.unfinished[queue]; unfinished != nil && unfinished.Has(key) {
 		id := s.idOf(key)
-		s.add(recordReturned, appendName(nil, queue), id[:], binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, attempts), uint64(until)))
+		s.add(recordReturned, appendName(nil, queue), id[:],
+			binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, attempts), uint64(until)))
 	}
 }
 

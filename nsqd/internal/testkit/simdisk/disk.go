@@ -161,6 +161,7 @@ func (d *Disk) await(ctx context.Context, a access) error {
 	}
 	d.mu.Unlock()
 	time.Sleep(delay)
+
 	for ctx.Err() == nil {
 		d.mu.Lock()
 		condition, changed := d.condition, d.changed

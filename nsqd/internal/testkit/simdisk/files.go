@@ -84,6 +84,7 @@ func (d *Disk) Corrupt(match func(path string) bool) (path string, offset int) {
 	if victim == nil {
 		return "", 0
 	}
+
 	offset = d.rng.IntN(len(victim.content.data))
 	damage := []byte{^victim.content.data[offset]}
 	if d.rng.IntN(2) == 0 {

@@ -106,6 +106,7 @@ func (m *Mount) OpenFile(name string, flag int) (datadir.File, error) {
 	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
 		a = writing
 	}
+
 	err := m.do("open", name, a, func() error {
 		f.inode = m.disk.findLocked(name)
 		switch {

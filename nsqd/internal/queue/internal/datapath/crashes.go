@@ -56,5 +56,9 @@ func (r crashRecord) measure(now time.Time) progress.Crashes {
 	if r.Count == 0 {
 		return progress.Crashes{}
 	}
-	return progress.Crashes{Count: r.Count, For: progress.Seconds(now.Sub(time.Unix(r.First, 0))), Since: progress.Seconds(now.Sub(time.Unix(r.Last, 0)))}
+	return progress.Crashes{
+		Count: r.Count,
+		For:   progress.Seconds(now.Sub(time.Unix(r.First, 0))),
+		Since: progress.Seconds(now.Sub(time.Unix(r.Last, 0))),
+	}
 }

@@ -124,13 +124,16 @@ func (f *Metadata) read() ([]SavedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, f.opts.DataPath))
 	}
+
 	if named := claimOf(b); named.Format > dataFormat && !named.needsRecovery() {
-		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, named.Format, dataFormat)
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
+			"run the later version", path, named.Format, dataFormat)
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
+
 	if !f.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
 		f.claim = saved.redoClaim
 	}
@@ -197,7 +200,8 @@ func (f *Metadata) write() error {
 		return err
 	}
 	*buffer = b
-	if err := f.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil && !(diskspace.IsFull(err) && hasContent(f.fs, path, b)) {
+	if err := f.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil &&
+		!(diskspace.IsFull(err) && hasContent(f.fs, path, b)) {
 		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
 	if f.checksums.key() != nil {
@@ -289,6 +293,7 @@ func (f *Metadata) run(ctx context.Context) {
 		case <-ctx.Done():
 			return // Close does the final write
 		}
+
 		f.mu.Lock()
 		events := f.events
 		f.events = nil
@@ -300,6 +305,7 @@ func (f *Metadata) run(ctx context.Context) {
 		if err == nil {
 			continue
 		}
+
 		select {
 		case <-time.After(metadataRetry): // persist has already signalled the retry
 		case <-ctx.Done():

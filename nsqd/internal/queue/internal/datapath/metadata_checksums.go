@@ -87,12 +87,15 @@ func (f *Metadata) endChecksums(topics []SavedTopic) error {
 	if f.checksums.found != checksumsWritten {
 		return nil
 	}
-	b, err := json.Marshal(savedMetadata{redoClaim: f.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker()})
+	b, err := json.Marshal(savedMetadata{
+		redoClaim: f.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker(),
+	})
 	if err == nil {
 		err = datadir.ReplaceFile(f.fs, f.path(), b)
 	}
 	if err != nil {
-		return fmt.Errorf("failed to persist metadata - %w (disabling replication requires this write; fix the disk, or start with --copies=2)",
+		return fmt.Errorf("failed to persist metadata - %w (disabling replication requires this write; "+
+			"fix the disk, or start with --copies=2)",
 			fsutil.ExplainPermission(err, f.opts.DataPath))
 	}
 	return nil
@@ -123,7 +126,8 @@ func (d *Directory) removeChecksums(files dataFiles) error {
 	if files.err != nil {
 		return files.err
 	}
-	d.log.Info("removing the checksum files, because a version without checksums has used the data directory", "files", len(files.checksums))
+	d.log.Info("removing the checksum files, because a version without checksums has used the data directory",
+		"files", len(files.checksums))
 	for _, path := range files.checksums {
 		if err := d.fs.Remove(path); err != nil {
 			return err

@@ -54,7 +54,8 @@ func (f *PolicyFile) load() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		f.log.Error("failed to load the queue policies; none applies until an nsqlookupd sends them", "path", f.path(), "err", fsutil.ExplainPermission(err, f.opts.DataPath))
+		f.log.Error("failed to load the queue policies; none applies until an nsqlookupd sends them",
+			"path", f.path(), "err", fsutil.ExplainPermission(err, f.opts.DataPath))
 	default:
 		f.saved = stored
 		f.Replace(stored)
@@ -74,14 +75,16 @@ func (f *PolicyFile) Replace(p *wire.Policies) {
 	f.received.Store(p)
 	set, unsupported, err := decodePolicies(p.List)
 	if err != nil {
-		f.log.Error("failed to apply the queue policies; the previous ones remain in effect", "cluster", p.Cluster, "revision", p.Revision, "err", err)
+		f.log.Error("failed to apply the queue policies; the previous ones remain in effect",
+			"cluster", p.Cluster, "revision", p.Revision, "err", err)
 		return
 	}
 	f.apply(set)
 	f.applied.Store(&appliedPolicies{p, policy.Document{Cluster: p.Cluster, Revision: p.Revision, Changed: p.Changed, Policies: set.All()}})
 	f.log.Info("applied the queue policies", "policies", set.Len(), "cluster", p.Cluster, "revision", p.Revision)
 	if len(unsupported) > 0 {
-		f.log.Warn("this version does not support some queue policies and exempts their queues; upgrade nsqd", "policies", len(unsupported), "first", unsupported[0])
+		f.log.Warn("this version does not support some queue policies and exempts their queues; upgrade nsqd",
+			"policies", len(unsupported), "first", unsupported[0])
 	}
 	select {
 	case f.wake <- struct{}{}:
@@ -118,7 +121,8 @@ func (f *PolicyFile) save() bool {
 		return true
 	}
 	if err := writePolicyFile(f.fs, f.path(), applied.encoded); err != nil {
-		f.health.Failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
+		f.health.Failed(policyFileName,
+			fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
 		return false
 	}
 	f.saved = applied.encoded

@@ -50,7 +50,8 @@ func readPolicyFile(fsys datadir.FS, path string) (*wire.Policies, error) {
 		return nil, err
 	}
 	if format := formatOf(content); format > policyFormat {
-		return nil, fmt.Errorf("the file was written by a later version of nsqd (format %d; this version reads up to format %d)", format, policyFormat)
+		return nil, fmt.Errorf("the file was written by a later version of nsqd (format %d; this version reads up to format %d)",
+			format, policyFormat)
 	}
 	var saved savedPolicies
 	p := new(wire.Policies)
@@ -74,6 +75,7 @@ func decodePolicies(list json.RawMessage) (set *policy.Set, unsupported []error,
 	if err := json.Unmarshal(list, &encoded); err != nil {
 		return nil, nil, fmt.Errorf("decode the list of policies: %w", err)
 	}
+
 	policies := make([]policy.Policy, 0, len(encoded))
 	for _, text := range encoded {
 		var p policy.Policy
@@ -93,6 +95,7 @@ func decodePolicies(list json.RawMessage) (set *policy.Set, unsupported []error,
 		}
 		policies = append(policies, p)
 	}
+
 	set, err = policy.NewSet(policies)
 	return set, unsupported, err
 }

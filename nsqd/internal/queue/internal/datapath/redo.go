@@ -81,10 +81,12 @@ func (d *Directory) openRedo(fileSize int64) error {
 		err = d.removeRedo()
 	}
 	if err != nil {
-		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
+		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; "+
+			"the log may have the only copy of acknowledged messages)",
 			dir, fsutil.ExplainPermission(err, dir))
 	}
 	d.restored = recovery.Found()
+
 	if !options.SyncsPublishes(d.opts) {
 		return nil
 	}
@@ -98,6 +100,7 @@ func (d *Directory) openRedo(fileSize int64) error {
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
 	d.fs = d.redo
+
 	d.BeginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
 	return nil
 }
@@ -123,13 +126,15 @@ func (d *Directory) recoverRedo(dir string) (redo.Recovery, error) {
 
 	switch {
 	case errors.Is(err, redo.ErrDamaged):
-		d.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; its files get the suffix .bad", "err", err)
+		d.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; "+
+			"its files get the suffix .bad", "err", err)
 		if err = d.metadata.setClaim(redoClaim{}); err == nil {
 			err = redo.SetAside(d.fs, dir)
 		}
 	case err != nil:
 	case recovery.Incomplete() != nil:
-		d.log.Warn("the disk is too full to restore the queue files; messages are delivered from the redo log, and publishes fail until there is space")
+		d.log.Warn("the disk is too full to restore the queue files; " +
+			"messages are delivered from the redo log, and publishes fail until there is space")
 	case recovery.Found():
 		d.log.Info("recovered the queue files from the redo log")
 	default:
@@ -172,6 +177,7 @@ func (d *Directory) removeRedo() error {
 func (f *Metadata) setClaim(claim redoClaim) error {
 	f.writing.Lock()
 	defer f.writing.Unlock()
+
 	saved := savedMetadata{Topics: []SavedTopic{}, Version: version.Version, Checksums: new(false)} // as read treats a missing file
 	stored, err := datadir.ReadFile(f.fs, f.path())
 	if err == nil {
@@ -180,6 +186,7 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	if saved.redoClaim != claim {
 		saved.redoClaim = claim
 		b, err := json.Marshal(saved)

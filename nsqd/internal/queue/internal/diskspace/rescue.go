@@ -72,7 +72,8 @@ func (r *Reserve) Rescue(q RescuedQueue) {
 func (d *Monitor) SaveRescued() error {
 	saved, err := d.reserve.storeRescued()
 	if saved > 0 {
-		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
+		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+
+			"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
 	}
 	return err
 }
@@ -164,6 +165,7 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 	if !ok && bytes.HasPrefix(b, []byte(rescueMagic)) {
 		return nil, errRescueFormat
 	}
+
 	for ok && len(b) >= 4 {
 		n := int64(binary.BigEndian.Uint32(b))
 		if n == 0 {
@@ -172,6 +174,7 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 		if n < 8 || n > int64(len(b)-8) || crc32.ChecksumIEEE(b[8:8+n]) != binary.BigEndian.Uint32(b[4:]) {
 			break
 		}
+
 		deadline, content := int64(binary.BigEndian.Uint64(b[8:])), b[16:8+n]
 		b = b[8+n:]
 		switch {
