@@ -69,6 +69,7 @@ func (pl *clusterFlags) flags(cmd *cobra.Command) {
 		"directory that contains upstream NSQ's nsqlookupd and nsqd; required by --against=stock and --against=both")
 	f.BoolVar(&pl.noDisks, "no-disks", false, "do not mount a separate file system for each process, even if permitted")
 	f.IntVar(&pl.nsqds, "nsqds", 2, "number of real nsqds to start; message replication drills start at least 3")
+
 	f.BoolVar(&pl.consent, "yes-break-it", false,
 		"allow faults in the running cluster named by --compose-project or --lookupd-http-address; "+
 			"without this flag, nsqdrill only observes that cluster")
@@ -86,6 +87,7 @@ func (pl *clusterFlags) flags(cmd *cobra.Command) {
 			"the kind custom defines the drill custom, on any cluster (repeatable)")
 	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	pl.shows.Register(f)
+
 	f.DurationVar(&pl.grace, "session-grace", defaultGrace,
 		"the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
 	f.DurationVar(&pl.inactive, "inactive-producer-timeout", defaultInactive, "the members' --inactive-producer-timeout")

@@ -42,6 +42,7 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 	if e, ok := errors.AsType[*DaemonError](err); ok {
 		err = e.Err
 	}
+
 	switch {
 	case errors.Is(err, ErrNoPolicies):
 		return Enforcement{nsqd, Unsupported, "it runs upstream NSQ or a version without policies; upgrade it"}

@@ -28,6 +28,7 @@ func (c *Client) channelsOfAll(
 			wg.Go(func() { names[i], errs[i] = c.channelsOf(ctx, address, topic) })
 		}
 		wg.Wait()
+
 		for i, topic := range batch {
 			if errs[i] != nil {
 				err = wrapDaemonError(address, errs[i])

@@ -66,6 +66,7 @@ func (w *Observer) observeDaemon(
 		was = clusterinfo.Down // since before this process started
 	}
 	states[address] = state
+
 	switch {
 	case !known && kind == "nsqd" && w.sawNSQDs && state == clusterinfo.Up:
 		w.recordDaemonEvent(now, kind, address, "appeared", "nsqd "+address+" was discovered")

@@ -211,6 +211,7 @@ func (p *Pages) consumers(r *http.Request, topic, channel, node string) (rows []
 			}
 		}
 	}
+
 	slices.SortFunc(rows, func(a, b clientRow) int {
 		return cmp.Or(
 			strings.Compare(a.Channel, b.Channel),

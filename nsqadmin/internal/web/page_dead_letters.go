@@ -127,6 +127,7 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 	if err != nil {
 		return nil, err
 	}
+
 	d.Total, d.Warnings = list.Groups.Total(), list.Warnings
 	for _, g := range list.Groups {
 		source := clusterinfo.SourceOf(g)
@@ -135,6 +136,7 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 			Link: p.deadLettersLink(r.URL.Query(), "source", source, "reason", g.Reason),
 		})
 	}
+
 	for _, m := range list.Messages {
 		row := deadLetterRow{
 			shownMessage: show(&m.PeekedMessage, d.Topic),

@@ -119,6 +119,7 @@ func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
 	if own == nil {
 		return ErrUnreachable
 	}
+
 	// Anyone can add a member to an unprotected cluster, and that member can state anything. A member
 	// that --lookupd-follow has found needs a certificate, or a configured member of its cluster.
 	vouched := t.client.config.TLS != nil
@@ -226,6 +227,7 @@ func (l *Client) Untrusted() (all []cluster.UntrustedLookupd) {
 		if !ok || !k.isNsqraft() {
 			continue
 		}
+
 		u := cluster.UntrustedLookupd{
 			Address: k.addr, Cluster: k.standing.statement.cluster,
 			Reason: why.Reason, ReplicationOnly: replicationOnly,

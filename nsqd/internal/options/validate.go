@@ -214,6 +214,7 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 	if err != nil && o.Copies > 1 {
 		return err
 	}
+
 	// Without any usable auth server, nsqd would admit every client.
 	o.AuthHTTPAddresses, err = typed.Usable(w, "auth-http-address", o.AuthHTTPAddresses, func(address string) error {
 		return typed.Endpoint(typed.CompleteEndpoint(typed.WithScheme(address)))
@@ -221,12 +222,14 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if o.StatsdAddress != "" {
 		if err := typed.Address(o.StatsdAddress); err != nil {
 			w.Addf("--statsd-address %v; statsd is disabled", err)
 			o.StatsdAddress = ""
 		}
 	}
+
 	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
 		return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8, or a comma-separated list of networks",
 			o.AllowConfigFromCIDR)

@@ -92,6 +92,7 @@ func (t *Topic) deleteIfIdle(name string) {
 	if !idle {
 		return
 	}
+
 	defer t.env.metadata.Persist() // persist logs a failure and retries
 	t.env.log.Warn("TOPIC("+t.name+"): deleting channel("+name+"), because it has had no consumer on any nsqd for its max-idle",
 		"messages", c.unfinished())

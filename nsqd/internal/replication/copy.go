@@ -247,6 +247,7 @@ func (c *heldCopy) load() {
 	if c.deleted || c.store != nil { // an operator has removed it meanwhile
 		return
 	}
+
 	defer c.publish()
 	if err != nil {
 		c.explainDisk(err)
@@ -262,6 +263,7 @@ func (c *heldCopy) load() {
 			a.finish(slices.Collect(a.unfinished.All()))
 		}
 	}
+
 	c.store, c.diskProblem = s, ""
 	signal(c.r.wakeFailover)
 }

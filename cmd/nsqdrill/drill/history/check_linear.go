@@ -99,6 +99,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 		if len(t.consistent) == 0 || len(t.ops) == 0 {
 			continue
 		}
+
 		h := e.linearHistory(e.beforeRollback(t))
 		single := len(h.producers.all) <= maxSessions && h.sessions <= maxSessions && len(h.model.tombstoneOf) <= maxTombstones
 		switch {
@@ -117,6 +118,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 				whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls,
 			})
 		}
+
 		if !single {
 			continue // checkRegistry covers producers that register once
 		}

@@ -99,7 +99,8 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if p.register.Outcome == Done && stale >= 0 && since > stale+tolerance {
 			honest.seen++
 			if !shown {
-				honest.violate("staler than reported: %s reported an age of %v at %s, but omitted %s from topic %s, acknowledged %s earlier",
+				honest.violate("staler than reported: %s reported an age of %v at %s, "+
+					"but omitted %s from topic %s, acknowledged %s earlier",
 					l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))
 			}
 		}

@@ -93,6 +93,7 @@ func caveats(j *JSON) []string {
 		"Upstream nsqlookupds have no connections to each other and no data on disk. " +
 			"In the upstream run, a partition or a slow disk has no effect, and the rest of the drill is the same.",
 	}
+
 	if n := len(j.Baseline.Run.Skipped); n > 0 {
 		names := make([]string, 0, n)
 		for _, p := range pairs(j.Baseline.Run.Skipped) {

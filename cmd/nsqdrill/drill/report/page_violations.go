@@ -57,6 +57,7 @@ func (r *Report) violations(s *scene) []violation {
 		return severity(c.Status) < severity(history.Inconclusive)
 	})
 	slices.SortStableFunc(claims, func(a, b history.Claim) int { return cmp.Compare(severity(b.Status), severity(a.Status)) })
+
 	show := &violationRenderer{scene: s, dir: r.Dir}
 	var all []violation
 	for _, c := range claims {

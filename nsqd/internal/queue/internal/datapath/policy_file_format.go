@@ -53,6 +53,7 @@ func readPolicyFile(fsys datadir.FS, path string) (*wire.Policies, error) {
 		return nil, fmt.Errorf("the file was written by a later version of nsqd (format %d; this version reads up to format %d)",
 			format, policyFormat)
 	}
+
 	var saved savedPolicies
 	p := new(wire.Policies)
 	if err = json.Unmarshal(content, &saved); err == nil {
