@@ -4,7 +4,7 @@
 //
 // A Broker owns the topics. Its callers do four things:
 //
-//	publish      Broker.Topic, then Topic.PublishBatch with a Batch
+//	publish      Broker.Topic, then Topic.PublishBatch with a Batch, or its stages in publish.go
 //	subscribe    Broker.Subscribe, then the methods of Consumer
 //	inspect      Broker.QueueStats and Broker.Health; Ref lists the messages of one queue
 //	administer   create, pause, empty and delete topics and channels; delete, hurry, move and
@@ -12,7 +12,7 @@
 //
 // # From publish to finish
 //
-//	Topic.PublishBatch   assigns IDs and gives each channel a copy of the messages
+//	Topic.Store          assigns IDs and gives each channel a copy of the messages
 //	Channel.put          queues messages in memory up to the limit and the rest on disk, and
 //	                     wakes idle consumers
 //	Consumer.Take        takes a share of the queued messages and marks them in flight
@@ -74,10 +74,10 @@
 // The prefix of a file's name is its part:
 //
 //	broker       the set of topics, drain and registration
-//	topic        fan-out, channel creation, the pump and the registry's channels
+//	topic        channel creation, the pump and the registry's channels
 //	channel      delivery, timeouts, deferral, compaction and the stored state
 //	consumer     subscriptions, write coalescing, the pause after a requeue, and zones
-//	publish      batches, their disk space and refusals
+//	publish      the stages of a publish, batches, their disk space and refusals
 //	message      the encoding of messages, and packed chunks
 //	backlog      the queued messages of one topic or channel, in memory and on disk, and their places
 //	memory       the reactions to the memory use of the process

@@ -26,6 +26,9 @@ type Batch struct {
 // Len returns the number of messages.
 func (s *Batch) Len() int { return s.count }
 
+// Size returns the total size of the bodies in bytes.
+func (s *Batch) Size() int64 { return s.size }
+
 // Reserve appends a message and returns the n bytes into which the caller copies its body. others is
 // the number of similar messages expected to follow; space for them is allocated too, up to
 // protocol.BodyChunk.

@@ -105,7 +105,7 @@ func (r Refusal) Unwrap() error { return r.error }
 // TooLarge marks err as the refusal of an oversized message or body.
 func TooLarge(err error) error { return Refusal{err, progress.TooLarge} }
 
-// RefusalReason returns the reason for an error of Topic.PublishBatch or Broker.Topic.
+// RefusalReason returns the reason for an error of a publish or of Broker.Topic.
 func RefusalReason(err error) string {
 	switch {
 	case errors.Is(err, ErrClosing):

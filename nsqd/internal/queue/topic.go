@@ -7,16 +7,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
-	"nsqraft/nsqd/internal/replication"
 )
 
 // A Topic copies each published message to all of its channels. While it has no ordinary
@@ -114,168 +111,6 @@ const startingCapacity = 10_000
 
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
-
-// Publish creates a message from each body and queues it in every channel, to be delivered after
-// delay.
-//
-// After ErrClosing or a refusal by a policy, nothing was published. The same holds after a failed write, unless the topic has
-// several channels: some of them may then have the messages. After a failed fsync, all of them may.
-func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
-	var s Batch
-	for i, b := range bodies {
-		if len(b) == 0 {
-			return ErrEmptyBody
-		}
-		copy(s.Reserve(len(b), len(bodies)-i-1), b)
-	}
-	return t.PublishBatch(&s, delay)
-}
-
-// PublishBatch is Publish for messages that are already packed.
-func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
-	if s.count == 0 {
-		return nil
-	}
-	t.env.pressure.allocated(s.count, s.size)
-	commit := t.env.dir.BeginCommit()
-	receipt, err := t.store(s, delay)
-	if err == nil && (!t.ephemeral || t.commitsChannels()) {
-		err = commit.AwaitPublished()
-	}
-	if err != nil {
-		if receipt != nil {
-			receipt.Wait() // the retries of a refused publish must not outrun the replica either
-		}
-		return err
-	}
-	t.messages.Add(uint64(s.count))
-	t.bytes.Add(uint64(s.size))
-	if receipt != nil && !receipt.Wait() && t.env.opts.CopiesRequired > 1 {
-		return ErrNotCopied
-	}
-	t.env.acceptedPublish()
-	return nil
-}
-
-// commitsChannels reports whether a publish to an ephemeral topic must wait for the redo log. A recovery would
-// otherwise cut the messages off the topic's durable channels.
-func (t *Topic) commitsChannels() bool {
-	if !options.SyncsPublishes(t.env.opts) {
-		return false
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range t.channels {
-		if !c.ephemeral {
-			return true
-		}
-	}
-	return false
-}
-
-// store queues the messages locally and sends them to the replica, if there is one. The caller
-// waits on the receipt, which is nil if the messages are not subject to replication.
-func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Receipt, err error) {
-	t.backlog.replication.awaitReplica()
-	t.awaitTurn(s)
-
-	t.putting.RLock()
-	defer t.putting.RUnlock()
-	channels, err := t.beginPublish(s)
-	if err != nil {
-		return nil, err
-	}
-	defer t.publishing.Done()
-
-	// Every refusal precedes the first write, so that no channel receives a refused message.
-	queues := t.replicatedQueues(channels)
-	if len(queues) > 0 {
-		if err := t.env.replication.Admit(t.name); err != nil {
-			return nil, err
-		}
-	}
-	if t.env.policies.Load().Len() > 0 {
-		if err := t.checkPossible(channels, s, delay); err != nil {
-			return nil, err
-		}
-	}
-
-	var buffer [4]*enforcer
-	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
-		granted, err := admitArrival(limited, arrival{size: s.queueSize(), deferred: delay > 0, counted: true, published: true})
-		if err != nil {
-			return nil, err
-		}
-		defer granted.release()
-	}
-
-	return t.storeAdmitted(s, delay, channels, queues)
-}
-
-// storeAdmitted is the part of store after the size limits. It is a separate function because the
-// compiler inlines deferred calls only in a function with few of them.
-func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel, queues []string) (receipt *replication.Receipt, err error) {
-	claim, err := t.admit(channels, s.chunks)
-	if err != nil {
-		return nil, err
-	}
-	defer t.env.reserve.Release(claim)
-	now := time.Now()
-	s.assignIDs(t.env.ids, t.takeIDs(now, s.count), now)
-	batch := s.chunks
-	if delay > 0 {
-		batch = s.deferred(now.Add(delay).UnixNano())
-	}
-	if len(queues) > 0 {
-		receipt = new(t.replicate(queues, batch, nil))
-	}
-	kept, err := t.fanOut(channels, batch)
-	if err == nil && t.lastPublish.Load() != now.Unix() { // publishers do not contend for a value that they only read
-		t.lastPublish.Store(now.Unix())
-	}
-	if err == nil && !kept {
-		s.recycle()
-	}
-	return receipt, err
-}
-
-// beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
-// After success, the caller must call t.publishing.Done.
-func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closing || t.env.draining.Load() {
-		return nil, ErrClosing
-	}
-	if !t.env.published.Load() { // publishers do not contend for a value that they only read
-		t.env.published.Store(true)
-	}
-	t.publishing.Add(1)
-	t.packer.packLocked(s)
-	if t.followsBacklogLocked(s.count) {
-		return nil, nil
-	}
-	return t.receiversLocked(s.count), nil
-}
-
-// fanOut queues newly published messages in each of the channels, or in the topic if channels is
-// nil. It reports whether any queue keeps a reference to them.
-func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error) {
-	switch len(channels) {
-	case 0:
-		if kept, err = t.enqueue(batch, false); err != nil {
-			t.backlog.replication.withdraw(batch)
-		}
-		return kept, err
-	case 1:
-		return channels[0].putNew(batch)
-	}
-	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
-	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
-		keeps[i], errs[i] = c.putNew(cloneForChannel(batch))
-	})
-	return slices.Contains(keeps, true), errors.Join(errs...)
-}
 
 // enqueue queues messages in the topic itself. It is like Channel.enqueue.
 func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
@@ -482,16 +317,4 @@ func (t *Topic) close() error {
 	left := t.backlog.memory.take()
 	t.mu.Unlock()
 	return errors.Join(err, t.backlog.close(left))
-}
-
-// forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
-// message may replace the deadline file of each channel, and with a redo log these steps then share their commits.
-func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i int, c *Channel)) {
-	if options.SyncsPublishes(e.opts) && hasDeferred(batch) {
-		parallel.Each(channels, parallel.Limit, put)
-		return
-	}
-	for i, c := range channels {
-		put(i, c)
-	}
 }

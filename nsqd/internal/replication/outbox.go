@@ -51,6 +51,19 @@ func (r Receipt) Wait() bool {
 	return r.request.replicated && !refused
 }
 
+// Unanswered returns a channel that is closed when Wait no longer blocks, or nil if that is already so.
+func (r Receipt) Unanswered() <-chan struct{} {
+	if r.request == nil {
+		return nil
+	}
+	select {
+	case <-r.request.done:
+		return nil
+	default:
+		return r.request.done
+	}
+}
+
 // An outbox batches records into requests and tracks them until they are answered.
 type outbox struct {
 	open     *request   // being filled; may be nil

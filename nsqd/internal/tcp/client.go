@@ -31,6 +31,10 @@ const (
 	// lingerTimeout bounds the time for which input is discarded after a fatal error.
 	lingerTimeout = 2 * time.Second
 
+	// answerTimeout bounds the time for which a shutdown keeps a connection open to answer its stored publishes.
+	// It covers the change to another replica.
+	answerTimeout = 10 * time.Second
+
 	// unlimitedWrite is the write timeout for a client that has disabled heartbeats.
 	unlimitedWrite = time.Minute
 )
@@ -45,7 +49,8 @@ const (
 )
 
 // A client is one TCP connection. The goroutine in serve reads its commands and responds to them.
-// After SUB, a second goroutine, in deliver, sends it messages.
+// After SUB, a second goroutine, in deliver, sends it messages. Publishes that wait for the disk or the
+// replica are answered by its pipeline.
 type client struct {
 	// Read-only.
 	srv       *Server
@@ -67,6 +72,7 @@ type client struct {
 	topic          *queue.Topic    // the topic of the last publish
 	target         string          // the topic name of the publish in progress; see countRefusal
 	consumer       *queue.Consumer // nil until SUB
+	pipeline       *pipeline       // nil until a publish may have to wait
 	delivering     sync.WaitGroup
 	fins           []protocol.MessageID
 	unloggedErrors int       // see logProtocolError
@@ -81,8 +87,11 @@ type client struct {
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
-	done          chan struct{}
-	outbox        *outbox // created by SUB
+	answered      atomic.Int64                  // when the pipeline last wrote responses, in nanoseconds after connected
+	pipelines     atomic.Bool                   // it has published while a publish was pending, and is no consumer
+	done          chan struct{}                 // closed when the client has run its last command
+	closed        chan struct{}                 // closed when nsqd no longer uses the connection
+	outbox        *outbox                       // created by SUB
 
 	// writing is held while a frame is written, so that frames do not interleave. Each write times
 	// out after the heartbeat interval.
@@ -114,12 +123,13 @@ type clientInfo struct {
 type disconnection struct {
 	reason error
 	until  time.Time
+	abrupt bool // see stopReading
 }
 
 // disconnect closes the connection after the commands already received have been processed, because
 // discarding a FIN would cause a duplicate delivery. It does not block.
 func (c *client) disconnect(why error) {
-	last := &disconnection{why, time.Now().Add(disconnectTimeout)}
+	last := &disconnection{reason: why, until: time.Now().Add(disconnectTimeout)}
 	if !c.disconnecting.CompareAndSwap(nil, last) {
 		return
 	}
@@ -131,6 +141,37 @@ func (c *client) disconnect(why error) {
 		c.conn.Close()
 	}
 }
+
+// stopReading is disconnect without any further read. It leaves the socket open for input, so that the client cannot
+// cause a reset that would discard its last responses; see discardInput. It does not block.
+func (c *client) stopReading(why error) {
+	last := &disconnection{reason: why, until: time.Now().Add(disconnectTimeout), abrupt: true}
+	if c.disconnecting.CompareAndSwap(nil, last) {
+		c.conn.SetWriteDeadline(last.until)
+		c.conn.SetReadDeadline(time.Now())
+	}
+}
+
+// shutDown disconnects the client because nsqd exits. A pipelining publisher repeats every publish whose response
+// it misses, so the delivery of the responses matters more than its unread commands.
+func (c *client) shutDown() {
+	if c.pipelines.Load() {
+		c.stopReading(queue.ErrClosing)
+	} else {
+		c.disconnect(queue.ErrClosing)
+	}
+}
+
+// stoppedReading returns the argument of stopReading, or nil.
+func (c *client) stoppedReading() error {
+	if last := c.disconnecting.Load(); last != nil && last.abrupt {
+		return last.reason
+	}
+	return nil
+}
+
+// lastAnswer returns when the pipeline last wrote responses, or else when the client connected.
+func (c *client) lastAnswer() time.Time { return c.connected.Add(time.Duration(c.answered.Load())) }
 
 // end releases the client's replication session and subscription, and waits for deliver to exit.
 // reason is the result of serve. closeWrite must have been called.
@@ -149,13 +190,13 @@ func (c *client) end(reason error) {
 	c.consumer.Unsubscribe(c.state() == stateClosing)
 }
 
-// closeWrite ends the stream of frames, and interrupts a write in deliver. After an error frame, it
-// leaves the connection open for reading if possible, and then returns true: see discardInput.
+// closeWrite ends the stream of frames, and interrupts a write in deliver. After an error frame or
+// stopReading, it leaves the connection open for reading if possible, and then returns true: see discardInput.
 func (c *client) closeWrite(reason error) (lingers bool) {
 	_, refused := errors.AsType[*wire.Error](reason)
-	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && refused {
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && (refused || c.stoppedReading() != nil) {
 		// The interrupted write calls disconnect, which must not stop the reading.
-		c.disconnecting.CompareAndSwap(nil, &disconnection{reason, time.Now()})
+		c.disconnecting.CompareAndSwap(nil, &disconnection{reason: reason, until: time.Now()})
 		if half.CloseWrite() == nil {
 			return true
 		}
@@ -210,6 +251,11 @@ func (c *client) read(p []byte) (int, error) {
 		if err := c.armRead(); err != nil {
 			return 0, err
 		}
+		if why := c.stoppedReading(); why != nil { // armRead may have replaced the deadline of stopReading
+			c.interrupted = why
+			return 0, why
+		}
+
 		n, err := c.conn.Read(p)
 		if n > 0 && c.replica != nil { // a large request may take long on a slow link
 			c.lastCommand = time.Now()
@@ -218,6 +264,7 @@ func (c *client) read(p []byte) (int, error) {
 		if n > 0 || err == nil {
 			return n, err
 		}
+
 		if last := c.disconnecting.Load(); last != nil {
 			if !errors.Is(last.reason, os.ErrDeadlineExceeded) {
 				c.interrupted = last.reason
@@ -227,17 +274,33 @@ func (c *client) read(p []byte) (int, error) {
 		if !errors.Is(err, os.ErrDeadlineExceeded) || c.upgrading {
 			return 0, err
 		}
-		interval := time.Duration(c.heartbeat.Load())
-		now := time.Now()
-		c.deadline = staleDeadline
-		if !now.Before(c.nextBeat) {
+		c.checkHeartbeat(err)
+	}
+}
+
+// checkHeartbeat follows the timeout of a read. It sends a heartbeat if one is due, and disconnects a silent client.
+func (c *client) checkHeartbeat(timeout error) {
+	interval := time.Duration(c.heartbeat.Load())
+	now := time.Now()
+	c.deadline = staleDeadline
+
+	if !now.Before(c.nextBeat) {
+		if c.pipeline == nil {
 			c.respond(protocol.FrameResponse, protocol.Heartbeat)
 			c.flushResponses()
-			c.nextBeat = now.Add(interval)
 		}
-		if now.Sub(c.lastCommand) >= 2*interval {
-			c.disconnect(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, err))
-		}
+		c.nextBeat = now.Add(interval)
+	}
+
+	// A publish is complete only with its response. A synchronous client sends nothing until then.
+	if c.pipeline != nil && !c.pipeline.window.isEmpty() {
+		c.lastCommand = now
+	} else if answered := c.lastAnswer(); answered.After(c.lastCommand) {
+		c.lastCommand = answered
+	}
+
+	if now.Sub(c.lastCommand) >= 2*interval {
+		c.disconnect(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, timeout))
 	}
 }
 

@@ -32,19 +32,27 @@ func (cs *clients) remove(c *client) {
 	delete(cs.all, c)
 }
 
-// disconnectAll disconnects all clients. It returns when the commands already received have been
+// shutDown disconnects all clients. It returns when the commands already received have been
 // processed, or after disconnectTimeout.
-func (cs *clients) disconnectAll(why error) {
-	cs.mu.Lock()
-	all := slices.Collect(maps.Keys(cs.all))
-	cs.mu.Unlock()
+func (cs *clients) shutDown() {
+	all := cs.list()
 	for _, c := range all {
-		c.disconnect(why)
+		c.shutDown()
 	}
-	late := time.After(disconnectTimeout)
+	awaitClients(all, disconnectTimeout, func(c *client) <-chan struct{} { return c.done })
+}
+
+// awaitClosed returns when the clients have ended, or after answerTimeout.
+func (cs *clients) awaitClosed() {
+	awaitClients(cs.list(), answerTimeout, func(c *client) <-chan struct{} { return c.closed })
+}
+
+// awaitClients waits until the event of each client has occurred, or the timeout has passed.
+func awaitClients(all []*client, timeout time.Duration, event func(*client) <-chan struct{}) {
+	late := time.After(timeout)
 	for _, c := range all {
 		select {
-		case <-c.done:
+		case <-event(c):
 		case <-late:
 			return
 		}

@@ -60,11 +60,17 @@ func (c *client) serve() error {
 		if err != nil {
 			return c.reportDenial(err)
 		}
-		response, err := c.run(splitLine(params[:0], line))
+
+		words := splitLine(params[:0], line)
+		if err := c.joinPipeline(words[0]); err != nil {
+			return err
+		}
+		response, err := c.run(words)
 		c.lastCommand = c.now()
 		if c.state() != stateInit {
 			c.srv.queues.NoteConsumerCommand()
 		}
+
 		if err != nil && c.interrupted != nil {
 			return c.reportDenial(c.interrupted) // E_BAD_MESSAGE would tell the client not to retry a valid message
 		}
@@ -83,6 +89,26 @@ func (c *client) serve() error {
 			c.respond(protocol.FrameResponse, response)
 		}
 	}
+}
+
+// joinPipeline prepares for a command on a connection that may have pending publishes. It returns an error if one
+// of them has failed, and the command must then not run.
+func (c *client) joinPipeline(command []byte) error {
+	if c.pipeline == nil {
+		return nil
+	}
+
+	switch string(command) {
+	case "PUB", "DPUB", "MPUB", "NOP", "FIN", "REQ", "TOUCH", "RDY":
+		return c.pipeline.window.failure()
+	}
+
+	// The other commands change how frames are written, or write them directly.
+	if err := c.awaitResponses(); err != nil {
+		return err
+	}
+	c.stopPipeline()
+	return nil
 }
 
 // usualParams is the number of words in the longest commands, including the command name.
@@ -216,6 +242,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 		return nil, protocol.Errorf("E_SUB_FAILED", "SUB failed %v", err)
 	}
 	c.consumer = consumer
+	c.pipelines.Store(false)
 	c.mu.Lock()
 	c.info.consumer = consumer
 	c.mu.Unlock()

@@ -336,7 +336,11 @@ func (l baseConn) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	if last := l.c.disconnecting.Load(); last != nil {
-		l.c.conn.SetWriteDeadline(last.until)
+		until := last.until
+		if late := l.c.lastAnswer().Add(disconnectTimeout); late.After(until) { // the disk or the replica was slow
+			until = late
+		}
+		l.c.conn.SetWriteDeadline(until)
 	}
 	return l.c.conn.Write(p)
 }

@@ -8,7 +8,7 @@ const maxOutbox = 1 << 20
 // An outbox holds a consumer's responses and heartbeats until they can be written. A write to a slow consumer can
 // block for a heartbeat interval, and its FIN, REQ and TOUCH commands must be read meanwhile.
 //
-// Only the goroutine in client.serve calls post, holdUntilIdle and wait.
+// Calls of post and wait must not overlap; see client.sendResponses.
 type outbox struct {
 	// Read-only.
 	client *client

@@ -71,21 +71,31 @@ func (c *client) respond(kind uint32, payload []byte) {
 	}
 }
 
-// flushResponses writes the buffered responses. After SUB, it only passes them to the outbox.
+// flushResponses passes the buffered responses on, behind those of any pending publishes.
 func (c *client) flushResponses() {
 	switch {
 	case len(c.responses) == 0:
 		return
-	case c.outbox != nil:
-		c.outbox.post(c.responses)
+	case c.pipeline != nil:
+		c.pipeline.post(c.responses)
 	default:
-		c.write(c.responses)
+		c.sendResponses(c.responses)
 	}
 	c.responses, c.lastFlush = c.responses[:0], c.lastCommand
 }
 
+// sendResponses writes whole frames. After SUB, it only passes them to the outbox. The pipeline calls it while it has
+// pending replies, and the goroutine in serve at other times.
+func (c *client) sendResponses(frames []byte) {
+	if c.outbox != nil {
+		c.outbox.post(frames)
+	} else {
+		c.write(frames)
+	}
+}
+
 // flushOverdue writes the buffered responses if none were written for maxResponseDelay. One read can
-// hold hundreds of publishes that each wait for a disk or a replica. Without responses or heartbeats
+// hold hundreds of commands that each wait for a disk or an auth server. Without responses or heartbeats
 // during that time, the client would time out.
 func (c *client) flushOverdue() {
 	if len(c.responses) > 0 && c.lastCommand.Sub(c.lastFlush) >= maxResponseDelay {

@@ -70,10 +70,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 	if err := c.authorizeTopic(command, name, ""); err != nil {
 		return nil, err
 	}
-	if err := c.put(name, &one, delay); err != nil {
-		return nil, queue.Refuse(protocol.Errorf("E_"+command+"_FAILED", "%s failed %v", command, err), queue.RefusalReason(err))
-	}
-	return okText, nil
+	return c.put(command, name, &one, delay)
 }
 
 // topicName returns param as a string, and reports whether it is a valid topic name. The name of the
@@ -84,28 +81,6 @@ func (c *client) topicName(param []byte) (name string, valid bool) {
 	}
 	name = string(param)
 	return name, wire.ValidTopic(name)
-}
-
-// put publishes to the named topic, and creates it if necessary.
-func (c *client) put(name string, s *queue.Batch, delay time.Duration) error {
-	if c.topic == nil || c.topic.Name() != name {
-		t, err := c.srv.queues.Topic(name)
-		if err != nil {
-			return err
-		}
-		c.topic = t
-	}
-	err := c.topic.PublishBatch(s, delay)
-	if errors.Is(err, queue.ErrClosing) { // the topic was deleted: recreate it, unless the server is closing
-		if c.topic, err = c.srv.queues.Topic(name); err != nil {
-			return err
-		}
-		err = c.topic.PublishBatch(s, delay)
-	}
-	if err == nil {
-		c.countPublished(name, s.Len())
-	}
-	return err
 }
 
 func (c *client) runMPUB(params [][]byte) ([]byte, error) {
@@ -122,7 +97,7 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	if _, err := c.srv.queues.Topic(name); err != nil {
-		return nil, queue.Refuse(protocol.Errorf("E_MPUB_FAILED", "MPUB failed %v", err), queue.RefusalReason(err))
+		return nil, publishFailed("MPUB", err)
 	}
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
@@ -141,8 +116,75 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if err := c.checkTopic("MPUB", name, ""); err != nil { // the body may have arrived after a reload
 		return nil, err
 	}
-	if err := c.put(name, many, 0); err != nil {
-		return nil, queue.Refuse(protocol.Errorf("E_MPUB_FAILED", "MPUB failed %v", err), queue.RefusalReason(err))
+	return c.put("MPUB", name, many, 0)
+}
+
+// put publishes to the named topic. If the publish has to wait for the disk or the replica, put returns no response,
+// and the pipeline sends it later.
+func (c *client) put(command, name string, s *queue.Batch, delay time.Duration) (response []byte, err error) {
+	var use windowUse
+	if options.WritesPublishes(c.srv.opts) {
+		if use, err = c.claimWindow(s.Size()); err != nil {
+			return nil, err
+		}
+		defer func() { c.pipeline.window.release(use) }()
 	}
-	return okText, nil
+
+	publish, err := c.store(name, s, delay)
+	switch {
+	case err != nil:
+		return nil, publishFailed(command, err)
+	case !publish.Waits():
+		return okText, c.acknowledge(command, &publish, nil)
+	}
+
+	c.pipeline.add(reply{use: use, command: command, publish: publish})
+	use = windowUse{} // the pipeline releases it
+	return nil, nil
+}
+
+// claimWindow waits until the pipeline has room for a publish of size bytes.
+func (c *client) claimWindow(size int64) (windowUse, error) {
+	if c.pipeline == nil {
+		c.startPipeline()
+	}
+	c.flushResponses() // they belong to earlier commands
+
+	if !c.pipeline.window.isEmpty() && c.consumer == nil {
+		c.pipelines.Store(true)
+	}
+	return c.pipeline.window.claim(size)
+}
+
+// store is Topic.Store for the named topic, which it creates if necessary.
+func (c *client) store(name string, s *queue.Batch, delay time.Duration) (publish queue.Pending, err error) {
+	if c.topic == nil || c.topic.Name() != name {
+		if c.topic, err = c.srv.queues.Topic(name); err != nil {
+			return queue.Pending{}, err
+		}
+	}
+
+	publish, err = c.topic.Store(s, delay)
+	if errors.Is(err, queue.ErrClosing) { // the topic was deleted: recreate it, unless the server is closing
+		if c.topic, err = c.srv.queues.Topic(name); err != nil {
+			return queue.Pending{}, err
+		}
+		publish, err = c.topic.Store(s, delay)
+	}
+	return publish, err
+}
+
+// acknowledge is Pending.Acknowledge with a protocol error. It counts the result. Any goroutine may call it.
+func (c *client) acknowledge(command string, publish *queue.Pending, synced error) error {
+	if err := publish.Acknowledge(synced); err != nil {
+		c.srv.queues.CountRefusedPublish(queue.RefusalReason(err), publish.Topic(), c.conn.RemoteAddr().String())
+		return publishFailed(command, err)
+	}
+	c.countPublished(publish.Topic(), publish.Len())
+	return nil
+}
+
+// publishFailed returns the protocol error for an error of package queue.
+func publishFailed(command string, err error) error {
+	return queue.Refuse(protocol.Errorf("E_"+command+"_FAILED", "%s failed %v", command, err), queue.RefusalReason(err))
 }

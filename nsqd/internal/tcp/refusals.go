@@ -49,6 +49,10 @@ func (c *client) countRefusal(response []byte, err error) ([]byte, error) {
 	if errors.As(err, new(topicDenial)) {
 		return nil, err
 	}
+	if c.interrupted != nil { // nsqd has stopped reading, so the publish is not at fault
+		return nil, err
+	}
+
 	reason := progress.Invalid
 	if marked, ok := errors.AsType[queue.Refusal](err); ok {
 		reason = marked.Reason

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -62,8 +63,10 @@ type Server struct {
 	conns *wire.Server
 	addr  net.Addr
 
-	accepting sync.WaitGroup
-	clients   clients
+	accepting  sync.WaitGroup
+	clients    clients
+	publishers clients      // those that have had a pipeline, until their connections are closed
+	pending    atomic.Int64 // the bytes in the windows of all pipelines
 }
 
 // New returns a Server that does not listen yet.
@@ -107,14 +110,15 @@ func (s *Server) Accept(ln net.Listener) {
 }
 
 // Close closes the listener, and disconnects the clients after their received commands have been
-// processed. It does nothing if the server was not opened.
+// processed and their stored publishes answered. It does nothing if the server was not opened.
 func (s *Server) Close() error {
 	if s.conns == nil {
 		return nil
 	}
 	s.log.Info("TCP: closing " + s.addr.String())
 	err := s.conns.StopAccepting()
-	s.clients.disconnectAll(queue.ErrClosing)
+	s.clients.shutDown()
+	s.publishers.awaitClosed()
 	s.conns.Close()
 	s.accepting.Wait()
 	return err
@@ -122,16 +126,20 @@ func (s *Server) Close() error {
 
 // serve serves one connection. The caller closes the connection when it returns.
 func (s *Server) serve(conn net.Conn) {
-	if lingers := s.serveClient(conn); lingers {
+	s.log.Info("TCP: new client(" + conn.RemoteAddr().String() + ")")
+	c := s.newClient(conn)
+	defer func() {
+		c.stopPipeline() // after a failure, this waits for the publishes that get no response
+		s.publishers.remove(c)
+		close(c.closed)
+	}()
+
+	if lingers := s.serveClient(c); lingers {
 		discardInput(conn)
 	}
 }
 
-// serveClient runs the commands of a connection and releases the client's state. It returns the
-// result of client.closeWrite.
-func (s *Server) serveClient(conn net.Conn) (lingers bool) {
-	remote := conn.RemoteAddr().String()
-	s.log.Info("TCP: new client(" + remote + ")")
+func (s *Server) newClient(conn net.Conn) *client {
 	c := &client{
 		srv:          s,
 		conn:         conn,
@@ -140,14 +148,22 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 		timeout:      s.opts.MsgTimeout,
 		outputBuffer: new(features).outputBuffer(s.opts),
 		done:         make(chan struct{}),
+		closed:       make(chan struct{}),
 	}
 	c.lastFlush = c.lastCommand
-	host := hostOf(remote)
+	host := hostOf(conn.RemoteAddr().String())
 	c.info = clientInfo{id: host, hostname: host}
+
 	c.layer = baseConn{c}
 	c.source, c.out = c.layer, c.layer
 	c.setHeartbeat(s.opts.ClientTimeout / 2)
 	c.in = bufio.NewReaderSize(c.layer, protocol.ReadBuffer)
+	return c
+}
+
+// serveClient runs the commands of a connection and releases the client's state. It returns the
+// result of client.closeWrite.
+func (s *Server) serveClient(c *client) (lingers bool) {
 	s.clients.add(c)
 	var err error
 	defer func() {
@@ -157,10 +173,14 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	}()
 
 	err = c.serve()
-	c.flushResponses() // a failure means that the client has already disconnected
+	if failure := c.awaitResponses(); failure != nil {
+		err = failure // it precedes the command that ended serve
+	}
 	if c.outbox != nil {
 		c.outbox.wait()
 	}
+
+	remote := c.conn.RemoteAddr().String()
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")

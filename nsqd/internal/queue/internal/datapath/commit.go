@@ -2,7 +2,6 @@ package datapath
 
 import (
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/redo"
 )
@@ -33,11 +32,9 @@ func (c Commit) await() error {
 	return err
 }
 
-// AwaitPublished waits until a publish to a durable topic is as durable as the options require.
+// AwaitPublished waits until nsqd.dat lists the queues that were written, and until the redo log, if there is one,
+// has committed the writes.
 func (c Commit) AwaitPublished() error {
-	if !options.WritesPublishes(c.dir.opts) {
-		return nil
-	}
 	if err := c.dir.metadata.Persist(); err != nil || c.dir.redo == nil {
 		return err
 	}

@@ -1,0 +1,283 @@
+package queue
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
+	"nsqraft/nsqd/internal/queue/internal/parallel"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// This file is the path of a publish, for TCP and HTTP alike.
+//
+// A publish may be acknowledged only when it is as durable as the options promise. With --sync-every=1 that needs
+// an fsync, and with --copies=2 a round trip to the replica. Either can take a hundred times as long as the rest of
+// the publish, but costs about the same for one message as for a thousand. Throughput therefore depends on how many
+// publishes wait at the same time. To let a caller store further publishes during that wait, a publish has four
+// stages:
+//
+//	admit        Topic.Store          selects the destination queues and checks every limit
+//	store        Topic.Store          assigns the IDs, passes the messages to replication, and queues them
+//	sync         Pending.Sync         waits for the local disk
+//	acknowledge  Pending.Acknowledge  waits for the replica, and returns the response for the client
+//
+// The first two stages decide the content of the queues. Every refusal precedes the first write, so no channel
+// receives a refused message. Stored messages count towards the size limits at once, so a limit is exact however
+// many publishes are pending. Consumers can receive a message as soon as it is stored.
+//
+// The last two stages only wait. They hold no lock and no message body, and may run in other goroutines. The
+// replica works on a publish from the moment it is stored, so the two waits overlap. A failure in these stages
+// does not remove the messages: the client sees an error, but they can still be delivered.
+//
+// Publishes enter the queues and the replica's stream in the order of the calls of Store. This package imposes no
+// order on the later stages. Topic.PublishBatch runs all stages for one publish, as HTTP needs. Package tcp overlaps
+// the stages of one connection's publishes, and keeps their responses in order.
+
+// Publish creates a message from each body and queues it in every channel, to be delivered after delay. For its
+// errors, see Store and Pending.Acknowledge.
+func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
+	var s Batch
+	for i, b := range bodies {
+		if len(b) == 0 {
+			return ErrEmptyBody
+		}
+		copy(s.Reserve(len(b), len(bodies)-i-1), b)
+	}
+	return t.PublishBatch(&s, delay)
+}
+
+// PublishBatch is Publish for messages that are already packed.
+func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
+	if s.count == 0 {
+		return nil
+	}
+
+	p, err := t.Store(s, delay)
+	if err != nil {
+		return err
+	}
+	return p.Acknowledge(p.Sync())
+}
+
+// A Pending is a publish that is stored, but not acknowledged. It may be copied until Acknowledge is called.
+type Pending struct {
+	topic   *Topic
+	count   int
+	size    int64
+	waits   bool
+	commit  datapath.Commit
+	receipt *replication.Receipt // nil if the messages are not subject to replication
+}
+
+// Store admits and stores a batch that is not empty. After success, the caller must call Acknowledge once.
+//
+// After ErrClosing or a refusal by a policy, nothing was published. The same holds after a failed write, unless the
+// topic has several channels: some of them may then have the messages.
+func (t *Topic) Store(s *Batch, delay time.Duration) (Pending, error) {
+	t.env.pressure.allocated(s.count, s.size)
+	commit := t.env.dir.BeginCommit()
+
+	receipt, err := t.admitAndStore(s, delay)
+	if err != nil {
+		if receipt != nil {
+			receipt.Wait() // the retries of a refused publish must not outrun the replica either
+		}
+		return Pending{}, err
+	}
+	return Pending{topic: t, count: s.count, size: s.size, waits: t.awaitsDisk(), commit: commit, receipt: receipt}, nil
+}
+
+// admitAndStore is the stage "admit". It keeps what the publish was granted until the messages are stored.
+func (t *Topic) admitAndStore(s *Batch, delay time.Duration) (*replication.Receipt, error) {
+	t.backlog.replication.awaitReplica()
+	t.awaitTurn(s)
+
+	t.putting.RLock()
+	defer t.putting.RUnlock()
+	channels, err := t.beginPublish(s)
+	if err != nil {
+		return nil, err
+	}
+	defer t.publishing.Done()
+
+	queues := t.replicatedQueues(channels)
+	if len(queues) > 0 {
+		if err := t.env.replication.Admit(t.name); err != nil {
+			return nil, err
+		}
+	}
+
+	if t.env.policies.Load().Len() > 0 {
+		if err := t.checkPossible(channels, s, delay); err != nil {
+			return nil, err
+		}
+	}
+
+	var buffer [4]*enforcer
+	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
+		granted, err := admitArrival(limited, arrival{size: s.queueSize(), deferred: delay > 0, counted: true, published: true})
+		if err != nil {
+			return nil, err
+		}
+		defer granted.release()
+	}
+
+	return t.storeAdmitted(s, delay, channels, queues)
+}
+
+// beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
+// After success, the caller must call t.publishing.Done.
+func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closing || t.env.draining.Load() {
+		return nil, ErrClosing
+	}
+
+	if !t.env.published.Load() { // publishers do not contend for a value that they only read
+		t.env.published.Store(true)
+	}
+	t.publishing.Add(1)
+	t.packer.packLocked(s)
+
+	if t.followsBacklogLocked(s.count) {
+		return nil, nil
+	}
+	return t.receiversLocked(s.count), nil
+}
+
+// storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler
+// inlines deferred calls only in a function with few of them.
+func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel, queues []string) (receipt *replication.Receipt, err error) {
+	claim, err := t.admit(channels, s.chunks)
+	if err != nil {
+		return nil, err
+	}
+	defer t.env.reserve.Release(claim)
+
+	now := time.Now()
+	s.assignIDs(t.env.ids, t.takeIDs(now, s.count), now)
+	batch := s.chunks
+	if delay > 0 {
+		batch = s.deferred(now.Add(delay).UnixNano())
+	}
+
+	// Replication must know a message before a consumer can finish it.
+	if len(queues) > 0 {
+		receipt = new(t.replicate(queues, batch, nil))
+	}
+	kept, err := t.fanOut(channels, batch)
+	if err != nil {
+		return receipt, err
+	}
+
+	if t.lastPublish.Load() != now.Unix() { // publishers do not contend for a value that they only read
+		t.lastPublish.Store(now.Unix())
+	}
+	if !kept {
+		s.recycle()
+	}
+	return receipt, nil
+}
+
+// fanOut queues newly published messages in each of the channels, or in the topic if channels is
+// nil. It reports whether any queue keeps a reference to them.
+func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error) {
+	switch len(channels) {
+	case 0:
+		if kept, err = t.enqueue(batch, false); err != nil {
+			t.backlog.replication.withdraw(batch)
+		}
+		return kept, err
+	case 1:
+		return channels[0].putNew(batch)
+	}
+
+	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
+	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
+		keeps[i], errs[i] = c.putNew(cloneForChannel(batch))
+	})
+	return slices.Contains(keeps, true), errors.Join(errs...)
+}
+
+// forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
+// message may replace the deadline file of each channel, and with a redo log these steps then share their commits.
+func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i int, c *Channel)) {
+	if options.SyncsPublishes(e.opts) && hasDeferred(batch) {
+		parallel.Each(channels, parallel.Limit, put)
+		return
+	}
+	for i, c := range channels {
+		put(i, c)
+	}
+}
+
+// awaitsDisk reports whether a publish needs the stage "sync". With a redo log, that includes a publish to an
+// ephemeral topic with durable channels, because a recovery would otherwise cut the messages off those channels.
+func (t *Topic) awaitsDisk() bool {
+	if !t.ephemeral {
+		return options.WritesPublishes(t.env.opts)
+	}
+	if !options.SyncsPublishes(t.env.opts) {
+		return false
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.channels {
+		if !c.ephemeral {
+			return true
+		}
+	}
+	return false
+}
+
+// Waits reports whether the publish needs the disk or the replica. Otherwise it can be acknowledged at once. It is
+// false for the zero value.
+func (p *Pending) Waits() bool { return p.waits }
+
+// Sync waits until the publish is as durable on this nsqd as the options require. If the publish Waits, the result
+// also holds for all publishes that were stored between it and this call, on any topic.
+func (p *Pending) Sync() error {
+	if !p.waits {
+		return nil
+	}
+	return p.commit.AwaitPublished()
+}
+
+// Replicating returns a channel that is closed when Acknowledge no longer has to wait, or nil if that is already so.
+func (p *Pending) Replicating() <-chan struct{} {
+	if p.receipt == nil {
+		return nil
+	}
+	return p.receipt.Unanswered()
+}
+
+// Acknowledge ends the publish, and returns nil if the client may be told OK. synced is the result of a Sync that
+// covers the publish. After an error, the messages stay queued, but lack the promised durability.
+func (p *Pending) Acknowledge(synced error) error {
+	// This wait precedes the error of the disk, so that the retries of a failed publish cannot outrun the replica.
+	unreplicated := p.receipt != nil && !p.receipt.Wait()
+	if synced != nil {
+		return synced
+	}
+
+	t := p.topic
+	t.messages.Add(uint64(p.count))
+	t.bytes.Add(uint64(p.size))
+	if unreplicated && t.env.opts.CopiesRequired > 1 {
+		return ErrNotCopied
+	}
+
+	t.env.acceptedPublish()
+	return nil
+}
+
+// Topic returns the name of the topic.
+func (p *Pending) Topic() string { return p.topic.name }
+
+// Len returns the number of messages.
+func (p *Pending) Len() int { return p.count }
