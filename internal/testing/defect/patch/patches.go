@@ -79,8 +79,8 @@ var patches = []patch{
 		`slices.Contains(results[sh.from:sh.to], fsm.ResultStale) && !defect.On(defect.HideRejection)`},
 
 	// nsqd.
-	before("nsqd/internal/queue", `receipt, err := t.store(s, delay)`,
-		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return nil }
+	before("nsqd/internal/queue", `receipt, err := t.admitAndStore(s, delay)`,
+		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
 		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
