@@ -59,7 +59,6 @@ func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) 
 		"heartbeat_interval": interval, "msg_timeout": messageTimeout.Milliseconds(),
 		"feature_negotiation": secure != nil, "tls_v1": secure != nil,
 	})
-
 	if err == nil {
 		conn.SetWriteDeadline(time.Now().Add(queueTimeout))
 		if _, err = conn.Write(nsq.MagicV2); err == nil && secure != nil {
