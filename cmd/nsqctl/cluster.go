@@ -122,7 +122,7 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 		return clusterFailure("transfer leadership", err)
 	}
 	defer cc.audit.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
-	after, err := cc.daemons.clusterWhen(ctx, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
+	after, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 		switch {
 		case c.Leader == "" || c.Leader == before.Leader || to != "" && c.Leader != to:
 			return "leadership has not been transferred: the old leader is still in place, or there is no leader"
@@ -412,19 +412,22 @@ var snapshotColumns = []render.Column[outcome]{
 }
 
 // clusterWhen polls the cluster's status until lacking returns "", for at most limit. lacking
-// returns the condition that is not yet met.
-func (dc *daemonClient) clusterWhen(ctx context.Context, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
+// returns the condition that is not yet met. A long wait prints that condition on con.
+func (dc *daemonClient) clusterWhen(ctx context.Context, con *console, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var why error // latest error that was not caused by the deadline
 	lacks := ""
+	progress := newWaitProgress(con)
 	for {
 		c, _, err := dc.cluster(waiting)
+		reason := fmt.Sprint(err)
 		if err == nil {
 			lacks = lacking(c)
 			if lacks == "" {
 				return c, nil
 			}
+			reason = lacks
 			err = &failure{exitFailed, fmt.Errorf("timed out after %v: %s", limit, lacks), "run nsqctl doctor to find the cause"}
 		}
 		if errors.Is(err, errDenied) {
@@ -432,6 +435,9 @@ func (dc *daemonClient) clusterWhen(ctx context.Context, limit time.Duration, la
 		}
 		if why == nil || waiting.Err() == nil {
 			why = err
+		}
+		if waiting.Err() == nil {
+			progress.report(reason)
 		}
 		select {
 		case <-waiting.Done():

@@ -31,7 +31,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			// A leader that has just lost its quorum takes a moment to step down.
-			c, err := cc.daemons.clusterWhen(ctx, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
+			c, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 				if c.Leader != "" && health.Answering(c) < health.Quorum(c.Voters) {
 					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
 				}

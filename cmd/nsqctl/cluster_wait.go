@@ -46,7 +46,7 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 			// so remember the highest number of voters.
 			most := members
 			var f catchUpIndex
-			c, err := cc.daemons.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
+			c, err := cc.daemons.clusterWhen(cmd.Context(), cc.console, limit, func(c *clusterinfo.Cluster) string {
 				if state == "healthy" {
 					most = max(most, c.Voters)
 				}
@@ -81,9 +81,11 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	mood, verdict := clusterSummary(c)
 	switch {
+	case mood == render.Bad:
+		return verdict
 	case c.Voters < members:
 		return fmt.Sprintf("%d of %d voters", c.Voters, members)
-	case mood == render.Bad, state == "healthy" && mood == render.Warning:
+	case state == "healthy" && mood == render.Warning:
 		return verdict
 	case c.Leader == "" && c.Role != "alone":
 		return "no leader"

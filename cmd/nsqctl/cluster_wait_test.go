@@ -107,7 +107,7 @@ func TestSignalInterruptsClusterWait(t *testing.T) {
 	})
 	var stdout, stderr bytes.Buffer
 	code := run(ctx, []string{"cluster", "wait", "--lookupd-http-address", address}, strings.NewReader(""), &stdout, &stderr, noEnvironment)
-	if want := "nsqctl cluster wait: interrupted: Degraded: 2 of 3 voters"; code != exitFailed || !strings.HasPrefix(stderr.String(), want) {
+	if want := "nsqctl cluster wait: interrupted: Degraded: 2 of 3 voters"; code != exitFailed || !strings.Contains("\n"+stderr.String(), "\n"+want) {
 		t.Errorf("code %d, stderr %q; want 1 and %q", code, &stderr, want)
 	}
 }

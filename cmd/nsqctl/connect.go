@@ -232,13 +232,15 @@ func (dc *daemonClient) discoverLeader(ctx context.Context) (addresses []string,
 }
 
 // bestResponse returns the leader's answer or, without a leader, the answer with the highest term
-// and applied index.
+// and applied index. Before a cluster exists, it returns the answer with the first node ID. That member
+// forms the cluster and reports the obstacle, while the others may only report that they wait for it.
 func bestResponse(answers []statusResponse) statusResponse {
 	var best statusResponse
 	for _, a := range answers {
 		switch c := a.cluster; {
 		case c == nil:
 		case best.cluster == nil,
+			best.cluster.Voters == 0 && (c.Voters > 0 || c.NodeID < best.cluster.NodeID),
 			c.Role == "leader" && (best.cluster.Role != "leader" || c.Term > best.cluster.Term),
 			best.cluster.Role != "leader" && (c.Term > best.cluster.Term || c.Term == best.cluster.Term && c.AppliedIndex > best.cluster.AppliedIndex):
 			best = a

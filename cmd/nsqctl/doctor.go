@@ -197,7 +197,7 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 	}
 	if c, _ := v.Cluster(); c != nil {
 		d.cluster(c, found, ok)
-	} else if len(v.Lookupds) > 0 {
+	} else if len(v.Lookupds) > 0 && !found["quorum"] {
 		d.warn("quorum", "nsqlookupds", "run the nsqlookupds as a cluster: set --data-path and --initial-cluster on three hosts", "the registry is not replicated: each nsqlookupd has only its own registrations, and loses them when it exits")
 	}
 	for _, n := range v.Nodes {

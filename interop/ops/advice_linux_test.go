@@ -17,6 +17,7 @@ func TestAdvice(t *testing.T) {
 	t.Parallel()
 	scenarios := map[string]func(*harness.Operator){
 		"members":                 adviceOnMembers,
+		"forming cluster":         adviceOnForming,
 		"growing cluster":         adviceOnGrowing,
 		"links and names":         adviceOnNetworks,
 		"nsqds":                   adviceOnNSQDs,

@@ -100,6 +100,10 @@ func (l *evaluation) lookupds() {
 		}
 	}
 	l.leftBehind()
+	l.formation()
+	if l.unformed() {
+		silent = slices.DeleteFunc(silent, func(u *clusterinfo.Lookupd) bool { return waitingError(u) != nil })
+	}
 	if len(silent) > 0 && len(silent) == len(l.view.Lookupds) {
 		what, cause := "No nsqlookupd responds.", silent[0].Err
 		if i := slices.IndexFunc(silent, func(u *clusterinfo.Lookupd) bool { return u.Status() != nil }); i >= 0 {
@@ -198,8 +202,8 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 // awaitsReplacement reports whether u is waiting to join in place of an unreachable member of the checked
 // cluster.
 func (l *evaluation) awaitsReplacement(u *clusterinfo.Lookupd) bool {
-	e, waits := errors.AsType[*clusterinfo.WaitingError](u.Err)
-	if !waits || l.cluster == nil || l.cluster.RecoveredBy != "" {
+	e := waitingError(u)
+	if e == nil || l.cluster == nil || l.cluster.RecoveredBy != "" {
 		return false
 	}
 	_, _, waiting := l.missing(l.cluster, l.brokenLinks(l.cluster))

@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,7 +89,7 @@ func (l *evaluation) members() {
 		l.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
 	}
 	switch {
-	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported as a problem of the queried nsqlookupd
+	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported by evaluation.lookupds
 		return
 	case c.Role == "alone":
 		p := Problem{Kind: "not-replicated", Severity: Note,
@@ -202,7 +201,7 @@ func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
 // waitsToJoin returns the error of a running nsqlookupd that has the given node ID and no cluster, or nil.
 func (l *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
 	for _, u := range l.view.Lookupds {
-		if e, ok := errors.AsType[*clusterinfo.WaitingError](u.Err); ok && e.NodeID == id {
+		if e := waitingError(u); e != nil && e.NodeID == id {
 			return e
 		}
 	}

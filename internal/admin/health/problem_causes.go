@@ -53,6 +53,8 @@ func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 		return sameSubject("nsqd-gone")
 	case p.Kind == "copies-left" && sameSubject("nsqd-silent") != nil:
 		return cmp.Or(sameSubject("nsqd-gone"), sameSubject("nsqd-silent"))
+	case (p.Kind == "no-copies" || p.reason == progress.NotReplicated) && l.unformed(): // a replica requires a cluster
+		return open[(&Problem{Kind: "no-leader"}).ID()]
 	case p.Kind == "no-copies", p.reason == progress.NotReplicated, p.Kind == "one-copy" && sameSubject("no-copies") != nil:
 		return l.missingReplica(l.view.Node(p.NSQD), missing)
 	case p.Kind == "nsqd-ill", p.reason == progress.WriteFailed:

@@ -380,6 +380,9 @@ func (w *deployment) lookupd(address string, args []string) error {
 		l.State, l.Err = clusterinfo.Down, &net.DNSError{Err: "no such host", Name: strings.Split(address, ":")[0], IsNotFound: true}
 	case "waits":
 		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{Why: "waiting to be taken in"}
+	case "waits-and-serves": // REASON
+		id, _, _ := strings.Cut(address, ":")
+		l.State, l.Err, l.Cluster = clusterinfo.Up, nil, &clusterinfo.Cluster{NodeID: id, Role: "follower", Waits: strings.Join(args[1:], " ")}
 	case "left-behind":
 		l.Cluster = &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Voters: 3, RecoveredBy: "n1:4162"}
 	case "left-behind-and-rejecting":
