@@ -164,12 +164,16 @@ func NoCertificateError(name string, text []byte) error {
 
 // ReadPEM reads a PEM file and repairs the damage that editing or concatenating files can
 // cause. It removes byte-order marks and surrounding spaces, and adds missing newlines before
-// blocks. pem.Decode would otherwise skip those blocks.
+// blocks. pem.Decode would otherwise skip those blocks. A file in the format of Ansible Vault is an error.
 func ReadPEM(name string) ([]byte, error) {
 	text, err := typed.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}
+	if bytes.HasPrefix(text, []byte("$ANSIBLE_VAULT;")) {
+		return nil, fmt.Errorf("%s is encrypted with Ansible Vault, which is not supported; decrypt it with: ansible-vault decrypt %[1]s", name)
+	}
+
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	text = bytes.ReplaceAll(text, []byte("-----BEGIN"), []byte("\n-----BEGIN"))
 	lines := bytes.Split(text, []byte("\n"))

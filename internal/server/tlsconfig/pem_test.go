@@ -66,6 +66,19 @@ func TestErrorsNameTheInvalidFile(t *testing.T) {
 	}
 }
 
+func TestErrorsNameTheEncryptionOfAKey(t *testing.T) {
+	certificate, key := pair(t)
+	for want, encrypted := range map[string]string{
+		"encrypted with Ansible Vault": "$ANSIBLE_VAULT;1.1;AES256\n62313365396662343061393464336163\n",
+		"has a passphrase":             string(pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte(key)})),
+	} {
+		file := write(t, encrypted)
+		if _, err := KeyPair(write(t, certificate), file); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {
+			t.Errorf("KeyPair returned %v, want an error with %q and the key's file", err, want)
+		}
+	}
+}
+
 func TestBundleSkipsAllButRevocationLists(t *testing.T) {
 	certificate, key := pair(t)
 	for extra, skipped := range map[string]bool{
