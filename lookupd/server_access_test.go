@@ -317,6 +317,28 @@ func TestAdminRoutesMoveToTheAdvertisedOperatorAddress(t *testing.T) {
 	resp.Body.Close()
 }
 
+func TestLookupsWithoutTheRequiredTLSAreRecorded(t *testing.T) {
+	s := startSecured(t, func(o *Options) { o.TLSRequired = true })
+	// nsqctl and nsqadmin begin with /cluster and /topics, and then continue over TLS.
+	for _, path := range []string{"/cluster", "/topics", "/nodes", "/lookup?topic=orders", "/lookup?topic=orders"} {
+		if status, _, err := s.request("GET "+path, "", "", true); err != nil || status != 403 {
+			t.Fatalf("%s over plain HTTP: %d, %v; want 403", path, status, err)
+		}
+	}
+
+	for path, wants := range map[string][]string{
+		"/cluster": {`"verified":false,"reason":"tls_required","ongoing":true,"count":3,`, `"last_topic":"orders"`},
+		"/metrics": {`nsqlookupd_client_refusals_total{reason="tls_required"} 3`},
+	} {
+		_, body, err := s.request("GET "+path, "", "", false)
+		for _, want := range wants {
+			if err != nil || !strings.Contains(body, want) {
+				t.Errorf("%s lacks %s: %v\n%s", path, want, err, body)
+			}
+		}
+	}
+}
+
 func TestTLSRequiredRejectsPlaintextExceptProbes(t *testing.T) {
 	s := startSecured(t, func(o *Options) { o.TLSRequired, o.AuthFile = true, "" })
 	want := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, portOf(s.srv.HTTPAddr()))

@@ -104,10 +104,11 @@ var untestedAdvice = map[string]string{
 	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.": "the problem is reported only with a backlog, and after an hour",
 	"Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.": "a test cannot cause the problem",
 
-	"Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.": "TestAlerts follows it",
-	"If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address.":                                   "TestAlerts follows it",
-	"Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.":                     "TestAlerts raises the problem and compares the verdicts",
-	"If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed.":                  "it is a note; TestAlerts raises it",
+	"Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.":                                                                                       "TestAlerts follows it",
+	"If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address.":                                                                                                                         "TestAlerts follows it",
+	"Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.":                                                                                                           "TestAlerts raises the problem and compares the verdicts",
+	"Consumers that look up over plain HTTP find no nsqd. Give them the members' addresses with https://. If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; the roles in --auth-file still apply.": "TestClientLibraries in package production follows it",
+	"If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed.":                                                                                                        "it is a note; TestAlerts raises it",
 
 	"The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.": "TestAlerts raises it, and TestOperatorSituations follows it",
 	"Check that both use the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.":                                           "it needs the loss of a primary and its replica at once; the situations of package health cover it",

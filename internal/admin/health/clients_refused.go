@@ -45,6 +45,7 @@ var refusalReasons = map[cluster.RefusalReason]struct{ kind, why string }{
 	cluster.CertificateUnknownCA:   {"", "No trusted CA signed the certificate"},
 	cluster.CertificateInvalid:     {"", "The certificate is not valid for a client"},
 	cluster.CertificateMissing:     {"", "The client presented no certificate"},
+	cluster.TLSRequired:            {"", "A lookup used plain HTTP, but the members require TLS"},
 }
 
 // A clientReport holds the records of one daemon, whose name includes its program.
@@ -108,9 +109,21 @@ func (l *evaluation) refusedClients(reports []clientReport) {
 		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client, What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
 	}
 	if unverified != nil {
-		l.addRefusals(Problem{Kind: unknownClients, Severity: Note, What: "Unidentified clients are being refused.",
-			Do: "If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed."}, unverified)
+		l.addRefusals(Problem{Kind: unknownClients, Severity: Note, What: "Unidentified clients are being refused.", Do: unverifiedAdvice(unverified)}, unverified)
 	}
+}
+
+// unverifiedAdvice returns the fix for each cause among the records of unidentified clients.
+func unverifiedAdvice(records []refusedAt) string {
+	lacksTLS := func(r refusedAt) bool { return r.Reason == cluster.TLSRequired }
+	var advice []string
+	if slices.ContainsFunc(records, lacksTLS) {
+		advice = append(advice, "Consumers that look up over plain HTTP find no nsqd. Give them the members' addresses with https://. If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; the roles in --auth-file still apply.")
+	}
+	if slices.ContainsFunc(records, func(r refusedAt) bool { return !lacksTLS(r) }) {
+		advice = append(advice, "If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed.")
+	}
+	return strings.Join(advice, " ")
 }
 
 // addRefusals adds p with the evidence and the start time of its records.

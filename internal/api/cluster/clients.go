@@ -38,12 +38,13 @@ const (
 	PublishDenied          RefusalReason = "publish_denied"
 	SubscribeDenied        RefusalReason = "subscribe_denied"
 	TokenUnknown           RefusalReason = "unknown_token" // of a publish; the name is that of the certificate, such as a proxy's
+	TLSRequired            RefusalReason = "tls_required"  // a lookup used plain HTTP
 )
 
 // RefusalReasons lists the values of RefusalReason.
 var RefusalReasons = []RefusalReason{
 	CertificateExpired, CertificateNotYetValid, CertificateRevoked, CertificateCARemoved, CertificateUnknownCA,
-	CertificateInvalid, CertificateMissing, PublishDenied, SubscribeDenied, TokenUnknown,
+	CertificateInvalid, CertificateMissing, PublishDenied, SubscribeDenied, TokenUnknown, TLSRequired,
 }
 
 // A ClientCertificate describes the recently accepted certificates with one name. Times are Unix seconds.
@@ -55,4 +56,11 @@ type ClientCertificate struct {
 	InUse   int64  `json:"in_use_expires,omitempty"` // the earliest expiry of those in use; 0 if none is
 	Newest  int64  `json:"newest_expires"`           // the latest expiry
 	Address string `json:"last_address"`             // of the certificate of InUse, or else of Newest
+}
+
+// ClientTrust describes how a daemon verifies the certificates of its clients.
+type ClientTrust struct {
+	Verifies    bool     `json:"verifies"`              // it asks for a certificate and verifies it
+	Authorities []string `json:"authorities,omitempty"` // SHA-256 hashes of the certificates in its CA file, in hexadecimal
+	Revoked     []string `json:"revoked,omitempty"`     // decimal serial numbers that its CA file revokes
 }

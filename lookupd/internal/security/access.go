@@ -8,8 +8,10 @@ import (
 	"net"
 	"net/http"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
 )
 
@@ -173,12 +175,18 @@ func (r *Rules) RejectAdminRoutes(next http.Handler, address string) http.Handle
 
 // RequireTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
 // --tls-required. Health probes are exempt, because their senders have no certificates.
+//
+// It records a refused discovery request, because client libraries may not report the error. It omits other
+// requests, with which nsqctl and nsqadmin learn that they must use TLS.
 func (r *Rules) RequireTLS(next http.Handler, port int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		conn, _ := req.Context().Value(connKey{}).(*securedConn)
 		if conn == nil || conn.tls.Load() != nil || r.requiredRole(req) == access.Public {
 			next.ServeHTTP(w, req)
 			return
+		}
+		if route := r.router.RouteOf(req); route == "GET /lookup" || route == "GET /nodes" {
+			conn.certificates.Clients.Refuse(clientwatch.Refusal{Reason: cluster.TLSRequired, Address: req.RemoteAddr, Topic: req.URL.Query().Get("topic")})
 		}
 		forbid(w, fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, port))
 	})
