@@ -149,6 +149,9 @@ func (s *Server) expiry() int64 {
 func (s *Server) accessReport() access.Report {
 	mode := access.ModeOf(s.certificates != nil, s.opts.TLSRequired)
 	var report access.Report
+	if s.certificates != nil {
+		report.ClientTrust = s.certificates.Current().ClientTrust()
+	}
 	add := func(name, address string) {
 		port := access.Port{Name: name, Address: address, TLS: mode, Authentication: access.Unauthenticated}
 		report.Ports = append(report.Ports, s.guard.Describe(port))

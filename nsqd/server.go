@@ -110,6 +110,7 @@ func (s *Server) newHTTPAPI() (*httpapi.API, error) {
 	return httpapi.New(httpapi.Config{
 		Options: s.opts, Log: s.log, Queues: s.queues, Stats: s.Stats, Lookupd: s.lookupd, TCP: s.tcp, Listeners: s.http,
 		Replication: s.replication, Guard: s.security.guard, Clients: s.clients, Stopping: s.stopping,
+		TLS: func() *tlsconfig.Configs { return s.certs.Current() }, // Open loads them
 		Metrics: metrics.NewRegistry(metrics.Sources{
 			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, Address: s.lookupd.Address, ConnectionsFull: s.tcp.Full,
 			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates }, Fsyncs: s.fsyncs, Clients: s.clients,

@@ -18,11 +18,12 @@ type daemonPorts struct {
 	program, address string
 	cluster          *clusterinfo.Cluster // of an nsqlookupd; may be nil
 	ports            []access.Port
+	trust            *cluster.ClientTrust // nil if the daemon does not report it
 	err              error
 }
 
-// checkAccess reports the ports that do not authenticate their clients, and the nsqds that distrust
-// the registry because of such a port.
+// checkAccess reports the ports that do not authenticate their clients, the nsqds that distrust the
+// registry because of such a port, and the daemons that have missed a revocation.
 func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins []string) {
 	var daemons []*daemonPorts
 	for _, l := range v.Lookupds {
@@ -43,6 +44,7 @@ func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins
 		d.addAccess(daemon)
 	}
 	d.addTopicPermissions(daemons)
+	d.addRevocations(daemons)
 	if distrust := v.Distrust(v.Nodes); len(distrust.NSQDs) > 0 {
 		d.warn("access", "nsqds", "to use policies, pauses in the registry or message replication, "+cluster.TrustAdvice,
 			"%s", distrust.Ignores("the registry's policies and pauses"))
@@ -52,20 +54,24 @@ func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins
 func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+
+	var report access.Report
 	switch p.program {
 	case "nsqd":
-		p.ports, p.err = client.NSQDPorts(ctx, p.address)
+		report, p.err = client.NSQDAccessReport(ctx, p.address)
 	case "nsqadmin":
 		// A client without credentials, so that no token is sent to nsqadmin.
-		p.ports, p.err = client.WithoutTokens().Ports(ctx, p.address, "/api/access")
+		report, p.err = client.WithoutTokens().AccessReport(ctx, p.address, "/api/access")
 		if clusterinfo.DeniedRole(p.err) {
-			p.ports, p.err = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}, nil
+			report.Ports, p.err = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}, nil
 		}
 	default:
-		p.ports, p.err = client.Ports(ctx, p.address, "/access")
-		if errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
-			p.inferLookupd()
-		}
+		report, p.err = client.AccessReport(ctx, p.address, "/access")
+	}
+
+	p.ports, p.trust = report.Ports, report.ClientTrust
+	if p.program == "nsqlookupd" && errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
+		p.inferLookupd()
 	}
 }
 

@@ -22,6 +22,9 @@ func (d *doctor) addTopicPermissions(daemons []*daemonPorts) {
 		case tcp.TopicPermissions && tcp.TLS == access.TLSOff:
 			d.warn("access", subject, "set --tls-cert, --tls-key and --tls-root-ca-file on the nsqd"+manual,
 				"topic permissions refuse all TCP clients, because they cannot present a certificate without TLS")
+		case tcp.TopicPermissions && p.trust != nil && !p.trust.Verifies:
+			d.warn("access", subject, "set --tls-root-ca-file and --tls-client-auth-policy=require-verify on the nsqd"+manual,
+				"topic permissions refuse all TCP clients, because the nsqd does not verify client certificates")
 		case tcp.TopicPermissions:
 			d.ok("access", subject, "topic permissions are enforced")
 		case enforcedSomewhere:

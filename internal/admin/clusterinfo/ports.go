@@ -17,15 +17,14 @@ import (
 // ErrNoAccessReport is returned for a daemon without GET /access: upstream NSQ or an older nsqraft.
 var ErrNoAccessReport = errors.New("this daemon does not report how its ports are protected")
 
-// Ports returns how the nsqlookupd or nsqadmin at address protects its ports. path is the daemon's
-// route for that report.
-func (c *Client) Ports(ctx context.Context, address, path string) ([]access.Port, error) {
-	var report access.Report
-	_, err := c.getJSON(ctx, address, path, nil, 0, &report)
+// AccessReport returns how the daemon at address protects its ports. path is the daemon's route for that
+// report.
+func (c *Client) AccessReport(ctx context.Context, address, path string) (report access.Report, err error) {
+	_, err = c.getJSON(ctx, address, path, nil, 0, &report)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
 		err = ErrNoAccessReport
 	}
-	return report.Ports, err
+	return report, err
 }
 
 // AdminFiles returns the files that the nsqadmin at address has not applied. It sends no token.
@@ -35,12 +34,12 @@ func (c *Client) AdminFiles(ctx context.Context, address string) ([]cluster.Unap
 	return report.UnappliedFiles, err
 }
 
-// NSQDPorts is Ports for an nsqd. For one without the report, it derives the result from the nsqd's
-// options.
-func (c *Client) NSQDPorts(ctx context.Context, nsqd string) ([]access.Port, error) {
-	ports, err := c.Ports(ctx, nsqd, "/access")
+// NSQDAccessReport is AccessReport for an nsqd. For one without the report, it derives the ports from the
+// nsqd's options.
+func (c *Client) NSQDAccessReport(ctx context.Context, nsqd string) (access.Report, error) {
+	report, err := c.AccessReport(ctx, nsqd, "/access")
 	if !errors.Is(err, ErrNoAccessReport) {
-		return ports, err
+		return report, err
 	}
 	option := make(map[string]string)
 	for _, key := range []string{"tcp_address", "http_address", "https_address", "tls_cert", "tls_required", "tls_client_auth_policy", "auth_http_addresses"} {
@@ -50,17 +49,18 @@ func (c *Client) NSQDPorts(ctx context.Context, nsqd string) ([]access.Port, err
 			return err
 		}})
 		if err != nil {
-			return nil, err
+			return report, err
 		}
 	}
 	servers := option["auth_http_addresses"]
-	return access.NSQDListeners{
+	report.Ports = access.NSQDListeners{
 		TCP: option["tcp_address"], HTTP: option["http_address"], HTTPS: option["https_address"],
 		HasCertificate: option["tls_cert"] != "",
 		TCPRequiresTLS: option["tls_required"] != "0", HTTPRequiresTLS: option["tls_required"] == "2",
 		VerifiesClients: option["tls_client_auth_policy"] == "require-verify",
 		HasAuthServer:   servers != "[]" && servers != "null",
-	}.Ports(nil), nil
+	}.Ports(nil)
+	return report, nil
 }
 
 // WithoutTokens returns a Client like c that sends no tokens.
@@ -74,11 +74,11 @@ func (c *Client) WithoutTokens() *Client {
 // It returns nil unless the nsqd reports that it requires TLS or a client certificate there. The result
 // must not be changed.
 func (c *Client) ConsumerTLS(ctx context.Context, nsqd string) *tls.Config {
-	ports, _ := c.NSQDPorts(ctx, nsqd) // without a report, the connection shows whether plaintext works
+	report, _ := c.NSQDAccessReport(ctx, nsqd) // without a report, the connection shows whether plaintext works
 	needsTLS := func(p access.Port) bool {
 		return p.Name == "tcp" && (p.TLS == access.TLSRequired || p.TopicPermissions)
 	}
-	if !slices.ContainsFunc(ports, needsTLS) {
+	if !slices.ContainsFunc(report.Ports, needsTLS) {
 		return nil
 	}
 	return cmp.Or(c.connections.current.Load().TLSClientConfig, new(tls.Config))

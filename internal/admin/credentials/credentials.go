@@ -17,9 +17,10 @@ import (
 // Credentials can be shared by any number of connections. The zero value presents no
 // credentials and trusts the system's CAs.
 type Credentials struct {
-	TLS          *tls.Config // nil if no TLS option was set
-	LookupdToken string      // sent only to nsqlookupds; may be empty
-	NSQDToken    string      // sent only to nsqds; may be empty
+	TLS          *tls.Config      // nil if no TLS option was set
+	Trust        *tlsconfig.Trust // the CA file; nil without one
+	LookupdToken string           // sent only to nsqlookupds; may be empty
+	NSQDToken    string           // sent only to nsqds; may be empty
 }
 
 // Authorize adds the bearer token, if any, to a request for an nsqlookupd.
@@ -72,7 +73,7 @@ func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 	if err != nil {
 		return Credentials{}, err
 	}
-	shown.TLS = configs.Client
+	shown.TLS, shown.Trust = configs.Client, configs.Trust
 	shown.TLS.InsecureSkipVerify = f.insecure
 	return shown, nil
 }

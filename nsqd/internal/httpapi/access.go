@@ -104,5 +104,5 @@ func (a *API) accessReport(*http.Request) (any, error) {
 		TCPRequiresTLS: o.TLSRequired != options.TLSOptional, HTTPRequiresTLS: o.TLSRequired == options.TLSRequiredForAll,
 		VerifiesClients: o.TLSClientAuthPolicy == "require-verify",
 		HasAuthServer:   len(o.AuthHTTPAddresses) > 0,
-	}.Ports(a.guard)}, nil
+	}.Ports(a.guard), ClientTrust: a.tls().ClientTrust()}, nil
 }

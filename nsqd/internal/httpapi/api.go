@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/clientwatch"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/lookup"
@@ -50,8 +51,9 @@ type Config struct {
 	Replication Replication
 	Metrics     *metrics.Registry
 	Clients     *clientwatch.Recorder
-	Guard       *access.Guard   // nil without --auth-file
-	Stopping    context.Context // cancelled when the server begins to close
+	TLS         func() *tlsconfig.Configs // the currently loaded certificates
+	Guard       *access.Guard             // nil without --auth-file
+	Stopping    context.Context           // cancelled when the server begins to close
 }
 
 // TCPPort is the state of the TCP listener.
@@ -74,6 +76,7 @@ type API struct {
 	replication Replication
 	metrics     *metrics.Registry
 	clients     *clientwatch.Recorder
+	tls         func() *tlsconfig.Configs
 	guard       *access.Guard
 	stopping    context.Context
 	admins      access.Networks // --allow-config-from-cidr; nil denies all clients
@@ -87,7 +90,7 @@ func New(c Config) (*API, error) {
 	}
 	a := &API{
 		opts: c.Options, log: c.Log, queues: c.Queues, snapshot: c.Stats, lookupd: c.Lookupd, tcp: c.TCP, listeners: c.Listeners,
-		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, guard: c.Guard, stopping: c.Stopping, admins: admins,
+		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, tls: c.TLS, guard: c.Guard, stopping: c.Stopping, admins: admins,
 	}
 	c.Metrics.ExportReadiness(a.acceptsPublishes)
 	return a, nil
