@@ -84,8 +84,8 @@ pki issue nsqadmin --role=admin
 pki issue prometheus --role=viewer
 pki issue app --publish='*' --subscribe='*'
 for n in 1 2 3; do
-    # Publishers reach an nsqd through HAProxy, at 127.0.0.1.
-    pki issue "queue$n" "${hosts[n - 1]}" 127.0.0.1 --role=nsqd
+    # Publishers reach an nsqd through HAProxy, at 127.0.0.1. For that address, nsqjs verifies localhost.
+    pki issue "queue$n" "${hosts[n - 1]}" 127.0.0.1 localhost --role=nsqd
     pki issue "lookup$n" "${hosts[n - 1]}" 127.0.0.1 --role=member
 done
 
