@@ -134,7 +134,7 @@ func (a *application) setMaxInFlight(n int) {
 	}
 }
 
-// A sender is the connection of one publisher.
+// A sender is a publishing connection. It is safe for concurrent use.
 type sender struct {
 	send  func(topic string, bodies [][]byte) error // waits for the acknowledgement
 	close func()
@@ -160,21 +160,31 @@ func (a *application) connectToNSQD(i int) (sender, error) {
 
 // eachPublisher runs the publishers, and waits for them. publish sends one batch.
 func (a *application) eachPublisher(run func(i int, publish func(topic int) error) error) error {
+	connect := a.connect
+	if a.shared {
+		conn, err := a.connect(0)
+		if err != nil {
+			return err
+		}
+		defer conn.close()
+		connect = func(int) (sender, error) { return sender{send: conn.send, close: func() {}}, nil }
+	}
+
 	return each(a.publishers, a.publishers, func(i int) error {
-		return a.runPublisher(i, func(publish func(int) error) error { return run(i, publish) })
+		conn, err := connect(i)
+		if err != nil {
+			return err
+		}
+		defer conn.close()
+		return run(i, a.publisher(conn))
 	})
 }
 
-// runPublisher connects publisher i for the duration of run.
-func (a *application) runPublisher(i int, run func(publish func(topic int) error) error) error {
-	conn, err := a.connect(i)
-	if err != nil {
-		return err
-	}
-	defer conn.close()
+// publisher returns a function that sends one batch on conn. It is not safe for concurrent use.
+func (a *application) publisher(conn sender) func(topic int) error {
 	body := slices.Repeat([]byte{'x'}, a.size)
 	bodies := slices.Repeat([][]byte{body}, a.batch)
-	return run(func(topic int) error {
+	return func(topic int) error {
 		a.published.Add(int64(a.batch))
 		sent := time.Now()
 		binary.BigEndian.PutUint64(body, uint64(sent.UnixNano()))
@@ -185,7 +195,7 @@ func (a *application) runPublisher(i int, run func(publish func(topic int) error
 			a.mu.Unlock()
 		}
 		return err
-	})
+	}
 }
 
 // useAllQueues publishes from each publisher to each topic, and waits for the deliveries. A light load

@@ -3,6 +3,10 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"nsqraft/internal/testing/shipped"
@@ -10,6 +14,16 @@ import (
 
 // lightFsyncsGoal is the highest acceptable number of fsyncs per publish at lightRate.
 const lightFsyncsGoal = 2
+
+// policyGoal is the lowest acceptable throughput, relative to an nsqd without policies.
+const policyGoal = 0.9
+
+// enforcing and unrestricted name the sides with and without policies.
+const enforcing, unrestricted = "with policies", "no policies"
+
+func (b *bench) policySides() [2]side {
+	return [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary, overhead: true}}
+}
 
 // measureDefaultPolicy runs the services workload on one nsqd, with and without the policies of
 // deploy/production.
@@ -82,4 +96,59 @@ func (b *bench) runWithPolicies(s side, c configuration, policies []shipped.Poli
 		return r, err
 	}
 	return load(app, processes{[]int{d.PID()}, d.data})
+}
+
+// setPolicy sets a policy, which is given as JSON.
+func (n *node) setPolicy(policy string) error {
+	return eventually("the policy "+policy+" is set", func() error { return wantOK(post(n.http, "/policy/set", policy)) })
+}
+
+// awaitEnforcing waits until the nsqd enforces that many policies, has registered that many topics,
+// and is idle.
+func (d *daemon) awaitEnforcing(registry *node, policies, topics int) error {
+	err := eventually("the nsqd is registered and enforces the policies", func() error {
+		type producer struct {
+			TCPPort int `json:"tcp_port"`
+			Topics  []string
+		}
+		var nodes struct{ Producers []producer }
+		if err := getJSON(registry.http, "/nodes", &nodes); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(nodes.Producers, func(p producer) bool {
+			return strings.HasSuffix(d.tcp, ":"+strconv.Itoa(p.TCPPort)) && len(p.Topics) >= topics
+		}) {
+			return fmt.Errorf("%s does not list all topics of %s", registry.id, d.tcp)
+		}
+		var enforced struct{ Policies []json.RawMessage }
+		if err := getJSON(d.http, "/policies", &enforced); err != nil {
+			return err
+		}
+		if len(enforced.Policies) != policies {
+			return fmt.Errorf("it enforces %d of %d policies", len(enforced.Policies), policies)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return d.awaitIdle()
+}
+
+// awaitIdle waits until the nsqd uses almost no CPU time. With many topics, it applies the
+// registry's settings and saves its metadata for some time after it has registered.
+func (d *daemon) awaitIdle() error {
+	const interval, allowed = 400 * time.Millisecond, 15 * time.Millisecond
+	return eventually("the nsqd is idle", func() error {
+		before, err := d.cpu()
+		if err != nil {
+			return err
+		}
+		time.Sleep(interval)
+		after, err := d.cpu()
+		if err == nil && after-before > allowed {
+			err = fmt.Errorf("it used %v of CPU time in %v", after-before, interval)
+		}
+		return err
+	})
 }

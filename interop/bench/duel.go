@@ -128,6 +128,8 @@ func kibibytes(r rates) string { return fmt.Sprintf("%.1f KiB", r.median()/(1<<1
 
 func hundredths(r rates) string { return fmt.Sprintf("%.2f", r.median()) }
 
+func thousandths(r rates) string { return fmt.Sprintf("%.3f", r.median()) }
+
 func whole(r rates) string { return fmt.Sprintf("%.0f", r.median()) }
 
 // duration returns the figure of a time in seconds.

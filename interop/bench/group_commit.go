@@ -3,8 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"os/exec"
-	"slices"
 	"time"
 )
 
@@ -13,9 +11,7 @@ const fsyncsPerPublishGoal = 0.3
 
 // measureFsyncsPerPublish shows how many publishes share an fsync on a disk that is as slow as a cloud volume.
 func measureFsyncsPerPublish(b *bench) error {
-	_, straceErr := exec.LookPath("strace")
-	_, countErr := fsyncTracepoint(b.temp)
-	if err := cmp.Or(straceErr, countErr); err != nil {
+	if _, err := fsyncTracepoint(b.temp); err != nil {
 		b.report.add(row{Group: b.group, What: "Fsyncs per publish", Verdict: notMeasured, Note: err.Error()})
 		return nil
 	}
@@ -32,8 +28,12 @@ func measureFsyncsPerPublish(b *bench) error {
 
 // addFsyncRows adds one row per nsqd. names has the primary's first.
 func (b *bench) addFsyncRows(w workload, replicated bool, names ...string) {
-	t := trial{ours: b.sides()[0], rounds: usualRounds, measure: func(s side) ([]float64, error) {
-		return b.runWithSlowFsyncs(w, configuration{ours: []string{syncEach}, replicated: replicated}, s)
+	t := trial{ours: b.sides()[0], rounds: usualRounds, measure: func(s side) (results []float64, err error) {
+		err = withSlowFsyncs(time.Millisecond, func() (err error) {
+			results, err = b.runCountingFsyncs(w, configuration{ours: []string{syncEach}, replicated: replicated}, s)
+			return err
+		})
+		return results, err
 	}}
 	for _, name := range names {
 		t.figures = append(t.figures, cost("Fsyncs per publish: "+name, hundredths))
@@ -51,9 +51,9 @@ func (b *bench) addFsyncRows(w workload, replicated bool, names ...string) {
 	}
 }
 
-// runWithSlowFsyncs returns the fsyncs per publish of the nsqd and of any replica, followed by the
+// runCountingFsyncs returns the fsyncs per publish of the nsqd and of any replica, followed by the
 // publishes per second.
-func (b *bench) runWithSlowFsyncs(w workload, c configuration, s side) (results []float64, err error) {
+func (b *bench) runCountingFsyncs(w workload, c configuration, s side) (results []float64, err error) {
 	defer b.scope()()
 	d, err := b.startConfigured(w, c, s)
 	if err != nil {
@@ -63,11 +63,6 @@ func (b *bench) runWithSlowFsyncs(w workload, c configuration, s side) (results 
 	nsqds := []*daemon{d}
 	if d.keeper != nil {
 		nsqds = append(nsqds, d.keeper)
-	}
-	for _, d := range slices.Backward(nsqds) {
-		if err := d.restartWithSlowFsyncs(); err != nil {
-			return nil, err
-		}
 	}
 	app := newApplication(w, "topic-", nsqds[:1])
 	defer app.stop()
@@ -87,13 +82,4 @@ func (b *bench) runWithSlowFsyncs(w workload, c configuration, s side) (results 
 		results, err = append(results, float64(calls)/float64(measured.publishes)), cmp.Or(err, readErr)
 	}
 	return append(results, perSecond(measured.publishes, measured.took)), cmp.Or(err, app.conclude(&measured))
-}
-
-// restartWithSlowFsyncs adds 1 ms to each fsync of d. strace must start nsqd, because attaching to it would
-// stop every other system call too. With -D, the started process is nsqd itself.
-func (d *daemon) restartWithSlowFsyncs() error {
-	const calls = "fsync,fdatasync"
-	args := []string{"-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=" + calls, "-e", "inject=" + calls + ":delay_exit=1000", d.Bin}
-	d.Bin = "strace"
-	return d.restart(append(args, d.Args...))
 }

@@ -21,23 +21,28 @@ type headline struct {
 }
 
 var headlines = map[string]headline{
-	"production":          {"production", productionThroughput},
+	"production-shared":   {"production/shared", productionThroughput},
+	"production":          {"production/separate", productionThroughput},
 	"kill":                {"kill", nextCommit},
 	"pause":               {"pause", nextCommit},
 	"outage":              {"outage", longestOutage},
 	"untuned":             {"untuned", longestOutage},
-	"services-memory":     {"services", throughputIn(defaultFlags, throughputMetric.what)},
-	"services-replicated": {"services", throughputIn(replicatedFlags, throughputMetric.what)},
+	"services-memory":     {"services/separate", throughputIn(defaultFlags, throughputMetric.what)},
+	"services-replicated": {"services/separate", throughputIn(replicatedFlags, throughputMetric.what)},
 	"firehose":            {"firehose", throughputIn(defaultFlags, minimalThroughput)},
 	"register":            {"register", registrationRatios},
 }
 
 // fillHeadlines returns readme with its generated cells replaced. A cell that lacks a result stays
-// unchanged, and is reported to warnings.
-func (r *report) fillHeadlines(readme string, warnings io.Writer) string {
+// unchanged, and is reported to warnings. If only is not nil, it lists the groups whose cells are replaced.
+func (r *report) fillHeadlines(readme string, only []string, warnings io.Writer) string {
 	return headlineCell.ReplaceAllStringFunc(readme, func(cell string) string {
 		name := headlineCell.FindStringSubmatch(cell)[1]
 		h := headlines[name]
+		if only != nil && !slices.Contains(only, h.group) {
+			return cell
+		}
+
 		rows := slices.DeleteFunc(slices.Clone(r.Rows), func(r row) bool { return r.Group != h.group })
 		text := ""
 		if slices.Contains(r.Complete, h.group) && len(rows) > 0 {

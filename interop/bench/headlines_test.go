@@ -12,11 +12,11 @@ import (
 func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 	throughput := func(c configuration, ours float64) row {
 		r := throughputMetric.row(rates{ours, ours}, rates{1000, 1000})
-		r.Group, r.Column = "services", c.name
+		r.Group, r.Column = "services/separate", c.name
 		return r
 	}
 	r := &report{
-		Complete: []string{"services", "kill", "pause", "outage", "untuned", "register"},
+		Complete: []string{"services/separate", "kill", "pause", "outage", "untuned", "register"},
 		Rows: []row{
 			throughput(defaultFlags, 12_000),
 			throughput(replicatedFlags, 500),
@@ -46,7 +46,7 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 	} {
 		line := func(text string) string { return "| Case | <!-- bench: " + name + " -->" + text + " |\n" }
 		var warnings strings.Builder
-		got := r.fillHeadlines(line(old), &warnings)
+		got := r.fillHeadlines(line(old), nil, &warnings)
 		if got != line(text) || (warnings.Len() > 0) != (text == old) {
 			t.Errorf("got %q with warnings %q; want %q", got, &warnings, line(text))
 		}

@@ -54,7 +54,6 @@ type options struct {
 	profiles   string
 	keep       bool
 	bare       string
-	bareNSQD   string
 }
 
 // defaultTurns is the default of -turns.
@@ -84,7 +83,7 @@ func parseFlags() *options {
 	flag.BoolVar(&o.recheck, "recheck", false, "compare only the losses in bench.json with the baseline again, for -turns rounds, and write recheck.md and recheck.json")
 	flag.BoolVar(&o.merge, "merge", false, "keep the results of the other groups in bench.json")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
-	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and README.md, and exit")
+	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and README.md, and exit; with -rows, copy only those groups")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
 	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")
@@ -111,7 +110,6 @@ func parseFlags() *options {
 	flag.IntVar(&o.day, "day", 40_000, "number of mutations in the log growth benchmark")
 	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the nsqds in the group production, and of the members in the groups lookup, topics, register and million (default: no profiling)")
 	flag.StringVar(&o.bare, "bare", "", "internal: serve the HTTP response read from standard input at this address")
-	flag.StringVar(&o.bareNSQD, "bare-nsqd", "", "internal: run the bare server of the group floor at this address")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), helpIntro)
 		flag.PrintDefaults()
@@ -126,18 +124,27 @@ type group struct {
 	measure     func(*bench) error
 }
 
+// selectedBy reports whether name, an element of -rows, selects g. For example, "services" selects
+// both "services/separate" and "services/shared".
+func (g group) selectedBy(name string) bool {
+	return g.name == name || strings.HasPrefix(g.name, name+"/")
+}
+
 // workloadGroups is the default of -rows.
 const workloadGroups = "services,jobs,tenants,firehose,idle"
 
 var groups = []group{
-	{"production", "the services workload on three hosts with the production settings, compared with RabbitMQ and JetStream", measureProduction},
+	{"production/shared", "the services workload on three hosts with the production settings, compared with RabbitMQ and JetStream: one publishing connection, and each fsync takes 2 ms longer", sharedConnection.measure},
+	{"production/separate", "the production comparison with a connection for each publisher, and no fsync delay", separateConnections.measure},
 	{"defaultpolicy", "the services workload on one nsqd with the default policies, compared with no policies", measureDefaultPolicy},
-	{"services", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
+	{"services/separate", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
+	{"services/shared", "the services workload with one producer for all publishers", measureSharedServices},
 	{"jobs", "workload: 200 KB messages, slow handlers, high max-in-flight", jobs.measure},
 	{"tenants", "workload: 1,000 channels with small backlogs, after a restart", tenants.measure},
 	{"firehose", "workload: one topic, batches of 200 B messages", measureFirehose},
 	{"idle", "delivery latency of the services workload on an idle and a lightly loaded nsqd", measureIdle},
 	{"fsyncs", "fsyncs per publish of the services workload with --sync-every=1, when each takes 1 ms longer", measureFsyncsPerPublish},
+	{"pipelining", "one producer, a burst, to_nsq and nsqctl pub with --sync-every=1, when each fsync takes 2 ms longer", measurePipelining},
 	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
 	{"topics", "registration throughput when each nsqd has its own topics, compared with three upstream nsqlookupds", measureOwnTopics},
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
@@ -151,11 +158,8 @@ var groups = []group{
 	{"million", "a million registrations: lookup, memory, restart, unit costs", measureMillion},
 	{"connections", "cost of an idle cluster, an idle connection and a PING", measureConnections},
 	{"special", "nsqd: go-nsq with TLS, a large memory queue, deferred messages and shutdown, compared with upstream", measureSpecial},
-	{"floor", "nsqd: go-nsq end to end, compared with a bare server that stores nothing", measureFloor},
 	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
-	{"policies", "nsqd: throughput with 1,000 queue policies that are not triggered, compared with no policies", measurePolicies},
-	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
 	{"copies", "message replication: --copies=2 compared with --copies=1", measureCopies},
 	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
 	{"outage", "host failures as an application sees them, with HAProxy and the recommended go-nsq settings", measureOutages},
@@ -189,18 +193,14 @@ func main() {
 		}
 		return
 	}
-	if o.bareNSQD != "" {
-		fmt.Fprintln(os.Stderr, serveBareNSQD(o.bareNSQD))
-		os.Exit(1)
-	}
 	if o.list {
 		for _, g := range groups {
-			fmt.Printf("%-12s %s\n", g.name, g.about)
+			fmt.Printf("%-20s %s\n", g.name, g.about)
 		}
 		return
 	}
 	if o.publish {
-		if err := publishResults(o.out); err != nil {
+		if err := publishResults(o); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -348,16 +348,12 @@ func (o *options) chosenGroups() ([]group, error) {
 	}
 	names := cmp.Or(o.rows, workloadGroups)
 	wanted := strings.Split(names, ",")
-	var chosen []group
-	for _, g := range groups {
-		if slices.Contains(wanted, g.name) {
-			chosen = append(chosen, g)
+	for _, name := range wanted {
+		if !slices.ContainsFunc(groups, func(g group) bool { return g.selectedBy(name) }) {
+			return nil, fmt.Errorf("-rows=%s: unknown group %q; list the groups with -list", names, name)
 		}
 	}
-	if len(chosen) != len(wanted) {
-		return nil, fmt.Errorf("-rows=%s: unknown or repeated group; list the groups with -list", names)
-	}
-	return chosen, nil
+	return slices.DeleteFunc(slices.Clone(groups), func(g group) bool { return !slices.ContainsFunc(wanted, g.selectedBy) }), nil
 }
 
 // build builds both nsqlookupds, statically linked as in a release, unless flags provide them.

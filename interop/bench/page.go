@@ -16,34 +16,52 @@ const pagePath = "../docs/reference/benchmarks.md"
 
 // generated matches a generated block of the page. Its opening comment lists the groups whose rows
 // form the table, or holds the word "machine".
-var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,]+) -->\n.*?<!-- end -->`)
+var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,/]+) -->\n.*?<!-- end -->`)
 
-// publishResults copies the results in dir's bench.json into the benchmark page and the README.
-func publishResults(dir string) error {
-	r, err := readReport(dir)
+// publishResults copies the results in bench.json into the benchmark page and the README. With -rows,
+// it copies only those groups.
+func publishResults(o *options) error {
+	r, err := readReport(o.out)
 	if err != nil {
 		return err
 	}
+	var only []string
+	if o.rows != "" && o.rows != "all" {
+		chosen, err := o.chosenGroups()
+		if err != nil {
+			return err
+		}
+		for _, g := range chosen {
+			only = append(only, g.name)
+		}
+	}
+
 	page, errPage := os.ReadFile(pagePath)
 	readme, errReadme := os.ReadFile(readmePath)
 	if err := errors.Join(errPage, errReadme); err != nil {
 		return err
 	}
 
-	filled, err := r.fill(string(page), os.Stderr)
+	filled, err := r.fill(string(page), only, os.Stderr)
 	if err != nil {
 		return err
 	}
 	return errors.Join(os.WriteFile(pagePath, []byte(filled), 0o644),
-		os.WriteFile(readmePath, []byte(r.fillHeadlines(string(readme), os.Stderr)), 0o644))
+		os.WriteFile(readmePath, []byte(r.fillHeadlines(string(readme), only, os.Stderr)), 0o644))
 }
 
 // fill returns page with its generated blocks replaced, and reports omitted rows to warnings. The page
 // states one version and machine for all tables, so fill fails unless every group has results.
-func (r *report) fill(page string, warnings io.Writer) (string, error) {
+//
+// If only is not nil, fill replaces only the tables with those groups, and states their date and version.
+func (r *report) fill(page string, only []string, warnings io.Writer) (string, error) {
 	var missing []string
 	page = generated.ReplaceAllStringFunc(page, func(block string) string {
 		names := generated.FindStringSubmatch(block)[1]
+		if only != nil && !slices.ContainsFunc(strings.Split(names, ","), func(name string) bool { return slices.Contains(only, name) }) {
+			return block
+		}
+
 		text := fmt.Sprintf("Measured on %s with nsqraft %s. Machine: %s. %s.\n", r.Begun.Format(time.DateOnly), r.Version, r.Machine, r.Sync)
 		if names != "machine" {
 			var rows []row
@@ -55,6 +73,9 @@ func (r *report) fill(page string, warnings io.Writer) (string, error) {
 				rows = append(rows, own...)
 			}
 			text = table(rows)
+		}
+		if only != nil {
+			text += fmt.Sprintf("\nThis table was measured on %s, with changes made after nsqraft %s.\n", r.Begun.Format(time.DateOnly), r.Version)
 		}
 		return fmt.Sprintf("<!-- bench: %s -->\n\n%s\n<!-- end -->", names, text)
 	})

@@ -40,7 +40,7 @@ text
 `
 	for _, input := range []string{page, want} {
 		var warnings strings.Builder
-		if got, err := r.fill(input, &warnings); got != want || err != nil {
+		if got, err := r.fill(input, nil, &warnings); got != want || err != nil {
 			t.Errorf("got %v and:\n%s\nwant:\n%s", err, got, want)
 		}
 		if !strings.Contains(warnings.String(), "no etcd") {
@@ -49,8 +49,33 @@ text
 	}
 
 	const incomplete = "<!-- bench: a,c -->\nold\n<!-- end -->\n<!-- bench: d -->\nold\n<!-- end -->\n"
-	if _, err := r.fill(page+incomplete, io.Discard); err == nil || !strings.Contains(err.Error(), "-merge -rows=c,d") {
+	if _, err := r.fill(page+incomplete, nil, io.Discard); err == nil || !strings.Contains(err.Error(), "-merge -rows=c,d") {
 		t.Errorf("got %v, want an error that names the groups without results", err)
+	}
+}
+
+func TestFillOfSomeGroupsKeepsTheOtherTablesAndDatesItsOwn(t *testing.T) {
+	r := &report{
+		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Version: "1.2.3", Complete: []string{"a/x", "b"},
+		Rows: []row{{Group: "a/x", What: "first", Ours: "1/s"}, {Group: "b", What: "second", Ours: "2/s"}},
+	}
+	const others = "<!-- bench: machine -->\nold\n<!-- end -->\n<!-- bench: b,c -->\nold\n<!-- end -->\n"
+	const page = others + "<!-- bench: a/x -->\nold\n<!-- end -->\n"
+	const want = others + `<!-- bench: a/x -->
+
+| Case | nsqraft |
+|---|---|
+| first | 1/s |
+
+This table was measured on 2026-01-02, with changes made after nsqraft 1.2.3.
+
+<!-- end -->
+`
+	if got, err := r.fill(page, []string{"a/x"}, io.Discard); got != want || err != nil {
+		t.Errorf("got %v and:\n%s\nwant:\n%s", err, got, want)
+	}
+	if _, err := r.fill(page, []string{"b"}, io.Discard); err == nil {
+		t.Error("a table was replaced although one of its groups has no results")
 	}
 }
 

@@ -19,11 +19,19 @@ const ourProduct, rabbitMQ, jetStream = "nsqraft", "RabbitMQ", "JetStream"
 
 var allPeers = []string{rabbitMQ, jetStream}
 
-const (
-	// productionGoal is the lowest acceptable throughput, relative to the faster peer.
-	productionGoal = 3
-	// A peer stores peerCopies of a message. Every product must sync syncedCopies before it acknowledges.
-	peerCopies, syncedCopies = 3, 2
+// A peer stores peerCopies of a message. Every product must sync syncedCopies before it acknowledges.
+const peerCopies, syncedCopies = 3, 2
+
+// A productionCase holds the conditions under which all products run.
+type productionCase struct {
+	shared     bool          // the publishers use one connection
+	fsyncDelay time.Duration // added to each fsync
+	goal       float64       // the lowest acceptable throughput, relative to the faster peer
+}
+
+var (
+	sharedConnection    = productionCase{shared: true, fsyncDelay: networkVolumeDelay, goal: 4}
+	separateConnections = productionCase{goal: 3}
 )
 
 // The figures of the two loads.
@@ -49,8 +57,8 @@ func parsePeers(list string) (peers []string, err error) {
 	return peers, nil
 }
 
-// measureProduction runs the services workload on the cluster of deploy/production and on its peers.
-func measureProduction(b *bench) error {
+// measure runs the services workload on the cluster of deploy/production and on its peers.
+func (c productionCase) measure(b *bench) error {
 	_, countErr := fsyncTracepoint(b.temp)
 	if err := cmp.Or(outage.Available(), countErr); err != nil {
 		b.report.add(row{Group: b.group, What: "Production", Verdict: notMeasured, Note: err.Error()})
@@ -65,11 +73,15 @@ func measureProduction(b *bench) error {
 		return err
 	}
 
+	if err := b.addFsyncTime(c.fsyncDelay); err != nil {
+		return err
+	}
+
 	versions := make(map[side]string)
 	o, ok := b.try(trial{
 		name: "Production", figures: productionFigures, ours: side{name: ourProduct, bin: b.nsqdBinary}, peers: peers, rounds: usualRounds,
 		measure: func(s side) ([]float64, error) {
-			result, err := b.runProduction(s)
+			result, err := b.runProduction(c, s)
 			versions[s] = result.Version
 			return result.Figures, err
 		},
@@ -86,7 +98,7 @@ func measureProduction(b *bench) error {
 		Group: b.group, What: "Copies: stored / required for an acknowledgement",
 		Ours: settings.NSQD.Value("copies") + " / " + settings.NSQD.Value("copies-required"), Peer: strings.Join(copies, "; "),
 	})
-	b.report.add(productionRows(b.group, o, peers)...)
+	b.report.add(c.rows(b.group, o, peers)...)
 	return nil
 }
 
@@ -111,7 +123,7 @@ func (b *bench) productionPeers() (peers []side, err error) {
 }
 
 // runProduction measures s once, on new hosts. It keeps the logs and data of a failed run.
-func (b *bench) runProduction(s side) (siteResult, error) {
+func (b *bench) runProduction(c productionCase, s side) (siteResult, error) {
 	dir, err := filepath.Abs(b.path(s.name + "-site"))
 	if err != nil {
 		return siteResult{}, err
@@ -119,7 +131,7 @@ func (b *bench) runProduction(s side) (siteResult, error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return siteResult{}, err
 	}
-	run := siteRun{Product: s.name, Server: s.bin, NSQLookupd: b.binary, NSQCtl: b.nsqctl, Dir: dir, Window: b.window}
+	run := siteRun{Product: s.name, Server: s.bin, NSQLookupd: b.binary, NSQCtl: b.nsqctl, Dir: dir, Window: b.window, Shared: c.shared}
 	if s.baseline {
 		run.NSQLookupd = filepath.Join(b.baseline, "nsqlookupd")
 	} else if s.name == ourProduct {
@@ -127,7 +139,11 @@ func (b *bench) runProduction(s side) (siteResult, error) {
 	}
 
 	begun := time.Now()
-	result, err := isolatedSite.Run(run)
+	var result siteResult
+	err = withSlowFsyncs(c.fsyncDelay, func() (err error) {
+		result, err = isolatedSite.Run(run)
+		return err
+	})
 	if err != nil {
 		return result, err
 	}
@@ -138,9 +154,9 @@ func (b *bench) runProduction(s side) (siteResult, error) {
 	return result, nil
 }
 
-// productionRows compares each figure with the peer whose median is the best. The throughput has
+// rows compares each figure with the peer whose median is the best. The throughput has
 // a verdict only if all peers were measured.
-func productionRows(group string, o outcome, peers []side) (rows []row) {
+func (c productionCase) rows(group string, o outcome, peers []side) (rows []row) {
 	for n, f := range productionFigures {
 		var best rates
 		var results []string
@@ -157,7 +173,7 @@ func productionRows(group string, o outcome, peers []side) (rows []row) {
 			ratio := o.ours[n].over(best)
 			r.Ratio, r.Worse = ratio.ratioText(), worse(ratio.median(), f.smaller)
 			if n == 0 && len(peers) == len(allPeers) {
-				r.Goal, r.Verdict = fmt.Sprint("≥ ", productionGoal), verdict(ratio.median() >= productionGoal)
+				r.Goal, r.Verdict = fmt.Sprint("≥ ", c.goal), verdict(ratio.median() >= c.goal)
 			}
 		}
 		rows = append(rows, r)

@@ -34,10 +34,19 @@ cluster {
 `
 
 // A natsCluster has a JetStream server on each host. A topic is a subject, and a channel is a durable
-// pull consumer. As with go-nsq, each client has its own connection, and each delivery is acknowledged.
+// pull consumer. As with go-nsq, each consumer has its own connection, and each delivery is acknowledged.
 type natsCluster struct {
 	siteRun
 	outage.Site
+}
+
+// buildNATS returns the path of a new nats-server.
+func (b *bench) buildNATS() (string, error) {
+	server := filepath.Join(b.temp, "nats-server")
+	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
+		return "", fmt.Errorf("build nats-server: %w", err)
+	}
+	return server, nil
 }
 
 // start starts the servers, connects the consumers of app, and returns the servers' version.

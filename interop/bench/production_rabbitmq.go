@@ -34,7 +34,7 @@ loopback_users = none
 )
 
 // A rabbitCluster has a RabbitMQ node on each host. A topic is a fanout exchange, and a channel is a
-// quorum queue. As with go-nsq, each client has its own connection, and each delivery is acknowledged.
+// quorum queue. As with go-nsq, each consumer has its own connection, and each delivery is acknowledged.
 type rabbitCluster struct {
 	siteRun
 	outage.Site

@@ -25,6 +25,7 @@ type siteRun struct {
 	Dir                        string // absolute, for data and logs
 	Profiles                   string // directory for the profiles of the nsqds; empty: none
 	Window                     time.Duration
+	Shared                     bool // the publishers use one connection
 }
 
 type siteResult struct {
@@ -36,6 +37,7 @@ var isolatedSite = host.Isolated[siteRun, siteResult]{Variable: "NSQ_BENCH_SITE"
 
 func (r siteRun) measure() (result siteResult, err error) {
 	app := newApplication(services, "topic-", nil)
+	app.shared = r.Shared
 	if result.Version, err = r.start(app); err != nil {
 		return result, fmt.Errorf("start: %w", err)
 	}
@@ -119,9 +121,14 @@ func checkSyncedCopies(app *application, daemons processes) error {
 	}
 	defer counter.close()
 
-	err = app.runPublisher(0, func(publish func(int) error) error {
-		return each(publishes, 1, func(int) error { return publish(0) })
-	})
+	conn, err := app.connect(0)
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+
+	publish := app.publisher(conn)
+	err = each(publishes, 1, func(int) error { return publish(0) })
 	fsyncs, readErr := counter.read()
 	if err := cmp.Or(err, readErr); err != nil {
 		return fmt.Errorf("count the fsyncs of consecutive publishes: %w", err)

@@ -19,7 +19,7 @@ func TestProductionRowsCompareWithTheBetterPeer(t *testing.T) {
 		{"one peer", [][]rates{all(100)}, "8.00", "8.00", "", ""},
 		{"no peer", nil, "", "", "", ""},
 	} {
-		rows := productionRows("production", outcome{all(800), tt.theirs}, peers[:len(tt.theirs)])
+		rows := sharedConnection.rows("production", outcome{all(800), tt.theirs}, peers[:len(tt.theirs)])
 		got := []string{rows[0].Ratio, rows[1].Ratio, rows[0].Verdict, productionThroughput(rows)}
 		if want := []string{tt.throughput, tt.latency, tt.verdict, tt.headline}; !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, want)

@@ -154,12 +154,6 @@ func (c *v2Client) consume(seen func(body []byte) bool) error {
 // publish sends command repeatedly from n clients, each waiting for its response. It returns
 // the total number of commands and the elapsed time.
 func publish(addr string, n int, command []byte, during time.Duration) (times int, took time.Duration, err error) {
-	return publishInTurn(addr, n, [][]byte{command}, during)
-}
-
-// publishInTurn is publish with several commands. The clients cycle through them from different
-// starting points.
-func publishInTurn(addr string, n int, commands [][]byte, during time.Duration) (times int, took time.Duration, err error) {
 	clients, err := dialAllV2(addr, n)
 	if err != nil {
 		return 0, 0, err
@@ -173,7 +167,7 @@ func publishInTurn(addr string, n int, commands [][]byte, during time.Duration) 
 	for i, c := range clients {
 		senders.Go(func() {
 			for errs[i] == nil && time.Now().Before(until) {
-				errs[i] = c.do(commands[(i*len(commands)/n+counts[i])%len(commands)])
+				errs[i] = c.do(command)
 				counts[i]++
 			}
 		})

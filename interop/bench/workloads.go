@@ -15,7 +15,8 @@ type workload struct {
 	topics, channels int // channels is per topic
 	size             int // of a message body, in bytes
 	publishers       int
-	batch            int // messages per publish
+	shared           bool // the publishers use one connection, instead of one each
+	batch            int  // messages per publish
 	maxInFlight      int
 	handling         time.Duration // that the handler takes per message
 	msgTimeout       time.Duration // 0: nsqd's default
@@ -65,7 +66,16 @@ var (
 )
 
 // measure compares the nsqds under w in each configuration.
-func (w workload) measure(b *bench) error {
+func (w workload) measure(b *bench) error { return w.measureIn(b, configurations...) }
+
+// measureSharedServices runs the services workload as a Go service does, with one producer.
+func measureSharedServices(b *bench) error {
+	w := services
+	w.name, w.shared = "Services with one producer", true
+	return w.measureIn(b, defaultFlags, durableFlags)
+}
+
+func (w workload) measureIn(b *bench, chosen ...configuration) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
@@ -77,7 +87,7 @@ func (w workload) measure(b *bench) error {
 		b.report.add(row{Group: b.group, What: w.name + ": " + fsyncMetric.what, Verdict: notMeasured, Note: err.Error()})
 	}
 	b.countFsyncs = err == nil
-	for _, c := range configurations {
+	for _, c := range chosen {
 		b.compareWorkload(w, c, c.name, shown)
 	}
 	return nil

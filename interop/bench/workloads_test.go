@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,12 +54,32 @@ func TestWorkerCountsEachJobOfItsRunOnce(t *testing.T) {
 	})
 }
 
+func TestPublishersOpenOneConnectionOnlyIfTheyShareIt(t *testing.T) {
+	for shared, want := range map[bool]int64{true: 1, false: int64(services.publishers)} {
+		app := newApplication(services, "", nil)
+		app.shared = shared
+		var opened, closed atomic.Int64
+		app.connect = func(int) (sender, error) {
+			opened.Add(1)
+			return sender{send: func(string, [][]byte) error { return nil }, close: func() { closed.Add(1) }}, nil
+		}
+
+		err := app.eachPublisher(func(_ int, publish func(int) error) error { return publish(0) })
+		if err != nil || opened.Load() != want || closed.Load() != want || app.published.Load() != int64(services.publishers) {
+			t.Errorf("shared=%t: %v, %d publishes, %d connections opened and %d closed; want %d", shared, err, app.published.Load(), opened.Load(), closed.Load(), want)
+		}
+	}
+}
+
 func TestRowsSelectGroups(t *testing.T) {
 	for _, tt := range []struct {
 		options
 		want int
 	}{
-		{options{}, 5},
+		{options{}, 6},
+		{options{rows: "production"}, 2},
+		{options{rows: "production/shared,jobs"}, 2},
+		{options{rows: "prod"}, 0},
 		{options{rows: "all"}, len(groups)},
 		{options{recheck: true}, len(groups)},
 		{options{recheck: true, rows: "jobs"}, 1},

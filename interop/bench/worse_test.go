@@ -26,7 +26,6 @@ func TestGrowthRowIsWorseIfBehindAtAnySize(t *testing.T) {
 func TestCostOfAFeatureHasItsOwnMark(t *testing.T) {
 	for peer, want := range map[side]string{
 		{name: "copies=1", overhead: true}: "*Cost*: 0.50",
-		bareSide:                           "*Cost*: 0.50",
 		stockRegistry:                      "**Worse**: 0.50",
 	} {
 		r := duel{sides: [2]side{1: peer}}.row([2]rates{{50}, {100}})
