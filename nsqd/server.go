@@ -74,6 +74,7 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
+
 	fsyncs := metrics.NewFsyncs()
 	s := &Server{
 		opts:     opts,
@@ -87,6 +88,7 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.replication = &replicator{opened: make(chan struct{}), stopping: s.stopping}
+
 	s.queues = queue.New(queue.Config{
 		Options: opts, FS: s.fs, Log: log, Stopping: s.stopping,
 		OnDrain: s.replication.beginDrain, MayEndDrain: s.replication.placed,
@@ -96,6 +98,7 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 		},
 	})
 	s.replication.queues = s.queues
+
 	s.tcp = tcp.New(tcp.Config{Options: opts, Log: log, Queues: s.queues, Replication: s.replication, Stopping: s.stopping, Fail: s.fail})
 	s.clients = clientwatch.New(func() *tlsconfig.Trust { return s.certs.Current().Trust }) // Open loads them
 	s.http = httpapi.NewListeners(opts, log, s.clients, s.fail)
@@ -159,8 +162,10 @@ func (s *Server) openDataPath() (err error) {
 	if err != nil {
 		return err
 	}
+
 	redialAuth := func(func(tls.ConnectionState) error) { s.auth.HTTP.CloseIdleConnections() } // the next handshake checks the server
-	if s.security, err = loadSecurity(s.opts, s.log, &s.reloads, s.lookupd, s.tcp.CloseRejected, s.http.CloseRejected, redialAuth); err != nil {
+	s.security, err = loadSecurity(s.opts, s.log, &s.reloads, s.lookupd, s.tcp.CloseRejected, s.http.CloseRejected, redialAuth)
+	if err != nil {
 		return err
 	}
 	s.certs = s.security.certs
@@ -168,6 +173,7 @@ func (s *Server) openDataPath() (err error) {
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.tcp.Secure(tcp.Security{TLS: s.certs.server(), Verify: s.certs.verify, Guard: s.security.guard, Auth: s.auth, Clients: s.clients})
+
 	if err := s.queues.Prepare(); err != nil {
 		return err
 	}
@@ -207,10 +213,12 @@ func (s *Server) close() error {
 	s.replication.announceExit()
 	s.stop()
 	s.statsd.Close()
+
 	// Unregister first, so that no new clients are directed here.
 	s.lookupd.Close()
 	errs = append(errs, s.tcp.Close())
 	s.http.Close()
+
 	handedOver, err := s.replication.stop()
 	errs = append(errs, err)
 	defer s.queues.SpendReserve()()
@@ -221,6 +229,7 @@ func (s *Server) close() error {
 		errs = append(errs, s.queues.CloseTopics())
 	}
 	errs = append(errs, s.replication.close())
+
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.Close()
 	s.background.Wait()
@@ -229,6 +238,7 @@ func (s *Server) close() error {
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
 	}
+
 	s.log.Info("NSQ: bye")
 	return errors.Join(errs...)
 }

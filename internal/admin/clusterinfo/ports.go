@@ -41,8 +41,12 @@ func (c *Client) NSQDAccessReport(ctx context.Context, nsqd string) (access.Repo
 	if !errors.Is(err, ErrNoAccessReport) {
 		return report, err
 	}
+
 	option := make(map[string]string)
-	for _, key := range []string{"tcp_address", "http_address", "https_address", "tls_cert", "tls_required", "tls_client_auth_policy", "auth_http_addresses"} {
+	keys := []string{
+		"tcp_address", "http_address", "https_address", "tls_cert", "tls_required", "tls_client_auth_policy", "auth_http_addresses",
+	}
+	for _, key := range keys {
 		err := c.do(ctx, nsqd, &request{path: "/config/" + key, read: func(body io.Reader, _ http.Header) error {
 			value, err := io.ReadAll(body)
 			option[key] = strings.TrimSpace(string(value))
@@ -52,6 +56,7 @@ func (c *Client) NSQDAccessReport(ctx context.Context, nsqd string) (access.Repo
 			return report, err
 		}
 	}
+
 	servers := option["auth_http_addresses"]
 	report.Ports = access.NSQDListeners{
 		TCP: option["tcp_address"], HTTP: option["http_address"], HTTPS: option["https_address"],

@@ -40,16 +40,22 @@ type Flags struct {
 
 // Register adds the flags to flags.
 func (f *Flags) Register(flags *pflag.FlagSet) {
-	flags.StringVar(&f.authority, "tls-root-ca-file", "", "`file` with the CA certificates used to verify the daemons (default: $NSQ_TLS_ROOT_CA_FILE, else the system's CAs)")
-	flags.StringVar(&f.cert, "tls-cert", "", "`file` with the client certificate to present to daemons that require one (default: $NSQ_TLS_CERT)")
+	flags.StringVar(&f.authority, "tls-root-ca-file", "",
+		"`file` with the CA certificates used to verify the daemons (default: $NSQ_TLS_ROOT_CA_FILE, else the system's CAs)")
+	flags.StringVar(&f.cert, "tls-cert", "",
+		"`file` with the client certificate to present to daemons that require one (default: $NSQ_TLS_CERT)")
 	flags.StringVar(&f.key, "tls-key", "", "`file` with the private key for --tls-cert (default: $NSQ_TLS_KEY)")
-	flags.StringVar(&f.token, "lookupd-token", "", "bearer `token` for nsqlookupds that use --auth-file; other local users can see flags, so prefer the variable (default: $NSQ_LOOKUPD_TOKEN)")
+	flags.StringVar(&f.token, "lookupd-token", "",
+		"bearer `token` for nsqlookupds that use --auth-file; "+
+			"other local users can see flags, so prefer the variable (default: $NSQ_LOOKUPD_TOKEN)")
 	flags.BoolVar(&f.insecure, "tls-insecure-skip-verify", false, "do not verify the daemons' certificates (insecure)")
 }
 
 // RegisterNSQDToken adds the flag for tools that use nsqd's HTTP API.
 func (f *Flags) RegisterNSQDToken(flags *pflag.FlagSet) {
-	flags.StringVar(&f.nsqdToken, "nsqd-token", "", "bearer `token` for nsqds that use --auth-file; other local users can see flags, so prefer the variable (default: $NSQ_NSQD_TOKEN)")
+	flags.StringVar(&f.nsqdToken, "nsqd-token", "",
+		"bearer `token` for nsqds that use --auth-file; "+
+			"other local users can see flags, so prefer the variable (default: $NSQ_NSQD_TOKEN)")
 }
 
 // Read loads the credentials. Unset flags fall back to env, which behaves like os.LookupEnv.

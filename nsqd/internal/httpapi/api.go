@@ -344,7 +344,10 @@ func httpError(err error) error {
 	case errors.Is(err, queue.ErrQueueFull):
 		return &httpapi.Error{Status: http.StatusTooManyRequests, Text: "QUEUE_FULL", Header: http.Header{"X-Nsq-Reason": {err.Error()}}}
 	case errors.Is(err, queue.ErrExceedsLimit):
-		return &httpapi.Error{Status: http.StatusRequestEntityTooLarge, Text: "EXCEEDS_QUEUE_LIMIT", Header: http.Header{"X-Nsq-Reason": {err.Error()}}}
+		return &httpapi.Error{
+			Status: http.StatusRequestEntityTooLarge, Text: "EXCEEDS_QUEUE_LIMIT",
+			Header: http.Header{"X-Nsq-Reason": {err.Error()}},
+		}
 	case errors.Is(err, queue.ErrExceedsMaxAge):
 		return &httpapi.Error{Status: http.StatusBadRequest, Text: "INVALID_DEFER", Header: http.Header{"X-Nsq-Reason": {err.Error()}}}
 	}
