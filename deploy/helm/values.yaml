@@ -129,12 +129,13 @@ replication:
   # Fail a publish that cannot be replicated (--copies-required=2). With only two nsqds, all
   # publishes then fail while one restarts.
   required: false
-  # How long after a crash, partition or stop the replica delivers the messages (--takeover-after).
+  # How long after a crash or partition the replica delivers the messages (--takeover-after).
   # "0" disables automatic failover, also after a stop.
   failoverDelay: 5s
-  # A longer delay for a pod that stopped gracefully (--takeover-after-stop); "" uses failoverDelay.
-  # A restart then moves no backlog, but the pod's messages wait for its return.
-  failoverDelayAfterStop: ""
+  # The delay for a pod that stopped gracefully (--takeover-after-stop). The pod's messages wait for
+  # its return. Keep it longer than a restart or rescheduling, because a failover moves them permanently.
+  # nsqd uses failoverDelay if that is longer, or if this is "". "0" disables the failover after a stop.
+  failoverDelayAfterStop: 10m
   # How long a pod may take to hand its messages over on scale-down. Raise it for a backlog of
   # several gigabytes.
   handOverTimeoutSeconds: 240

@@ -151,6 +151,25 @@ func TestChartPassesValuesUnchanged(t *testing.T) {
 	}
 }
 
+// nsqd raises the second delay to the first, and disables it if the first is 0.
+func TestChartSetsTheFailoverDelays(t *testing.T) {
+	for _, tt := range []struct{ values, afterCrash, afterStop string }{
+		{``, "5s", "10m"},
+		{`failoverDelay: 30s`, "30s", "10m"},
+		{`failoverDelayAfterStop: 5s`, "5s", "5s"},
+		{`failoverDelayAfterStop: "0"`, "5s", "0"},
+		{`failoverDelay: 30s, failoverDelayAfterStop: ""`, "30s", "30s"},
+	} {
+		m := decode(t, chart.prefix, render(t, "replication: {enabled: true, "+tt.values+"}"))
+		args := m.statefulSets["nsqd"].Spec.Template.Spec.Containers[0].Args
+		for _, flag := range []string{"--takeover-after=" + tt.afterCrash, "--takeover-after-stop=" + tt.afterStop} {
+			if !slices.Contains(args, flag) {
+				t.Errorf("with {%s}, nsqd lacks %s: %q", tt.values, flag, args)
+			}
+		}
+	}
+}
+
 // All releases share a namespace, whose name is also a YAML number.
 func TestChartKeepsReleasesApart(t *testing.T) {
 	schemas := newSchemas(t)

@@ -8,8 +8,8 @@ patches:
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies=2}
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=5s}
-      # The same delay applies after SIGTERM, so messages do not wait for a rescheduled pod.
-      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=5s}
+      # After SIGTERM, messages wait for the pod to return, because a failover moves them permanently.
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=10m}
       # A restarted pod is ready before it is in sync. This gives it time before the next one stops.
       - {op: add, path: /spec/minReadySeconds, value: 30}
       # On scale-down, hand the remaining messages over to another nsqd.
