@@ -61,7 +61,7 @@ func (s *Server) openReplication() (err error) {
 		id = s.instance
 	}
 	node, err := s.openNode(&replication.Options{
-		ID: id, Instance: s.instance, Self: s.node,
+		ID: id, Instance: s.instance, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
 		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,

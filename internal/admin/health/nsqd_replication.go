@@ -158,6 +158,8 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 		p.Why += failoverOutlook(k.TakeoverAfterStop, true, l.view.At.Sub(k.Heard))
 	case stopped:
 		p.Why += "The primary was stopped gracefully, so a failover requires its --takeover-after-stop."
+	case delay > 0 && k != nil && k.TakeoverAfter > delay: // the replica was stopped when the primary ended
+		p.Why += failoverOutlook(k.TakeoverAfter, false, l.view.At.Sub(k.Heard))
 	default:
 		p.Why += failoverOutlook(delay, false, elapsed)
 	}

@@ -168,3 +168,6 @@ func (co *Consumer) countLocked(client *stats.Client, started time.Time) {
 	client.ReadyCount, client.InFlightCount = co.ready, co.inFlight
 	client.MessageCount, client.FinishCount, client.RequeueCount = co.delivered, co.finished, co.requeued
 }
+
+// FollowsCrash reports whether the previous process in the data directory ended without a graceful exit.
+func (b *Broker) FollowsCrash() bool { return b.env.dir.Crashes().Count > 0 }

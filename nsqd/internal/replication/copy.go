@@ -148,7 +148,7 @@ func (c *heldCopy) create(change func(*copyFacts)) error {
 func (c *heldCopy) publish() {
 	f := &c.facts
 	s := cluster.Kept{
-		ID: c.primary, Owner: f.Address, Heard: c.heard, TakeoverAfter: f.TakeoverAfter, Left: f.Left, HandedOver: f.HandedOver,
+		ID: c.primary, Owner: f.Address, Heard: c.heard, TakeoverAfter: c.unannouncedDelay(f.TakeoverAfter), Left: f.Left, HandedOver: f.HandedOver,
 		Epoch: f.Epoch, Complete: c.completeness == replicaset.Complete, Connected: c.session != nil && !c.session.hello.ReadOnly,
 		PrimaryDown: c.primaryDown && c.session == nil, Importing: f.Importing, TakeoverAfterStop: f.TakeoverAfterStop,
 	}

@@ -265,8 +265,20 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	}
 	if left {
 		delay = c.facts.TakeoverAfterStop
+	} else {
+		delay = c.unannouncedDelay(delay)
 	}
 	return delay > 0 && now.Sub(since) > delay
+}
+
+// unannouncedDelay returns the failover delay for a primary whose stop is not recorded. That is afterCrash,
+// unless this nsqd was stopped gracefully and has not heard from the primary since. The whole cluster may then
+// have been stopped, and its last nsqd had neither a replica nor a quorum to record its stop. mu is held.
+func (c *heldCopy) unannouncedDelay(afterCrash time.Duration) time.Duration {
+	if afterCrash > 0 && c.r.o.FollowsStop && c.contact.IsZero() {
+		return max(afterCrash, c.facts.TakeoverAfterStop)
+	}
+	return afterCrash
 }
 
 // failover describes this nsqd's failover for the record s. mu is held.

@@ -80,6 +80,53 @@ func TestFailoverAfterAGracefulStopHasItsOwnDelay(t *testing.T) {
 	}
 }
 
+// The primary ends while its replica is down and there is no quorum, so nothing records how it ended.
+func TestReplicaThatWasStoppedAssumesThatThePrimaryWasStopped(t *testing.T) {
+	crash := func(s *scenario, h *host) { s.kill(h.process, false) }
+	for name, c := range map[string]struct {
+		end             func(*scenario, *host)
+		afterStop, want time.Duration // want is 0 for the delay after a crash
+	}{
+		"both stop":                      {(*scenario).shutDown, 10 * time.Minute, 10 * time.Minute},
+		"both stop without a stop delay": {(*scenario).shutDown, 0, 0},
+		"both crash":                     {crash, 10 * time.Minute, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.takeoverAfterStop = c.afterStop
+			s.restartAll()
+			s.fill(s.a, 10)
+			s.noQuorum = true
+			c.end(s, s.b)
+			c.end(s, s.a)
+			s.noQuorum = false
+			s.boot(s.b)
+
+			delay := max(c.want, s.world.takeover)
+			s.advance(delay - time.Second)
+			if s.queued() != 0 || s.held(s.b).TakeoverAfter != delay {
+				t.Errorf("before the delay of %v, %d messages are queued and the copy is %+v", delay, s.queued(), s.held(s.b))
+			}
+			s.advance(20 * time.Second)
+			if s.queued() != 10 {
+				t.Errorf("after the delay of %v, %d messages are queued", delay, s.queued())
+			}
+		})
+	}
+}
+
+func TestCrashAfterARollingRestartHasTheShortDelay(t *testing.T) {
+	s := newScenario(t, 2)
+	s.takeoverAfterStop = 10 * time.Minute
+	s.restartAll()
+	s.fill(s.a, 10)
+	s.kill(s.a.process, false)
+	s.advance(s.world.takeover + 5*time.Second)
+	if s.queued() != 10 {
+		t.Errorf("after the delay, %d messages are queued and the copy is %+v", s.queued(), s.held(s.b))
+	}
+}
+
 func TestRecordedStopOfAnEarlierProcessPreventsNoFailover(t *testing.T) {
 	s := newScenario(t, 2)
 	s.shutDown(s.a)

@@ -169,6 +169,7 @@ type host struct {
 	disk     *simdisk.Disk
 	storage  simStorage
 	process  *process // nil while it is down
+	stopped  bool     // its last process exited gracefully
 	gone     bool     // it will not run again
 	isolated bool     // from other nsqds
 	offline  bool     // from the registry
@@ -236,7 +237,7 @@ func (w *world) bootWith(h *host, copies int) {
 	p.queues = &simQueues{process: p, storage: h.storage}
 	w.logf("%s starts at %s", h.id, h.address)
 	o := &Options{
-		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node },
+		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node }, FollowsStop: h.stopped,
 		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: cmp.Or(w.segmentSize, 600),
 		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50, SyncWrites: w.syncWrites,
 		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(countedFS{p.mount, &p.io}),
@@ -253,7 +254,7 @@ func (w *world) bootWith(h *host, copies int) {
 	if err != nil {
 		panic(err)
 	}
-	h.process = p
+	h.process, h.stopped = p, false
 	p.queues.number = max(p.primary.HighestNumber(), uint64(w.now.UnixMilli()-simStart.UnixMilli()+1)<<12)
 	for _, name := range h.storage.names() {
 		p.primary.Open(Queue{name, h.storage[name].paused})
@@ -331,6 +332,7 @@ func (w *world) close(p *process, then func()) {
 	p.primary.Save()
 	p.replica.Close()
 	if !p.dead {
+		p.host.stopped = true
 		w.exit(p, false)
 		then()
 	}

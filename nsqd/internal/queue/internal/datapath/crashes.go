@@ -12,8 +12,8 @@ import (
 )
 
 // crashFile exists in the data directory from startup until a graceful exit, so finding it at startup
-// means that the previous process crashed. It is only a diagnostic: it is not synced, and nsqd runs
-// without it.
+// means that the previous process crashed. It is not synced, and nsqd runs without it, because it only
+// serves diagnostics and selects a failover delay.
 const crashFile = "nsqd.crashes.json"
 
 // A crashRecord is the content of crashFile. Times are those of the restarts, in Unix seconds.
