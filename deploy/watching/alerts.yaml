@@ -368,14 +368,24 @@ groups:
           description: Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.
 
       - alert: NSQDOrphanedCopy # a restart of the primary, or the default failover delay, ends sooner
-        expr: nsqd_copies_orphaned_messages > 0
+        expr: nsqd_copies_orphaned_messages > 0 unless nsqd_copies_orphaned_messages == nsqd_copies_orphaned_after_stop_messages
         for: 2m
         labels: {severity: down, problem: copies-left}
         annotations:
           summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
           description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.
 
-      - alert: NSQDFailoverUnfinished # during a reboot, a backlog without consumers waits for its primary
+      - alert: NSQDStopped # a reboot pages nobody until --takeover-after-stop has passed
+        expr: |
+          nsq:nsqd_missing and on (job, instance) nsq:nsqd_state{state=~"replicated|awaiting_failover"}
+            and on (job) nsqd_copies_orphaned_after_stop_messages > 0
+        for: 1m
+        labels: {severity: degraded, problem: nsqd-gone}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is down, and its messages have not failed over yet.
+          description: Start it again. If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages.
+
+      - alert: NSQDFailoverUnfinished # with a short --takeover-after-stop, a backlog without consumers waits for its primary
         expr: nsqd_copies_importing_messages > 0 unless nsqd_copies_importing_messages == nsqd_copies_importing_after_stop_messages
         for: 5m
         labels: {severity: down, problem: failover-unfinished}

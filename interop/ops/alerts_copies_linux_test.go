@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +30,8 @@ func alertsOnCopies(d *alertTest) {
 	d.awaitAlerts(6*time.Minute, channels...)
 }
 
-// With the production settings, a host that is down for ten minutes raises no alert of the severity down.
+// With the production settings, a host that is down within its stop delay raises no alert of the severity down.
+// The delay runs in real time, so it does not end while Prometheus' clock advances.
 func alertsOnReboot(d *alertTest) {
 	settings, err := shipped.Read(shipped.Production)
 	if err != nil {
@@ -58,20 +58,14 @@ func alertsOnReboot(d *alertTest) {
 	nsqds[0].MustStop()
 	c.Nodes[0].MustStop()
 	fired := d.pass(30 * time.Second)
-	harness.Eventually(d.t, time.Minute, "the failover begins", func() error { // in real time
-		for _, q := range nsqds[1:] {
-			if r, err := harness.Request("GET", q.HTTP, "/stats?format=json", ""); err == nil && strings.Contains(string(r.Body), `"deferred_count":1`) {
-				return nil
-			}
-		}
-		return errors.New("no running nsqd has the deferred message")
-	})
+	d.awaitSeries("nsqd_copies_orphaned_messages > 0")
 	for range 20 {
 		fired = append(fired, d.pass(30*time.Second)...)
 	}
 	if i := slices.IndexFunc(fired, func(a firing) bool { return a.severity == "down" }); i >= 0 {
 		d.t.Errorf("a reboot pages with %q", fired[i])
 	}
+	d.awaitAlerts(time.Minute, "NSQDStopped", "NSQLookupdDown")
 
 	c.Nodes[0].MustStart()
 	nsqds[0].MustStart()

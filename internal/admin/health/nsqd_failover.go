@@ -116,17 +116,15 @@ func (l *evaluation) orphanedCopies() {
 	}
 }
 
-// waitSeverity returns the severity of the wait for the failover of k, which may be nil. It is Degraded if a
-// complete copy fails over within briefFailover, as in a reboot with the production settings.
+// waitSeverity returns the severity of the wait for the failover of k, which may be nil. The wait of a
+// complete copy is Degraded for the whole delay after a graceful stop, and for briefFailover after a crash.
 func (l *evaluation) waitSeverity(k *cluster.Kept) Severity {
-	if k == nil || !k.Complete || k.Problem != "" {
+	switch {
+	case k == nil || !k.Complete || k.Problem != "":
 		return Down
-	}
-	delay := k.TakeoverAfter
-	if k.Left {
-		delay = k.TakeoverAfterStop
-	}
-	if delay > 0 && max(delay, l.view.At.Sub(k.Heard)) < briefFailover {
+	case cluster.WithinStopDelay(k, l.view.At):
+		return Degraded
+	case !k.Left && k.TakeoverAfter > 0 && max(k.TakeoverAfter, l.view.At.Sub(k.Heard)) < briefFailover:
 		return Degraded
 	}
 	return Down

@@ -106,6 +106,16 @@ type Kept struct {
 	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
 }
 
+// failoverGrace is the time that a replica may need to begin a failover once its delay has passed.
+const failoverGrace = 10 * time.Second
+
+// WithinStopDelay reports whether k is the complete copy of a primary that has stopped gracefully, as for a
+// reboot, and whose automatic failover is neither blocked nor overdue at the time now. The health checks and
+// the alerts do not report such a wait as an outage.
+func WithinStopDelay(k *Kept, now time.Time) bool {
+	return k.Left && k.Complete && k.Problem == "" && k.TakeoverAfterStop > 0 && now.Sub(k.Heard) < k.TakeoverAfterStop+failoverGrace
+}
+
 // Discarded is the response of an nsqd to POST /copies/delete and POST /copies/empty. They apply the
 // deletion or emptying of a topic or channel to the copies of disconnected primaries.
 type Discarded struct {

@@ -111,6 +111,7 @@ var (
 	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
 	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
+	descStopped   = describe("copies_orphaned_after_stop_messages", "The part of nsqd_copies_orphaned_messages that is in complete copies whose primary stopped gracefully, and whose automatic failover is neither blocked nor overdue.")
 	descImporting = describe("copies_importing_messages", "Stored messages that a failover has yet to move into this nsqd's queues, counted once per channel.")
 	descAfterStop = describe("copies_importing_after_stop_messages", "The part of nsqd_copies_importing_messages whose primary stopped gracefully and whose failover is not blocked.")
 	descExpiry    = describe("certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate, in Unix seconds.")
@@ -147,7 +148,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descImporting, descAfterStop, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descStopped, descImporting, descAfterStop, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
@@ -179,7 +180,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	if own := snapshot.Copies; own != nil {
 		g.gauge(descCopied, boolValue(own.Complete))
 	}
-	g.copies(snapshot.Kept)
+	g.copies(snapshot.Kept, time.Now())
 	if expires := tlsconfig.Expiry(s.Certificates()...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
 	}
@@ -205,14 +206,17 @@ func (g gatherer) counter(d *prometheus.Desc, value uint64, labels ...string) {
 }
 
 // copies emits the totals over the copies that this nsqd stores for others.
-func (g gatherer) copies(all []cluster.Kept) {
-	var kept, orphaned, importing, afterStop int
+func (g gatherer) copies(all []cluster.Kept, now time.Time) {
+	var kept, orphaned, stopped, importing, afterStop int
 	for _, k := range all {
 		kept += k.Messages
 		if k.Importing {
 			importing += k.Messages
 		} else if k.PrimaryDown {
 			orphaned += k.Messages
+			if cluster.WithinStopDelay(&k, now) {
+				stopped += k.Messages
+			}
 		}
 		if k.Importing && k.Left && k.Problem == "" {
 			afterStop += k.Messages
@@ -220,6 +224,7 @@ func (g gatherer) copies(all []cluster.Kept) {
 	}
 	g.gauge(descKept, float64(kept))
 	g.gauge(descOrphaned, float64(orphaned))
+	g.gauge(descStopped, float64(stopped))
 	g.gauge(descImporting, float64(importing))
 	g.gauge(descAfterStop, float64(afterStop))
 }

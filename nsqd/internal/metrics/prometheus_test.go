@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -35,24 +36,56 @@ func TestMetricsAreBounded(t *testing.T) {
 	}
 }
 
-func TestCopiesWithoutAWorkingPrimaryAreCounted(t *testing.T) {
+// copyGauges returns the values of the metrics of the copies, by name.
+func copyGauges(t *testing.T, now time.Time, all ...cluster.Kept) map[string]float64 {
+	t.Helper()
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
-		gatherer(ch).copies([]cluster.Kept{
-			{Messages: 1, Connected: true}, {Messages: 20}, {Messages: 300, PrimaryDown: true}, {Messages: 4000, PrimaryDown: true, Importing: true},
-			{Messages: 50000, Importing: true, Left: true}, {Messages: 600000, Importing: true, Left: true, Problem: "no space"},
-		})
-	}))
+	registry.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) { gatherer(ch).copies(all, now) }))
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := make(map[string]float64)
+	values := make(map[string]float64)
 	for _, f := range families {
-		got[f.GetName()] = f.GetMetric()[0].GetGauge().GetValue()
+		values[f.GetName()] = f.GetMetric()[0].GetGauge().GetValue()
 	}
-	want := map[string]float64{"nsqd_copies_kept_messages": 654321, "nsqd_copies_orphaned_messages": 300, "nsqd_copies_importing_messages": 654000, "nsqd_copies_importing_after_stop_messages": 50000}
+	return values
+}
+
+func TestCopiesWithoutAWorkingPrimaryAreCounted(t *testing.T) {
+	got := copyGauges(t, time.Now(), []cluster.Kept{
+		{Messages: 1, Connected: true}, {Messages: 20}, {Messages: 300, PrimaryDown: true}, {Messages: 4000, PrimaryDown: true, Importing: true},
+		{Messages: 50000, Importing: true, Left: true}, {Messages: 600000, Importing: true, Left: true, Problem: "no space"},
+	}...)
+	want := map[string]float64{
+		"nsqd_copies_kept_messages": 654321, "nsqd_copies_orphaned_messages": 300, "nsqd_copies_orphaned_after_stop_messages": 0,
+		"nsqd_copies_importing_messages": 654000, "nsqd_copies_importing_after_stop_messages": 50000,
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestCopyOfAStoppedPrimaryIsCountedWithinItsDelay(t *testing.T) {
+	now := time.Now()
+	for _, tt := range []struct {
+		name   string
+		change func(*cluster.Kept)
+		want   float64
+	}{
+		{"within the delay", func(*cluster.Kept) {}, 7},
+		{"about to fail over", func(k *cluster.Kept) { k.Heard = now.Add(-10*time.Minute - time.Second) }, 7},
+		{"overdue", func(k *cluster.Kept) { k.Heard = now.Add(-11 * time.Minute) }, 0},
+		{"crashed", func(k *cluster.Kept) { k.Left = false }, 0},
+		{"incomplete", func(k *cluster.Kept) { k.Complete = false }, 0},
+		{"blocked", func(k *cluster.Kept) { k.Problem = "no quorum" }, 0},
+		{"without automatic failover", func(k *cluster.Kept) { k.TakeoverAfterStop, k.Heard = 0, now }, 0},
+		{"failing over", func(k *cluster.Kept) { k.Importing = true }, 0},
+	} {
+		k := cluster.Kept{Messages: 7, PrimaryDown: true, Left: true, Complete: true, Heard: now.Add(-9 * time.Minute), TakeoverAfterStop: 10 * time.Minute}
+		tt.change(&k)
+		if got := copyGauges(t, now, k)["nsqd_copies_orphaned_after_stop_messages"]; got != tt.want {
+			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
+		}
 	}
 }
