@@ -77,7 +77,14 @@ func (b *bench) hostFailure(s outage.Scenario) {
 	pause, delay := o.ours[0].median(), o.ours[1].median()
 	r := row{Group: b.group, What: name, Ours: fmt.Sprintf("pause %.1f s, delay %.1f s, %s", pause, delay, counted(int(o.ours[2].median()), "duplicate"))}
 	r.PublishPause, r.DeliveryDelay = pause, delay
-	if !s.Defaults {
+	switch {
+	case s.Defaults:
+	case s.Fault == outage.Reboot:
+		// Messages wait for a rebooting host, so their delay is its downtime. The summary of lost hosts omits it.
+		r.DeliveryDelay = 0
+		r.Goal = fmt.Sprintf("pause ≤ %d s", publishPauseGoal)
+		r.Verdict = verdict(pause <= publishPauseGoal)
+	default:
 		r.Goal = fmt.Sprintf("pause ≤ %d s, delay ≤ %d s", publishPauseGoal, deliveryDelayGoal)
 		r.Verdict = verdict(pause <= publishPauseGoal && delay <= deliveryDelayGoal)
 	}

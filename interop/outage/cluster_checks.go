@@ -87,13 +87,31 @@ func (c *cluster) checkFailedOver(victim *machine) error {
 			return err
 		}
 		for _, kept := range state.Kept {
-			postponed := c.Fault == Reboot && kept.Importing // a backlog without consumers waits for the host
-			if kept.Owner == victim.queue+":4151" && (kept.Connected || kept.Messages > 0) && !postponed {
+			if kept.Owner == victim.queue+":4151" && (kept.Connected || kept.Messages > 0) {
 				return fmt.Errorf("%s has the copy %+v", m.queue, kept)
 			}
 		}
 	}
 	return nil
+}
+
+// checkAwaited fails unless another nsqd has a copy of victim's messages, and has not begun a failover.
+func (c *cluster) checkAwaited(victim *machine) error {
+	for _, m := range c.machines {
+		if m == victim {
+			continue
+		}
+		state, err := getJSON[replication](c, m.nsqdURL()+"/copies")
+		if err != nil {
+			return err
+		}
+		for _, kept := range state.Kept {
+			if kept.Owner == victim.queue+":4151" && kept.Messages > 0 && !kept.Importing {
+				return nil
+			}
+		}
+	}
+	return fmt.Errorf("the messages of %s have not waited for its return", victim.queue)
 }
 
 // depths returns the number of queued messages on m in each topic that has a channel.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"nsqraft/interop/host"
 )
@@ -18,10 +19,13 @@ const (
 	Partition      Fault = "partitioned"                  // all packets are dropped
 	Split          Fault = "partitioned from other hosts" // only the application reaches it
 	Restart        Fault = "restarted"                    // SIGTERM and an immediate start
-	Reboot         Fault = "rebooted"                     // SIGTERM; all packets are dropped until after the failover
+	Reboot         Fault = "rebooted"                     // SIGTERM; all packets are dropped for rebootTime
 	HangDisk       Fault = "blocked by a hung disk"       // fsfreeze
 	RollingRestart Fault = "restarted, then the others"   // each after the cluster is in sync again
 )
+
+// rebootTime is how long a rebooting host is down. It exceeds the failover delay after a crash.
+const rebootTime = 15 * time.Second
 
 // Faults lists all faults.
 var Faults = []Fault{Kill, Freeze, Partition, Split, Restart, Reboot, HangDisk, RollingRestart}

@@ -110,16 +110,31 @@ func (c *cluster) failAndRepair(m *machine, app *application) error {
 	}
 	app.resumeConsumers()
 
-	// The repair comes later, so the backlog of an unreachable host can come only from its replica.
-	err = app.awaitProgress()
-	if err == nil && c.Fault != Restart && c.Fault != RollingRestart {
-		err = c.await("the replica has taken over", func() error { return c.checkFailedOver(m) })
-	}
 	// A process on a frozen volume cannot exit, so the repair also follows an error.
-	if err := errors.Join(err, repair()); err != nil {
+	if err := errors.Join(c.observeFault(m, app), repair()); err != nil {
 		return err
 	}
 	return c.await("the host has rejoined", c.checkHealthy)
+}
+
+// observeFault checks what the application and the other hosts do between the fault of m and its repair.
+func (c *cluster) observeFault(m *machine, app *application) error {
+	switch c.Fault {
+	case Restart, RollingRestart:
+		return app.awaitProgress()
+	case Reboot: // the messages on m wait for its return
+		booted := time.Now().Add(rebootTime)
+		if err := app.awaitPublishes(); err != nil {
+			return err
+		}
+		time.Sleep(time.Until(booted))
+		return c.checkAwaited(m)
+	default: // the backlog of an unreachable host can come only from its replica
+		if err := app.awaitProgress(); err != nil {
+			return err
+		}
+		return c.await("the replica has taken over", func() error { return c.checkFailedOver(m) })
+	}
 }
 
 // prepareVictim pauses the consumers, and returns the host to fail once it has a replicated backlog.
