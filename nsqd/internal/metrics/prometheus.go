@@ -151,7 +151,8 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descStopped, descImporting, descAfterStop, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
-		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
+		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients,
+		descChannelPaused, descChannelPausedFor, descChannelLatency,
 	} {
 		ch <- d
 	}
@@ -174,6 +175,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 		g.gauge(descDiskFree, float64(free))
 	}
 	g.gauge(descDiskTrend, float64(s.Queues.DiskGrowth()))
+
 	snapshot := s.Stats(stats.Filter{})
 	g.gauge(descHealthy, boolValue(snapshot.Health == "OK"))
 	g.gauge(descDiskHung, snapshot.DiskHung)
@@ -187,6 +189,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	for _, f := range snapshot.UnappliedFiles {
 		g.gauge(descUnapplied, 1, f.File, string(f.Reason))
 	}
+
 	g.damage(snapshot.Damage)
 	g.refusals(snapshot.Refusals)
 	g.policies(s.Queues.Policies(), s.Queues)
@@ -243,6 +246,7 @@ func (g gatherer) queues(topics []stats.Topic, most int) {
 		shown++
 		return true
 	}
+
 	for i := range topics {
 		t := &topics[i]
 		sum.depth += t.Depth
@@ -262,6 +266,7 @@ func (g gatherer) queues(topics []stats.Topic, most int) {
 			}
 		}
 	}
+
 	g.gauge(descTopics, float64(len(topics)))
 	g.gauge(descChannels, float64(sum.channels))
 	g.gauge(descConsumers, float64(sum.consumers))
