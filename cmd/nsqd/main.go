@@ -12,9 +12,11 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/fsutil"
 	"nsqraft/internal/server/cpuquota"
 	"nsqraft/internal/server/daemon"
 	"nsqraft/nsqd"
@@ -44,7 +46,7 @@ func main() {
 func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 	opts := &o.(*options).Options
 	log.Info(fmt.Sprintf("ID: %d", opts.NodeID))
-	if limit := daemon.MemoryLimit(); limit > 0 && opts.MemQueueBytes == 0 {
+	if limit := daemon.MemoryLimit(); limit > 0 && opts.MemQueueBytes == 0 && !fsutil.InMemory(filepath.Clean(opts.DataPath)) {
 		log.Info("messages overflow to disk while half of the cgroup's memory limit is in use", "limit", nsqd.Size(limit))
 	}
 	return &server{nsqd.New(opts, log), opts.SigtermMode == "drain"}

@@ -35,9 +35,9 @@ type container struct {
 }
 
 // startContainer starts the nsqd of dir with limit MiB of memory and no swap, and waits until it
-// answers. cpus is its CPU quota, or 0.
+// answers. w provides its CPU quota and its data directory.
 // It calls exited when the nsqd exits. The container is removed at the end of the test.
-func startContainer(t *testing.T, dir string, limit int, cpus float64, flags []string, exited context.CancelCauseFunc) *container {
+func startContainer(t *testing.T, dir string, limit int, w workload, flags []string, exited context.CancelCauseFunc) *container {
 	c := &container{name: "nsqraft-limits-" + rand.Text(), tcp: harness.FreeAddr(t), http: harness.FreeAddr(t)}
 	log, err := os.Create(filepath.Join(t.TempDir(), "nsqd.log"))
 	if err != nil {
@@ -45,10 +45,13 @@ func startContainer(t *testing.T, dir string, limit int, cpus float64, flags []s
 	}
 	defer log.Close()
 
-	// The data is in a volume, because a temporary directory may be on tmpfs, which counts as memory.
+	data := "--volume=/data" // not a temporary directory, which may be on tmpfs
+	if w.Tmpfs != "" {
+		data = "--tmpfs=/data:" + w.Tmpfs
+	}
 	cmd := exec.Command("docker", "run", "--rm", "--pull=never", "--name="+c.name, "--network=host",
-		fmt.Sprintf("--memory=%dm", limit), fmt.Sprintf("--memory-swap=%dm", limit), fmt.Sprint("--cpus=", cpus),
-		"--volume=/data", "--mount=type=bind,readonly,target=/nsqd,source="+filepath.Join(dir, "nsqd"), image,
+		fmt.Sprintf("--memory=%dm", limit), fmt.Sprintf("--memory-swap=%dm", limit), fmt.Sprint("--cpus=", w.CPUs),
+		data, "--mount=type=bind,readonly,target=/nsqd,source="+filepath.Join(dir, "nsqd"), image,
 		"/nsqd", "--data-path=/data", "--broadcast-address=127.0.0.1", "--tcp-address="+c.tcp, "--http-address="+c.http)
 	cmd.Args = append(cmd.Args, flags...)
 	cmd.Stdout, cmd.Stderr = log, log

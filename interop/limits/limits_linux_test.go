@@ -61,6 +61,34 @@ func TestWorkloadsThatFitUpstream(t *testing.T) {
 	}
 }
 
+// The files of a tmpfs count towards the memory limit, and a body needs space in them once per channel.
+func TestBacklogsOnTmpfsThatFitUpstream(t *testing.T) {
+	const limit = 128
+	for _, volume := range []struct{ name, options string }{
+		{"default size", "rw"}, // half of the machine's memory
+		{"64 MiB", "size=64m"},
+		{"16 MiB", "size=16m"},
+	} {
+		for _, tt := range []struct {
+			long    bool
+			backlog topic
+		}{
+			{backlog: topic{Channels: 8, Messages: 700, Size: 100_000}},
+			{long: true, backlog: topic{Channels: 4, Messages: 8000, Size: 4000}},
+			{long: true, backlog: topic{Channels: 1, Messages: 8000, Size: 8000}},
+			{long: true, backlog: topic{Channels: 8, Messages: 4400, Size: 16_000}},
+		} {
+			if tt.long && testing.Short() {
+				continue
+			}
+			t.Run(fmt.Sprintf("%s/%d bytes", volume.name, tt.backlog.Size), func(t *testing.T) {
+				w := workload{Tmpfs: volume.options, Topics: []topic{tt.backlog}, MaxInFlight: 50}
+				compare(t, limit, w, finishUpstream(t, limit, w))
+			})
+		}
+	}
+}
+
 // Upstream keeps these backlogs in memory, so it cannot finish them.
 func TestBacklogsLargerThanTheContainer(t *testing.T) {
 	t.Run("unread", func(t *testing.T) {

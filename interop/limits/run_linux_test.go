@@ -98,10 +98,10 @@ func (r *run) start(dir string, limit int) {
 		harness.NewProcess(r.t, "nsqlookupd", filepath.Join(dir, "nsqlookupd"),
 			"--broadcast-address=127.0.0.1", "--tcp-address="+address, "--http-address="+harness.FreeAddr(r.t)).MustStart()
 		flags = append(flags, "--lookupd-tcp-address="+address, "--copies=2", "--copies-required=2")
-		startContainer(r.t, dir, limit, r.CPUs, slices.Concat(flags, []string{"--node-id=2", "--failure-domain=replica"}), r.fail)
+		startContainer(r.t, dir, limit, r.workload, slices.Concat(flags, []string{"--node-id=2", "--failure-domain=replica"}), r.fail)
 		flags = append(flags, "--node-id=1", "--failure-domain=primary")
 	}
-	r.nsqd = startContainer(r.t, dir, limit, r.CPUs, flags, r.fail)
+	r.nsqd = startContainer(r.t, dir, limit, r.workload, flags, r.fail)
 
 	config := nsq.NewConfig()
 	config.WriteTimeout = stallTimeout

@@ -14,6 +14,7 @@ type workload struct {
 	Topics      []topic
 	MaxInFlight int
 	CPUs        float64 // the CPU quota; 0 for none
+	Tmpfs       string  // the mount options of a tmpfs for the data directory; "": the data is on a disk
 	Failure     failure
 
 	Singles   bool // small messages are published one at a time too

@@ -82,13 +82,22 @@ func New(c Config) *Broker {
 		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,
 	}
+
+	var volume dataVolume
 	if gauge := pacing.ProcessGauge(); gauge != nil {
+		volume = examineVolume(c.FS, opts.DataPath, gauge.Limit())
 		b.env.pressure.watch(gauge)
+		b.env.pressure.filesInMemory = volume.inMemory
 	}
+	if volume.large && opts.DiskReserve > 0 && options.KeepsMessagesInMemory(opts) {
+		log.Info("the data directory is on tmpfs, where a disk reserve would use memory; nsqd keeps none")
+	}
+
 	b.topics = newTopicTable(b.env)
 	b.disk = diskspace.New(diskspace.Config{
 		FS: c.FS, Stall: c.FS.Stall, Options: opts, Log: log, Stopping: c.Stopping, ReclaimSpace: b.topics.reclaimSpace,
 		HasDeadLetterTopics: func() bool { return b.env.policies.Load().HasDeadLetterTopics() },
+		NoReserve:           volume.large,
 	})
 	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
 	b.env.disk, b.env.health, b.env.reserve, b.env.moveReserve = b.disk, b.health, b.reserve, b.disk.MoveReserve()

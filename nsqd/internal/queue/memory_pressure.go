@@ -57,6 +57,8 @@ type memoryPressure struct {
 	small int64         // in bytes
 	turns chan struct{} // a semaphore
 
+	filesInMemory bool // see dataVolume.inMemory
+
 	mu        sync.Mutex // acquired after the mutexes of queues
 	transfers int
 	moves     int
@@ -221,7 +223,10 @@ func (b *backlog) residentBytesLocked() int64 {
 
 // overflowsLocked reports whether memory pressure sends n new bytes to disk. --mem-queue-bytes replaces that rule.
 func (b *backlog) overflowsLocked(n int64) bool {
-	return b.store != nil && b.budget.budget == nil && !b.pressure.allows(b.residentBytesLocked()+n)
+	if b.store == nil || b.budget.budget != nil || b.pressure.filesInMemory {
+		return false
+	}
+	return !b.pressure.allows(b.residentBytesLocked() + n)
 }
 
 // dropsLocked reports whether memory pressure makes an ephemeral queue drop new messages.

@@ -27,6 +27,8 @@ type Config struct {
 
 	ReclaimSpace        func()      // removes the consumed segments of all disk queues
 	HasDeadLetterTopics func() bool // reports whether any policy has one
+
+	NoReserve bool // turns the Reserve off whatever the options say, and keeps the MoveReserve
 }
 
 // A Monitor checks the data directory and its free space, and maintains the reserves and the server's health.
@@ -62,7 +64,7 @@ func New(c Config) *Monitor {
 // Health returns the record of the current failures.
 func (d *Monitor) Health() *Health { return d.health }
 
-// Reserve returns the disk reserve, which is nil if the options need none.
+// Reserve returns the disk reserve, which is nil if it is turned off or not needed.
 func (d *Monitor) Reserve() *Reserve { return d.reserve }
 
 // MoveReserve returns the reserve for moves, which is nil if the options turn it off.

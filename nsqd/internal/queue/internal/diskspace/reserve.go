@@ -63,10 +63,10 @@ type Reserve struct {
 
 func reservePath(o *options.Options) string { return filepath.Join(o.DataPath, reserveFileName) }
 
-// newReserve returns nil if the options turn the reserve off or keep no message in memory only.
+// newReserve returns nil if the reserve is turned off, or if the options keep no message in memory only.
 func newReserve(c Config, h *Health) *Reserve {
 	fsys, o := c.FS, c.Options
-	if o.DiskReserve == 0 || !options.KeepsMessagesInMemory(o) {
+	if c.NoReserve || o.DiskReserve == 0 || !options.KeepsMessagesInMemory(o) {
 		return nil
 	}
 	return &Reserve{
