@@ -337,6 +337,7 @@ func (c *Channel) unsubscribe(co *Consumer) {
 	c.env.pressure.endSend(co)
 	c.noteDepartureLocked(co)
 	c.setCountsLocked(co, 0, co.inFlight)
+	c.shortenRequeuePausesLocked(co)
 	c.flights.leave(co.flightList)
 	c.wakeForBacklogLocked() // this consumer may have been woken for a message that another must now take
 	last := c.ephemeral && len(c.consumers) == 0 && !c.closing
@@ -362,6 +363,7 @@ func (c *Channel) setReady(co *Consumer, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.setCountsLocked(co, n, co.inFlight)
+	c.shortenRequeuePausesLocked(co)
 	if co.waits == waitReady || co.waits == waitCoalesce {
 		c.wakeLocked(co)
 	}

@@ -6,6 +6,8 @@ package queue
 // Here, the REQ is counted at once, and the message then stays in flight to a placeholder consumer for that
 // timeout. Statistics, policies, replication and shutdown thus treat it like any in-flight message, as upstream
 // does. It uses no slot of the real consumer, and delays no other message.
+//
+// A consumer that is not ready cannot receive the message again, so its own timeout must not delay the others.
 
 // A requeuePause is the state of a consumer's paused requeues. It is guarded by the channel's mutex.
 type requeuePause struct {
@@ -37,19 +39,55 @@ func (c *Channel) pauseRequeueLocked(co *Consumer, m *Message, now int64) bool {
 		return false
 	}
 
-	if p.holder == nil {
-		p.holder = &Consumer{channel: c, timeout: int64(co.buffer.Timeout), placeholder: true, unsubscribed: true}
+	holder := c.holderLocked(co)
+	c.holdLocked(holder, m, now+holder.timeout)
+	return true
+}
+
+// holderLocked returns the placeholder for the pauses that co starts now. While co is not ready, the timeout of the
+// placeholder is at most --output-buffer-timeout.
+func (c *Channel) holderLocked(co *Consumer) *Consumer {
+	timeout := co.buffer.Timeout
+	if co.ready == 0 {
+		timeout = min(timeout, c.env.opts.OutputBufferTimeout)
 	}
-	holder := p.holder
+	p := &co.requeuePause
+	if p.holder == nil || p.holder.timeout != int64(timeout) {
+		p.holder = &Consumer{channel: c, timeout: int64(timeout), placeholder: true, unsubscribed: true}
+	}
+	return p.holder
+}
+
+// holdLocked puts a message in flight to a placeholder until due, by queueEnv.clock.
+func (c *Channel) holdLocked(holder *Consumer, m *Message, due int64) {
 	holder.flightList = c.flights.join(holder.timeout)
 	defer c.flights.leave(holder.flightList)
 
-	m.consumer, m.due = holder, now+holder.timeout
+	m.consumer, m.due = holder, due
 	c.flights.add(m)
 	c.backlog.recovered.leave(m)
 	c.setCountsLocked(holder, 0, holder.inFlight+1)
 	c.armLocked(m.due)
-	return true
+}
+
+// shortenRequeuePausesLocked limits the running pauses of co to --output-buffer-timeout, unless co is ready.
+func (c *Channel) shortenRequeuePausesLocked(co *Consumer) {
+	long := co.requeuePause.holder
+	if co.ready > 0 || long == nil || long.inFlight == 0 || long.timeout <= int64(c.env.opts.OutputBufferTimeout) {
+		return
+	}
+
+	short := c.holderLocked(co)
+	latest := c.env.clock() + short.timeout
+	var next *Message
+	for m := long.flightList.first; m != nil; m = next {
+		next = m.next
+		if m.consumer == long {
+			due := min(m.due, latest)
+			c.endFlightLocked(m)
+			c.holdLocked(short, m, due)
+		}
+	}
 }
 
 // endRequeuePauseLocked queues a message whose pause is over.

@@ -63,6 +63,55 @@ func TestImmediateRequeueWaitsWhereUpstreamBuffers(t *testing.T) {
 	}
 }
 
+func TestLeavingConsumerDoesNotDelayItsRequeuesByItsOwnTimeout(t *testing.T) {
+	const messages = 30
+	for _, steps := range []string{"CLS, REQ, disconnect", "RDY 0, REQ", "REQ, CLS", "REQ, RDY 0", "REQ, disconnect", "REQ, RDY 0, RDY 1, disconnect"} {
+		t.Run(steps, func(t *testing.T) {
+			inLabs(t, func(t *testing.T, start func() *lab) {
+				l := start()
+				leaving := l.Dial(testkit.Identify(`"output_buffer_timeout":20000`), testkit.Sub("t", "c"), "RDY 100\n")
+				leaving.Want("OK", "OK")
+				l.publishEach("t", 0, messages)
+				var taken []*testkit.Message
+				for range messages {
+					taken = append(taken, leaving.Message())
+				}
+				staying := l.Consumer("t", "c", 100)
+				synctest.Wait()
+
+				begun := time.Now()
+				for step := range strings.SplitSeq(steps, ", ") {
+					switch step {
+					case "REQ":
+						for _, m := range taken {
+							requeueNow(leaving, m)
+						}
+					case "CLS":
+						leaving.Send("CLS\n")
+						leaving.Want("CLOSE_WAIT")
+					case "disconnect":
+						leaving.Conn.Close()
+					default:
+						leaving.Send(step + "\n")
+					}
+					synctest.Wait()
+				}
+
+				time.Sleep(defaultBufferTimeout / 2)
+				if s := l.Channel("t", "c"); s.Clients[len(s.Clients)-1].InFlightCount != 0 {
+					t.Errorf("the messages were delivered again without a pause: %+v", s)
+				}
+				for range messages {
+					staying.Fin(staying.Message())
+				}
+				if got := time.Since(begun); got != defaultBufferTimeout {
+					t.Errorf("delivered again after %v, want %v", got, defaultBufferTimeout)
+				}
+			})
+		})
+	}
+}
+
 func TestPausedRequeueSurvivesOtherEvents(t *testing.T) {
 	for name, scenario := range map[string]func(l *lab, c *testkit.Peer, m *testkit.Message){
 		"statistics": func(l *lab, c *testkit.Peer, _ *testkit.Message) {
