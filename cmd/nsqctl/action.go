@@ -94,7 +94,7 @@ func objectsOf(plans []*clusterinfo.Plan) []object {
 // A selection holds the flags that select an action's objects and control confirmation.
 type selection struct {
 	match    pattern
-	inactive bool // only objects that no nsqd has
+	inactive bool // only objects that no running nsqd has
 	yes, dry bool
 
 	unread []string // with inactive: the missing nsqds, whose topics and channels are unknown
@@ -116,6 +116,28 @@ func (p *program) findUnreadNSQDs(s *selection, v *clusterinfo.View) {
 	}
 }
 
+// noteInactiveTopics reports the topics whose channels --inactive skips, because no nsqd has the topic. args are
+// those of a channel command.
+func (p *program) noteInactiveTopics(s *selection, v *clusterinfo.View, args []string) {
+	if !s.inactive {
+		return
+	}
+	var skipped []string
+	for _, t := range v.Topics {
+		prefix := t.Name + "/"
+		if len(args) == 1 {
+			prefix = ""
+		}
+		matches := func(c *clusterinfo.Channel) bool { return s.match.ok(prefix + c.Name) }
+		if t.Inactive() && (len(args) == 0 || args[0] == t.Name) && slices.ContainsFunc(t.Channels, matches) {
+			skipped = append(skipped, t.Name)
+		}
+	}
+	if skipped != nil {
+		p.console.note("skipping the channels of %s: no running nsqd has the topic, and a stopped nsqd may need them; to delete one, run nsqctl channel delete TOPIC CHANNEL", format.List(skipped))
+	}
+}
+
 // bulk reports whether the flags select the objects, instead of names.
 func (s *selection) bulk() bool { return s.match.given() || s.inactive }
 
@@ -124,9 +146,10 @@ func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
 	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
 }
 
-// selectsChannel reports whether the flags select c, a channel of t. name is compared with --match.
+// selectsChannel reports whether the flags select c, a channel of t. name is compared with --match. As for the expiry
+// of names, no channel is unused while no nsqd has its topic: its consumers cannot subscribe.
 func (s *selection) selectsChannel(t *clusterinfo.Topic, c *clusterinfo.Channel, name string) bool {
-	unused := c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && s.unread == nil
+	unused := c.Inactive() && !t.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && s.unread == nil
 	return s.match.ok(name) && (!s.inactive || unused)
 }
 
@@ -138,7 +161,7 @@ func onAbsentNSQD(c *clusterinfo.Channel) bool {
 func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 	cmd.Flags().Var(&s.match, "match", match)
 	if a.verb == clusterinfo.Delete {
-		cmd.Flags().BoolVar(&s.inactive, "inactive", false, "select only those that are in the registry and on no nsqd; without --match, select all of them")
+		cmd.Flags().BoolVar(&s.inactive, "inactive", false, "select only those that are in the registry and on no running nsqd; without --match, select all of them")
 	}
 	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "show what would change, without changing anything")
 	yes := "do not ask for confirmation"
@@ -194,6 +217,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 					return nil, nil, err
 				}
 				p.findUnreadNSQDs(&s, v)
+				p.noteInactiveTopics(&s, v, args)
 				actions, err := selectChannels(v, a, &s, args)
 				return v, actions, err
 			})

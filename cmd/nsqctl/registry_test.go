@@ -147,7 +147,10 @@ func TestRegistryOnlyChannelsAreShownAndDeleted(t *testing.T) {
 		{"channel delete --inactive", "billing"},
 		{"topic delete --inactive", "billing"},
 	} {
-		outputOf(t, l.HTTP, step.command+" --yes")
+		out := outputOf(t, l.HTTP, step.command+" --yes")
+		if strings.HasPrefix(step.command, "channel") && !strings.Contains(out, "A stopped nsqd may still need") {
+			t.Errorf("%s deletes without a warning:\n%s", step.command, out)
+		}
 		var rows []channelRow
 		if err := json.Unmarshal([]byte(outputOf(t, l.HTTP, "channel ls -o json")), &rows); err != nil {
 			t.Fatal(err)
@@ -165,19 +168,55 @@ func TestRegistryOnlyChannelsAreShownAndDeleted(t *testing.T) {
 	}
 }
 
+func TestInactiveKeepsTheChannelsOfAnNSQDThatExitedEmpty(t *testing.T) {
+	t.Parallel()
+	const anyPort, warning = "127.0.0.1:0", "warning: A stopped nsqd may still need an inactive channel"
+	l, data := lookupdtest.Start(t), t.TempDir()
+	stopped := nsqdtest.StartIn(t, data, anyPort, anyPort, l.TCP)
+	postTo(t, stopped.HTTP+"/topic/create?topic=orders")
+	postTo(t, stopped.HTTP+"/channel/create?topic=orders&channel=nightly")
+	awaitOutput(t, l.HTTP, "channel ls", "nightly")
+	running := nsqdtest.Start(t, l.TCP)
+	outputOf(t, l.HTTP, "channel create orders billing") // nightly is registered before billing arrives
+	stopped.AwaitChannel("orders", "billing", func(nsqdtest.Channel) bool { return true })
+	stopped.Close()
+	l.AwaitProducers("orders", 0)
+
+	for _, command := range []string{"channel delete --inactive", "channel delete orders --inactive", "channel delete --inactive --match=orders/n.*"} {
+		if out := outputOf(t, l.HTTP, command+" --yes"); !strings.Contains(out, "skipping the channels of orders") || !strings.Contains(out, "nothing was changed") {
+			t.Errorf("%s does not skip the channels:\n%s", command, out)
+		}
+	}
+	for _, command := range []string{"topic delete --inactive", "topic delete orders", "channel delete orders nightly"} {
+		if out := outputOf(t, l.HTTP, command+" --dry-run"); strings.Count(out, warning) != 1 {
+			t.Errorf("%s does not warn once:\n%s", command, out)
+		}
+	}
+
+	nsqdtest.StartIn(t, data, anyPort, anyPort, l.TCP)
+	l.AwaitProducers("orders", 1)
+	running.Publish("orders", "m")
+	running.AwaitChannel("orders", "nightly", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
+	if out := outputOf(t, l.HTTP, "channel delete orders nightly --dry-run"); strings.Contains(out, warning) {
+		t.Errorf("the deletion of an active channel has the warning:\n%s", out)
+	}
+}
+
 func TestInactiveSkipsNamesOfMissingNSQDs(t *testing.T) {
 	s := selection{inactive: true}
+	nodes := []*clusterinfo.TopicOnNode{{}}
+	active := &clusterinfo.Topic{Nodes: nodes}
 	absent := &clusterinfo.Channel{Name: "c", Unregistered: &cluster.UnregisteredChannel{Absent: 1}}
-	if topic := (&clusterinfo.Topic{Channels: []*clusterinfo.Channel{absent}}); s.selectsTopic(topic) || s.selectsChannel(topic, absent, "c") {
+	if topic := (&clusterinfo.Topic{Channels: []*clusterinfo.Channel{absent}}); s.selectsTopic(topic) || s.selectsChannel(active, absent, "c") {
 		t.Error("--inactive selects a name of a disconnected nsqd")
 	}
-	if s.selectsChannel(&clusterinfo.Topic{StaleNodes: 1}, &clusterinfo.Channel{Name: "c"}, "c") {
+	if s.selectsChannel(&clusterinfo.Topic{Nodes: nodes, StaleNodes: 1}, &clusterinfo.Channel{Name: "c"}, "c") {
 		t.Error("--inactive selects a channel that an unresponsive nsqd may have")
 	}
 	s.unread = []string{"queue1:4151"}
 	declared := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Declared: true}}
 	expiring := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Expires: time.Now()}}
-	if topic := new(clusterinfo.Topic); s.selectsTopic(topic) || s.selectsChannel(topic, declared, "c") || s.selectsChannel(topic, expiring, "c") {
+	if topic := new(clusterinfo.Topic); s.selectsTopic(topic) || s.selectsChannel(active, declared, "c") || s.selectsChannel(active, expiring, "c") {
 		t.Error("while an nsqd is missing, --inactive must select nothing, because that nsqd may have even an expiring channel")
 	}
 }

@@ -23,6 +23,11 @@ const (
 	maxSentences = 10
 )
 
+// stoppedNSQDWarning precedes the deletion of channels that only the registry has. The registry has no record of
+// an nsqd that exited empty, and that nsqd does not register a deleted channel when it returns.
+const stoppedNSQDWarning = "A stopped nsqd may still need an inactive channel, because the registry does not record the channels of an nsqd that exited empty. " +
+	"After the deletion, the other nsqds store no messages for that channel until a consumer subscribes or you create it again."
+
 // A Verb is what an Action does. The plan of the zero Verb only locates the queue, and must not be applied.
 type Verb string
 
@@ -141,6 +146,9 @@ func (v *View) Plan(a Action) *Plan {
 	p.addHoldings(t)
 	if a.Verb == Delete && t.OnlyReceiver(a.Channel) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", a.Topic))
+	}
+	if a.Verb == Delete && a.Only == nil && p.Channels > 0 && len(p.NSQDs) == 0 {
+		p.Warnings = append(p.Warnings, stoppedNSQDWarning)
 	}
 	if a.Verb == Pause && a.Only == nil {
 		if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" {

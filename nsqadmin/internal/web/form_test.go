@@ -234,6 +234,24 @@ func TestCreateAndPublishForms(t *testing.T) {
 	s.get("/topics/new").want(t, 200, "inactive", "No nsqd has this topic yet, which is normal for a new topic.")
 }
 
+func TestDeletionOfInactiveChannelsWarnsOfStoppedNSQDs(t *testing.T) {
+	const warning = "A stopped nsqd may still need an inactive channel"
+	s := newSite(t, healthyFake(), "")
+	for path, want := range map[string]bool{
+		"/topics/new?confirm=delete":              true,
+		"/topics/new/later?confirm=delete":        true,
+		"/topics?confirm=delete&f=inactive&all=1": true,
+		"/topics/orders?confirm=delete":           false,
+		"/topics/orders/billing?confirm=delete":   false,
+	} {
+		got := s.get(path)
+		got.want(t, 200, "Delete")
+		if strings.Contains(got.body, warning) != want {
+			t.Errorf("%s has the warning: %t, want %t", path, !want, want)
+		}
+	}
+}
+
 func TestInvalidNameKeepsTheFormInput(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	s.err = httpapi.NewError(http.StatusBadRequest, "INVALID_TOPIC")

@@ -77,6 +77,7 @@ type Update struct {
 	Create   []string        // missing channels
 	Remove   []string        // copies that the registry no longer lists, or lists as abandoned
 	Register []string        // existing channels that are no longer withheld
+	Withheld []string        // channels that newly stay withheld, because the registry has deleted or abandoned them; sorted
 	Paused   map[string]bool // new pause state by existing channel; "" is the topic
 	Skipped  []string        // channels that are newly assumed to have been deleted here
 	Save     bool            // State has changed and must be stored
@@ -293,6 +294,7 @@ func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 	}
 	u.Create = slices.Sorted(maps.Keys(r.missing))
 	u.Register, r.released = r.released, nil
+	slices.Sort(u.Withheld)
 	u.Save, r.unsaved = r.unsaved, false
 	return u
 }
@@ -350,7 +352,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 
 	if !lagging {
 		r.noteInUse(a)
-		r.reviewWithheld(a, unaware)
+		r.reviewWithheld(a, unaware, u)
 	}
 }
 

@@ -96,7 +96,7 @@ func (r *reconciler) noteInUse(a answer) {
 
 // reviewWithheld applies a, which does not lag, to the withheld channels. unaware reports that its registry
 // cannot know of a deletion, so that a missing name may have been lost and must be registered.
-func (r *reconciler) reviewWithheld(a answer, unaware bool) {
+func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 	if len(r.withheld) == 0 {
 		return
 	}
@@ -105,7 +105,7 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool) {
 		channels[c.Name] = c
 	}
 
-	for name := range r.withheld {
+	for name, before := range r.withheld {
 		switch c, listed := channels[name]; {
 		case c.Abandoned:
 			r.withheld[name] = listedAsAbandoned
@@ -115,6 +115,9 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool) {
 			r.withheld[name] = awaitsConfirmation
 		default:
 			r.withheld[name] = notListed
+		}
+		if after := r.withheld[name]; before == awaitsConfirmation && (after == listedAsAbandoned || after == notListed) {
+			u.Withheld = append(u.Withheld, name)
 		}
 	}
 }

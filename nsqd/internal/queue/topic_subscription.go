@@ -115,6 +115,10 @@ func (f follower) Apply(next func() lookup.Update) error {
 		t.env.log.Warn("TOPIC("+t.name+"): the registry lists channels that may have been deleted on this nsqd; create them here if they are needed",
 			"channels", strings.Join(u.Skipped, ","))
 	}
+	if len(u.Withheld) > 0 {
+		t.env.log.Warn("TOPIC("+t.name+"): channels that were deleted elsewhere stay unregistered, so other nsqds store no messages for them; "+
+			"if they are needed, start their consumers or run nsqctl channel create", "channels", strings.Join(u.Withheld, ","))
+	}
 	for _, c := range unlisted {
 		t.removeCopy(c)
 	}

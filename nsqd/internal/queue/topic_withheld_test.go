@@ -7,9 +7,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/replication"
@@ -101,6 +104,32 @@ func TestInheritedChannelKeepsMessagesWithoutUndoingItsDeletion(t *testing.T) {
 			s.consume("a", 0, 3)
 			s.wantRegistration("a", true)
 		})
+	}
+}
+
+func TestChannelThatStaysUnregisteredIsLoggedOnce(t *testing.T) {
+	for deleted, want := range map[bool]int{true: 1, false: 0} {
+		s := newServerWithChannel(t)
+		s.Close()
+		if deleted {
+			s.inRegistry("/channel/delete", "a")
+		}
+
+		var log testkit.LogBuffer
+		server := testkit.New(s.opts, hclog.New(&hclog.LoggerOptions{Output: &log}))
+		if err := server.Open(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { server.Close() })
+		s.testServer = withBroker(server)
+		s.want("a=0")
+		s.want("a=0")
+		s.wantRegistration("a", !deleted)
+
+		lines := regexp.MustCompile(`TOPIC\(t\): .* stay unregistered.* channels=a\n`).FindAllString(log.String(), -1)
+		if len(lines) != want {
+			t.Errorf("deleted: %t; %d lines name the channel, want %d:\n%s", deleted, len(lines), want, log.String())
+		}
 	}
 }
 
