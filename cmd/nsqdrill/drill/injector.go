@@ -17,7 +17,7 @@ const (
 	// recoveryTimeout is the timeout for the cluster to become healthy after a drill's last fault
 	// ends, and for a leader to appear. It only ends the wait; the checkers apply tighter
 	// bounds.
-	recoveryTimeout = 60 * time.Second
+	recoveryTimeout = history.RecoveryTimeout
 	// electionTimeout is how long to wait for a new leader after a fault targets the old one.
 	electionTimeout = 5 * time.Second
 	// reconnectInterval is the time between two attempts of a simulated nsqd to reconnect after a

@@ -246,7 +246,8 @@ func checkRecord(e *evidence) []*finding {
 		case e.run.Header.Ended != "" && !strings.HasPrefix(f.Note, NotWell):
 			healed.markInconclusive("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked", f.ID, f.Kind, f.Target)
 		default:
-			healed.violate("no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
+			busy := e.starvedRecovery(f)
+			healed.exceed(busy != nil, busy, "no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
 		}
 	}
 	for _, f := range []*finding{effective, healed} {

@@ -19,7 +19,7 @@ func checkAvailable(e *evidence) []*finding {
 	serves.Bound = "≤ " + seconds(maxLookupOutage)
 	var longest lookupStreaks
 	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
-	failed, unknown, lag := 0, 0, newLagEvidence(e.run)
+	failed, outages, unknown, lag := 0, 0, 0, newLagEvidence(e.run)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if op.Kind != Lookup || op.Consistent || !e.reachable(op.Node, op.Call, op.Return) {
@@ -40,6 +40,7 @@ func checkAvailable(e *evidence) []*finding {
 			lastSlow[op.Node] = op
 		}
 		if since, out := longest.addFailure(op); out {
+			outages++
 			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
 			serves.exceed(slow, e.starvedTimeout(interval{since, op.Return}), "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
 		}
@@ -57,7 +58,7 @@ func checkAvailable(e *evidence) []*finding {
 		answered.Observed += ", apart from the restart by nsqctl cluster recover"
 	}
 	serves.setEvidence("%d default lookups on members that were up", serves.seen)
-	serves.Observed = answered.Observed
+	serves.Observed = fmt.Sprintf("%s of more than %s", numbered(outages, "outage"), seconds(maxLookupOutage))
 	return []*finding{answered, serves, e.checkLiveNSQDsListed()}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -79,6 +80,27 @@ func (e *evidence) saturated(span interval) *starvation {
 	}
 	s.drill = e.drillAt(span.to)
 	return &s
+}
+
+// Saturated reports whether other programs saturated the machine during the run as a whole.
+func (r *Run) Saturated() bool {
+	e := &evidence{run: r, frozen: freezes(r)}
+	return e.saturated(interval{0, r.Header.Length}) != nil
+}
+
+// RecoveryTimeout is how long nsqdrill waits for a healthy cluster after a fault has ended.
+const RecoveryTimeout = time.Minute
+
+// starvedRecovery returns the starvation that explains why the wait for the recovery from f timed out, or nil.
+func (e *evidence) starvedRecovery(f *Fault) *starvation {
+	if !strings.HasPrefix(f.Note, NotWell) {
+		return nil
+	}
+	s := e.saturated(interval{f.End, f.End + RecoveryTimeout})
+	if s == nil || s.drill == "" {
+		return nil
+	}
+	return s
 }
 
 // starvedFor returns the starvation in span if it lasted at least excess or the machine was

@@ -2,6 +2,7 @@ package history
 
 import (
 	"slices"
+	"testing"
 	"time"
 )
 
@@ -44,6 +45,11 @@ func starvationHistories() []smallHistory {
 	}
 	stuck := &script{*brokenLinkRun("leader-firewalled", "inbound", "n1", func(op *Op, _ time.Duration) bool { return op.Node == "n2" })}
 	lookup := Op{Kind: Lookup, Node: "n2", Topic: "t", Outcome: Unknown}
+	unrecovered := func() *script {
+		return quietRun().fault("kill", "n1", "x", 1_000, 2_000).with(func(r *Run) {
+			r.Header.Ended, r.Faults[0].Healed, r.Faults[0].Note = "unhealthy", 0, NotWell+"1m0s after the fault ended"
+		})
+	}
 	probed := starved()
 	probed.Faults[0].Probes = []Probe{{Bound: 2_000 * ms, End: 3_000 * ms}}
 
@@ -65,8 +71,19 @@ func starvationHistories() []smallHistory {
 		{"session lost while starved", starved().pingUnanswered(1, 3_000, 4_000), "deadline/sessions", Inconclusive, busy},
 		{"lookup fails at once on a saturated machine", quietRun().contended(0, 20_000, 90, 90).op(9_000, 9_001, lookup), "available/lookups", Inconclusive, busy},
 		{"lookup fails at once while a daemon saturates the machine", quietRun().contended(0, 20_000, 100, 50).op(9_000, 9_001, lookup), "available/lookups", Missed, ""},
+		{"no recovery on a saturated machine", unrecovered().contended(0, 100_000, 100, 80), "faults/healed", Inconclusive, busy},
+		{"no recovery on a machine that is only busy", unrecovered().contended(0, 100_000, 70, 70), "faults/healed", Violated, "no recovery"},
+		{"no recovery while a daemon saturates the machine", unrecovered().contended(0, 100_000, 100, 50), "faults/healed", Violated, "no recovery"},
+		{"no recovery after the saturation", unrecovered().contended(0, 3_000, 100, 100), "faults/healed", Violated, "no recovery"},
 		{"late probe while starved", probed, "available/discovery", Inconclusive, busy},
 		{"late commit while starved", lateChannel(12_000), "linear/topic", Inconclusive, busy},
 		{"commit later than the starvation explains", lateChannel(18_000), "linear/topic", Missed, "late commit"},
+	}
+}
+
+func TestOneSlowLookupIsNotReportedAsAnOutage(t *testing.T) {
+	c := claims(quietRun().op(1_000, 4_000, Op{Kind: Lookup, Node: "n2", Topic: "t", Outcome: Unknown}).done())["available/serves"]
+	if want := "0 outages of more than 1.000s"; c.Status != Holds || c.Observed != want {
+		t.Errorf("%s with %q, want %s with %q", c.Status, c.Observed, Holds, want)
 	}
 }

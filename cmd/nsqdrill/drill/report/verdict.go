@@ -17,7 +17,11 @@ func sentence(r *Report, j *JSON) string {
 
 // ruling returns the result with the circumstances that qualify it.
 func ruling(r *Report) string {
-	parts := []string{seriesText(r), verdictText(r), customText(r), repetitionText(r), overloadText(&r.Run.Header)}
+	overload := overloadText(&r.Run.Header)
+	parts := []string{seriesText(r), verdictText(r), customText(r), repetitionText(r), overload}
+	if r.ExitCode() == exitInconclusive && slices.ContainsFunc(r.Claims, starved) { // the overload is then a cause
+		parts = []string{seriesText(r), overload, verdictText(r), customText(r), repetitionText(r)}
+	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
 }
 
@@ -111,6 +115,9 @@ func undecided(r *Report, claims []string) string {
 	switch {
 	case r.Run.Header.Interrupted:
 		return "Interrupted: no safety violation was found before the interruption."
+	case r.recoveryStarved():
+		return "Inconclusive because the machine was busy: while other programs held the CPUs, the cluster did not recover in time. " +
+			"No safety violation was found up to that point. Repeat the run on an idle machine."
 	case r.Broken != "":
 		return "Inconclusive: the run did not finish normally. No safety violation was found up to that point."
 	case r.onlyStarved():

@@ -21,9 +21,10 @@ const (
 )
 
 // NarrowMisses returns the drills to repeat. It returns nil unless narrow misses and starvation
-// (see history.Claim) in a few drills are the only reason why the run did not pass.
+// (see history.Claim) in a few drills are the only reason why the run did not pass. It also returns nil
+// if a saturated machine is the only reason, because that machine would starve the repetition too.
 func (r *Report) NarrowMisses() (drills []string) {
-	if r.ExitCode() != exitMissed && !r.onlyStarved() {
+	if r.ExitCode() != exitMissed && (!r.onlyStarved() || r.Run.Saturated()) {
 		return nil
 	}
 	for _, c := range r.Claims {
@@ -96,15 +97,34 @@ func repetitionText(r *Report) string {
 	if !r.repeated {
 		return ""
 	}
-	var all []string
-	for _, c := range r.Claims {
-		switch {
-		case !c.Narrow && len(c.Starved) == 0:
-		case c.Status == history.Holds:
-			all = append(all, fmt.Sprintf("%s was %s, and then met in %d repetitions", oneLine(c.ID), firstResult(c), Repetitions))
-		default:
-			all = append(all, fmt.Sprintf("%s was %s, and %d repetitions did not clear it", oneLine(c.ID), firstResult(c), Repetitions))
-		}
+	type result struct {
+		first string
+		met   bool
 	}
-	return fmt.Sprintf("The bound %s (see %s/report.html).", strings.Join(all, "; the bound "), RepetitionDir)
+	var results []result // in the order of their first bounds
+	bounds := make(map[result][]string)
+	for _, c := range r.Claims {
+		if !c.Narrow && len(c.Starved) == 0 {
+			continue
+		}
+		key := result{firstResult(c), c.Status == history.Holds}
+		if bounds[key] == nil {
+			results = append(results, key)
+		}
+		bounds[key] = append(bounds[key], oneLine(c.ID))
+	}
+
+	var clauses []string
+	for _, key := range results {
+		subject, pronoun := "bound %s was", "it"
+		if len(bounds[key]) > 1 {
+			subject, pronoun = "bounds %s were", "them"
+		}
+		second := fmt.Sprintf("%d repetitions did not clear %s", Repetitions, pronoun)
+		if key.met {
+			second = fmt.Sprintf("then met in %d repetitions", Repetitions)
+		}
+		clauses = append(clauses, fmt.Sprintf(subject+" %s, and %s", strings.Join(bounds[key], ", "), key.first, second))
+	}
+	return fmt.Sprintf("The %s (see %s/report.html).", strings.Join(clauses, "; the "), RepetitionDir)
 }

@@ -19,6 +19,11 @@ func (r *Report) onlyStarved() bool {
 	return r.Broken == "" && slices.ContainsFunc(r.Claims, starved) && !slices.ContainsFunc(r.Claims, otherFailure)
 }
 
+// recoveryStarved reports whether the cluster did not recover from a fault because the machine was saturated.
+func (r *Report) recoveryStarved() bool {
+	return slices.ContainsFunc(r.Claims, func(c history.Claim) bool { return c.ID == "faults/healed" && starved(c) })
+}
+
 // starvedText returns the verdict of a run for which onlyStarved is true. bounds are the headlines
 // of its starved invariants.
 func starvedText(r *Report, bounds []string) string {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
@@ -16,6 +17,17 @@ func starvedIn(c history.Claim, drills ...string) history.Claim {
 func TestVerdictOnABusyMachine(t *testing.T) {
 	const busy = "Inconclusive because the machine was busy"
 	a := starvedIn(writes("a", "", false), "a")
+	b := starvedIn(writes("b", "", false), "b")
+	saturated := func(r *Report) *Report {
+		h := &r.Run.Header
+		h.Length, h.Cores, h.Runnable = time.Minute, 2, 35
+		r.Run.Contention = []history.Contention{{To: h.Length, Waited: h.Length, Foreign: h.Length * 8 / 10}}
+		return r
+	}
+	unrecovered := saturated(reportOf(starvedIn(history.Claim{ID: "faults/healed"}, "a")))
+	unrecovered.Broken = "the cluster is still unhealthy"
+	const overloadFirst = "can cause missed bounds and timeouts. " + busy
+
 	for name, tt := range map[string]struct {
 		r, again *Report
 		repeat   string
@@ -23,6 +35,9 @@ func TestVerdictOnABusyMachine(t *testing.T) {
 		text     string
 	}{
 		"starved":                {reportOf(a), nil, "a", exitInconclusive, busy},
+		"saturated":              {saturated(reportOf(a)), nil, "", exitInconclusive, overloadFirst},
+		"saturated, no recovery": {unrecovered, nil, "", exitInconclusive, overloadFirst},
+		"several bounds":         {reportOf(a, b), reportOf(a, b), "a b", exitInconclusive, "bounds drill/a/writes, drill/b/writes were missed on a busy machine, and 3 repetitions did not clear them"},
 		"met when repeated":      {reportOf(a), reportOf(writes("a", history.Holds, false)), "a", exitHolds, "missed on a busy machine, and then met"},
 		"starved again":          {reportOf(a), reportOf(a), "a", exitInconclusive, busy},
 		"missed when repeated":   {reportOf(a), reportOf(writes("a", history.Missed, false)), "a", exitMissed, "did not clear it"},
