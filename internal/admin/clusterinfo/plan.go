@@ -135,24 +135,29 @@ func (v *View) Plan(a Action) *Plan {
 	if t == nil {
 		t = &Topic{Name: a.Topic}
 	}
+
 	if a.Verb == Create {
 		for _, address := range v.creators(a, t) {
 			p.NSQDs = append(p.NSQDs, Holding{NSQD: address})
 		}
 		return p
 	}
+
 	// A pause of some nsqds must not affect future ones.
 	p.keepsRegistry = a.Only != nil && !a.Verb.Discards()
 	p.addHoldings(t)
+
 	if a.Verb == Delete && t.OnlyReceiver(a.Channel) {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", a.Topic))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("This is the last channel of %s. "+
+			"New messages will be queued in the topic and delivered to the next channel that is created.", a.Topic))
 	}
 	if a.Verb == Delete && a.Only == nil && p.Channels > 0 && len(p.NSQDs) == 0 {
 		p.Warnings = append(p.Warnings, stoppedNSQDWarning)
 	}
 	if a.Verb == Pause && a.Only == nil {
 		if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" {
-			p.Caveats = append(p.Caveats, "The pause is sent to each nsqd that has the queue now. It may not reach an nsqd that creates the queue later: "+warning+".")
+			p.Caveats = append(p.Caveats, "The pause is sent to each nsqd that has the queue now. "+
+				"It may not reach an nsqd that creates the queue later: "+warning+".")
 		}
 	}
 	return p
@@ -188,6 +193,7 @@ func (p *Plan) addHoldings(t *Topic) {
 			}
 		}
 	}
+
 	var keptByTopic int64
 	for _, on := range t.Nodes {
 		h := Holding{NSQD: on.Node.Address, Stale: on.Node.Stale()}
@@ -199,6 +205,7 @@ func (p *Plan) addHoldings(t *Topic) {
 			p.keepsRegistry = p.keepsRegistry || p.Verb == Delete
 			continue
 		}
+
 		if p.Channel == "" {
 			h.Messages = on.Stats.Depth
 		}
@@ -208,12 +215,15 @@ func (p *Plan) addHoldings(t *Topic) {
 			keptByTopic += c.TopicDepth
 		}
 		p.NSQDs = append(p.NSQDs, h)
+
 		if p.Verb.Discards() && h.Stale && on.Node.State != Unknown {
 			p.Warnings = append(p.Warnings, unreachableWarning(on.Node, h.Messages))
 		}
 	}
+
 	if p.Verb.Discards() && p.Channel != "" && keptByTopic > 0 {
-		p.Caveats = append(p.Caveats, fmt.Sprintf("Topic %s still keeps %s for its first consumer, because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
+		p.Caveats = append(p.Caveats, fmt.Sprintf("Topic %s still keeps %s for its first consumer, "+
+			"because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
 			p.Topic, format.Count(keptByTopic, "message"), p.Channel, format.Word(p.Topic)))
 	}
 }
