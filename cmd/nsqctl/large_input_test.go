@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"nsqraft/cmd/internal/load"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -25,7 +26,7 @@ func TestRestoreRejectsAnotherFileWithoutReadingIt(t *testing.T) {
 }
 
 func TestPubNamesALineThatIsTooLong(t *testing.T) {
-	err := readMessages(io.MultiReader(strings.NewReader("one\n\n"), zeros{}), false, func([]byte) error { return nil })
+	err := readMessages(t.Context(), io.MultiReader(strings.NewReader("one\n\n"), zeros{}), false, func([]load.Record) error { return nil })
 	if err == nil || !strings.Contains(err.Error(), "line 3 is longer than 64") {
 		t.Errorf("got %v, want an error for line 3", err)
 	}

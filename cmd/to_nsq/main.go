@@ -4,8 +4,9 @@
 // With --nsqd-tcp-address, each record goes to every nsqd, as in upstream NSQ, and the first
 // failure stops the command. With --lookupd-http-address, each record goes to one reachable
 // nsqd, preferably one that already has the topic. If that nsqd fails, the command switches to
-// another, so a record whose acknowledgement was lost is published twice.
+// another, so a batch whose acknowledgement was lost is published twice.
 //
+// Records that are available together are published as one batch; see package load.
 // While a policy's size limit rejects a record, the command waits and repeats the publish.
 //
 // Empty records are skipped. The last record does not need a delimiter.

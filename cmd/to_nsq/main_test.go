@@ -138,10 +138,13 @@ func TestPaceLimitsTheRate(t *testing.T) {
 		p := pace{rate: 10}
 		send := func(n int) time.Duration {
 			begun := time.Now()
-			for range n {
-				if !p.wait(t.Context()) {
-					t.Fatal("wait = false before cancellation, want true")
+			for n > 0 {
+				due := p.wait(t.Context(), n)
+				if due == 0 {
+					t.Fatal("wait = 0 before cancellation")
 				}
+				p.sent(due)
+				n -= due
 			}
 			return time.Since(begun)
 		}
@@ -154,8 +157,8 @@ func TestPaceLimitsTheRate(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if p.wait(ctx) {
-			t.Error("wait = true after cancellation, want false")
+		if due := p.wait(ctx, 1); due != 0 {
+			t.Errorf("wait = %d after cancellation, want 0", due)
 		}
 	})
 }

@@ -7,100 +7,101 @@ import (
 	"log"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/internal/consume"
 	"nsqraft/cmd/internal/forward"
+	"nsqraft/cmd/internal/load"
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/ctxtime"
 )
 
-// pingPatience is the timeout for pinging a discovered nsqd.
-const pingPatience = 2 * time.Second
+// A publisher publishes records in batches.
+type publisher interface {
+	// publish publishes one batch from the start of records, and returns its length. It blocks until
+	// the batch is acknowledged or publishing fails. An error names the first record that failed.
+	publish(ctx context.Context, records []load.Record) (int, error)
+	// logProgress logs which records were acknowledged.
+	logProgress()
+	// stop shuts the publisher down and unblocks publish. It may be called twice, and
+	// concurrently with publish.
+	stop()
+}
 
-func (o *options) publisher(log *log.Logger) (publisher, error) {
-	d := dialer{topic: o.topic, config: o.producer, log: log}
+func (o *options) publisher(log *log.Logger) publisher {
+	d := &dialer{topic: o.topic, config: o.producer, log: log}
+	batcher := load.NewBatcher(classify)
 	if len(o.lookupds) > 0 {
-		client := clusterinfo.NewClient(clusterinfo.Options{UserAgent: o.producer.UserAgent, TLS: o.producer.TlsConfig, LookupdToken: consume.LookupdToken(o.producer)})
-		return &toAny{dialer: d, lookupds: o.lookupds, client: client}, nil
+		client := clusterinfo.NewClient(clusterinfo.Options{
+			UserAgent:    o.producer.UserAgent,
+			TLS:          o.producer.TlsConfig,
+			LookupdToken: consume.LookupdToken(o.producer),
+		})
+		return &toAny{dialer: d, lookupds: o.lookupds, client: client, batcher: batcher}
 	}
-	all := &toAll{dialer: d}
+
+	all := &toAll{dialer: d, batcher: batcher}
 	for _, addr := range o.nsqds {
-		if slices.ContainsFunc(all.producers, func(p *nsq.Producer) bool { return p.String() == addr }) {
-			continue
-		}
-		p, err := d.producer(addr)
-		if err != nil {
-			return nil, err
-		}
-		all.producers = append(all.producers, p)
-	}
-	return all, nil
-}
-
-// A dialer makes producers for one topic.
-type dialer struct {
-	topic  string
-	config *nsq.Config
-	log    *log.Logger
-}
-
-// producer returns a producer for addr, which connects on first use.
-func (d *dialer) producer(addr string) (*nsq.Producer, error) {
-	p, err := nsq.NewProducer(addr, d.config)
-	if err != nil {
-		return nil, fmt.Errorf("publish to %s: %w", addr, err)
-	}
-	p.SetLogger(d.log, nsq.LogLevelInfo)
-	return p, nil
-}
-
-// send publishes one message by p.
-func (d *dialer) send(p *nsq.Producer, body []byte) error {
-	if err := p.Publish(d.topic, body); err != nil {
-		return fmt.Errorf("publish to %s: %w", p, err)
-	}
-	return nil
-}
-
-// repeatWhileFull calls publish until its result is not a full queue, or ctx is canceled.
-func (d *dialer) repeatWhileFull(ctx context.Context, publish func() error) error {
-	for begun, logged := time.Now(), false; ; logged = true {
-		err := publish()
-		if !forward.QueueFull(err) {
-			return err
-		}
-		if !logged {
-			d.log.Printf("WARNING: waiting for space: %v", err)
-		}
-		if !ctxtime.Sleep(ctx, forward.FullPause(time.Since(begun))) {
-			return fmt.Errorf("interrupted while waiting for space: %w", err)
+		if !slices.ContainsFunc(all.nsqds, func(n *destination) bool { return n.addr == addr }) {
+			all.nsqds = append(all.nsqds, &destination{connection: d.connection(addr)})
 		}
 	}
+	return all
 }
 
 // toAll publishes every message to all nsqds.
 type toAll struct {
-	dialer
-	producers []*nsq.Producer
+	*dialer
+	batcher *load.Batcher
+	nsqds   []*destination
 }
 
-func (t *toAll) publish(ctx context.Context, body []byte) error {
-	for _, p := range t.producers {
-		if err := t.repeatWhileFull(ctx, func() error { return t.send(p, body) }); err != nil {
-			return err
+// A destination is an nsqd that receives every message.
+type destination struct {
+	*connection
+	progress load.Progress
+}
+
+func (t *toAll) publish(ctx context.Context, records []load.Record) (int, error) {
+	n, err := t.publishTo(ctx, t.nsqds[0], records)
+	if err != nil {
+		return 0, err
+	}
+
+	// The other nsqds receive the same records, but their limits may require smaller batches.
+	for _, nsqd := range t.nsqds[1:] {
+		for rest := records[:n]; len(rest) > 0; {
+			sent, err := t.publishTo(ctx, nsqd, rest)
+			if err != nil {
+				return 0, err
+			}
+			rest = rest[sent:]
 		}
 	}
-	return nil
+	return n, nil
+}
+
+// publishTo is publish for one nsqd.
+func (t *toAll) publishTo(ctx context.Context, nsqd *destination, records []load.Record) (int, error) {
+	n, err := t.repeatWhileFull(ctx, func() (int, error) {
+		return t.batcher.Send(records, func(batch []load.Record) error { return nsqd.send(batch, &nsqd.progress) })
+	})
+	if err != nil {
+		return 0, fmt.Errorf("record %d: %w", records[0].Number, err)
+	}
+	return n, nil
+}
+
+func (t *toAll) logProgress() {
+	for _, nsqd := range t.nsqds {
+		t.log.Printf("nsqd %s: %s", nsqd.addr, nsqd.progress.Describe("record"))
+	}
 }
 
 func (t *toAll) stop() {
-	for _, p := range t.producers {
-		p.Stop()
+	for _, nsqd := range t.nsqds {
+		nsqd.stop()
 	}
 }
 
@@ -108,26 +109,41 @@ func (t *toAll) stop() {
 // publish fails.
 type toAny struct {
 	// Read-only.
-	dialer
+	*dialer
 	lookupds []string
 	client   *clusterinfo.Client
 
+	// Not used by stop.
+	batcher  *load.Batcher
+	progress load.Progress
+
 	mu      sync.Mutex
-	current *nsq.Producer // nil: none yet, or the last one failed
+	current *connection // nil: none yet, or the last one failed
 	stopped bool
 }
 
-func (t *toAny) publish(ctx context.Context, body []byte) error {
-	return t.repeatWhileFull(ctx, func() error { return t.tryEach(ctx, body) })
+func (t *toAny) publish(ctx context.Context, records []load.Record) (int, error) {
+	n, err := t.repeatWhileFull(ctx, func() (int, error) {
+		return t.batcher.Send(records, func(batch []load.Record) error { return t.tryEach(ctx, batch) })
+	})
+	if err != nil {
+		return 0, fmt.Errorf("record %d: %w", records[0].Number, err)
+	}
+
+	if first := records[0].Number; t.progress.Uncertain >= first {
+		last := min(t.progress.Uncertain, t.progress.Acknowledged)
+		t.log.Printf("WARNING: %s may have been published twice", load.Range("record", first, last))
+	}
+	return n, nil
 }
 
-// tryEach sends body to the current nsqd. On failure it tries each of the other nsqds once. If all
-// fail and one of them is full, it returns that nsqd's error.
-func (t *toAny) tryEach(ctx context.Context, body []byte) error {
+// tryEach sends a batch to the current nsqd. On failure it tries each of the other nsqds once, unless
+// a smaller batch may succeed. If all fail and one of them is full, it returns that nsqd's error.
+func (t *toAny) tryEach(ctx context.Context, batch []load.Record) error {
 	var tried []string
 	var failure, full error
 	for {
-		p, err := t.choose(ctx, tried)
+		c, err := t.choose(ctx, tried)
 		switch {
 		case err != nil && full != nil:
 			return full
@@ -136,35 +152,32 @@ func (t *toAny) tryEach(ctx context.Context, body []byte) error {
 		case err != nil:
 			return err
 		}
-		failure = t.send(p, body)
-		if failure == nil || refused(failure) {
+
+		failure = c.send(batch, &t.progress)
+		if failure == nil || refusedEverywhere(failure) || len(batch) > 1 && classify(failure) != load.Other {
 			return failure
 		}
+
 		if forward.QueueFull(failure) {
 			full = failure
 		} else {
 			t.log.Printf("ERROR: %v", failure)
 		}
-		tried = append(tried, p.String())
-		t.replace(p, nil)
+		tried = append(tried, c.addr)
+		t.replace(c, nil)
 	}
 }
 
-// refused reports whether err is a protocol error that every other nsqd would also return.
-func refused(err error) bool {
-	answer, ok := errors.AsType[nsq.ErrProtocol](err)
-	return ok && !strings.HasPrefix(answer.Reason, "E_PUB_FAILED")
-}
-
-// choose returns the current producer. If there is none, it connects to a reachable nsqd that
+// choose returns the current connection. If there is none, it connects to a reachable nsqd that
 // is not in tried.
-func (t *toAny) choose(ctx context.Context, tried []string) (*nsq.Producer, error) {
+func (t *toAny) choose(ctx context.Context, tried []string) (*connection, error) {
 	t.mu.Lock()
 	current := t.current
 	t.mu.Unlock()
 	if current != nil {
 		return current, nil
 	}
+
 	addrs, err := t.candidates(ctx)
 	if err != nil {
 		return nil, err
@@ -173,35 +186,18 @@ func (t *toAny) choose(ctx context.Context, tried []string) (*nsq.Producer, erro
 		if slices.Contains(tried, addr) {
 			continue
 		}
-		p, err := t.producer(addr)
-		if err != nil {
-			return nil, err
-		}
-		if err := ping(p); err != nil {
+		c := t.connection(addr)
+		if err := c.ping(); err != nil {
 			t.log.Printf("ERROR: nsqd %s: %v", addr, err)
 			continue
 		}
-		if !t.replace(nil, p) {
+		if !t.replace(nil, c) {
 			return nil, nsq.ErrStopped
 		}
 		t.log.Printf("publishing to nsqd %s", addr)
-		return p, nil
+		return c, nil
 	}
 	return nil, fmt.Errorf("none of the %d registered nsqds is reachable and accepts the message", len(addrs))
-}
-
-// ping connects p to its nsqd, waiting at most pingPatience. After a timeout, the connection
-// stays open until go-nsq's read_timeout.
-func ping(p *nsq.Producer) error {
-	answered := make(chan error, 1)
-	go func() { answered <- p.Ping() }()
-	select {
-	case err := <-answered:
-		return err
-	case <-time.After(pingPatience):
-		go p.Stop()
-		return fmt.Errorf("no response after %v", pingPatience)
-	}
 }
 
 // candidates returns the TCP addresses of all registered nsqds. Those that have the topic come
@@ -228,28 +224,30 @@ func (t *toAny) candidates(ctx context.Context) ([]string, error) {
 	return addrs, nil
 }
 
-// replace makes p the current producer and stops old. Either may be nil. If stop has been
-// called, it also stops p and returns false.
-func (t *toAny) replace(old, p *nsq.Producer) bool {
+// replace makes c the current connection and stops old. Either may be nil. If stop has been
+// called, it also stops c and returns false.
+func (t *toAny) replace(old, c *connection) bool {
 	t.mu.Lock()
 	stopped := t.stopped
-	t.current = p
+	t.current = c
 	t.mu.Unlock()
 	if old != nil {
-		old.Stop()
+		old.stop()
 	}
-	if stopped && p != nil {
-		p.Stop()
+	if stopped && c != nil {
+		c.stop()
 	}
 	return !stopped
 }
 
+func (t *toAny) logProgress() { t.log.Print(t.progress.Describe("record")) }
+
 func (t *toAny) stop() {
 	t.mu.Lock()
 	t.stopped = true
-	p := t.current
+	c := t.current
 	t.mu.Unlock()
-	if p != nil {
-		p.Stop()
+	if c != nil {
+		c.stop()
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"log"
 	"time"
 
+	"nsqraft/cmd/internal/load"
 	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/ctxtime"
 )
@@ -23,96 +24,65 @@ const (
 	stopPatience = 5 * time.Second
 )
 
-// A publisher publishes records one by one.
-type publisher interface {
-	// publish blocks until body is acknowledged or publishing fails.
-	publish(ctx context.Context, body []byte) error
-	// stop shuts the publisher down and unblocks publish. It may be called twice, and
-	// concurrently with publish.
-	stop()
-}
-
-// publishAll publishes records until the end of stdin or until ctx is canceled. On
-// cancellation it completes the current record and abandons the goroutine that reads stdin,
-// because a read cannot be interrupted.
+// publishAll publishes the records of stdin until its end, or until ctx is canceled. On
+// cancellation it completes the current batch. Unless it has published everything, it logs which
+// records were acknowledged.
 func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logger) error {
-	p, err := o.publisher(log)
-	if err != nil {
-		return err
-	}
-	defer p.stop()
+	p := o.publisher(log)
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopPatience, p.stop) })()
+
+	if o.delimiter == "\n" {
+		stdin = typed.Text(stdin)
+	}
+	input := load.NewInput(stdin, splitAt(o.delimiter[0]), maxRecord+1) // with the delimiter
+	defer input.Close()
 
 	if o.rate > 0 {
 		log.Printf("publishing at most %d messages per second", o.rate)
 	}
+	err := o.publishInput(ctx, input, p)
+	p.stop()
+	if err != nil || ctx.Err() != nil {
+		p.logProgress()
+	}
+	return err
+}
+
+// publishInput passes the records of input to p at the configured rate. Cancellation between two
+// batches is not an error.
+func (o *options) publishInput(ctx context.Context, input *load.Input, p publisher) error {
 	pace := pace{rate: o.rate}
-	records, failed := o.read(ctx, stdin)
 	for {
-		select {
-		case <-ctx.Done():
+		records, err := input.Next(ctx)
+		switch {
+		case err == io.EOF || ctx.Err() != nil:
 			return nil
-		case r, ok := <-records:
-			if !ok {
-				return <-failed
-			}
-			if !pace.wait(ctx) {
+		case err != nil:
+			return o.readError(err)
+		}
+
+		for len(records) > 0 {
+			due := pace.wait(ctx, len(records))
+			if due == 0 {
 				return nil
 			}
-			if err := p.publish(ctx, r.body); err != nil {
-				return fmt.Errorf("record %d: %w", r.number, err)
+			n, err := p.publish(ctx, records[:due])
+			if err != nil {
+				return err
 			}
+			pace.sent(n)
+			records = records[n:]
 		}
 	}
 }
 
-// A record is one input record. Numbers start at 1 and count empty records too.
-type record struct {
-	number int
-	body   []byte
-}
-
-// read sends the non-empty records of stdin on the first channel. It then sends the read
-// error, or nil at EOF, on the second.
-func (o *options) read(ctx context.Context, stdin io.Reader) (<-chan record, <-chan error) {
-	records, failed := make(chan record), make(chan error, 1)
-	if o.delimiter == "\n" {
-		stdin = typed.Text(stdin)
+// readError adds advice to the error for a record that is too long.
+func (o *options) readError(err error) error {
+	if failed, ok := errors.AsType[*load.ReadError](err); ok && errors.Is(err, bufio.ErrTooLong) {
+		return fmt.Errorf("record %d of the input is longer than %d MiB; check that the delimiter %q is correct",
+			failed.Number, maxRecord>>20, o.delimiter)
 	}
-	go func() {
-		defer close(records)
-		s := bufio.NewScanner(stdin)
-		s.Buffer(nil, maxRecord+1) // with the delimiter
-		s.Split(splitAt(o.delimiter[0]))
-		for n := 1; ; n++ {
-			if !s.Scan() {
-				failed <- o.readError(n, s.Err())
-				return
-			}
-			if len(s.Bytes()) == 0 {
-				continue
-			}
-			select {
-			case records <- record{n, bytes.Clone(s.Bytes())}:
-			case <-ctx.Done():
-				failed <- nil
-				return
-			}
-		}
-	}()
-	return records, failed
-}
-
-// readError adds context to an error that occurred at record n. It returns nil if err is nil.
-func (o *options) readError(n int, err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("record %d of the input is longer than %d MiB; check that the delimiter %q is correct", n, maxRecord>>20, o.delimiter)
-	default:
-		return fmt.Errorf("read record %d: %w", n, err)
-	}
+	return err
 }
 
 // splitAt returns a bufio.SplitFunc for records that end with delimiter or the input.
@@ -131,15 +101,20 @@ func splitAt(delimiter byte) bufio.SplitFunc {
 // A pace limits the message rate. After an idle period it allows a burst of up to one second's
 // worth of messages, as upstream NSQ does.
 type pace struct {
-	rate int64 // messages per second; 0 means no limit
-	next time.Time
+	rate int64     // messages per second; 0 means no limit
+	next time.Time // when the next message is due
 }
 
-// wait blocks until the next message may be sent. It returns false if ctx is canceled first.
-func (p *pace) wait(ctx context.Context) bool {
-	if p.rate == 0 {
-		return true
+// wait blocks until a message may be sent, and returns how many of the available messages may be
+// sent now. It returns 0 if ctx is canceled.
+func (p *pace) wait(ctx context.Context, available int) int {
+	if ctx.Err() != nil {
+		return 0
 	}
+	if p.interval() == 0 {
+		return available
+	}
+
 	now := time.Now()
 	switch {
 	case p.next.IsZero():
@@ -147,7 +122,19 @@ func (p *pace) wait(ctx context.Context) bool {
 	case p.next.Before(now.Add(-time.Second)):
 		p.next = now.Add(-time.Second)
 	}
-	early := p.next.Sub(now)
-	p.next = p.next.Add(time.Second / time.Duration(p.rate))
-	return early <= 0 || ctxtime.Sleep(ctx, early)
+	if early := p.next.Sub(now); early > 0 && !ctxtime.Sleep(ctx, early) {
+		return 0
+	}
+	return int(min(1+int64(time.Since(p.next)/p.interval()), int64(available)))
+}
+
+// sent counts n messages against the rate.
+func (p *pace) sent(n int) { p.next = p.next.Add(time.Duration(n) * p.interval()) }
+
+// interval returns the time between two messages, or 0 if there is no limit.
+func (p *pace) interval() time.Duration {
+	if p.rate == 0 {
+		return 0
+	}
+	return time.Second / time.Duration(p.rate)
 }

@@ -24,7 +24,8 @@ const (
 // limit. The same publish can succeed later.
 func QueueFull(err error) bool {
 	refusal, ok := errors.AsType[nsq.ErrProtocol](err)
-	return ok && strings.HasPrefix(refusal.Reason, "E_PUB_FAILED") && strings.Contains(refusal.Reason, "queue is full")
+	code, text, _ := strings.Cut(refusal.Reason, " ")
+	return ok && (code == "E_PUB_FAILED" || code == "E_MPUB_FAILED") && strings.Contains(text, "queue is full")
 }
 
 // FullPause returns the pause before the next publish of a message that has waited this long for a

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/cmd/internal/forward"
+	"nsqraft/cmd/internal/load"
+)
+
+// errorFrame returns the code and text of the error frame in err, or empty strings if there is none.
+func errorFrame(err error) (code, text string) {
+	frame, _ := errors.AsType[nsq.ErrProtocol](err)
+	code, text, _ = strings.Cut(frame.Reason, " ")
+	return code, text
+}
+
+// publishFailed reports whether err is nsqd's failure to queue a valid publish.
+func publishFailed(err error) bool {
+	code, _ := errorFrame(err)
+	return code == "E_PUB_FAILED" || code == "E_MPUB_FAILED"
+}
+
+// classify returns the kind of refusal that err is. The protocol distinguishes the queue limits
+// from other failures only by their text.
+func classify(err error) load.Refusal {
+	switch code, text := errorFrame(err); {
+	case forward.QueueFull(err):
+		return load.Full
+	case code == "E_BAD_BODY", code == "E_BAD_MESSAGE":
+		return load.TooLarge
+	case publishFailed(err) && strings.Contains(text, "publish exceeds the queue limit"):
+		return load.TooLarge
+	}
+	return load.Other
+}
+
+// mayBeStored reports whether nsqd may have stored messages of a publish that returned err. go-nsq
+// returns ErrNotConnected for a command without a response, and other errors if it cannot connect.
+func mayBeStored(err error) bool {
+	return errors.Is(err, nsq.ErrNotConnected) || publishFailed(err) && classify(err) == load.Other
+}
+
+// refusedEverywhere reports whether err is a protocol error that every other nsqd would also return.
+func refusedEverywhere(err error) bool {
+	code, _ := errorFrame(err)
+	return code != "" && !publishFailed(err)
+}
+
+// sizes are the byte counts of an MPUB that nsqd limits.
+type sizes struct {
+	body    int // limited by --max-body-size
+	message int // of the longest message; limited by --max-msg-size
+}
+
+func sizesOf(batch []load.Record) sizes {
+	s := sizes{body: load.Size(batch)}
+	for _, r := range batch {
+		s.message = max(s.message, len(r.Body))
+	}
+	return s
+}
+
+func (s sizes) exceeds(other sizes) bool { return s.body > other.body || s.message > other.message }
+
+// sizeRefusal returns the error with which the nsqd refuses an MPUB of the given sizes. It returns
+// nil if the sizes are within the limits, or if the nsqd does not respond.
+//
+// nsqd closes the connection without reading the rest of an oversized MPUB. The resulting TCP reset
+// can destroy the error frame, and the refusal then looks like a crash after which the batch may be
+// stored. sizeRefusal tells the two apart. On a new connection, it sends only the start of an MPUB
+// whose message is too large for any nsqd. That publishes nothing, and leaves nothing unread.
+func (c *connection) sizeRefusal(size sizes) error {
+	config := *c.config
+	config.ReadTimeout = pingPatience
+	response := firstError{frames: make(chan string, 1), closed: make(chan struct{})}
+	conn := nsq.NewConn(c.addr, &config, response)
+	if _, err := conn.Connect(); err != nil {
+		conn.Close()
+		return nil
+	}
+	defer func() {
+		conn.Close()
+		<-response.closed
+	}()
+
+	start := fmt.Appendf(nil, "MPUB %s\n", c.topic)
+	for _, field := range []uint32{uint32(size.body), 1, math.MaxInt32} { // body size, count, message size
+		start = binary.BigEndian.AppendUint32(start, field)
+	}
+	if _, err := conn.Write(start); err != nil || conn.Flush() != nil {
+		return nil
+	}
+
+	select {
+	case frame := <-response.frames:
+		return refusalOf(size, frame)
+	case <-time.After(pingPatience):
+		return nil
+	}
+}
+
+// refusalOf returns the result of sizeRefusal for the error frame that it has received.
+func refusalOf(size sizes, frame string) error {
+	var sent, limit int
+	if _, err := fmt.Sscanf(frame, "E_BAD_BODY MPUB body too big %d > %d", &sent, &limit); err == nil {
+		return nsq.ErrProtocol{Reason: frame}
+	}
+	if _, err := fmt.Sscanf(frame, "E_BAD_MESSAGE MPUB message too big %d > %d", &sent, &limit); err == nil && size.message > limit {
+		return nsq.ErrProtocol{Reason: fmt.Sprintf("E_BAD_MESSAGE MPUB message too big %d > %d", size.message, limit)}
+	}
+	return nil
+}
+
+// firstError is an nsq.ConnDelegate that passes on the first error frame of a connection.
+type firstError struct {
+	frames chan string // has a capacity of one
+	closed chan struct{}
+}
+
+func (f firstError) OnError(_ *nsq.Conn, frame []byte) {
+	select {
+	case f.frames <- string(frame):
+	default:
+	}
+}
+
+func (f firstError) OnClose(*nsq.Conn)                       { close(f.closed) }
+func (firstError) OnIOError(*nsq.Conn, error)                {}
+func (firstError) OnResponse(*nsq.Conn, []byte)              {}
+func (firstError) OnHeartbeat(*nsq.Conn)                     {}
+func (firstError) OnMessage(*nsq.Conn, *nsq.Message)         {}
+func (firstError) OnMessageFinished(*nsq.Conn, *nsq.Message) {}
+func (firstError) OnMessageRequeued(*nsq.Conn, *nsq.Message) {}
+func (firstError) OnBackoff(*nsq.Conn)                       {}
+func (firstError) OnContinue(*nsq.Conn)                      {}
+func (firstError) OnResume(*nsq.Conn)                        {}
