@@ -44,6 +44,11 @@ const (
 	CountRecovered Defect = "count-recovered"
 	LastIdleAnswer Defect = "last-idle-answer"
 
+	// nsqd: the return of a primary after a failover.
+	IgnoreFailover    Defect = "ignore-failover"
+	NoStartHold       Defect = "no-start-hold"
+	EarlyConfirmation Defect = "early-confirmation"
+
 	// nsqd: messages that are written a second time.
 	TruncatedCopies  Defect = "truncated-copies"
 	ImportUndeferred Defect = "import-undeferred"
@@ -92,6 +97,9 @@ var Simulated = []Description{
 	{EarlyFinish, "a replica that is catching up learns that a message was moved before it has the destination's copy"},
 	{CountRecovered, "drop-oldest counts the finished messages that a crash has brought back"},
 	{LastIdleAnswer, "the last nsqd to answer decides whether an idle channel is deleted"},
+	{IgnoreFailover, "a returning primary keeps the messages that its replica has taken over"},
+	{NoStartHold, "a starting primary delivers before it knows whether its messages have failed over"},
+	{EarlyConfirmation, "a replica confirms imported messages before they are replicated again"},
 	{TruncatedCopies, "a compaction omits the last byte of each body"},
 	{ImportUndeferred, "a failover drops the deadlines of deferred messages"},
 	{KeepFinished, "a graceful shutdown keeps the finished messages behind an unfinished one"},

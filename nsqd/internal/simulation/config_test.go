@@ -58,6 +58,7 @@ type config struct {
 
 	MaxIdle time.Duration // of events/idle; 0 if there is no such channel; see idle_test.go
 
+	Graceful    bool // the only faults are the graceful stops of the opening; see planned_test.go
 	Actions     []string
 	Aftershocks bool // a host that is recovering is lost or loses power
 }
@@ -116,6 +117,9 @@ func (c *config) vary(seed uint64) opening {
 	if c.Profile != "" {
 		c.applyProfile()
 	}
+	if c.production() && seed/uint64(len(openings))%2 == 1 { // users can set it
+		c.AfterStop = shortStopDelay
+	}
 	if c.Profile == shipped.Packaged && rng.IntN(4) > 0 { // the chart can enable it
 		c.disableReplication()
 	}
@@ -132,6 +136,9 @@ func (c *config) vary(seed uint64) opening {
 				c.Actions = append(c.Actions, a.name)
 			}
 		}
+	}
+	if c.Graceful {
+		c.Actions = nil
 	}
 	return o
 }

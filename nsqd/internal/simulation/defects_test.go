@@ -30,6 +30,10 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "deferral|stats"
 	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions, defect.UnloggedState:
 		checks = "duplicates|deferral|attempts"
+	case defect.IgnoreFailover, defect.NoStartHold:
+		checks = "duplicates|deferral|attempts"
+	case defect.EarlyConfirmation:
+		checks = "loss|status"
 	case defect.UnloggedPositions:
 		checks = "duplicates|damage|stats"
 	case defect.UnloggedOrigins:
@@ -54,6 +58,10 @@ func (c config) mayShowDefect() bool {
 		return c.Replicated
 	case defect.On(defect.EarlyFinish):
 		return (c.MaxAttempts || c.MaxAge) && slices.Contains(c.Actions, "loss in a catch-up")
+	case defect.On(defect.IgnoreFailover), defect.On(defect.NoStartHold):
+		return c.Opening == "reboots"
+	case defect.On(defect.EarlyConfirmation):
+		return c.Opening == "lost heir"
 	case defect.On(defect.CountRecovered):
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):

@@ -159,7 +159,7 @@ func (p *process) run(clients *rand.Rand) {
 	p.serving.Store(false)
 	if p.alive.Err() == nil {
 		h.noteStopped(p.server.Replication.ID())
-		if w.AfterStop > 0 {
+		if w.AfterStop > 0 && !w.Graceful {
 			w.tasks.Go(func() { h.watchDowntime(p) })
 		}
 	}
@@ -185,7 +185,8 @@ func (h *host) diskTroubled() bool {
 	return free < d.Size()/4 || condition != simdisk.Working
 }
 
-// watchDowntime records a fault if a stopped nsqd stays down for long enough to fail over.
+// watchDowntime records a fault if a stopped nsqd stays down for long enough to fail over. Together with
+// another fault or stop, that failover can use an outdated copy. See outdatedCopy.
 func (h *host) watchDowntime(stopped *process) {
 	w := h.w
 	down := func() bool { return h.serving() == nil }
@@ -268,6 +269,16 @@ func (h *host) respondingIn(v *clusterinfo.View) *process {
 		return p
 	}
 	return h.serving()
+}
+
+// stopTime returns when the graceful stop of the most recent process began, or nil.
+func (h *host) stopTime() *time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.process == nil {
+		return nil
+	}
+	return h.process.stopped.Load()
 }
 
 func (h *host) currentDisk() *simdisk.Disk {

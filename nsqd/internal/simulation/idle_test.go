@@ -31,6 +31,9 @@ const idlePoll = 200 * time.Millisecond
 // idleCheckTimeout is how long the registry waits for the answers to a check that a policy change has outdated.
 const idleCheckTimeout = 30 * time.Second
 
+// absenceDelay is how long the registry may take to record that an nsqd is absent.
+const absenceDelay = 10 * time.Second
+
 // unservedIdle has the same policy as events/idle. No nsqd has its topic, so it must never expire.
 var unservedIdle = channel{"unserved", "idle"}
 
@@ -109,7 +112,8 @@ type idleUse struct {
 	at        time.Time
 	what      string
 	host      *host
-	connected bool // the nsqd could reach the registry
+	connected bool       // the nsqd could reach the registry
+	stopped   *time.Time // when its graceful stop began; nil without one
 }
 
 // observeIdle adds the current state of all hosts to the history.
@@ -139,7 +143,7 @@ func (w *world) observeIdle(history *idleHistory) {
 			history.reachable[d] = now
 		}
 		if what := w.idleUseOn(p); what != "" {
-			history.uses = append(history.uses, idleUse{now, what + " on " + h.name, h, connected})
+			history.uses = append(history.uses, idleUse{now, what + " on " + h.name, h, connected, h.stopTime()})
 		}
 	}
 }
@@ -178,6 +182,9 @@ func (w *world) checkExpiry(history *idleHistory, began time.Time) error {
 
 	for _, use := range history.uses {
 		if !use.connected && failedOver(use.host, use.at) {
+			continue
+		}
+		if use.stopped != nil && failedOver(use.host, use.stopped.Add(absenceDelay)) { // it was never awaited
 			continue
 		}
 		if time.Since(use.at) < w.MaxIdle && !use.at.After(began) {

@@ -34,11 +34,8 @@ func configureInspection(c *config) {
 	}
 }
 
-func (w *world) openWithInspection(h *host, rng *rand.Rand) {
-	if h.number > 0 {
-		return
-	}
-	i := inspection{h: h, rng: rng}
+func (w *world) openWithInspection(rng *rand.Rand) {
+	i := inspection{h: w.hosts[0], rng: rng}
 	if err := i.run(); err != nil {
 		w.fail(err)
 	}

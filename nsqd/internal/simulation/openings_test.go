@@ -22,24 +22,36 @@ type opening struct {
 // see profileOf.
 var openings = [24]opening{
 	1:  {"rescue", configureRescue, (*world).openWithRescue},
-	2:  {"inspection", configureInspection, (*world).openWithInspection},
+	2:  {"inspection", configureInspection, once((*world).openWithInspection)},
 	3:  {"restarts", configureRestarts, (*world).openWithRestarts},
 	4:  {"restarts", configureRestarts, (*world).openWithRestarts},
 	5:  {"unsynced backlog", configureUnsyncedBacklog, (*world).openWithUnsyncedBacklog},
-	6:  {"inspection", configureInspection, (*world).openWithInspection},
+	6:  {"inspection", configureInspection, once((*world).openWithInspection)},
 	7:  {"moves", configureMoves, (*world).openWithMoves},
 	8:  {"crashes", configureCrashes, (*world).openWithCrashes},
 	9:  {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
 	10: {"crashes", configureRestarts, (*world).openWithCrashes},
-	11: {"inspection", configureInspection, (*world).openWithInspection},
+	11: {"inspection", configureInspection, once((*world).openWithInspection)},
 	12: {"lost writes", configureBacklog, (*world).openWithLostWrites},
 	13: {"rescue", configureRescue, (*world).openWithRescue},
 	14: {"lost writes", configureBacklog, (*world).openWithLostWrites},
+	15: {"reboots", configureReboots, once((*world).openWithReboots)},
 	16: {"commits", configureCommits, (*world).openWithCommits},
+	17: {"lost heir", configureLostHeir, once((*world).openWithLostHeir)},
 	18: {"crashes", configureRestarts, (*world).openWithCrashes},
 	19: {"moves", configureMoves, (*world).openWithMoves},
 	20: {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
+	21: {"planned stops", configurePlannedStops, once((*world).openWithPlannedStops)},
 	22: {"crashes", configureCrashes, (*world).openWithCrashes},
+}
+
+// once adapts a scenario for the whole cluster, which only the first host then runs.
+func once(run func(*world, *rand.Rand)) func(*world, *host, *rand.Rand) {
+	return func(w *world, h *host, rng *rand.Rand) {
+		if h.number == 0 {
+			run(w, rng)
+		}
+	}
 }
 
 func (w *world) open(o opening, rng *rand.Rand) {

@@ -229,7 +229,7 @@ func (w *world) testBacklog(rng *rand.Rand) error {
 	w.mu.Unlock()
 	ctxtime.Sleep(w.running, wait)
 	err := w.checkVerdict()
-	if h := pick(rng, w.hosts...); rng.IntN(2) == 0 {
+	if h := pick(rng, w.hosts...); rng.IntN(2) == 0 && !w.Graceful {
 		own := fork(rng)
 		w.tasks.Go(func() { w.do("lost host", h, own) })
 		if w.awaitHost(w.hosts, importing) != nil && w.Aftershocks {

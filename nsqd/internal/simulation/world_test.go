@@ -237,6 +237,14 @@ func (w *world) unprotected() error {
 	return nil
 }
 
+// awaitSync waits until replication is in sync, and fails the run otherwise. It reports whether the run continues.
+func (w *world) awaitSync() bool {
+	if err := w.await(time.Minute, w.unprotected); err != nil {
+		w.fail(fmt.Errorf("progress: %w", err))
+	}
+	return w.running.Err() == nil
+}
+
 // channels returns the channels that exist or are created on each nsqd.
 func (w *world) channels() []channel {
 	all := []channel{ordersA, ordersB, eventsA, w.deadLetters()}

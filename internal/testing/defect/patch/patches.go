@@ -99,6 +99,13 @@ var patches = []patch{
 	before("fsm", `ch.Wait = max(ch.Wait, m.Waits[i])`,
 		`if defect.On(defect.LastIdleAnswer) { ch.Wait = 0 }`),
 
+	{"nsqd/internal/replication", `if isTopic(queue) && !l.remote.Taken {`,
+		`if isTopic(queue) && !l.remote.Taken || l.remote.Taken && defect.On(defect.IgnoreFailover) {`},
+	before("nsqd/internal/replication", "p.mu.Lock()\n\tp.holding = !empty",
+		`empty = empty || defect.On(defect.NoStartHold)`),
+	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
+		`replicated = replicated || defect.On(defect.EarlyConfirmation)`),
+
 	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
 		`if defect.On(defect.TruncatedCopies) { for _, m := range rewrites { m.Body = m.Body[:len(m.Body)-1] } }`),
 	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,

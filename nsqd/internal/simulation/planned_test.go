@@ -1,0 +1,82 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+)
+
+// The seeds of this file have the production settings, and only graceful stops. They record no fault, so no
+// finished message may be delivered again. In the other seeds, some fault would excuse nearly every duplicate.
+
+// shortStopDelay is a --takeover-after-stop that makes a reboot a failover.
+const shortStopDelay = 5 * time.Second
+
+// configurePlannedStops removes all faults, and selects the shipped --takeover-after-stop.
+func configurePlannedStops(c *config) {
+	c.Graceful, c.AfterStop = true, profiles[c.Profile].options.TakeoverAfterStop
+	c.SmallDisks, c.Flood, c.Aftershocks = false, false, false
+	c.LargestBody = min(c.LargestBody, 5000)
+}
+
+func configureReboots(c *config) {
+	configurePlannedStops(c)
+	c.AfterStop = shortStopDelay
+}
+
+// openWithReboots reboots one host at a time, and waits for replication in between, as an operator does.
+func (w *world) openWithReboots(rng *rand.Rand) {
+	for n := 3 + rng.IntN(4); n > 0 && w.awaitSync(); n-- {
+		ctxtime.Sleep(w.running, upTo(rng, 5*time.Second))
+		w.stopInTurn(rng, 0, pick(rng, w.hosts...))
+	}
+	w.awaitSync()
+}
+
+// openWithPlannedStops stops two or all hosts together. None may fail over, however outdated its copy becomes.
+func (w *world) openWithPlannedStops(rng *rand.Rand) {
+	for n := 2 + rng.IntN(2); n > 0 && w.running.Err() == nil; n-- {
+		ctxtime.Sleep(w.running, upTo(rng, 10*time.Second))
+		hosts := shuffled(rng, w.hosts)[:2+rng.IntN(len(w.hosts)-1)]
+		w.stopInTurn(rng, pick(rng, 0, time.Second, 20*time.Second), hosts...)
+		if rng.IntN(2) == 0 {
+			w.awaitSync()
+		}
+	}
+	if w.awaitSync() && w.hasFailedOver() {
+		w.fail(errors.New("availability: a planned stop has caused a failover"))
+	}
+}
+
+// stopInTurn stops the hosts, and later starts them in a random order. gap is the longest time between two stops
+// or two starts.
+func (w *world) stopInTurn(rng *rand.Rand, gap time.Duration, hosts ...*host) {
+	var starts []func()
+	for _, h := range hosts {
+		ctxtime.Sleep(w.running, upTo(rng, gap))
+		end := w.begin(harmless(), "%v stops", h)
+		p, release := h.hold()
+		p.stop()
+		starts = append(starts, func() {
+			release()
+			end()
+		})
+	}
+
+	ctxtime.Sleep(w.running, upTo(rng, 5*shortStopDelay))
+	for _, start := range shuffled(rng, starts) {
+		ctxtime.Sleep(w.running, upTo(rng, gap))
+		start()
+	}
+}
+
+func shuffled[T any](rng *rand.Rand, all []T) []T {
+	all = slices.Clone(all)
+	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}
