@@ -49,6 +49,10 @@ const (
 	NoStartHold       Defect = "no-start-hold"
 	EarlyConfirmation Defect = "early-confirmation"
 
+	// nsqd: pipelined publishes.
+	EarlyAcknowledgement Defect = "early-acknowledgement"
+	ReorderedResponse    Defect = "reordered-response"
+
 	// nsqd: messages that are written a second time.
 	TruncatedCopies  Defect = "truncated-copies"
 	ImportUndeferred Defect = "import-undeferred"
@@ -100,6 +104,8 @@ var Simulated = []Description{
 	{IgnoreFailover, "a returning primary keeps the messages that its replica has taken over"},
 	{NoStartHold, "a starting primary delivers before it knows whether its messages have failed over"},
 	{EarlyConfirmation, "a replica confirms imported messages before they are replicated again"},
+	{EarlyAcknowledgement, "a publish that is stored during an fsync is acknowledged together with the earlier ones"},
+	{ReorderedResponse, "a refusal overtakes the responses of pending publishes"},
 	{TruncatedCopies, "a compaction omits the last byte of each body"},
 	{ImportUndeferred, "a failover drops the deadlines of deferred messages"},
 	{KeepFinished, "a graceful shutdown keeps the finished messages behind an unfinished one"},

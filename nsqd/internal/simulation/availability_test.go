@@ -66,7 +66,7 @@ func (w *world) publishSteadily(ctx context.Context, h *host, rng *rand.Rand) {
 			continue
 		}
 		for err == nil && ctxtime.Sleep(ctx, upTo(rng, 50*time.Millisecond)) {
-			_, err = w.publishTo(conn, p, ordersA.topic, 1, 0, func() int { return rng.IntN(w.LargestBody) })
+			_, err = w.publishTo(conn, ordersA.topic, 1, 0, func() int { return rng.IntN(w.LargestBody) })
 		}
 		conn.Close()
 		if err != nil && p.serving.Load() {
@@ -106,7 +106,7 @@ func TestPartitionedHostRepeatsNothingThatWasTakenOver(t *testing.T) {
 		}
 		defer conn.Close()
 		for range 30 { // they become due during the partition
-			if _, err := w.publishTo(conn, conn.to, ordersA.topic, 1, 15*time.Second, func() int { return 100 }); err != nil {
+			if _, err := w.publishTo(conn, ordersA.topic, 1, 15*time.Second, func() int { return 100 }); err != nil {
 				return err
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -16,11 +15,6 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
-)
-
-const (
-	maxPerProcess = 250 // bounds the messages that are published to one process
-	largestBatch  = 12
 )
 
 // startClients creates the channels on a new process, and then runs its publisher and its consumers.
@@ -55,18 +49,7 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 			}
 		})
 	}
-	published := 0
-	pace := between(rng, 30*time.Millisecond, time.Second)
-	w.reconnect(p, func(conn *clientConn) error {
-		for published < maxPerProcess && ctxtime.Sleep(w.faulty, upTo(rng, pace)) {
-			n, err := w.publish(conn, p, rng)
-			published += n
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	w.runPublisher(p, rng)
 }
 
 // reconnect runs a client until it succeeds or the process ends.
@@ -82,62 +65,6 @@ func (w *world) reconnect(p *process, run func(*clientConn) error) {
 		}
 		ctxtime.Sleep(p.alive, 500*time.Millisecond)
 	}
-}
-
-// publish sends one command, and returns the number of messages if they were acknowledged.
-func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, error) {
-	topic, count, delay := pick(rng, ordersA.topic, eventsA.topic), pick(rng, 1, 1, 3, largestBatch), time.Duration(0)
-	if w.Deferrals && count == 1 && rng.IntN(2) == 0 {
-		delay = between(rng, 100*time.Millisecond, 20*time.Second).Truncate(time.Millisecond)
-	}
-	if w.Tenants > 0 && rng.IntN(3) == 0 {
-		topic = tenant(rng.IntN(w.Tenants)).topic
-	}
-	return w.publishTo(conn, p, topic, count, delay, func() int {
-		if w.HugeBodies && rng.IntN(100) == 0 {
-			return rng.IntN(hugeBody)
-		}
-		return rng.IntN(w.LargestBody)
-	})
-}
-
-// publishTo is publish for the given topic, number of messages and delay. size returns the size of each body.
-func (w *world) publishTo(conn *clientConn, p *process, topic string, count int, delay time.Duration, size func() int) (int, error) {
-	// A finish may not have arrived yet, so only half of the limit is certainly within it.
-	overflows := w.DropOldest && topic == eventsA.topic && w.ledger.unfinished(p.host, eventsA)+count > maxDepth/2
-	if overflows && !w.Overflows {
-		return 0, nil
-	}
-	channels := []channel{{topic, "a"}}
-	switch topic {
-	case eventsA.topic:
-		channels = w.eventChannels()
-	case ordersA.topic:
-		channels = []channel{ordersA, ordersB}
-		if w.Abandoned {
-			channels = append(channels, ordersOld)
-		}
-	}
-	var messages []*message
-	for range count {
-		messages = append(messages, w.ledger.publish(p.host, channels, size(), delay))
-	}
-	if overflows {
-		w.ledger.excuse(dropped, func(m *message, c channel) bool { return c == eventsA && m.mayBeOn(p.host) })
-	}
-	w.excuseRemovals()
-	if err := conn.publish(topic, messages, delay); err != nil {
-		return 0, err
-	}
-	h := p.host
-	protected := h.replicates && (w.Required || p.alive.Err() == nil && p.server.Replication.Status().Complete)
-	for _, m := range messages {
-		w.ledger.acknowledge(m, protected, w.SyncEvery == 1)
-	}
-	if !protected && h.is(&h.retired) {
-		w.ledger.excuse(oneCopy, func(m *message, _ channel) bool { return slices.Contains(messages, m) })
-	}
-	return count, nil
 }
 
 // consume returns when the connection ends.
@@ -199,6 +126,8 @@ type clientConn struct {
 	net.Conn
 	reader *bufio.Reader
 	to     *process
+
+	toleratesFull bool // see tolerateFullQueues
 }
 
 func (w *world) connect(p *process) (*clientConn, error) {
@@ -212,7 +141,7 @@ func (w *world) connect(p *process) (*clientConn, error) {
 		return nil, err
 	}
 	io.WriteString(conn, "  V2")
-	return &clientConn{conn, bufio.NewReader(conn), p}, nil
+	return &clientConn{Conn: conn, reader: bufio.NewReader(conn), to: p}, nil
 }
 
 // next returns the next frame other than a heartbeat.
@@ -228,26 +157,4 @@ func (c *clientConn) next() (kind uint32, frame []byte, err error) {
 		}
 		io.WriteString(c, "NOP\n")
 	}
-}
-
-// publish sends PUB, DPUB or MPUB, and returns nil if it was acknowledged.
-func (c *clientConn) publish(topic string, messages []*message, delay time.Duration) error {
-	sized := func(b, data []byte) []byte {
-		return append(binary.BigEndian.AppendUint32(b, uint32(len(data))), data...)
-	}
-	command, body := "PUB "+topic, messages[0].body()
-	if delay > 0 {
-		command = fmt.Sprintf("DPUB %s %d", topic, delay.Milliseconds())
-	} else if len(messages) > 1 {
-		command, body = "MPUB "+topic, binary.BigEndian.AppendUint32(nil, uint32(len(messages)))
-		for _, m := range messages {
-			body = sized(body, m.body())
-		}
-	}
-	c.Write(sized([]byte(command+"\n"), body))
-	kind, frame, err := c.next()
-	if err == nil && kind != frameResponse {
-		err = errors.New(string(frame))
-	}
-	return err
 }

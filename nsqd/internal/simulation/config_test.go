@@ -40,12 +40,13 @@ type config struct {
 	CompactThreshold, ParkThreshold int   // see queue.Probe
 	RedoSize                        int64 // likewise
 
-	Backlog   bool // orders/b has no consumer until the end
-	Abandoned bool // orders/old exists, and has no consumer until the end
-	Lagging   bool // the consumers of orders/a are slower than the publishers
-	Deferrals bool
-	Requeues  bool
-	Flood     bool // see flood_test.go
+	Backlog    bool // orders/b has no consumer until the end
+	Abandoned  bool // orders/old exists, and has no consumer until the end
+	Lagging    bool // the consumers of orders/a are slower than the publishers
+	Deferrals  bool
+	Requeues   bool
+	Flood      bool // see flood_test.go
+	Pipelining bool // see pipelining_test.go
 
 	MaxAttempts     bool   // on orders/a
 	MaxAge          bool   // on orders/a
@@ -157,8 +158,11 @@ func (c config) diskSize(rng *rand.Rand) int64 {
 }
 
 func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
+	if c.Pipelining {
+		all = append(all, policy.Policy{Selector: alwaysFull.selector(), MaxBytes: recordOverhead + serialSize, Overflow: policy.Reject})
+	}
 	if c.production() {
-		return profiles[c.Profile].policies
+		return append(all, profiles[c.Profile].policies...)
 	}
 	source := policy.Policy{Selector: ordersA.selector(), DeadLetterTopic: c.deadLetters().topic}
 	if c.MaxAttempts {

@@ -34,6 +34,10 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "duplicates|deferral|attempts"
 	case defect.EarlyConfirmation:
 		checks = "loss|status"
+	case defect.EarlyAcknowledgement:
+		checks = "acknowledgement"
+	case defect.ReorderedResponse:
+		checks = "response"
 	case defect.UnloggedPositions:
 		checks = "duplicates|damage|stats"
 	case defect.UnloggedOrigins:
@@ -62,6 +66,8 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "reboots"
 	case defect.On(defect.EarlyConfirmation):
 		return c.Opening == "lost heir"
+	case defect.On(defect.EarlyAcknowledgement), defect.On(defect.ReorderedResponse):
+		return c.Pipelining && c.SyncEvery == 1
 	case defect.On(defect.CountRecovered):
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):

@@ -135,6 +135,8 @@ func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*mes
 		return nil, fmt.Errorf("corruption: %v on %v delivered a body of %d bytes that was never published: %v", c, h, len(body), m)
 	case m.fates[c.account()] == nil:
 		return nil, fmt.Errorf("corruption: %v on %v delivered a message of another channel: %v", c, h, m)
+	case m.refused:
+		return nil, fmt.Errorf("response: %v on %v delivered %v, which nsqd did not accept", c, h, m)
 	}
 
 	f := m.fates[c.account()]

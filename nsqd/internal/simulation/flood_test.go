@@ -32,7 +32,7 @@ func (w *world) flood(rng *rand.Rand) {
 	defer conn.Close()
 	published := 0
 	for ; published < floodMessages && err == nil; published++ { // a size limit may refuse them
-		_, err = w.publishTo(conn, p, ordersA.topic, 1, time.Minute, func() int { return rng.IntN(20) })
+		_, err = w.publishTo(conn, ordersA.topic, 1, time.Minute, func() int { return rng.IntN(20) })
 	}
 	w.record("%v was sent %d deferred messages: %v", h, published, err)
 	w.tasks.Go(func() {

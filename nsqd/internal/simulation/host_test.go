@@ -73,6 +73,8 @@ type process struct {
 	serving  atomic.Bool               // from the end of Open to the start of Close
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 
+	writes writeLog
+
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
 }

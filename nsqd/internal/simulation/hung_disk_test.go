@@ -78,7 +78,7 @@ func (w *world) measurePauses(rng *rand.Rand) (end func() []time.Duration) {
 			for last := time.Now(); ctxtime.Sleep(publishing, upTo(rng, 200*time.Millisecond)); {
 				conn, err := w.connect(p)
 				if err == nil {
-					_, err = w.publishTo(conn, p, ordersA.topic, 1, 0, func() int { return 100 })
+					_, err = w.publishTo(conn, ordersA.topic, 1, 0, func() int { return 100 })
 					conn.Close()
 				}
 				pauses[i] = max(pauses[i], time.Since(last))

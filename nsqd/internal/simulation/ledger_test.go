@@ -34,6 +34,9 @@ type message struct {
 	due          time.Time // of a deferred publish
 	acknowledged time.Time // zero if the publish failed or is pending
 
+	writtenOn, syncedOn hostSet // see checkStored
+
+	refused       bool // nsqd must not have stored it
 	moved         bool // see noteMoved
 	mayBeEarly    bool // an operator or a fault may have ended its deferral
 	protected     bool // it has had two copies
@@ -189,7 +192,7 @@ func (l *ledger) unfinished(h *host, c channel) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
-		if f := m.fates[c]; f != nil && len(f.finishes) == 0 && m.mayBeOn(h) {
+		if f := m.fates[c]; f != nil && len(f.finishes) == 0 && !m.refused && m.mayBeOn(h) {
 			n++
 		}
 	}

@@ -149,8 +149,8 @@ func (w *world) publishBurst(h *host) {
 	defer conn.Close()
 
 	size := func() int { return 10 }
-	_, err = w.publishTo(conn, p, eventsA.topic, 1, 30*time.Second, size)
+	_, err = w.publishTo(conn, eventsA.topic, 1, 30*time.Second, size)
 	for n := 0; n < 2*maxDepth && err == nil && ctxtime.Sleep(w.running, 20*time.Millisecond); n += largestBatch {
-		_, err = w.publishTo(conn, p, eventsA.topic, largestBatch, 0, size)
+		_, err = w.publishTo(conn, eventsA.topic, largestBatch, 0, size)
 	}
 }

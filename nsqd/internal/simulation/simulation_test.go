@@ -152,6 +152,7 @@ func simulate(seed uint64) (*world, error) {
 	if !slices.Contains(regressions, int(seed)) {
 		first = w.vary(seed)
 		w.Memory = newMemoryCycle(rand.New(rand.NewPCG(seed, 16)))
+		w.Pipelining = rand.New(rand.NewPCG(seed, 17)).IntN(2) == 0
 	}
 	if !w.mayShowDefect() {
 		return w, nil

@@ -19,7 +19,7 @@ func (c config) tailsDeadLetters() bool {
 // dead letter that it removes counts as lost.
 func (w *world) tailDeadLetters(p *process) {
 	for ctxtime.Sleep(p.alive, 3*time.Second) && w.backlog.Err() == nil {
-		if !p.knowsDeadLetterTopic() {
+		if !p.knowsPolicy(ordersA) {
 			continue
 		}
 		conn, err := w.connect(p)
@@ -38,9 +38,9 @@ func (w *world) tailDeadLetters(p *process) {
 	}
 }
 
-// knowsDeadLetterTopic reports whether the process has received the policy of orders/a.
-func (p *process) knowsDeadLetterTopic() bool {
-	for _, t := range p.server.Stats(stats.Filter{Topic: ordersA.topic, Channel: ordersA.name}).Topics {
+// knowsPolicy reports whether the process has received the policy of a channel.
+func (p *process) knowsPolicy(of channel) bool {
+	for _, t := range p.server.Stats(stats.Filter{Topic: of.topic, Channel: of.name}).Topics {
 		for _, c := range t.Channels {
 			if c.Policy != nil && c.Policy.Applied != nil {
 				return true

@@ -13,8 +13,8 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// A watchedFS reports the events on the disk of a process that are too brief for a poll: its fsyncs, a lack of
-// space, and the start of a failover.
+// A watchedFS reports the events on the disk of a process that are too brief for a poll: its writes and fsyncs,
+// a lack of space, and the start of a failover.
 type watchedFS struct {
 	datadir.FS
 	p *process
@@ -36,6 +36,7 @@ type watchedFile struct {
 
 func (f *watchedFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
+	f.noteWritten(b[:n])
 	if err == nil && strings.HasPrefix(path.Base(f.Name()), "state.json") {
 		f.p.host.noteCopyState(b)
 	}
@@ -45,7 +46,13 @@ func (f *watchedFile) Write(b []byte) (int, error) {
 func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
 	f.beginsFile.Store(offset == 4096)
 	n, err := f.File.WriteAt(b, offset)
+	f.noteWritten(b[:n])
 	return n, f.watchSpace(err)
+}
+
+func (f *watchedFile) noteWritten(data []byte) {
+	h := f.p.host
+	f.p.writes.add(f.Name(), h.w.ledger.noteWritten(h, data))
 }
 
 func (f *watchedFile) Allocate(offset, n int64) error {
@@ -67,7 +74,14 @@ func (f *watchedFile) Sync() error {
 		default:
 		}
 	}
-	return f.File.Sync()
+
+	covered, end := f.p.writes.beginSync(f.Name())
+	defer end()
+	err := f.File.Sync()
+	if err == nil {
+		f.p.host.w.ledger.noteSynced(f.p.host, covered)
+	}
+	return err
 }
 
 func (f *watchedFile) SyncData() error { return f.Sync() }

@@ -254,6 +254,9 @@ func (w *world) channels() []channel {
 	if w.MaxIdle > 0 {
 		all = append(all, eventsIdle)
 	}
+	if w.Pipelining {
+		all = append(all, alwaysFull)
+	}
 	for n := range w.Tenants {
 		all = append(all, tenant(n))
 	}

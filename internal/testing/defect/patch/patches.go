@@ -106,6 +106,11 @@ var patches = []patch{
 	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
 		`replicated = replicated || defect.On(defect.EarlyConfirmation)`),
 
+	after("nsqd/internal/tcp", `err := first.publish.Sync()`,
+		`if defect.On(defect.EarlyAcknowledgement) { p.mu.Lock(); group, p.added = append(group, p.added...), nil; p.mu.Unlock() }`),
+	after("nsqd/internal/tcp", `func (p *pipeline) post(frames []byte) {`,
+		`if defect.On(defect.ReorderedResponse) { p.client.sendResponses(frames); return }`),
+
 	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
 		`if defect.On(defect.TruncatedCopies) { for _, m := range rewrites { m.Body = m.Body[:len(m.Body)-1] } }`),
 	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,
