@@ -64,6 +64,14 @@ func (o *outgoingMoves) pauseUnlocking() {
 // resume undoes one pause.
 func (o *outgoingMoves) resume() { o.pauses-- }
 
+// awaitMoves waits until the active moves from the queue have finished their messages. mu is not held.
+func (q Ref) awaitMoves() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.moves.pauseUnlocking()
+	q.moves.resume()
+}
+
 // moveUnlocking moves as many as possible of the messages, which the caller has taken from the queue. It
 // calls moved, if not nil, just before it finishes them. The caller must requeue the messages in left;
 // err is not nil if the destination accepted none. mayRemove is true. For queued, see transfer.

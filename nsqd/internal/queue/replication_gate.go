@@ -44,6 +44,17 @@ func (q *replicationQueues) DeliverUntil(deadline time.Time) {
 	}
 }
 
+// AwaitTransfers implements replication.Queues.
+func (q *replicationQueues) AwaitTransfers() {
+	for _, t := range q.topics.sorted() {
+		t.awaitPump()
+		t.Ref().awaitMoves()
+		for _, c := range t.sorted() {
+			c.Ref().awaitMoves()
+		}
+	}
+}
+
 // wakeAll restarts the pumps and the consumers that have found the gate closed.
 func (q *replicationQueues) wakeAll() {
 	for _, t := range q.topics.sorted() {

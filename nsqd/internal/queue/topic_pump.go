@@ -65,7 +65,7 @@ func (t *Topic) runPump() {
 
 	b := &t.backlog
 	var previous, receipt replication.Receipt
-	for !t.closing && t.mayPumpLocked() {
+	for !t.closing && t.env.stopping.Err() == nil && t.mayPumpLocked() {
 		var err error
 		room := capacityOfLocked(t.destinations)
 		t.followers.setFlowing(room > 0 && len(t.loans.open) == 0)
@@ -103,6 +103,16 @@ func (t *Topic) runPump() {
 			t.table.retryPumps()
 			return
 		}
+	}
+}
+
+// awaitPump waits until the pump has ended its last batch. The server must be stopping. mu is not held.
+func (t *Topic) awaitPump() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.pumping {
+		t.wakePump()
+		t.pumpStopped.Wait()
 	}
 }
 

@@ -106,6 +106,9 @@ type Queues interface {
 	// Resume starts delivery, which a Primary holds back at first. Hold stops it again.
 	Resume()
 	Hold()
+	// AwaitTransfers waits until no message is passing from one queue to another. The nsqd must be exiting, so
+	// that no transfer begins afterwards.
+	AwaitTransfers()
 	// DeliverUntil also stops delivery from the deadline on, until it is called with a later one.
 	DeliverUntil(deadline time.Time)
 	// Consumed reports whether a consumer has sent a command since the last call.

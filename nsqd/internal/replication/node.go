@@ -91,6 +91,8 @@ func (n *Node) AnnounceExit() {
 // Leave sends the replica the last finishes, and tells it that this nsqd will return.
 func (n *Node) Leave() {
 	if n.Primary != nil {
+		// The replica has a message in transfer in both queues, and a failover would deliver it twice.
+		n.Primary.o.Queues.AwaitTransfers()
 		n.Primary.Leave().Wait()
 	}
 }

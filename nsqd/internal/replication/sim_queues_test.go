@@ -253,6 +253,7 @@ func (q *simQueues) Resume() { q.resumed = true }
 func (q *simQueues) Hold()   { q.resumed = false }
 
 func (q *simQueues) DeliverUntil(deadline time.Time) { q.limit = deadline }
+func (q *simQueues) AwaitTransfers()                 {}
 func (q *simQueues) Consumed() bool                  { return !q.host.deserted }
 
 func (q *simQueues) delivers() bool {

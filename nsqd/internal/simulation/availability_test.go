@@ -20,6 +20,11 @@ import (
 // runScript runs a scenario on three nsqds with --copies-required=2, for a tenth of the seeds. It records no
 // fault, so no check excuses a loss or a duplicate. Only the script publishes.
 func runScript(t *testing.T, script func(*world, *rand.Rand) error) {
+	runScriptWith(t, func(*config) {}, script)
+}
+
+// runScriptWith is runScript with changes to the configuration.
+func runScriptWith(t *testing.T, configure func(*config), script func(*world, *rand.Rand) error) {
 	for seed := range uint64(max(2, *seeds/10)) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
@@ -28,6 +33,7 @@ func runScript(t *testing.T, script func(*world, *rand.Rand) error) {
 				TakeoverAfter: 5 * time.Second, Latency: pick(rng, simdisk.SolidState, simdisk.Rotating), LargestBody: 500,
 				Backlog: true, CommitInterval: 30 * time.Second, ParkThreshold: pick(rng, 0, 4),
 			}}
+			configure(&w.config)
 			var endBacklog, endPublishers func()
 			w.running, w.abort = context.WithCancelCause(context.Background())
 			w.partial = w.running

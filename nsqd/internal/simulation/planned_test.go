@@ -6,9 +6,12 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"testing"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // The seeds of this file have the production settings, and only graceful stops. They record no fault, so no
@@ -79,4 +82,57 @@ func shuffled[T any](rng *rand.Rand, all []T) []T {
 	all = slices.Clone(all)
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
+}
+
+// rebootDuring publishes messages to the host, and stops it when begin returns. The host starts again after its
+// failover.
+func (w *world) rebootDuring(h *host, count int, begin func()) error {
+	conn, err := w.connect(h.serving())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if _, err := w.publishTo(conn, ordersA.topic, count, 0, func() int { return 10 }); err != nil {
+		return err
+	}
+	begin()
+
+	p, release := h.hold()
+	defer release()
+	p.stop()
+	time.Sleep(3 * shortStopDelay)
+	if !w.hasFailedOver() {
+		return errors.New("availability: the stopped nsqd has not failed over")
+	}
+	return nil
+}
+
+func TestStopDuringAMoveOfDeadLettersRepeatsNone(t *testing.T) {
+	configure := func(c *config) {
+		c.AfterStop, c.Graceful, c.Latency = shortStopDelay, true, simdisk.Rotating
+		c.MaxAttempts, c.Backlog, c.Abandoned = true, false, true
+	}
+	runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
+		h := pick(rng, w.hosts...)
+		return w.rebootDuring(h, 700, func() {
+			for h.serving().queueStates()[w.deadLetters()].Depth < 10 && ctxtime.Sleep(w.running, 10*time.Millisecond) {
+			}
+		})
+	})
+}
+
+func TestStopWhileATopicPassesOnItsBacklogRepeatsNothing(t *testing.T) {
+	configure := func(c *config) { c.AfterStop, c.Graceful, c.Latency = shortStopDelay, true, simdisk.Rotating }
+	runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
+		h, topic := pick(rng, w.hosts...), channel{topic: ordersA.topic}
+		to := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}
+		if err := w.setPaused(to, topic, true); err != nil {
+			return err
+		}
+		return w.rebootDuring(h, 3000, func() {
+			if err := w.setPaused(to, topic, false); err != nil {
+				w.fail(err)
+			}
+		})
+	})
 }
