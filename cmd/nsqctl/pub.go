@@ -42,10 +42,12 @@ func newPubCommand(p *program) *cobra.Command {
 		Use: "pub TOPIC [-|FILE]", Short: "Publish each line of a file or of stdin as a message",
 		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
 		Long: "Publishes each line of FILE or stdin as a message, without the line ending.\n" +
-			"Messages are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
+			"Lines that are available together are published in batches.\n" +
+			"Batches are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
 			"if none has it yet. If an nsqd is unavailable or full, the next one is tried.\n" +
 			"If the queue is full and no nsqd accepts a message, pub waits for space.\n" +
-			"An explicit --timeout limits that wait.",
+			"An explicit --timeout limits that wait.\n" +
+			"After an error, pub reports which lines were acknowledged.",
 		Args: between(1, "TOPIC", "FILE"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error { return p.runPub(cmd, &o, args) },
 	}
