@@ -1,6 +1,7 @@
 // Package interop tests nsqraft's programs as processes on loopback, together with and in
 // comparison to upstream NSQ v1.3.0. It is a separate module, so that nsqraft never depends on
-// upstream NSQ. It imports no nsqraft package, so the tests see only what a user can see.
+// upstream NSQ. The tests observe the programs only as a user can. From the main module, they
+// import only helpers that read the shipped settings and create faulty disks.
 //
 //	conformance       protocols, APIs and command lines, compared with upstream
 //	compare           random sequences of operations, compared with upstream
@@ -18,7 +19,9 @@
 //	bench             a program that compares performance with upstream
 //	testdata          the interfaces and stored data of released versions
 //
-// "make interop" runs all tests. To run some of them, from this directory:
+// "make interop" omits the packages limits, production, playbook and bench, and the tests with the
+// build tag long. ".ci/run --list" describes the other checks. To run some tests, from this
+// directory:
 //
 //	go test -count=1 -parallel 6 ./conformance
 //	go test -count=1 -run 'Stored|Surface' ./compat

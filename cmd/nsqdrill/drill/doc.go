@@ -19,7 +19,7 @@
 //   - selftest verifies that the checkers detect seeded defects.
 //
 // A new drill needs an entry in Catalogue, bounds in package history, and a row in
-// docs/operations/fault-injection.md.
+// docs/reference/drills.md.
 //
 // Goroutines: Run starts one for the workload, one for progress output and one that samples the
 // CPU load, and waits for them.
