@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test race stress simulate replay vet fmt gofmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -56,7 +56,9 @@ stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACK
 vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir -tags long ./... || exit 1; done
 
-fmt: ## fail if gofmt would change a file
+# fmt is the former name.
+fmt: gofmt
+gofmt: ## fail if gofmt would change a file
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "not formatted; run: gofmt -w" $$files; exit 1; fi
 
 # go tool -n builds a tool and prints its path.
@@ -203,8 +205,19 @@ install: ## install programs, man pages, completion and systemd units into DESTD
 package: ## build the release files into dist/ (needs GNU tar; TARGETS=linux/amd64 for one platform)
 	deploy/package/package.sh dist $(TARGETS)
 
+# Each stage of .ci/run has a target of the same name. These stages are parts or variants of the
+# targets above, and .ci/run defines them. As root, it installs the Debian packages that they require.
+CI_STAGES := test-privileged generate-check race-daemons interop-limits-short drill-selftest-short build-darwin \
+	race-rest simulate-seeds simulate-defects interop-playbook-lifecycle interop-playbook-adoption \
+	deploy-test-images deploy-test-packages
+.PHONY: $(CI_STAGES)
+$(CI_STAGES):
+	.ci/run $@
+
 help: ## list the targets
-	@sed -n 's/^\([a-z-]*\):[^=]*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
+	@sed -n 's/^\([a-z-]*\):[^=]*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
+	@echo
+	@echo "Each stage of CI is also a target. '.ci/run --list' describes them."
 
 clean:
 	rm -rf bin dist interop/bin

@@ -1,4 +1,5 @@
 # Runs the standard stages of .ci/run as parallel jobs, and govulncheck.
+# The weekly run and a manual run add the long stages.
 name: CI
 
 on:
@@ -7,19 +8,18 @@ on:
   pull_request:
   schedule:
     - cron: "17 5 * * 1" # vulnerabilities are also published while the code does not change
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  stages:
+  standard:
     name: ${{ matrix.name }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -29,43 +29,44 @@ jobs:
           - { name: lint, stages: vet lint, root: false }
           - { name: govulncheck, stages: vulncheck, root: false }
           - { name: manifests, stages: manifests, root: false } # the runner has kubectl
-          - { name: limits, stages: limits, root: false } # the runner has a Docker Engine
-          - { name: drill, stages: drill selftest, root: false }
-          - { name: privileged, stages: privileged, root: true }
-          - { name: ansible-lint, stages: ansible-lint, root: true }
-          - { name: generate, stages: generate, root: true }
-          - { name: race, stages: race, root: true }
+          - { name: interop-limits-short, stages: interop-limits-short, root: false } # the runner has a Docker Engine
+          - { name: drill, stages: drill-smoke-processes drill-selftest-short, root: false }
+          - { name: test-privileged, stages: test-privileged, root: true }
+          - { name: playbook-check, stages: playbook-check, root: true }
+          - { name: generate-check, stages: generate-check, root: true }
+          - { name: race-daemons, stages: race-daemons, root: true }
           - { name: interop, stages: interop, root: true }
           - { name: browser, stages: browser, root: true }
-    env:
-      NSQRAFT_BROWSER: google-chrome # Ubuntu packages Chromium only as a snap
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # the upgrade tests build released versions from the history
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          check-latest: true # govulncheck also checks the standard library
-          cache: false # its key is the same for all jobs, which compile different code
-      - uses: actions/cache@v4
-        with:
-          path: |
-            ~/go/pkg/mod
-            ~/.cache/go-build
-            ~/.cache/golangci-lint
-          key: go-${{ matrix.name }}-${{ hashFiles('**/go.sum') }}
-      - if: ${{ !matrix.root }}
-        run: .ci/run ${{ matrix.stages }}
-      - if: ${{ matrix.root }}
-        run: |
-          # Later steps read the caches and the artefacts without root.
-          trap 'sudo chown -R "$USER" ~/go ~/.cache . || true' EXIT
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ matrix.stages }}
-      - if: ${{ failure() }}
-        uses: actions/upload-artifact@v4
-        with:
-          name: artefacts-${{ matrix.name }}
-          path: artefacts/
-          retention-days: 14
+    uses: ./.github/workflows/stages.yml
+    with:
+      stages: ${{ matrix.stages }}
+      root: ${{ matrix.root }}
+
+  long:
+    name: ${{ matrix.stage }}
+    if: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage:
+          - build-darwin
+          - race-rest
+          - fuzz-short
+          - simulate-seeds
+          - simulate-defects
+          - interop-long
+          - interop-limits
+          - interop-production
+          - interop-situations
+          - interop-playbook-lifecycle
+          - interop-playbook-adoption
+          - interop-race
+          - drill-smoke-auto
+          - drill-copies
+          - drill-selftest
+          - deploy-test-images
+          - deploy-test-packages
+    uses: ./.github/workflows/stages.yml
+    with:
+      stages: ${{ matrix.stage }}
+      root: true
