@@ -86,7 +86,8 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	}
 	shown := e.Nodes()[0].Shown
 	client := clusterinfo.NewClient(clusterinfo.Options{
-		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill", TLS: shown.TLS, LookupdToken: shown.LookupdToken,
+		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill",
+		TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
 	o.Header.Versions = withVersions(ctx, o.Header.Versions, e, client)
 	o.checkNSQDs = workload.Preflight
@@ -193,7 +194,10 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, custom: o.Custom, ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
+	b := &injector{
+		env: breakable, health: h, rec: rec, screen: scr, load: load, custom: o.Custom,
+		ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd),
+	}
 
 	head := o.Header
 	meanRunnable := sampleRunnable(o.Runnable)
@@ -335,6 +339,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 		b.ran[d.Name]++
 		b.starts = append(b.starts, history.Start{Drill: d.Name, At: b.rec.Now()})
 		d.script(b)
+
 		if b.stopped() {
 			err := b.err
 			undone := b.clean(ctx)
@@ -349,6 +354,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 			b.failed = append(b.failed, fmt.Sprintf("%s: %v", d.Name, err))
 			b.screen.failed(d, err)
 		}
+
 		after()
 		b.awaitReconnections(d)
 		b.hold(pauseBetweenDrills)
@@ -356,6 +362,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 			b.hold(backoffEnds)
 		}
 	}
+
 	b.hold(quietPeriod)
 	return ctx.Err()
 }

@@ -203,6 +203,7 @@ func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 		r.latest = nil
 		return
 	}
+
 	if r.latest == nil {
 		r.latest = make(map[string]listed)
 	}
@@ -215,6 +216,7 @@ func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 	if len(addresses) == 0 || len(r.latest) < len(addresses) {
 		return
 	}
+
 	needed, answered := make(map[string]bool), r.deletions
 	for _, l := range r.latest {
 		answered = min(answered, l.deletions)

@@ -53,6 +53,7 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		checkProbes,
 		checkBounds,
 	}
+
 	var claims []Claim
 	for _, check := range checkers {
 		start := time.Now()
@@ -162,6 +163,7 @@ func (f *finding) setEvidence(format string, args ...any) { f.Evidence = fmt.Spr
 func (f *finding) claim() Claim {
 	c := f.Claim
 	c.Violations = append(c.Violations, f.late[:min(len(f.late), maxViolations-len(c.Violations))]...)
+
 	switch {
 	case f.violations > f.missed && f.required:
 		c.Status = Violated
@@ -180,6 +182,7 @@ func (f *finding) claim() Claim {
 	default:
 		c.Status = Holds
 	}
+
 	if c.Status == Inconclusive {
 		if c.Evidence != "" {
 			c.Evidence += "; "
@@ -242,9 +245,11 @@ func checkRecord(e *evidence) []*finding {
 		case f.End == 0:
 			healed.markInconclusive("fault %d, %s of %s, was never undone: %s", f.ID, f.Kind, f.Target, f.Note)
 		case e.run.Header.Interrupted:
-			healed.markInconclusive("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked", f.ID, f.Kind, f.Target)
+			healed.markInconclusive("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked",
+				f.ID, f.Kind, f.Target)
 		case e.run.Header.Ended != "" && !strings.HasPrefix(f.Note, NotWell):
-			healed.markInconclusive("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked", f.ID, f.Kind, f.Target)
+			healed.markInconclusive("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked",
+				f.ID, f.Kind, f.Target)
 		default:
 			busy := e.starvedRecovery(f)
 			healed.exceed(busy != nil, busy, "no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
@@ -268,6 +273,7 @@ func (op *Op) String() string {
 	} else {
 		s += seconds(op.Return) + "]"
 	}
+
 	for _, word := range []string{op.Topic, op.Channel, op.Producer, op.Message} {
 		if word != "" {
 			s += " " + word
@@ -276,6 +282,7 @@ func (op *Op) String() string {
 	if op.Session != 0 {
 		s += fmt.Sprintf(" session %d", op.Session)
 	}
+
 	if op.Pending {
 		s += " pending"
 	} else if op.Outcome != Done {
@@ -284,6 +291,7 @@ func (op *Op) String() string {
 	if op.Status != 0 {
 		s += fmt.Sprintf(" %d", op.Status)
 	}
+
 	if a := op.Answer; a != nil {
 		s += fmt.Sprintf(" = known %v, channels %v, producers %v", a.Known, a.Channels, a.Producers)
 		if a.Uncommitted {
@@ -328,5 +336,6 @@ func (s *spread) String() string {
 	if len(s.values) == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("p50 %s, p99 %s, max %s of %d", seconds(s.quantile(0.5)), seconds(s.quantile(0.99)), seconds(s.quantile(1)), len(s.values))
+	return fmt.Sprintf("p50 %s, p99 %s, max %s of %d",
+		seconds(s.quantile(0.5)), seconds(s.quantile(0.99)), seconds(s.quantile(1)), len(s.values))
 }

@@ -13,10 +13,13 @@ func (e *evidence) reachable(node string, a, b time.Duration) bool {
 // checkAvailable checks that members that are up serve default lookups and list every live
 // nsqd, regardless of faults on other members.
 func checkAvailable(e *evidence) []*finding {
-	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail, except that a lagging member returns 503 for a topic that it does not know.")
+	answered := newFinding("available/lookups", false,
+		"Lookups on surviving, reachable members never fail, "+
+			"except that a lagging member returns 503 for a topic that it does not know.")
 	answered.Bound = "0 failures"
 	serves := newAvailabilityFinding("available/serves", "No surviving, reachable member fails all lookups for more than 1 s.")
 	serves.Bound = "≤ " + seconds(maxLookupOutage)
+
 	var longest lookupStreaks
 	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
 	failed, outages, unknown, lag := 0, 0, 0, newLagEvidence(e.run)
@@ -25,6 +28,7 @@ func checkAvailable(e *evidence) []*finding {
 		if op.Kind != Lookup || op.Consistent || !e.reachable(op.Node, op.Call, op.Return) {
 			continue
 		}
+
 		answered.seen++
 		serves.seen++
 		if op.Outcome == Done {
@@ -35,6 +39,7 @@ func checkAvailable(e *evidence) []*finding {
 			unknown++
 			continue
 		}
+
 		failed++
 		if e.lookupCause(op) == tolerated {
 			lastSlow[op.Node] = op
@@ -42,10 +47,14 @@ func checkAvailable(e *evidence) []*finding {
 		if since, out := longest.addFailure(op); out {
 			outages++
 			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
-			serves.exceed(slow, e.starvedTimeout(interval{since, op.Return}), "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
+			serves.exceed(slow, e.starvedTimeout(interval{since, op.Return}),
+				"outage: all lookups at %s failed from %s on, for more than %s: %s%s",
+				op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
 		}
-		answered.miss(e.starvedCall(op), "failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
+		answered.miss(e.starvedCall(op), "failed: a lookup of %s at %s, started at %s, failed at %s: %s%s",
+			op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
+
 	answered.setEvidence("%d default lookups on members that were up", answered.seen)
 	if unknown > 0 {
 		answered.Evidence += fmt.Sprintf("; a lagging member returned 503 for an unknown topic %s", numbered(unknown, "time"))
@@ -57,6 +66,7 @@ func checkAvailable(e *evidence) []*finding {
 	if len(e.forcing) > 0 {
 		answered.Observed += ", apart from the restart by nsqctl cluster recover"
 	}
+
 	serves.setEvidence("%d default lookups on members that were up", serves.seen)
 	serves.Observed = fmt.Sprintf("%s of more than %s", numbered(outages, "outage"), seconds(maxLookupOutage))
 	return []*finding{answered, serves, e.checkLiveNSQDsListed()}
@@ -121,7 +131,9 @@ func during(run *Run, a, b time.Duration) string {
 // live. An upstream nsqlookupd knows only its own sessions and forgets them when it stops, so
 // its omissions are only counted, for comparison.
 func (e *evidence) checkLiveNSQDsListed() *finding {
-	kept := newFinding("available/never-loses-live-nsqd", true, "Once a surviving, reachable member has listed an nsqd, it keeps listing that nsqd until the session ends.")
+	kept := newFinding("available/never-loses-live-nsqd", true,
+		"Once a surviving, reachable member has listed an nsqd, it keeps listing that nsqd until the session ends.")
+
 	for _, t := range e.topics {
 		present := t.present
 		byNode := make(map[string][]*Op)
@@ -142,6 +154,7 @@ func (e *evidence) checkLiveNSQDsListed() *finding {
 			}
 		}
 	}
+
 	kept.Observed = fmt.Sprintf("%d lookups omitted a live, previously listed nsqd", kept.violations)
 	if len(e.rollbacks) > 0 {
 		kept.Observed += ", apart from rollbacks of the registry"
@@ -175,7 +188,8 @@ func (e *evidence) checkStaysListed(t *topic, producer string, p *presence, firs
 			kept.seen++
 		case shownBy < l.Call && e.reachable(node, l.Call, l.Return):
 			kept.seen++
-			kept.violate("live nsqd omitted: %s omitted %s from topic %s at %s, but listed it at %s%s", node, producer, t.name, seconds(l.Call), seconds(shownBy), during(e.run, l.Call, l.Return))
+			kept.violate("live nsqd omitted: %s omitted %s from topic %s at %s, but listed it at %s%s",
+				node, producer, t.name, seconds(l.Call), seconds(shownBy), during(e.run, l.Call, l.Return))
 		}
 	}
 }

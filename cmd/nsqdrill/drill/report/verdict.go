@@ -50,7 +50,8 @@ func overloadText(h *history.Header) string {
 	if h.Cores == 0 || h.Runnable <= float64(overloadFactor*h.Cores) {
 		return ""
 	}
-	return fmt.Sprintf("The machine was overloaded, with an average of %.1f runnable threads on %s; this can cause missed bounds and timeouts.",
+	return fmt.Sprintf("The machine was overloaded, with an average of %.1f runnable threads on %s; "+
+		"this can cause missed bounds and timeouts.",
 		h.Runnable, plural(h.Cores, "core", "cores"))
 }
 
@@ -74,6 +75,7 @@ func verdictText(r *Report) string {
 			tested++
 		}
 	}
+
 	switch r.ExitCode() {
 	case exitViolated:
 		n := len(byStatus[history.Violated])
@@ -87,6 +89,7 @@ func verdictText(r *Report) string {
 		}
 		return undecided(r, byStatus[history.Inconclusive])
 	}
+
 	if r.Run.Header.Against == "stock" {
 		return fmt.Sprintf("The guarantees of upstream NSQ hold (%s tested).", plural(tested, "invariant", "invariants"))
 	}
@@ -125,7 +128,8 @@ func undecided(r *Report, claims []string) string {
 	case len(claims) == 0:
 		return "Inconclusive: no invariant was tested."
 	}
-	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified%s.", plural(len(claims), "invariant", "invariants"), naming(claims))
+	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified%s.",
+		plural(len(claims), "invariant", "invariants"), naming(claims))
 }
 
 // headline returns the title of c without its final period and without any details after a
@@ -152,18 +156,22 @@ func facts(r *Report, j *JSON) string {
 	if len(j.Episodes) == 0 {
 		return "No fault was injected."
 	}
+
 	var seen []string
 	if s := gaps(j); s != "" {
 		seen = append(seen, s)
 	}
 	if made, failed := lookups(j); made > 0 {
-		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up%s", count(failed), count(made), failedLookupShares(j, failed)))
+		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up%s",
+			count(failed), count(made), failedLookupShares(j, failed)))
 		seen = append(seen, omissions(j))
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
 	seen = append(seen, duplicatesPhrase(r)...)
-	what := fmt.Sprintf("%s injected faults %s in %s", plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
+
+	what := fmt.Sprintf("%s injected faults %s in %s",
+		plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
 		d := j.Drills[0]
 		times := cmp.Or(r.Run.Header.Ran[d.Name], d.Times)
@@ -289,7 +297,8 @@ func lost(r *Report, id string, n int, things string) []string {
 		switch {
 		case c.ID != id || n == 0:
 		case c.Status == history.Holds && c.Stated > 0:
-			return []string{fmt.Sprintf("none of %s %s was lost, except from the memory of a killed nsqd (%s)", count(n), things, plural(c.Stated, "delivery", "deliveries"))}
+			return []string{fmt.Sprintf("none of %s %s was lost, except from the memory of a killed nsqd (%s)",
+				count(n), things, plural(c.Stated, "delivery", "deliveries"))}
 		case c.Status == history.Holds:
 			return []string{fmt.Sprintf("none of %s %s was lost", count(n), things)}
 		case c.Status == history.Violated:

@@ -67,11 +67,13 @@ func firstResult(c history.Claim) string {
 func (r *Report) AddRepetition(again *Report) {
 	r.Claims = slices.Clone(r.Claims)
 	finished := again.ExitCode() == exitHolds || again.ExitCode() == exitMissed || again.onlyStarved()
+
 	for _, repeated := range again.Claims {
 		i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == repeated.ID })
 		if i < 0 {
 			continue
 		}
+
 		switch c := &r.Claims[i]; {
 		case repeated.Status == history.Violated:
 			c.Status, c.Observed = history.Violated, repeated.Observed
@@ -88,6 +90,7 @@ func (r *Report) AddRepetition(again *Report) {
 			c.Evidence += fmt.Sprintf("; %d repetitions did not clear the miss: %s", Repetitions, repeated.Observed)
 		}
 	}
+
 	r.repeated = true
 }
 

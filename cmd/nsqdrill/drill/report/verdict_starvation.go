@@ -27,7 +27,8 @@ func (r *Report) recoveryStarved() bool {
 // starvedText returns the verdict of a run for which onlyStarved is true. bounds are the headlines
 // of its starved invariants.
 func starvedText(r *Report, bounds []string) string {
-	return fmt.Sprintf("Inconclusive because the machine was busy: no safety invariant is violated, but while other programs held the CPUs, %s. Repeat %s on an idle machine.",
+	return fmt.Sprintf("Inconclusive because the machine was busy: no safety invariant is violated, "+
+		"but while other programs held the CPUs, %s. Repeat %s on an idle machine.",
 		missed(bounds), oneLine(strings.Join(r.starvedDrills(), ", ")))
 }
 
