@@ -252,7 +252,9 @@ func checkRecord(e *evidence) []*finding {
 				f.ID, f.Kind, f.Target)
 		default:
 			busy := e.starvedRecovery(f)
-			healed.exceed(busy != nil, busy, "no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
+			healed.exceed(busy != nil, busy,
+				"no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s",
+				f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
 		}
 	}
 	for _, f := range []*finding{effective, healed} {
