@@ -12,14 +12,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 //go:embed assets templates
 var embedded embed.FS
 
 var (
-	assetBody    = minifyAssets()
-	assetVersion = hashAssets()
+	assetBody    = sync.OnceValue(minifyAssets)
+	assetVersion = sync.OnceValue(hashAssets)
 )
 
 // assets maps the files that browsers load to their content types.
@@ -55,8 +56,8 @@ func minifyAssets() map[string][]byte {
 
 func hashAssets() string {
 	h := sha256.New()
-	for _, name := range slices.Sorted(maps.Keys(assetBody)) {
-		h.Write(assetBody[name])
+	for _, name := range slices.Sorted(maps.Keys(assetBody())) {
+		h.Write(assetBody()[name])
 	}
 	return hex.EncodeToString(h.Sum(nil)[:6])
 }
@@ -70,7 +71,7 @@ func (p *Pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 		http.NotFound(w, r)
 		return
 	}
-	dir, body := p.cfg.StaticDir, assetBody[name]
+	dir, body := p.cfg.StaticDir, assetBody()[name]
 	if dir != "" {
 		var err error
 		if body, err = os.ReadFile(filepath.Join(dir, name)); err != nil {
@@ -81,7 +82,7 @@ func (p *Pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 	h := w.Header()
 	h.Set("Content-Type", kind)
 	h.Set("Cache-Control", "no-cache")
-	if dir == "" && r.URL.Query().Get("v") == assetVersion {
+	if dir == "" && r.URL.Query().Get("v") == assetVersion() {
 		h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	w.Write(body) // an error means that the client has gone

@@ -235,10 +235,10 @@ func RefusalPage(base string, r *http.Request, e *httpapi.Error) []byte {
 			"A reverse proxy must keep this prefix in the paths that it forwards."
 	}
 	var b bytes.Buffer
-	if err := templates["refused"].ExecuteTemplate(&b, "refused", struct {
+	if err := templates()["refused"].ExecuteTemplate(&b, "refused", struct {
 		*errorPage
 		Base, Assets, LogIn string
-	}{f, base, assetVersion, login}); err != nil {
+	}{f, base, assetVersion(), login}); err != nil {
 		return []byte(e.Text) // only a mistake in the template leads here
 	}
 	return b.Bytes()

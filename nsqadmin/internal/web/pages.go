@@ -196,7 +196,7 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	v := p.src.View()
 	user, role := auth.UserOf(r)
 	f := &frame{
-		page: pg, Base: p.base, Version: p.cfg.Version, User: user, Path: r.URL.Path, Assets: assetVersion,
+		page: pg, Base: p.base, Version: p.cfg.Version, User: user, Path: r.URL.Path, Assets: assetVersion(),
 		Role: role, Operator: role >= auth.Operator, Admin: role >= auth.Admin,
 		Verdict: p.src.Verdict(v), At: v.At, Now: p.now(), Query: r.URL.Query(),
 	}
@@ -219,7 +219,7 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	}
 
 	var b bytes.Buffer
-	if err := templates[pg.Template].ExecuteTemplate(&b, "layout", p.with(f)); err != nil {
+	if err := templates()[pg.Template].ExecuteTemplate(&b, "layout", p.with(f)); err != nil {
 		// Only a mistake in a template leads here; the router logs it and answers 500.
 		panic(fmt.Errorf("page %s: %w", pg.Template, err))
 	}

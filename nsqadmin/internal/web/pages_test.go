@@ -104,7 +104,7 @@ func TestAssetsAreMinifiedAndCached(t *testing.T) {
 	sum := 0
 	s := newSite(t, healthyFake(), "")
 	for name := range assets {
-		got := s.get("/static/" + name + "?v=" + assetVersion)
+		got := s.get("/static/" + name + "?v=" + assetVersion())
 		if got.status != 200 || !strings.Contains(got.header.Get("Cache-Control"), "immutable") {
 			t.Errorf("%s returns %d %v, want 200 and immutable", name, got.status, got.header)
 		}
@@ -123,7 +123,7 @@ func TestAssetsAreMinifiedAndCached(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(s.cfg.StaticDir, "app.css"), []byte("body {}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.get("/static/app.css?v=" + assetVersion); got.body != "body {}" || got.header.Get("Cache-Control") != "no-cache" {
+	if got := s.get("/static/app.css?v=" + assetVersion()); got.body != "body {}" || got.header.Get("Cache-Control") != "no-cache" {
 		t.Errorf("a file from --dev-static-dir is %q with %v, want its content and no-cache", got.body, got.header)
 	}
 	for _, name := range []string{"pages.go", "app.js", "..%2Fapp.css"} {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"sync"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -14,7 +15,8 @@ import (
 	"nsqraft/nsqadmin/internal/backend"
 )
 
-var templates = parse()
+// templates parses on first use, so that nsqctl, which links this package, starts quickly.
+var templates = sync.OnceValue(parse)
 
 // parse returns a template for each page, combined with the layout.
 func parse() map[string]*template.Template {
