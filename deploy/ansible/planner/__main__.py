@@ -11,8 +11,10 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import sys
 import tempfile
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,10 +22,12 @@ from typing import Any
 import converge
 import inventory
 import retirement
+import state
 from authority import Authority
 from cluster import Cluster
 from converge import HostPlan
 from package import Package, run
+from reader import Reader
 from refusal import Refusal
 from retirement import Retirement
 from staging import Staging
@@ -36,7 +40,9 @@ class Plan:
     members: int
     nsqds: int
     hosts: dict[str, HostPlan]  # without the retired and lost ones
+    control_host: str  # the name of the host that runs the playbook, if the inventory has it
     changes: list[str] = field(default_factory=list)  # to the CA's directory
+    warnings: list[str] = field(default_factory=list)
     access_last: bool = False
     set_policies: bool = False
     retirement: Retirement = Retirement()
@@ -46,7 +52,8 @@ def describe(cluster: Cluster) -> Plan:
     """Returns a plan without changes."""
     groups = cluster.inventory.groups
     hosts = {name: HostPlan() for name in cluster.inventory.hosts}
-    return Plan(str(cluster.package.path), cluster.nsqctl(), len(groups["nsqlookupd"]), len(groups["nsqd"]), hosts)
+    own = [host.name for host in cluster.inventory.hosts.values() if host.daemons and host.state.machine == state.own_machine()]
+    return Plan(str(cluster.package.path), cluster.nsqctl(), len(groups["nsqlookupd"]), len(groups["nsqd"]), hosts, own[0] if own else "")
 
 
 def plan_changes(cluster: Cluster, scratch: Path) -> Plan:
@@ -57,7 +64,20 @@ def plan_changes(cluster: Cluster, scratch: Path) -> Plan:
     plan.hosts = {name: converge.plan_host(cluster, Staging(scratch), host) for name, host in cluster.inventory.hosts.items()}
     plan.set_policies = cluster.authority.policies_pending.exists()
     plan.changes = cluster.authority.changes + ["set the default policies"] * plan.set_policies
+    plan.warnings = converge.warnings(cluster, plan.hosts)
     return plan
+
+
+def rehearse(load: Callable[[Path], Cluster], tls: Path, scratch: Path) -> Plan:
+    """Plans on a copy of the CA's directory, which finds every refusal before that directory changes."""
+    with tempfile.TemporaryDirectory(dir=scratch) as directory:
+        copy = Path(directory, "tls")
+        if tls.exists():
+            shutil.copytree(tls, copy)
+        try:
+            return plan_changes(load(copy), scratch)
+        except Refusal as refusal:
+            raise Refusal(str(refusal).replace(str(copy), str(tls))) from None
 
 
 def set_policies(cluster: Cluster) -> None:
@@ -74,17 +94,14 @@ def answer(request: dict[str, Any]) -> Plan:
     tls = directory / "tls"
     hosts = inventory.parse(request, Authority.retired_hosts(tls))
     package = Package(hosts.package, scratch)
+    reader = Reader(package.nsqctl, scratch)
 
     def load(path: Path) -> Cluster:
-        return Cluster(hosts, package, Authority(path, package), directory)
+        return Cluster(hosts, package, reader, Authority(path, package), directory)
 
     operation = request["operation"]
     if operation in ("converge", "check-retirement"):
-        # A trial on a copy finds every refusal before the CA's directory changes.
-        copy = Path(tempfile.mkdtemp(dir=scratch), "tls")
-        if tls.exists():
-            shutil.copytree(tls, copy)
-        trial = plan_changes(load(copy), scratch)
+        trial = rehearse(load, tls, scratch)
         if operation == "converge":
             return trial if request["check"] else plan_changes(load(tls), scratch)
 
@@ -94,6 +111,9 @@ def answer(request: dict[str, Any]) -> Plan:
         name = request["retiring"]
         plan.retirement = retirement.plan(cluster, name, any(host["name"] == name for host in request["hosts"]))
     elif operation == "record-retirement":
+        if request["retiring"] not in hosts.hosts:
+            retirement.fail_over(cluster, request["retiring"])
+        converge.complete_authority(cluster)
         retirement.record(cluster, request["retiring"])
     elif operation == "set-policies":
         set_policies(cluster)
@@ -102,6 +122,8 @@ def answer(request: dict[str, Any]) -> Plan:
 
 def main() -> None:
     os.umask(0o077)
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, lambda *_: sys.exit("the planner was interrupted"))  # so that it removes its copy of the keys
     request = json.load(sys.stdin)
     try:
         fcntl.flock(os.open(request["directory"], os.O_RDONLY), fcntl.LOCK_EX)

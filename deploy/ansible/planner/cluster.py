@@ -6,10 +6,12 @@ import re
 import tarfile
 from pathlib import Path
 
-import settings
+import access
+from access import AuthFile
 from authority import Authority, Bundle
 from inventory import CLUSTER_DAEMONS, GROUPS, Host, Inventory
 from package import Package
+from reader import Reader
 from refusal import Refusal
 from settings import CERTIFICATE_PREFIXES, Topology
 
@@ -17,9 +19,10 @@ from settings import CERTIFICATE_PREFIXES, Topology
 class Cluster:
     """A cluster that has passed the checks. Creating one changes nothing."""
 
-    def __init__(self, inventory: Inventory, package: Package, authority: Authority, directory: Path) -> None:
+    def __init__(self, inventory: Inventory, package: Package, reader: Reader, authority: Authority, directory: Path) -> None:
         self.inventory = inventory
         self.package = package
+        self.reader = reader
         self.authority = authority
         self._archives = sorted(directory.glob("config/*.tar"))
 
@@ -27,6 +30,7 @@ class Cluster:
         inspected = all(name in inventory.hosts for daemon in CLUSTER_DAEMONS for name in inventory.groups[daemon])
         self.is_new = inspected and not in_use
 
+        self._check_machines()
         for host in inventory.hosts.values():
             self._check_package(host)
             self._check_groups(host)
@@ -51,6 +55,13 @@ class Cluster:
         """Returns the command that runs nsqctl as the operator, on the control host."""
         return ["env", *(f"{name}={value}" for name, value in self.operator_settings().items()), str(self.package.nsqctl)]
 
+    def configured(self, host: Host, daemon: str) -> dict[str, str]:
+        """Returns the effective settings in a host's file in /etc/default."""
+        try:
+            return self.reader.values(daemon, host.state.text("/etc/default/" + daemon))
+        except Refusal as refusal:
+            raise Refusal(f"{host.name}: {refusal}") from None
+
     def recipe_files(self, path: str, archive: str = "") -> list[str]:
         """Returns the versions of a file that configure.sh has written, optionally only to one archive."""
         texts = []
@@ -60,6 +71,14 @@ class Cluster:
                     member = tar.extractfile(path[1:]) if path[1:] in tar.getnames() else None
                     texts += [member.read().decode()] if member else []
         return texts
+
+    def _check_machines(self) -> None:
+        """Refuses two names for one machine, which would overwrite each other's files."""
+        seen: dict[str, Host] = {}
+        for host in sorted(self.inventory.hosts.values(), key=lambda host: not set(host.daemons) & set(CLUSTER_DAEMONS)):
+            if host.daemons and (first := seen.setdefault(host.state.machine, host)) is not host:
+                raise Refusal(f"{host.name} and {first.name} are the same machine; "
+                              f"in the group {GROUPS[host.daemons[0]]}, replace {host.name} with {first.name}")
 
     def _check_package(self, host: Host) -> None:
         if not host.daemons:
@@ -74,9 +93,13 @@ class Cluster:
     def _check_groups(host: Host) -> None:
         for daemon in CLUSTER_DAEMONS:
             if host.daemons and daemon not in host.daemons and host.state.units[daemon].running:
-                raise Refusal(f"{host.name} runs {daemon}, but is not in the group {GROUPS[daemon]}; add it to that group")
+                fix = "add it to that group"
+                if host.name == "localhost":
+                    fix = "in the group nsq_admin, replace localhost with the name that it has in that group"
+                raise Refusal(f"{host.name} runs {daemon}, but is not in the group {GROUPS[daemon]}; {fix}")
 
     def _check_authority(self, directory: Path) -> None:
+        self.authority.require_plain_files()
         trusting = [host for host in self.inventory.hosts.values() if "/etc/nsq/ca.pem" in host.state.files]
         if not self.authority.exists():
             if trusting or not self.is_new:
@@ -93,6 +116,8 @@ class Cluster:
                 raise Refusal(f"{host.name} does not trust the CA in {directory}; use the directory of that host's cluster")
             if theirs.revoked(own.cas) - own.revoked(own.cas):
                 raise Refusal(f"{host.name} has revocations that {directory}/ca.pem lacks; replace that file with the host's /etc/nsq/ca.pem")
+        if not self.is_new:
+            access.require_current(self.authority, trusting, str(directory))
 
     def _number(self, daemon: str) -> dict[str, int]:
         """Returns the number of each host of daemon. A host keeps its number, whatever the inventory's order."""
@@ -108,17 +133,31 @@ class Cluster:
                 if known.setdefault(host.name, number) != number or list(known.values()).count(number) > 1:
                     raise Refusal(f"{host.name} uses the certificate {prefix}{number}, which was issued to another host")
 
+        retired = self._check_users(daemon, set(known.values()))
         for name in names:
             if name not in known:
                 if name not in self.inventory.hosts:
                     raise Refusal(f"{name} is new, but --limit excludes it")
-                known[name] = max(known.values(), default=0) + 1
+                known[name] = max([0, *known.values(), *retired]) + 1
                 self.added.append(name)
         return {name: known[name] for name in names}
 
-    @staticmethod
-    def _configured_number(host: Host, daemon: str) -> int:
-        variables = settings.effective(daemon, settings.parse(host.state.text("/etc/default/" + daemon)))
+    def _check_users(self, daemon: str, numbers: set[int]) -> list[int]:
+        """Refuses an inventory and a tls/ from before a host was added. Returns the numbers of the retired hosts."""
+        if self.is_new:
+            return []
+        prefix, retired = CERTIFICATE_PREFIXES[daemon], []
+        for user in AuthFile.parse(self.authority.read("users.toml")).users:
+            match = re.fullmatch(rf"{prefix}([1-9]\d*)", user)
+            if match and user in self.authority.retired_names():
+                retired.append(int(match[1]))
+            elif match and int(match[1]) not in numbers:
+                raise Refusal(f"tls/users.toml has the user {user}, but no host in the group {GROUPS[daemon]} has that certificate; "
+                              f"add its host to the inventory. If that host is retired or lost, write {user} into the file tls/retired/OLD-HOST")
+        return retired
+
+    def _configured_number(self, host: Host, daemon: str) -> int:
+        variables = self.configured(host, daemon)
         match = re.fullmatch(rf"/etc/nsq/{CERTIFICATE_PREFIXES[daemon]}([1-9]\d*)\.pem", variables.get(daemon.upper() + "_TLS_CERT", ""))
         if not match:
             raise Refusal(f"{host.name} has an {daemon} that neither the playbook nor configure.sh has set up; "

@@ -6,8 +6,10 @@ import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import access
 import daemons
 import services
+from authority import LOOPBACK
 from cluster import Cluster
 from daemons import DaemonPlan
 from inventory import CLUSTER_DAEMONS, GROUPS, Host
@@ -44,20 +46,44 @@ class HostPlan:
     warnings: list[str] = field(default_factory=list)
 
 
+def complete_authority(cluster: Cluster) -> None:
+    """Saves the certificates that only the hosts have, and extends each revocation to all certificates of its name."""
+    for host in cluster.inventory.hosts.values():
+        cluster.authority.collect(host.name, [file.text for path, file in host.state.files.items() if not path.endswith("ca.pem")])
+    cluster.authority.complete_revocations()
+
+
 def issue_certificates(cluster: Cluster) -> None:
     authority = cluster.authority
     authority.create()
+    authority.record_versions()
     if cluster.is_new:
         authority.policies_pending.touch()
+    complete_authority(cluster)
 
     for name, role in (("operator", "admin"), ("nsqadmin", "admin"), ("prometheus", "viewer")):
         authority.provide(name, [], ["--role=" + role])
     for daemon, role in ROLES.items():
         for host in cluster.topology.hosts(daemon):
-            # Publishers reach an nsqd through HAProxy, at 127.0.0.1.
-            authority.provide(cluster.topology.certificate(daemon, host), [host, "127.0.0.1"], ["--role=" + role])
+            authority.provide(cluster.topology.certificate(daemon, host), [host, *LOOPBACK[daemon]], ["--role=" + role])
     for name, application in cluster.inventory.applications.items():
         authority.provide(name, [], ["--publish=" + ",".join(application.publish), "--subscribe=" + ",".join(application.subscribe)])
+    authority.record_versions()
+
+
+def warnings(cluster: Cluster, hosts: dict[str, HostPlan]) -> list[str]:
+    """Returns the warnings about the whole cluster."""
+    inventory = cluster.inventory
+    found = sorted({f"this run will {loss}" for host in inventory.hosts.values()
+                    for lost in access.losses(cluster.authority, host).values() for loss in lost})
+
+    if inventory.excluded and (cluster.authority.changes or any(plan.trust or plan.users for plan in hosts.values())):
+        found.append(f"--limit excludes {', '.join(inventory.excluded)}. An excluded host keeps its old certificates and permissions, "
+                     "and accepts revoked certificates. As soon as it is reachable, run the playbook without --limit")
+
+    if cluster.authority.policies_pending.exists() and inventory.alertmanagers is None:
+        found.append("no alert reaches anyone until you install an Alertmanager, and name it in nsqraft_alertmanagers")
+    return found
 
 
 def access_last(cluster: Cluster) -> bool:
@@ -87,11 +113,13 @@ def plan_host(cluster: Cluster, staging: Staging, host: Host) -> HostPlan:
     plan.changes += ["write " + copy.path for copy in plan.certificates + plan.users + plan.clients + plan.trust + plan.records]
     plan.changes += ["reload " + service.name for service in plan.services]
     plan.changes += [daemon.reason for daemon in plan.daemons.values() if daemon.reason]
+    plan.warnings += [warning for daemon in host.daemons for warning in daemons.warnings(cluster, host, daemon)]
     return plan
 
 
 def _key_pair(cluster: Cluster, name: str, owner: str) -> list[Wanted]:
-    return [Wanted(f"/etc/nsq/{name}{suffix}", cluster.authority.read(name + suffix), owner) for suffix in (".key", ".pem")]
+    authority = cluster.authority
+    return [Wanted("/etc/nsq/" + file, authority.read(file), owner, source=authority.directory / file) for file in (name + ".key", name + ".pem")]
 
 
 def _plan_credentials(cluster: Cluster, staging: Staging, host: Host, plan: HostPlan) -> None:
@@ -140,7 +168,9 @@ def _plan_clients(cluster: Cluster, staging: Staging, host: Host, plan: HostPlan
             plan.packages.append(service.name)
 
         if service.managed and (copies or record or not unit.running or not unit.enabled):
-            # A signal would end a Prometheus that its package has only just started.
-            plan.services.append(ServiceAction(service.name, "reloaded" if service.name == "haproxy" else "restarted", True))
+            # A signal would end a Prometheus that its package has only just started. A restart would keep the alerts
+            # of a retired host firing, because Prometheus then does not mark its series as stale.
+            reload = service.name == "haproxy" or unit.running
+            plan.services.append(ServiceAction(service.name, "reloaded" if reload else "restarted", True))
         elif service.uses_files and unit.running and (copies or record):
             plan.services.append(ServiceAction(service.name, "reloaded", False))

@@ -19,7 +19,9 @@ MINIMUM_HOSTS = 3
 
 VARIABLES = {"package", "applications", "runs", "alertmanagers", "timeout", "retire", "lost", *GROUPS}
 LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
-RESERVED_NAMES = r"ca|operator|nsqadmin|prometheus|(lookup|queue)\d+"
+RESERVED_NAMES = r"ca|operator|nsqadmin|prometheus|localhost|(lookup|queue)\d+"
+# Ansible has converted these words before the planner sees them.
+UNQUOTED = "YAML reads no, off, yes, on and null as special values unless they are in quotes"
 
 
 @dataclass(frozen=True)
@@ -42,9 +44,11 @@ class Host:
 class Inventory:
     package: Path
     applications: dict[str, Application]
-    alertmanagers: list[str]
+    alertmanagers: list[str] | None  # None if the variable is not set
+    common: dict[str, list[str]]  # the flags that the group all sets for each daemon
     groups: dict[str, list[str]]  # the hosts of each daemon, without the retired ones
     hosts: dict[str, Host]  # those that were inspected; --limit omits the others
+    excluded: list[str]  # by --limit
 
     def units(self, daemon: str) -> list[Host]:
         """Returns the inspected hosts that should run daemon."""
@@ -63,14 +67,23 @@ def parse(request: dict[str, Any], retired: set[str]) -> Inventory:
             raise Refusal(f"unknown variable {unknown[0]}; the variables are {', '.join(sorted('nsqraft_' + v for v in VARIABLES))}")
 
     package = _package(Path(request["directory"]), _shared(request, "package", None))
-    applications = {name: _application(name, value) for name, value in _mapping("nsqraft_applications", _shared(request, "applications", {})).items()}
-    alertmanagers = _strings("nsqraft_alertmanagers", _shared(request, "alertmanagers", ["localhost:9093"]), r"[\w.:\[\]-]+:\d+", "HOST:PORT")
+    given = _mapping("nsqraft_applications", _shared(request, "applications", {}))
+    applications = {name: _application(name, value) for name, value in given.items()}
+    targets = _shared(request, "alertmanagers", None)
+    alertmanagers = None if targets is None else _strings("nsqraft_alertmanagers", targets, r"[\w.:\[\]-]+:\d+", "HOST:PORT")
     timeout = _shared(request, "timeout", "15m")
     if not re.fullmatch(r"(\d+(ms|s|m|h))+", str(timeout)):
         raise Refusal(f"nsqraft_timeout must be a duration with a unit, such as 90s or 15m, not {timeout!r}")
 
     hosts = {h["name"]: _host(h, groups, request["groups"].get(CLIENTS, []), applications) for h in request["hosts"] if h["state"]}
-    return Inventory(package, applications, alertmanagers, groups, hosts)
+    everyone = {name for group in (CLIENTS, *GROUPS.values()) for name in request["groups"].get(group, [])}
+    excluded = sorted(everyone - retired - {host["name"] for host in request["hosts"]})
+    return Inventory(package, applications, alertmanagers, request["common"], groups, hosts, excluded)
+
+
+def variable(daemon: str, flag: str) -> str:
+    """Returns the environment variable of a flag."""
+    return f"{daemon}_{flag}".upper().replace("-", "_")
 
 
 def _package(directory: Path, pattern: object) -> Path:
@@ -118,12 +131,15 @@ def _mapping(what: str, value: object) -> dict[str, object]:
 
 def _strings(what: str, value: object, pattern: str, meaning: str) -> list[str]:
     if not isinstance(value, list) or not all(isinstance(v, str) and re.fullmatch(pattern, v) for v in value):
-        raise Refusal(f"{what} must be a list of {meaning}, not {value!r}")
+        converted = isinstance(value, list) and any(v is None or isinstance(v, bool) for v in value)
+        raise Refusal(f"{what} must be a list of {meaning}, not {value!r}" + f"; {UNQUOTED}" * converted)
     return value
 
 
 def _application(name: str, value: object) -> Application:
     what = "nsqraft_applications." + name
+    if name.lower() in ("false", "true", "null", "none"):
+        raise Refusal(f"{what} is not a valid name; {UNQUOTED}")
     if not re.fullmatch(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?", name):
         raise Refusal(f"{what}: use a name of lower-case letters, digits and hyphens")
     if re.fullmatch(RESERVED_NAMES, name):
@@ -133,7 +149,10 @@ def _application(name: str, value: object) -> Application:
     if unknown := sorted(set(fields) - {"publish", "subscribe", "owner"}):
         raise Refusal(f"{what} has the unknown key {unknown[0]}; the keys are publish, subscribe and owner")
     publish, subscribe = (_strings(f"{what}.{key}", fields.get(key, []), r"[^,\s]+", "topics") for key in ("publish", "subscribe"))
-    return Application(publish, subscribe, str(fields.get("owner", "root")))
+    owner = fields.get("owner", "root")
+    if not isinstance(owner, str):
+        raise Refusal(f"{what}.owner must be the name of a user, not {owner!r}; {UNQUOTED}")
+    return Application(publish, subscribe, owner)
 
 
 def _host(given: dict[str, Any], groups: dict[str, list[str]], clients: list[str], applications: dict[str, Application]) -> Host:
@@ -164,5 +183,5 @@ def _settings(daemon: str, given: object) -> dict[str, str]:
         text = ",".join(str(item).lower() if isinstance(item, bool) else str(item) for item in items)
         if not text.isprintable():
             raise Refusal(f"nsqraft_{daemon}.{flag} contains a line break or another control character")
-        variables[f"{daemon}_{flag}".upper().replace("-", "_")] = text
+        variables[variable(daemon, flag)] = text
     return variables

@@ -11,7 +11,7 @@ from inventory import CLUSTER_DAEMONS, GROUPS, MINIMUM_HOSTS
 from package import run
 from refusal import Refusal
 
-# nsqctl's exit code if a daemon has not responded.
+# nsqctl's exit code if a daemon has not responded, or a failover continues in the background.
 INCOMPLETE = 4
 
 
@@ -52,6 +52,20 @@ def plan(cluster: Cluster, name: str, selected: bool) -> Retirement:
 def record(cluster: Cluster, name: str) -> None:
     if name not in Authority.retired_hosts(cluster.authority.directory):
         cluster.authority.retire(name, [cluster.topology.certificate(daemon, name) for daemon in _daemons(cluster, name)])
+
+
+def fail_over(cluster: Cluster, name: str) -> None:
+    """Makes the replica deliver the messages of a lost nsqd. After a graceful stop, it would wait for the stop delay."""
+    def awaited() -> bool:
+        copies = json.loads(run(*cluster.nsqctl(), "nsqd", "replication", "--output=json", allow=INCOMPLETE).stdout) or []
+        return any(c["owner"] == name + ":4151" and c["keeper"] and not c["connected"] and not c.get("importing") for c in copies)
+
+    try:
+        if awaited():
+            run(*cluster.nsqctl(), "nsqd", "failover", name + ":4151", "--yes", allow=INCOMPLETE)
+    except Refusal:
+        if awaited():  # otherwise the automatic failover was faster
+            raise
 
 
 def _daemons(cluster: Cluster, name: str) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass, field
 
 from authority import Bundle
@@ -35,10 +36,10 @@ def of(cluster: Cluster, host: Host) -> list[Service]:
 
 
 def _haproxy(cluster: Cluster, host: Host, application: str) -> Service:
-    path, read = "/etc/haproxy/haproxy.cfg", cluster.authority.read
+    path, combined = "/etc/haproxy/haproxy.cfg", cluster.authority.combined(application)
     files = [
-        Wanted("/etc/haproxy/nsq-ca.pem", read("ca.pem")),
-        Wanted("/etc/haproxy/nsq-client.pem", read(application + ".pem") + read(application + ".key")),
+        Wanted("/etc/haproxy/nsq-ca.pem", cluster.authority.read("ca.pem")),
+        Wanted("/etc/haproxy/nsq-client.pem", combined.read_text(), source=combined),
     ]
     service = Service("haproxy", files, _replaceable(cluster, host, path), "nsq-client.pem" in host.state.text(path))
     _add(service, cluster, host, path, cluster.topology.render((cluster.package.production / "haproxy-tls.cfg").read_text()))
@@ -59,12 +60,25 @@ def _prometheus(cluster: Cluster, host: Host) -> Service:
         service.directories.append(directory)
         service.warnings.append(f"/etc/prometheus has your own certificates; merge the configuration in {directory} into yours")
 
-    service.files += [Wanted(f"{directory}/{name}", cluster.authority.read(name), "prometheus") for name in credentials]
+    authority = cluster.authority
+    service.files += [Wanted(f"{directory}/{name}", authority.read(name), "prometheus", source=authority.directory / name) for name in credentials]
     template = (cluster.package.production / "prometheus.yml").read_text()
-    text = cluster.topology.render(template).replace('["localhost:9093"]', json.dumps(cluster.inventory.alertmanagers))
+    text = cluster.topology.render(template)
+    if cluster.inventory.alertmanagers is not None:
+        text = text.replace('["localhost:9093"]', json.dumps(cluster.inventory.alertmanagers))
+    if service.managed:
+        dropped = [target for target in _alertmanagers(configuration) if target not in _alertmanagers(text)]
+        service.warnings += [f"Prometheus stops sending alerts to {target}, because nsqraft_alertmanagers lacks it" for target in dropped]
+
     _add(service, cluster, host, directory + "/alerts.yaml", (cluster.package.production / "alerts.yaml").read_text())
     _add(service, cluster, host, directory + "/prometheus.yml", text)
     return service
+
+
+def _alertmanagers(configuration: str) -> list[str]:
+    """Returns the Alertmanagers in a prometheus.yml that the playbook has written."""
+    targets = re.search(r"(?s)alertmanagers:.*?targets: \[(.*?)\]\n", configuration)
+    return re.findall(r'"(.*?)"', targets[1]) if targets else []
 
 
 def _add(service: Service, cluster: Cluster, host: Host, path: str, text: str) -> None:

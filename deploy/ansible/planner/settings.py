@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from dataclasses import dataclass
 
 HEADER = "# Written by the nsqraft playbook, which overwrites this file. Put further settings in the inventory.\n"
@@ -47,14 +46,9 @@ class Topology:
         return repeat(line) if example[2] == "1" else []
 
 
-def parse(text: str) -> dict[str, str]:
-    """Returns the variables of an environment file."""
-    variables = {}
-    for line in re.sub(r"(?m)^\s*[#;].*$", "", text).replace("\\\n", " ").splitlines():
-        if match := re.fullmatch(r"\s*(\w+)\s*=\s*(.*?)\s*", line):
-            quoted = re.fullmatch(r'"(.*)"', match[2])
-            variables[match[1]] = re.sub(r'\\(["\\$`])', r"\1", quoted[1]) if quoted else match[2].strip("'")
-    return variables
+def template_variables(text: str) -> dict[str, str]:
+    """Returns the variables of a template, which has only comments and unquoted NAME=value lines."""
+    return dict(re.findall(r"(?m)^(\w+)=(.*)$", text))
 
 
 def write(variables: dict[str, str]) -> str:
@@ -63,21 +57,3 @@ def write(variables: dict[str, str]) -> str:
         return value if re.fullmatch(r"[\w.,:/=@+-]*", value) else '"' + re.sub(r'(["\\$`])', r"\\\1", value) + '"'
 
     return HEADER + "".join(f"{name}={quote(value)}\n" for name, value in variables.items())
-
-
-def effective(daemon: str, variables: dict[str, str]) -> dict[str, str]:
-    """Returns the variables, with the flags in DAEMON_ARGS converted to variables."""
-    prefix = daemon.upper() + "_"
-    lexer = shlex.shlex(variables.get(prefix + "ARGS", ""), posix=True)
-    lexer.whitespace_split, lexer.commenters, lexer.quotes = True, "", ""
-
-    flags: dict[str, list[str]] = {}
-    name = ""
-    for word in lexer:
-        if word.startswith("-"):
-            flag, equals, value = word.lstrip("-").partition("=")
-            name = prefix + flag.upper().replace("-", "_")
-            flags.setdefault(name, []).append(value if equals else "true")
-        elif name:
-            flags[name][-1] = word
-    return {n: v for n, v in variables.items() if n != prefix + "ARGS"} | {n: ",".join(values) for n, values in flags.items()}

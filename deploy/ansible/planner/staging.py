@@ -23,6 +23,8 @@ class Wanted:
     text: str
     owner: str = "root"
     mode: str = "0600"
+    # A file in tls/ with the same text. A private key needs one, because a killed run leaves its staged files behind.
+    source: Path | None = None
 
 
 @dataclass(frozen=True)
@@ -44,10 +46,10 @@ class Staging:
         for file in files:
             present = state.files.get(file.path)
             if not present or (present.sha256, present.owner, present.mode) != (digest(file.text), file.owner, file.mode):
-                needed.append(Copy(self.write(file.text), file.path, file.owner, file.mode, backup))
+                needed.append(Copy(str(file.source or self._write(file.text)), file.path, file.owner, file.mode, backup))
         return needed
 
-    def write(self, text: str) -> str:
+    def _write(self, text: str) -> str:
         """Returns the path of a new, private file with text."""
         descriptor, path = tempfile.mkstemp(dir=self._scratch)
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:

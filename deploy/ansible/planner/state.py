@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from refusal import Refusal
+
+
+def own_machine() -> str:
+    """Returns State.machine of the control host."""
+    boot = Path("/proc/sys/kernel/random/boot_id")
+    return f"{os.uname().nodename} {boot.read_text().strip()}"
 
 
 @dataclass(frozen=True)
@@ -13,7 +21,7 @@ class File:
     sha256: str
     owner: str
     mode: str
-    text: str  # empty for keys, and for the other files that the planner does not read
+    text: str  # of a file that the planner does not read, only the first certificate
     pristine: bool  # it is Debian's default configuration
 
 
@@ -33,6 +41,7 @@ class Unit:
 
 @dataclass(frozen=True)
 class State:
+    machine: str  # equal for two names of one running host
     architecture: str
     packages: dict[str, dict[str, str]]  # dpkg's status and version, by name
     build: str  # identifies the contents of the installed nsqraft package
@@ -44,9 +53,9 @@ class State:
     @staticmethod
     def parse(host: str, report: dict[str, Any]) -> State:
         if not report["supported"]:
-            raise Refusal(f"{host} lacks dpkg or systemd; the playbook requires Debian or Ubuntu")
+            raise Refusal(f"{host} lacks dpkg or systemd; the playbook requires Debian")
         return State(
-            report["architecture"], report["packages"], report["build"], report["has_playbook"], report["users"],
+            report["machine"], report["architecture"], report["packages"], report["build"], report["has_playbook"], report["users"],
             {path: File(**file) for path, file in report["files"].items()},
             {name: Unit(**unit) for name, unit in report["units"].items()},
         )

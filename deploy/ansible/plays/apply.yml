@@ -9,7 +9,7 @@
   tasks:
     - name: Skip the hosts without changes
       ansible.builtin.meta: end_host
-      when: ansible_check_mode or inventory_hostname not in plan.hosts or not host_plan.changes
+      when: ansible_check_mode or inventory_hostname not in plan.hosts or host_plan.changes | length == 0
 
     - name: Install the package on the hosts that need no restart
       ansible.builtin.import_tasks: tasks/package.yml
@@ -120,4 +120,7 @@
     - name: Warnings
       ansible.builtin.debug:
         msg: "{{ host_plan.warnings }}"
-      when: host_plan.warnings
+      when: host_plan.warnings | length > 0
+
+    - name: Warnings about the cluster
+      ansible.builtin.import_tasks: tasks/warnings.yml

@@ -42,7 +42,7 @@
       vars:
         ansible_become: false
       delegate_to: localhost
-      when: plan.retirement.member
+      when: plan.retirement.member | length > 0
       changed_when: true
 
     - name: Disable the member

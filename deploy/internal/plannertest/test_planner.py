@@ -1,5 +1,7 @@
 """Unit tests of deploy/ansible/planner. interop/playbook tests the playbook on hosts."""
 
+import json
+import os
 import re
 import subprocess
 import tempfile
@@ -8,6 +10,7 @@ from pathlib import Path
 
 import inventory
 import settings
+from reader import Reader
 from refusal import Refusal
 from settings import Topology
 
@@ -39,24 +42,38 @@ class RenderTest(unittest.TestCase):
 
 
 class SettingsTest(unittest.TestCase):
+    def values(self, text):
+        with tempfile.TemporaryDirectory() as scratch:
+            return Reader(Path(os.environ["NSQCTL"]), Path(scratch)).values("nsqd", text)
+
     def test_values_survive_the_file(self):
-        for value in ["", "a,b:1", "a b", " a ", '"', "'a'", "\\", "$HOME `x` #y", "é"]:
-            self.assertEqual(settings.parse(settings.write({"NSQD_X": value})), {"NSQD_X": value})
+        for value in ["", "a,b:1", "a b", " a ", '"', "'a'", "\\", "$HOME `x`#y", "é"]:
+            secret = f"<{value}>"  # the daemons remove spaces and quotes around a value
+            self.assertEqual(self.values(settings.write({"NSQD_COPIES_AUTH_SECRET": secret}))["NSQD_COPIES_AUTH_SECRET"], secret)
 
     def test_flags_count_as_variables(self):
-        text = '# NSQD_OLD=1\nNSQD_ARGS="--a-b=1 \\\n  --a-b=2 -c 3 --d"\r\nNSQD_C=0\n'
-        self.assertEqual(settings.effective("nsqd", settings.parse(text)), {"NSQD_A_B": "1,2", "NSQD_C": "3", "NSQD_D": "true"})
+        values = self.values('# NSQD_OLD=1\nNSQD_ARGS="--auth-http-address=a:1 \\\n  --auth-http-address=b:1 -node-id 3 --lookupd-tls"\r\nNSQD_NODE_ID=0\n')
+        names = ["NSQD_OLD", "NSQD_AUTH_HTTP_ADDRESS", "NSQD_NODE_ID", "NSQD_LOOKUPD_TLS"]
+        self.assertEqual([values.get(name) for name in names], [None, "a:1,b:1", "3", "true"])
+
+    def test_templates_mean_the_same_to_the_planner_and_to_nsqctl(self):
+        with tempfile.TemporaryDirectory() as scratch:
+            reader = Reader(Path(os.environ["NSQCTL"]), Path(scratch))
+            for template in DEPLOY.glob("production/*.default"):
+                rewritten = settings.write(settings.template_variables(template.read_text()))
+                self.assertEqual(reader.values(template.stem, rewritten), reader.values(template.stem, template.read_text()))
 
 
 class InventoryTest(unittest.TestCase):
     def parse(self, hosts=("a.test", "b.test", "c.test"), retired=(), clients="nsq_clients", **variables):
-        state = {"supported": True, "architecture": "amd64", "packages": {}, "build": "", "has_playbook": False, "users": ["root"], "files": {}, "units": {}}
+        state = json.loads((Path(__file__).parent / "testdata/fresh-debian13.json").read_text())
         variables = {"nsqraft_" + name: value for name, value in ({"package": "1.deb", "runs": []} | variables).items()}
         with tempfile.TemporaryDirectory() as directory:
             for name in ("1.deb", "2.deb"):
                 Path(directory, name).touch()
             groups = {"nsq_members": hosts, "nsq_nsqds": hosts, clients: hosts[:1], "nsq_eu": hosts}
-            request = {"directory": directory, "groups": groups, "hosts": [{"name": h, "state": state, "variables": variables} for h in hosts]}
+            inspected = [{"name": h, "state": state, "variables": variables} for h in hosts]
+            request = {"directory": directory, "groups": groups, "common": {}, "hosts": inspected}
             return inventory.parse(request, set(retired))
 
     def test_settings_become_variables(self):
@@ -76,6 +93,10 @@ class InventoryTest(unittest.TestCase):
             ({"applications": ["shop"]}, "must be a mapping"),
             ({"applications": {"operator": {}}}, "uses that name"),
             ({"applications": {"queue4": {}}}, "uses that name"),
+            ({"applications": {"localhost": {}}}, "uses that name"),
+            ({"applications": {"false": {}}}, "YAML reads no"),
+            ({"applications": {"shop": {"publish": [False]}}}, "YAML reads no"),
+            ({"applications": {"shop": {"owner": False}}}, "YAML reads no"),
             ({"applications": {"a.test": {}}}, "lower-case letters"),
             ({"applications": {"shop": {"publishes": []}}}, "unknown key publishes"),
             ({"applications": {"shop": {"publish": "orders"}}}, "must be a list of topics"),

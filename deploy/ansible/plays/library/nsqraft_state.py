@@ -7,6 +7,7 @@ import hashlib
 import http.client
 import os
 import pwd
+import re
 import subprocess
 from typing import TypedDict
 
@@ -21,8 +22,8 @@ options: {}
 """
 
 PATTERNS = ["/etc/nsq/*", "/etc/default/nsq*", "/etc/haproxy/*", "/etc/prometheus/*", "/etc/prometheus/nsqraft/*"]
-# The planner needs the text of these files. Keys never leave the host.
-READABLE = {"nsqd", "nsqlookupd", "nsqadmin", "ca.pem", "haproxy.cfg", "prometheus.yml", "alerts.yaml"}
+# The planner needs the text of these files, and the certificates in the others. Keys never leave the host.
+READABLE = {"nsqd", "nsqlookupd", "nsqadmin", "ca.pem", "users.toml", "haproxy.cfg", "prometheus.yml", "alerts.yaml"}
 HTTP_PORTS = {"nsqd": 4151, "nsqlookupd": 4161}
 
 
@@ -59,6 +60,13 @@ def packages() -> dict[str, dict[str, str]]:
     return {row[0]: {"status": row[1], "version": row[2]} for row in rows if len(row) == 3}
 
 
+def public_text(path: str, content: bytes) -> str:
+    text = content.decode(errors="replace")
+    if os.path.basename(path) in READABLE:
+        return text
+    return "".join(re.findall(r"-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----\s*", text)[:1])
+
+
 def files() -> dict[str, File]:
     conffiles = output("dpkg-query", "--show", "--showformat=${Conffiles}\n", "haproxy", "prometheus")
     shipped = {tuple(line.split()[:2]) for line in conffiles.splitlines()}
@@ -71,7 +79,7 @@ def files() -> dict[str, File]:
             "sha256": hashlib.sha256(content).hexdigest(),
             "owner": owners.get(status.st_uid, str(status.st_uid)),
             "mode": f"{status.st_mode & 0o7777:04o}",
-            "text": content.decode(errors="replace") if os.path.basename(path) in READABLE else "",
+            "text": public_text(path, content),
             "pristine": (path, hashlib.md5(content, usedforsecurity=False).hexdigest()) in shipped,
         }
     return found
@@ -126,6 +134,8 @@ def main() -> None:
     manifest = "/var/lib/dpkg/info/nsqraft.md5sums"
     module.exit_json(changed=False, host={
         "supported": True,
+        # Containers can share a boot ID, and cloned machines a name.
+        "machine": f"{os.uname().nodename} {read('/proc/sys/kernel/random/boot_id').decode().strip()}",
         "architecture": output("dpkg", "--print-architecture").strip(),
         "packages": packages(),
         "build": hashlib.sha256(read(manifest)).hexdigest() if os.path.exists(manifest) else "",

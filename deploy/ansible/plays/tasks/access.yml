@@ -15,8 +15,9 @@
   ansible.builtin.apt:
     name: "{{ host_plan.packages }}"
     install_recommends: false
-    cache_valid_time: 86400
-  when: host_plan.packages
+    update_cache: true
+    lock_timeout: 600
+  when: host_plan.packages | length > 0
 
 - name: Create the directories of the clients
   ansible.builtin.file:

@@ -1,9 +1,5 @@
 ---
 - name: Wait until all members vote and all nsqds are in sync
-  ansible.builtin.command:
+  nsqraft_wait:
     argv: "{{ plan.nsqctl + ['cluster', 'wait', '--members=' ~ gate_members, '--nsqds=' ~ gate_nsqds, '--timeout=' ~ gate_timeout] }}"
-  vars:
-    ansible_become: false
-  delegate_to: localhost
   run_once: true  # noqa: run-once[task]
-  changed_when: false

@@ -9,9 +9,15 @@
         dest: /var/cache/nsqraft.deb
         mode: "0644"
 
-    # The apt module would skip another build of the same version.
-    - name: Run dpkg
+    # The apt module would skip another build of the same version. Unattended upgrades can hold dpkg's lock for minutes.
+    - name: Run dpkg as soon as its lock is free
       ansible.builtin.command: dpkg --force-confold --install /var/cache/nsqraft.deb
+      environment:
+        LC_ALL: C
+      register: dpkg
+      until: dpkg.stderr | default('') is not search('lock.* by another process')
+      retries: 120
+      delay: 5
       changed_when: true
 
     - name: Remove the copy of the package

@@ -11,8 +11,12 @@
       retiring: "{{ retiring | default('') }}"
       check: "{{ ansible_check_mode }}"
       directory: "{{ cluster_directory }}"
-      # Ansible removes this directory when it exits.
-      scratch: "{{ lookup('ansible.builtin.config', 'DEFAULT_LOCAL_TMP') }}"
+      scratch: "{{ lookup('nsqraft_scratch') }}"
+      # localhost has the variables of the group all, whether or not the inventory lists it.
+      common:
+        nsqd: "{{ [hostvars.localhost.nsqraft_nsqd | default({})] | select('mapping') | map('list') | flatten }}"
+        nsqlookupd: "{{ [hostvars.localhost.nsqraft_nsqlookupd | default({})] | select('mapping') | map('list') | flatten }}"
+        nsqadmin: "{{ [hostvars.localhost.nsqraft_nsqadmin | default({})] | select('mapping') | map('list') | flatten }}"
       groups: "{{ groups }}"
       hosts: "{{ ansible_play_hosts_all | map('extract', hostvars, 'host_input') | list }}"
   register: planner
