@@ -152,9 +152,11 @@ interop-playbook: ## run the Ansible playbook under load, on containers with sys
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 50m -v ./playbook
 
 # The planner needs the Python that runs Ansible.
-playbook-check: ## run ansible-lint on the playbook, and the unit tests of its planner (needs Debian's ansible-lint)
-	cd deploy/ansible && ansible-lint --offline --profile=production --nocolor cluster.yml reboot.yml retire.yml plays
-	PYTHONPATH=deploy/ansible/planner /usr/bin/python3 -B -m unittest discover -s deploy/internal/plannertest
+playbook-check: ## lint the playbook and all scripts, and test the playbook's planner (needs Debian's ansible-lint, flake8, mypy and shellcheck)
+	.ci/check-scripts.sh
+	cd deploy/ansible && PYTHONDONTWRITEBYTECODE=1 ansible-lint --offline --profile=production --nocolor cluster.yml reboot.yml retire.yml plays
+	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/nsqctl
+	NSQCTL=bin/nsqctl PYTHONPATH=deploy/ansible/planner /usr/bin/python3 -B -m unittest discover -s deploy/internal/plannertest
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
