@@ -10,7 +10,7 @@ import (
 
 func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 	released, current := releasedPackage(t, lastWithoutPlaybook), currentPackage(t)
-	s := newSite(t, "root", "admin", "app1", "app2", "nsq1", "nsq2", "nsq3")
+	s := newSite(t, "root", onlyDebian12, "admin", "app1", "app2", "nsq1", "nsq2", "nsq3")
 	const ownFiles = "sha256sum /etc/prometheus/prometheus.yml; ssh -q app2.example.com sha256sum /etc/haproxy/haproxy.cfg; " +
 		nsqctl + "policy ls | grep -o 'max-attempts=[0-9]*'"
 	var own string
@@ -40,6 +40,10 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 
 		s.wantFailure("admin", converge+" -e nsqraft_package=released.deb", `does not downgrade it to 1\.3\.0\+raft\.0\.7\.0`)
 		s.wantFailure("admin", converge, "nsq3.example.com has its own values for NSQD_MAX_MSG_SIZE;")
+		out := s.wantFailure("admin", converge+` -e '{"nsqraft_nsqd": {"copies_auth_secret": "hunter", "max_msg_size": "{{ size }}"}}'`, "'size' is undefined")
+		if strings.Contains(out, "hunter") {
+			s.t.Errorf("the output has a secret:\n%s", out)
+		}
 		if s.fingerprint() != before {
 			s.t.Fatal("a refusal has changed something")
 		}
@@ -52,14 +56,15 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 			s.t.Errorf("the operator's files and policies were\n%s\nand are\n%s", own, now)
 		}
 
-		program := s.run("admin", "sha256sum </usr/bin/nsqd")
+		s.wantProgramOfAdmin()
 		for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
-			s.want(name, "sha256sum </proc/$(systemctl show -P MainPID nsqd)/exe", program)
 			s.run(name, "! journalctl -u nsqd -u nsqlookupd | grep 'cannot reload.*users.toml'")
 		}
 		s.want("app1", "head -1 /etc/haproxy/haproxy.cfg", "nsqraft playbook")
 		s.await("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill", "^OK$")
+		s.wantLocalhostCertificate()
 		s.wantNoChange()
+		s.wantNoStrayKeys()
 	})
 	s.wantAllMessages()
 
@@ -67,6 +72,39 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 	s.step("lose admin", func() { s.loseAdmin(current) })
 	s.step("replace the CA", s.replaceTheCA)
 	s.wantAllMessages()
+}
+
+func TestPlaybookAdoptsAndUpgradesAClusterOfThe080Playbook(t *testing.T) {
+	released, current := releasedPackage(t, firstWithPlaybook), currentPackage(t)
+	s := newSite(t, "root", onlyDebian12, "admin", "app1", "nsq1", "nsq2", "nsq3")
+
+	s.step("install 0.8.0", func() { s.installRelease(released) })
+	s.step("upgrade", func() { s.upgrade(current) })
+	s.wantAllMessages()
+}
+
+// installRelease sets up a cluster under load with the playbook in a released package.
+func (s *site) installRelease(packageFile string) {
+	s.copyTo("admin", packageFile, "/root/nsqraft-0.8.0-linux-"+runtime.GOARCH+".deb")
+	s.run("admin", "dpkg -i nsqraft-*.deb && cp /usr/share/nsqraft/ansible/inventory.yml .")
+	s.edit(`s/# nsqraft_nsqd/nsqraft_nsqd/`)
+	s.run("admin", converge)
+	s.startLoad("shop", "billing")
+}
+
+func (s *site) upgrade(packageFile string) {
+	s.run("nsq2", "rm /usr/bin/sudo") // root does not need it
+	s.run("admin", "rm nsqraft-*.deb")
+	s.copyTo("admin", packageFile, "/root/"+filepath.Base(packageFile))
+	s.want("admin", "dpkg -i nsqraft-*.deb && "+converge, "issue queue1.pem, because it lacks the name localhost")
+
+	s.wantProgramOfAdmin()
+	for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
+		s.want(name, `tr '\0' '\n' </proc/$(systemctl show -P MainPID nsqd)/environ | sort`, `(?s)MAX_MSG_SIZE=2MiB\n.*TAKEOVER_AFTER_STOP=10m\n`)
+	}
+	s.wantLocalhostCertificate()
+	s.wantNoChange()
+	s.wantNoStrayKeys()
 }
 
 // lostAdminCommands returns the manual's commands for a lost CA.

@@ -11,8 +11,13 @@ import (
 	"testing"
 )
 
-// lastWithoutPlaybook is version 0.7.0.
-const lastWithoutPlaybook = "772f3dad"
+const (
+	lastWithoutPlaybook = "772f3dad" // version 0.7.0
+	firstWithPlaybook   = "dee2c1e1" // version 0.8.0
+
+	debian12 = "bookworm" // has ansible-core 2.14
+	debian13 = "trixie"   // has ansible-core 2.19
+)
 
 var packageFile = flag.String("package", "", "absolute path of the .deb to test; by default, it is built")
 
@@ -44,13 +49,13 @@ func cache(t *testing.T, name string) string {
 	return path
 }
 
-// hostImage returns the tag of the hosts' image, and creates it after a change of its script.
-func hostImage(t *testing.T) string {
+// hostImage returns the tag of the image of a Debian release, and creates it after a change of its script.
+func hostImage(t *testing.T, release string) string {
 	const script = "testdata/image.sh"
 	sum := sha256.Sum256([]byte(readFile(t, script)))
-	tag := fmt.Sprintf("nsqraft-playbook:%x", sum[:6])
+	tag := fmt.Sprintf("nsqraft-playbook:%s-%x", release, sum[:6])
 	if command(t, "docker", "image", "ls", "--quiet", tag) == "" {
-		command(t, script, tag)
+		command(t, script, release, tag)
 	}
 	return tag
 }

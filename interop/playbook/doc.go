@@ -1,5 +1,6 @@
 // Package playbook runs the Ansible playbook of deploy/ansible on Debian containers with systemd and sshd.
-// The control host has only Debian's ansible-core and the package, and uses sudo on the other hosts.
+// The life of a cluster runs from Debian 13, on hosts of Debian 13 and 12. The adoptions run on Debian 12.
+// The control host has only Debian's ansible-core and the package, and logs in as root or uses sudo.
 // A go-nsq application publishes through HAProxy throughout; see the command in load.
 //
 // The tests need Linux, root, a local Docker Engine, debootstrap, dpkg-dev and the full Git history.

@@ -10,12 +10,22 @@ import (
 
 const secret = `hunter $2 "x"`
 
+// mostlyDebian13 gives Debian 12 to a host that is added later. It stays until the end.
+func mostlyDebian13(host string) string {
+	if host == "nsq4" {
+		return debian12
+	}
+	return debian13
+}
+
 func TestPlaybookCoversTheLifeOfACluster(t *testing.T) {
 	file := currentPackage(t)
-	s := newSite(t, "deploy", "admin", "app1", "nsq1", "nsq2", "nsq3")
+	s := newSite(t, "deploy", mostlyDebian13, "admin", "app1", "nsq1", "nsq2", "nsq3")
 	s.copyTo("admin", file, "/home/deploy/"+filepath.Base(file))
 
 	s.step("install", s.install)
+	s.step("drill", s.drill)
+	s.startLoad("shop", "billing")
 	s.step("repeat", s.wantNoChange)
 	s.step("refuse", s.refuseBadRequests)
 	s.step("interrupt a change of settings", s.interruptAChange)
@@ -47,14 +57,43 @@ func (s *site) install() {
 		s.t.Fatal("--check has changed something")
 	}
 
-	s.run("admin", strings.Join(commands[2:], "\n"))
+	// A new image has no package lists, and unattended upgrades hold dpkg's lock after the first boot.
+	s.run("app1", "rm -r /var/lib/apt/lists/*")
+	s.run("nsq2", `systemd-run python3 -c 'import fcntl, os, time
+fcntl.lockf(os.open("/var/lib/dpkg/lock-frontend", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+while not os.path.exists("/var/cache/nsqraft.deb"): time.sleep(0.2)
+time.sleep(8)'`)
+
+	s.want("admin", strings.Join(commands[2:], "\n"), `(?s)Wait until all members vote.*no alert reaches anyone`)
 	s.want("admin", nsqctl+"policy ls", `(?s)max-attempts=5`)
 	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"6"\]`)
 	s.want("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill; curl -sd x 127.0.0.1:4141/pub?topic=other", "^OK.*FORBIDDEN")
-	s.want("app1", "grep -rl 'PRIVATE KEY' /etc/nsq /etc/haproxy | sort | xargs stat -c '%n %a'",
-		"^/etc/haproxy/nsq-client.pem 600\n/etc/nsq/billing.key 600\n/etc/nsq/shop.key 600\n$")
+	s.want("app1", "grep -rl 'PRIVATE KEY' /etc/nsq /etc/haproxy | sort | xargs stat -c '%n %U %a'",
+		"^/etc/haproxy/nsq-client.pem root 600\n/etc/nsq/billing.key www-data 600\n/etc/nsq/shop.key www-data 600\n$")
 	s.want("nsq2", "grep -rl 'PRIVATE KEY' /etc/nsq | sort | xargs stat -c '%n %U %a'", "^/etc/nsq/lookup2.key nsq 600\n/etc/nsq/queue2.key nsq 600\n$")
-	s.startLoad("shop", "billing")
+	s.wantNoStrayKeys()
+	s.wantLocalhostCertificate()
+}
+
+// drill runs the failover drill of the recipe as written.
+func (s *site) drill() {
+	s.run("admin", nsqctl+"topic delete drill --yes") // it has a message from the checks of the installation
+	_, section, _ := strings.Cut(readFile(s.t, "../../docs/getting-started/cluster-setup.md"), "## Run a failover drill")
+	section, _, _ = strings.Cut(section, "\n## ")
+	hosts, commands := commandsOf(section)
+
+	output := ""
+	for i := 1; i < len(commands); i++ {
+		script := commands[i]
+		if hosts[i] == "admin" {
+			script = commands[0] + " && " + script
+		}
+		output += command(s.t, "docker", "exec", s.container(hosts[i]), "timeout", "120", "bash", "-ec", script)
+	}
+	if !regexp.MustCompile(`(?ms)^after$.*^before$|^before$.*^after$`).MatchString(output) {
+		s.t.Fatalf("want both messages in:\n%s", output)
+	}
+	s.run("admin", nsqctl+"cluster wait --members=3 --nsqds=3")
 }
 
 func (s *site) refuseBadRequests() {
@@ -72,6 +111,9 @@ func (s *site) refuseBadRequests() {
 		{edit: fmt.Sprintf(setting, "{max_msg_siz: 1}"), want: "did you mean NSQD_MAX_MSG_SIZE"},
 		{edit: fmt.Sprintf(setting, "{args: --data-path=elsewhere}"), want: "moves no data"},
 		{edit: `s/nsqraft_package: .*/nsqraft_package: old.deb/`, want: "does not downgrade"},
+		{edit: `s/billing: /no: /`, want: "YAML reads no"},
+		{edit: fmt.Sprintf(setting, "{max_msg_size: 2MiB}") + `; s/^nsq_nsqds:/&\n  vars: {nsqraft_nsqd: {failure_domain: a}}/`, want: "lacks its max_msg_size"},
+		{prepare: "rm -r tls/versions && sed -i '/users.billing/,$d' tls/users.toml", want: "is outdated.*remove the user billing"},
 		{prepare: "rm -r tls", want: "has no CA"},
 		{prepare: "rm tls/ca.* && nsqctl tls init --dir=tls", want: "does not trust the CA"},
 	} {
@@ -90,6 +132,7 @@ func (s *site) refuseBadRequests() {
 		}
 	}
 	s.wantFailure("admin", playbooks+"retire.yml -e nsqraft_retire=nsq1.example.com", "first add another host")
+	s.wantNoStrayKeys()
 }
 
 // interruptAChange kills Ansible when a host has the new file, and checks the order of the restarts.
@@ -109,6 +152,7 @@ func (s *site) interruptAChange() {
 	if leak := regexp.MustCompile(`.{0,200}(hunter|PRIVATE KEY)`).FindString(output); leak != "" {
 		s.t.Errorf("the output has a secret: %s", leak)
 	}
+	s.wantNoStrayKeys()
 
 	last := ""
 	for _, daemon := range []string{"nsqlookupd", "nsqd"} {
@@ -129,7 +173,7 @@ func (s *site) correctABadSetting() {
 	const invocation = "systemctl show -P InvocationID nsqd"
 	second := s.run("nsq2", invocation)
 	s.edit(`s|max_msg_size: 2MiB|&, config: /etc/nsq/absent.cfg|`)
-	s.wantFailure("admin", converge+" -e nsqraft_timeout=10s", "timed out after 10s")
+	s.wantFailure("admin", converge+" -e nsqraft_timeout=10s", `(?ms)^waiting: .*timed out after 10s`)
 	s.want("nsq2", invocation+"; ! grep absent /etc/default/nsqd", second)
 
 	s.edit(`s|, config: /etc/nsq/absent.cfg||`)
@@ -138,12 +182,15 @@ func (s *site) correctABadSetting() {
 }
 
 func (s *site) addHosts() {
+	const invocation = "systemctl show -P InvocationID prometheus" // after a restart, the alerts of a removed host keep firing
+	prometheus := s.run("admin", invocation)
 	s.boot("nsq4", "nsq5")
 	s.edit(`s/1:3/1:5/`)
 	s.run("admin", converge)
 	s.run("admin", nsqctl+"cluster wait --members=5 --nsqds=5")
 	s.want("app1", "cat /etc/haproxy/haproxy.cfg", `server queue5-static nsq5.example.com:4152 verifyhost queue5 backup`)
 	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"10"\]`)
+	s.want("admin", invocation, prometheus)
 
 	s.edit(`s/1:5/2:5/`)
 	s.wantFailure("admin", converge, "nsq1.example.com has the certificate lookup1, but is missing")
@@ -186,7 +233,7 @@ func (s *site) lose(name string) {
 func (s *site) replaceAHost() {
 	s.lose("nsq2")
 	s.run("admin", "nsqctl tls revoke tls/billing.pem --dir=tls")
-	s.want("admin", converge+" --limit '!nsq2.example.com' -e nsqraft_timeout=10s", "the certificate of billing changes")
+	s.want("admin", converge+" --limit '!nsq2.example.com' -e nsqraft_timeout=10s", "(?s)the certificate of billing changes.*--limit excludes nsq2.example.com")
 
 	s.boot("nsq2")
 	s.run("admin", "ssh-keygen -R nsq2.example.com; "+converge)
@@ -194,11 +241,15 @@ func (s *site) replaceAHost() {
 	s.wantFailure("admin", publishAs("stolen", "nsq2"), "curl: ")
 }
 
+// retireALostHost loses a host after a graceful stop, so its replica would wait for the stop delay.
 func (s *site) retireALostHost() {
 	const retire = playbooks + "retire.yml -e nsqraft_retire=nsq5.example.com -e nsqraft_lost=true"
 	s.wantFailure("admin", retire, "the nsqd of nsq5.example.com is running")
+	s.run("admin", nsqctl+"pub stranded -m rescued --nsqd-http-address=nsq5.example.com:4151")
+	s.run("nsq5", "systemctl stop nsqd")
 	s.lose("nsq5")
-	s.run("admin", retire)
+	s.run("admin", retire+" -e nsqraft_timeout=2m")
+	s.want("admin", "timeout 60 "+nsqctl+"tail stranded -n 1 --force", "rescued")
 	s.want("admin", nsqctl+"cluster status", "Healthy: 4 of 4 voters")
 	s.edit(`s/1:5/1:4/`)
 }
@@ -206,7 +257,10 @@ func (s *site) retireALostHost() {
 func (s *site) reboot() {
 	const bootID = "cat /proc/sys/kernel/random/boot_id"
 	before := s.run("nsq4", bootID)
+	s.run("admin", nsqctl+"pub backlog -m stays --nsqd-http-address=nsq4.example.com:4151")
 	s.run("admin", playbooks+"reboot.yml")
+	s.want("admin", "curl -sS --cacert tls/ca.pem --cert tls/operator.pem --key tls/operator.key "+
+		"'https://nsq4.example.com:4152/stats?format=json&topic=backlog'", `"depth":1,`)
 	if s.run("nsq4", bootID) == before {
 		s.t.Error("nsq4 was not rebooted")
 	}

@@ -30,14 +30,16 @@ const (
 type site struct {
 	t       *testing.T
 	network string
-	image   string
+	release func(host string) string
 	user    string // on admin
+	key     string // the user's public SSH key
 	hosts   []string
 	loaded  bool
 }
 
-func newSite(t *testing.T, user string, hosts ...string) *site {
-	s := &site{t: t, network: "nsqraft-playbook-" + strings.ToLower(rand.Text()[:8]), image: hostImage(t), user: user}
+func newSite(t *testing.T, user string, release func(host string) string, hosts ...string) *site {
+	s := &site{t: t, network: "nsqraft-playbook-" + strings.ToLower(rand.Text()[:8]), release: release, user: user}
+	s.key = command(t, "docker", "run", "--rm", "--pull=never", "--network=none", hostImage(t, release("admin")), "cat", "/root/.ssh/authorized_keys")
 	command(t, "docker", "network", "create", "--internal", s.network)
 	t.Cleanup(func() {
 		for _, name := range s.hosts {
@@ -53,6 +55,8 @@ func newSite(t *testing.T, user string, hosts ...string) *site {
 	return s
 }
 
+func onlyDebian12(string) string { return debian12 }
+
 func (s *site) container(name string) string { return s.network + "-" + name }
 
 // boot creates unconfigured hosts. Docker's restart completes a reboot.
@@ -64,10 +68,11 @@ func (s *site) boot(names ...string) {
 			"--cap-add=SYS_ADMIN", "--cap-add=SYS_PTRACE", "--security-opt=apparmor=unconfined", "--cgroupns=private",
 			"--tmpfs=/run", "--tmpfs=/run/lock", "--volume=/var/lib/nsqd", "--volume=/var/lib/nsqlookupd",
 			"--volume=/root", // configure.sh of 0.7.0 fails on fuse-overlayfs
-			"--env=container=docker", "--stop-signal=RTMIN+3", s.image, "/boot.sh")
+			"--env=container=docker", "--stop-signal=RTMIN+3", hostImage(s.t, s.release(name)), "/boot.sh")
 	}
 	for _, name := range names {
 		s.await(name, "systemctl is-active ssh", "^active")
+		command(s.t, "docker", "exec", s.container(name), "bash", "-c", `printf %s "$0" | tee {/root,/home/deploy}/.ssh/authorized_keys`, s.key)
 	}
 }
 
@@ -141,6 +146,42 @@ func (s *site) wantNoChange() {
 	if out := s.run("admin", converge); regexp.MustCompile(`changed=[1-9]`).MatchString(out) {
 		s.t.Fatalf("a repeated run changes something:\n%s", out)
 	}
+}
+
+// wantNoStrayKeys checks the temporary directories of all hosts.
+func (s *site) wantNoStrayKeys() {
+	s.t.Helper()
+	for _, name := range s.hosts {
+		found := command(s.t, "docker", "exec", s.container(name), "bash", "-c",
+			"grep -rlIs -e '^-----BEGIN .*PRIVATE KEY-----$' /tmp /var/tmp {/root,/home/deploy}/.ansible || true")
+		if found != "" {
+			s.t.Errorf("%s has private keys in:\n%s", name, found)
+		}
+	}
+}
+
+// wantProgramOfAdmin checks that the first three nsqds run the program that admin has installed.
+func (s *site) wantProgramOfAdmin() {
+	s.t.Helper()
+	program := s.run("admin", "sha256sum </usr/bin/nsqd")
+	for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
+		s.want(name, "sha256sum </proc/$(systemctl show -P MainPID nsqd)/exe", program)
+	}
+}
+
+// wantLocalhostCertificate connects through HAProxy as nsqjs does, which verifies the name localhost.
+func (s *site) wantLocalhostCertificate() {
+	s.t.Helper()
+	s.want("app1", `python3 - <<'END'
+import socket, ssl
+connection, body = socket.create_connection(("127.0.0.1", 4140), timeout=20), b'{"feature_negotiation":true,"tls_v1":true}'
+connection.sendall(b"  V2IDENTIFY\n" + len(body).to_bytes(4, "big") + body)
+stream = connection.makefile("rb")
+stream.read(int.from_bytes(stream.read(4), "big"))
+context = ssl.create_default_context(cafile="/etc/nsq/ca.pem")
+context.load_cert_chain("/etc/nsq/shop.pem", "/etc/nsq/shop.key")
+print(context.wrap_socket(connection, server_hostname="localhost").makefile("rb").read(10))
+END`, "OK'")
 }
 
 // fingerprint describes the files and processes of the cluster's first three hosts, and the CA's directory.

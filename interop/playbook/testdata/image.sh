@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# image.sh TAG creates the Docker image of a Debian host that boots systemd and sshd. The user deploy may
-# log in to every such host and use sudo. HAProxy and Prometheus are in a local package repository, so a
-# host needs no network. The script requires root, debootstrap and dpkg-dev.
+# image.sh SUITE TAG creates the Docker image of a Debian host that boots systemd and sshd. The user deploy
+# may use sudo, and shares an SSH key with root. HAProxy and Prometheus are in a local package repository,
+# so a host needs no network. The script requires root, debootstrap and dpkg-dev.
 set -euo pipefail
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 
-debootstrap --variant=minbase bookworm "$root"
+debootstrap --variant=minbase "$1" "$root"
 cat >"$root/setup.sh" <<'END'
 export DEBIAN_FRONTEND=noninteractive
 printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d
 chmod +x /usr/sbin/policy-rc.d
 echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/minimal
 echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/fast
-apt-get install -qq -y systemd systemd-sysv dbus openssh-server sudo curl python3-apt ansible-core
+apt-get install -qq -y systemd systemd-sysv dbus openssh-server sudo curl openssl python3-apt ansible-core
 apt-get clean
 apt-get install -qq -y --download-only haproxy prometheus
 mkdir /var/local/packages
@@ -52,4 +52,4 @@ mount -o remount,bind,rw $cgroups
 exec /lib/systemd/systemd
 END
 chmod +x "$root/boot.sh"
-tar -C "$root" -c . | docker import - "$1"
+tar -C "$root" -c . | docker import - "$2"
