@@ -151,7 +151,7 @@ func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
 
 // storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler
 // inlines deferred calls only in a function with few of them.
-func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel, queues []string) (receipt *replication.Receipt, err error) {
+func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel, queues []string) (*replication.Receipt, error) {
 	claim, err := t.admit(channels, s.chunks)
 	if err != nil {
 		return nil, err
@@ -166,6 +166,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 	}
 
 	// Replication must know a message before a consumer can finish it.
+	var receipt *replication.Receipt
 	if len(queues) > 0 {
 		receipt = new(t.replicate(queues, batch, nil))
 	}

@@ -42,6 +42,7 @@ func ReadBatch(r *bufio.Reader, o *options.Options) (*Batch, error) {
 	if most := (o.MaxBodySize - 4) / 5; count <= 0 || int64(count) > most { // 4 bytes of size and 1 of body at least
 		return nil, protocol.Errorf("E_BAD_BODY", "MPUB invalid message count %d", count)
 	}
+
 	s := new(Batch)
 	for i := range int(count) {
 		size, err := protocol.ReadSize(r)
@@ -56,6 +57,7 @@ func ReadBatch(r *bufio.Reader, o *options.Options) (*Batch, error) {
 		case all > o.MaxBodySize:
 			return nil, TooLarge(protocol.Errorf("E_BAD_BODY", "MPUB body too big %d > %d", all, o.MaxBodySize))
 		}
+
 		if err := s.Read(r, int(size), int(count)-i-1); err != nil {
 			return nil, protocol.Errorf("E_BAD_MESSAGE", "MPUB failed to read message body")
 		}

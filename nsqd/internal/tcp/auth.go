@@ -16,6 +16,7 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	if len(params) != 1 {
 		return nil, invalid("AUTH invalid number of parameters")
 	}
+
 	secret, err := c.readCommandBody("AUTH")
 	if err != nil {
 		return nil, err
@@ -26,6 +27,7 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	if !c.srv.security.Auth.Enabled() {
 		return nil, protocol.Errorf("E_AUTH_DISABLED", "AUTH disabled")
 	}
+
 	state, err := c.queryAuth(string(secret))
 	if err != nil {
 		return nil, protocol.Errorf("E_AUTH_FAILED", "AUTH failed")
@@ -33,6 +35,7 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	if state.Grants() == 0 {
 		return nil, protocol.Errorf("E_UNAUTHORIZED", "AUTH no authorizations found")
 	}
+
 	answer, err := json.Marshal(struct {
 		Identity        string `json:"identity"`
 		IdentityURL     string `json:"identity_url"`

@@ -180,7 +180,8 @@ func (c *client) end(reason error) {
 	c.certificate.Close()
 	c.legacy.close()
 	if c.replica != nil {
-		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))
+		byPeer := errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET)
+		c.replica.session.Close(byPeer)
 		c.replica.reporting.Wait()
 	}
 	if c.consumer == nil {

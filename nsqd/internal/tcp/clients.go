@@ -95,6 +95,7 @@ func (c *client) countPublished(topic string, n int) {
 func (c *client) stats() stats.Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	a := &c.info
 	result := stats.Client{
 		ClientID:       a.id,
@@ -110,6 +111,7 @@ func (c *client) stats() stats.Client {
 		TopologyZone:   a.zone,
 		TopologyRegion: a.region,
 	}
+
 	if a.auth != nil {
 		result.Authed = true
 		result.AuthIdentity, result.AuthIdentityURL = a.auth.Identity, a.auth.IdentityURL
@@ -117,6 +119,7 @@ func (c *client) stats() stats.Client {
 	for _, topic := range slices.Sorted(maps.Keys(a.published)) {
 		result.PubCounts = append(result.PubCounts, stats.PubCount{Topic: topic, Count: a.published[topic]})
 	}
+
 	if a.tls != nil {
 		result.TLS = true
 		result.CipherSuite = tls.CipherSuiteName(a.tls.CipherSuite)

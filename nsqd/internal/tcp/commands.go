@@ -53,6 +53,7 @@ func (c *client) serve() error {
 		c.respond(protocol.FrameError, []byte("E_BAD_PROTOCOL"))
 		return fmt.Errorf("bad protocol magic %q", magic)
 	}
+
 	params := make([][]byte, 0, usualParams)
 	for {
 		c.flushOverdue()
@@ -147,6 +148,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	if command == "IDENTIFY" {
 		return c.identify()
 	}
+
 	if c.srv.opts.TLSRequired != options.TLSOptional && c.info.tls == nil {
 		err := invalid("cannot %s in current state (TLS required)", params[0])
 		if command == "PUB" || command == "MPUB" || command == "DPUB" {
@@ -157,6 +159,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	if err := c.checkRole(params[0]); err != nil {
 		return nil, err
 	}
+
 	switch command {
 	case "FIN":
 		return nil, c.finish(params)
@@ -216,6 +219,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if len(params) < 3 {
 		return nil, invalid("SUB insufficient number of parameters")
 	}
+
 	topic, channel := string(params[1]), string(params[2])
 	if !wire.ValidTopic(topic) {
 		return nil, protocol.Errorf("E_BAD_TOPIC", "SUB topic name %q is not valid", topic)
@@ -223,12 +227,14 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if !wire.ValidChannel(channel) {
 		return nil, protocol.Errorf("E_BAD_CHANNEL", "SUB channel name %q is not valid", channel)
 	}
+
 	if err := c.authorizeSubscription(topic, channel); err != nil {
 		return nil, err
 	}
 	if c.srv.queues.Draining() {
 		return nil, queue.Refuse(protocol.Errorf("E_SUB_FAILED", "SUB failed %v", queue.ErrClosing), progress.Closing)
 	}
+
 	consumer, err := c.srv.queues.Subscribe(topic, channel, queue.ConsumerConfig{
 		Timeout:    c.timeout,
 		Buffer:     c.outputBuffer,
@@ -241,15 +247,18 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if err != nil {
 		return nil, protocol.Errorf("E_SUB_FAILED", "SUB failed %v", err)
 	}
+
 	c.consumer = consumer
 	c.pipelines.Store(false)
 	c.mu.Lock()
 	c.info.consumer = consumer
 	c.mu.Unlock()
 	c.setState(stateSubscribed)
+
 	// The response must precede the first message.
 	c.respond(protocol.FrameResponse, okText)
 	c.flushResponses()
+
 	clear(params[:cap(params)]) // they would retain the larger buffer
 	c.shrinkInput()
 	c.outbox = &outbox{client: c, idle: make(chan struct{})}
@@ -322,6 +331,7 @@ func (c *client) finish(params [][]byte) error {
 	if err != nil {
 		return err
 	}
+
 	c.fins = append(c.fins[:0], id)
 	for c.in.Buffered() >= finLine && len(c.fins) < queue.MaxTake {
 		next, err := c.in.Peek(finLine)
@@ -331,6 +341,7 @@ func (c *client) finish(params [][]byte) error {
 		c.fins = append(c.fins, protocol.MessageID(next[4:]))
 		c.in.Discard(finLine) // cannot fail after Peek
 	}
+
 	var refused []error
 	c.consumer.Finish(c.fins, func(id protocol.MessageID, err error) {
 		refused = append(refused, protocol.Errorf("E_FIN_FAILED", "FIN %s failed %v", id, err))

@@ -90,6 +90,7 @@ func (c *client) identify() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f, err := decodeFeatures(body)
 	if err != nil {
 		return nil, protocol.Errorf("E_BAD_BODY", "IDENTIFY failed to decode JSON body")
@@ -97,10 +98,12 @@ func (c *client) identify() ([]byte, error) {
 	if err := f.validate(c.srv.opts); err != nil {
 		return nil, protocol.Errorf("E_BAD_BODY", "IDENTIFY %v", err)
 	}
+
 	c.applyIdentify(f)
 	if !f.FeatureNegotiation {
 		return okText, nil
 	}
+
 	n := c.negotiate(f)
 	if n.Deflate && n.Snappy {
 		return nil, protocol.Errorf("E_IDENTIFY_FAILED", "cannot enable both deflate and snappy compression")
@@ -243,6 +246,7 @@ func (c *client) upgradeTLS() error {
 		c.upgrading = false
 		c.setHeartbeat(time.Duration(c.heartbeat.Load()))
 	}()
+
 	deadline := time.Now().Add(handshakeTimeout)
 	if err := c.conn.SetReadDeadline(deadline); err != nil {
 		return err
@@ -251,14 +255,17 @@ func (c *client) upgradeTLS() error {
 	if err := conn.Handshake(); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	state := conn.ConnectionState()
 	c.info.tls = &state
 	c.mu.Unlock()
+
 	// A revocation during the handshake has missed this client.
 	if err := c.srv.security.Verify(state); err != nil {
 		return err
 	}
+
 	c.certificate.Close() // of an earlier IDENTIFY
 	c.certificate = c.srv.security.Clients.Connected(c.conn.RemoteAddr().String(), &state)
 	c.layer = conn

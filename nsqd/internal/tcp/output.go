@@ -110,6 +110,7 @@ func (c *client) deliver() {
 	var batch []queue.Delivery
 	retry := time.NewTimer(0)
 	defer retry.Stop()
+
 	for c.disconnecting.Load() == nil {
 		batch = c.consumer.Take(batch[:0])
 		if len(batch) == 0 {
@@ -129,6 +130,7 @@ func (c *client) deliver() {
 			}
 			continue
 		}
+
 		c.send(batch)
 		clear(batch) // do not retain the bodies while idle
 		if c.consumer.HasRivals() {
@@ -147,9 +149,11 @@ func (c *client) send(batch []queue.Delivery) {
 	pooled := writeBuffers.Get().(*[]byte)
 	defer writeBuffers.Put(pooled)
 	b := (*pooled)[:0]
+
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.outbox.writeLocked() // a response precedes the messages that later commands cause
+
 	for i := range batch {
 		d := &batch[i]
 		b = binary.BigEndian.AppendUint32(b, uint32(4+protocol.HeaderSize+len(d.Body)))
@@ -165,6 +169,7 @@ func (c *client) send(batch []queue.Delivery) {
 			c.writePart(d.Body)
 		}
 	}
+
 	if len(b) > 0 {
 		c.writePart(b)
 	}

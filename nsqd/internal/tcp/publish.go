@@ -53,6 +53,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, protocol.Errorf("E_BAD_TOPIC", "%s topic name %q is not valid", command, name)
 	}
 	c.target = name
+
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
 		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body size", command)
@@ -63,10 +64,12 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 	if most := c.srv.opts.MaxMsgSize; int64(size) > most {
 		return nil, queue.TooLarge(protocol.Errorf("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most))
 	}
+
 	var one queue.Batch
 	if err := one.Read(c.in, int(size), 0); err != nil {
 		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body", command)
 	}
+
 	if err := c.authorizeTopic(command, name, ""); err != nil {
 		return nil, err
 	}
@@ -93,12 +96,14 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		// The code is repeated, as in upstream's text, which clients may match.
 		return nil, protocol.Errorf("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}
+
 	if err := c.authorizeTopic("MPUB", name, ""); err != nil {
 		return nil, err
 	}
 	if _, err := c.srv.queues.Topic(name); err != nil {
 		return nil, publishFailed("MPUB", err)
 	}
+
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
 		return nil, protocol.Errorf("E_BAD_BODY", "MPUB failed to read body size")
@@ -109,10 +114,12 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if most := c.srv.opts.MaxBodySize; int64(size) > most {
 		return nil, queue.TooLarge(protocol.Errorf("E_BAD_BODY", "MPUB body too big %d > %d", size, most))
 	}
+
 	many, err := queue.ReadBatch(c.in, c.srv.opts)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := c.checkTopic("MPUB", name, ""); err != nil { // the body may have arrived after a reload
 		return nil, err
 	}

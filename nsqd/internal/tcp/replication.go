@@ -55,6 +55,7 @@ func (c *client) replicate() ([]byte, error) {
 	if err := c.authorizePeer("REPLICATE"); err != nil {
 		return nil, err
 	}
+
 	if c.replica == nil {
 		if err := c.srv.replication.AwaitOpen(); err != nil {
 			return nil, protocol.Errorf(replication.CodeFailed, "REPLICATE failed: %v", err)
@@ -64,6 +65,7 @@ func (c *client) replicate() ([]byte, error) {
 		c.replica = &replicationSession{session: session}
 		c.replica.reporting.Go(func() { c.reportProgress(session) })
 	}
+
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
 		return nil, err
@@ -73,8 +75,10 @@ func (c *client) replicate() ([]byte, error) {
 		limit = c.srv.maxRequest()
 	}
 	if size < 0 || int64(size) > limit {
-		return nil, protocol.Errorf("E_BAD_BODY", "REPLICATE body of %d bytes exceeds %d; raise --max-msg-size on the replica to the primary's value", size, limit)
+		return nil, protocol.Errorf("E_BAD_BODY",
+			"REPLICATE body of %d bytes exceeds %d; raise --max-msg-size on the replica to the primary's value", size, limit)
 	}
+
 	request, err := readReusing(c, &c.replica.buffer, int(size))
 	if err != nil {
 		return nil, err

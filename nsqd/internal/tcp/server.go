@@ -71,7 +71,10 @@ type Server struct {
 
 // New returns a Server that does not listen yet.
 func New(c Config) *Server {
-	return &Server{Listen: listen.Listen, opts: c.Options, log: c.Log, queues: c.Queues, replication: c.Replication, stopping: c.Stopping, fail: c.Fail}
+	return &Server{
+		Listen: listen.Listen, opts: c.Options, log: c.Log, queues: c.Queues,
+		replication: c.Replication, stopping: c.Stopping, fail: c.Fail,
+	}
 }
 
 // Secure sets the server's Security. It must precede Open and Accept.
