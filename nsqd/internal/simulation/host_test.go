@@ -32,6 +32,9 @@ type host struct {
 
 	tripwire atomic.Pointer[tripwire] // may be nil
 
+	// stopping is the start of a graceful stop, until the next process serves. Otherwise it is nil.
+	stopping atomic.Pointer[time.Time]
+
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons
 
@@ -73,7 +76,8 @@ type process struct {
 	serving  atomic.Bool               // from the end of Open to the start of Close
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 
-	writes writeLog
+	followsStop bool // read-only; see host.stopping
+	writes      writeLog
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
@@ -106,6 +110,7 @@ func (h *host) newProcess() *process {
 	p := &process{host: h, endpoint: w.network.NewProcess(h.ip.String()), terminate: make(chan struct{}, 1)}
 	p.alive, p.end = context.WithCancel(w.running)
 	p.mount = h.disk.Mount(p.alive)
+	p.followsStop = h.stopping.Load() != nil
 
 	o := w.baseOptions()
 	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = simdisk.Root, h.ip.String(), h.name, int64(h.number)
@@ -149,6 +154,9 @@ func (p *process) run(clients *rand.Rand) {
 		return
 	}
 	p.serving.Store(true)
+	if p.alive.Err() == nil {
+		h.stopping.Store(nil)
+	}
 	w.tasks.Go(func() { p.auditStats("a start") })
 	w.tasks.Go(func() { w.startClients(p, clients) })
 	select {
@@ -160,6 +168,7 @@ func (p *process) run(clients *rand.Rand) {
 	p.stopped.Store(&now)
 	p.serving.Store(false)
 	if p.alive.Err() == nil {
+		h.stopping.Store(&now)
 		h.noteStopped(p.server.Replication.ID())
 		if w.AfterStop > 0 && !w.Graceful {
 			w.tasks.Go(func() { h.watchDowntime(p) })
@@ -188,7 +197,7 @@ func (h *host) diskTroubled() bool {
 }
 
 // watchDowntime records a fault if a stopped nsqd stays down for long enough to fail over. Together with
-// another fault or stop, that failover can use an outdated copy. See outdatedCopy.
+// another fault or stop, that failover can use an outdated copy. See longStop.
 func (h *host) watchDowntime(stopped *process) {
 	w := h.w
 	down := func() bool { return h.serving() == nil }
@@ -271,16 +280,6 @@ func (h *host) respondingIn(v *clusterinfo.View) *process {
 		return p
 	}
 	return h.serving()
-}
-
-// stopTime returns when the graceful stop of the most recent process began, or nil.
-func (h *host) stopTime() *time.Time {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.process == nil {
-		return nil
-	}
-	return h.process.stopped.Load()
 }
 
 func (h *host) currentDisk() *simdisk.Disk {

@@ -143,7 +143,7 @@ func (w *world) observeIdle(history *idleHistory) {
 			history.reachable[d] = now
 		}
 		if what := w.idleUseOn(p); what != "" {
-			history.uses = append(history.uses, idleUse{now, what + " on " + h.name, h, connected, h.stopTime()})
+			history.uses = append(history.uses, idleUse{now, what + " on " + h.name, h, connected, h.stopping.Load()})
 		}
 	}
 }

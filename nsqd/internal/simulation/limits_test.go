@@ -33,44 +33,54 @@ const (
 	recentChange limit = "changed just before a crash"
 	uncommitted  limit = "not committed by the file system"
 	outdatedCopy limit = "changed while the replica was not in sync"
+	longStop     limit = "stopped for longer than the failover delay"
 	lostState    limit = "state lost on a full or failing disk"
 
 	// These permit other effects.
-	unsavedPause limit = "pause on a full disk"
-	badFile      limit = "file kept as damaged"
+	unsavedPause   limit = "pause on a full disk"
+	unheardPrimary limit = "primary lost while its replica was stopped"
+	badFile        limit = "file kept as damaged"
 )
 
-const guaranteesPage = "../../../docs/concepts/guarantees.md"
+// guaranteePages are the page with the guarantees, and the reference pages that have its details.
+var guaranteePages = []string{"concepts/guarantees.md", "reference/failure-modes.md", "reference/replication-details.md"}
 
-// documented has the words in which guaranteesPage states each limit.
+// documented has the words in which guaranteePages state each limit.
 var documented = map[limit]string{
-	removed:      "until their queue is emptied or deleted",
-	dropped:      "or a [policy](queue-policies.md) removes it",
-	inMemory:     "*Messages in memory* are",
-	unflushed:    "If the disk fails, the messages in memory are lost",
-	unsynced:     "*Unsynced writes* cover up to `--sync-timeout`",
-	oneCopy:      "rows apply to messages acknowledged while",
-	releasedCopy: "a replica that runs out of disk space can",
-	tornBody:     "a body that is partly zeroed",
-	repeated:     "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
-	inFlight:     "A graceful restart repeats only the messages that were in flight",
-	lostDeadline: "A power failure can end that delay early",
-	recentChange: "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
-	uncommitted:  "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
-	outdatedCopy: "A failover also undoes the changes since replication was last in sync",
-	lostState:    "A full, failing or corrupt disk can undo changes of any age",
-	unsavedPause: "a crash can undo a pause or unpause that was made on a full disk",
-	badFile:      "Corruption and read errors leave such a file, and so does a failed fsync without `--sync-every=1`",
+	removed:        "until their queue is emptied or deleted",
+	dropped:        "or a [policy](queue-policies.md) removes it",
+	inMemory:       "*Messages in memory* are",
+	unflushed:      "If the disk fails, the messages in memory are lost",
+	unsynced:       "*Unsynced writes* cover up to `--sync-timeout`",
+	oneCopy:        "rows apply to messages acknowledged while",
+	releasedCopy:   "a replica that runs out of disk space can",
+	tornBody:       "a body that is partly zeroed",
+	repeated:       "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
+	inFlight:       "A graceful restart repeats only the messages that were in flight",
+	lostDeadline:   "Without `--sync-every=1`, a power failure can end the delay early",
+	recentChange:   "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
+	uncommitted:    "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
+	outdatedCopy:   "A failover also undoes the changes since replication was last in sync",
+	lostState:      "A full, failing or corrupt disk can undo changes of any age",
+	unsavedPause:   "a crash can undo a pause or unpause that was made on a full disk",
+	badFile:        "nsqd keeps the damaged data in a file with the suffix `.bad`. Without `--sync-every=1`, a failed fsync also leaves such a file",
+	longStop:       "A longer stop causes a [failover](message-replication.md#restarts-and-reboots), which can repeat the whole backlog",
+	unheardPrimary: "Until it hears from that primary, it uses the longer of the two delays",
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(guaranteesPage)
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, path := range guaranteePages {
+		page, err := os.ReadFile("../../../docs/" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, page...)
 	}
+
 	for name, words := range documented {
-		if !bytes.Contains(page, []byte(words)) {
-			t.Errorf("the simulation allows %q, but %s does not say %q", name, guaranteesPage, words)
+		if !bytes.Contains(text, []byte(words)) {
+			t.Errorf("the simulation allows %q, but none of %v says %q", name, guaranteePages, words)
 		}
 	}
 }

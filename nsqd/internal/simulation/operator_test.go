@@ -147,14 +147,22 @@ func (w *world) cleanUp() {
 	}
 }
 
-// takeOverStopped starts the failover of the primaries that have stopped gracefully and were lost then.
+// takeOverStopped starts the failover of the lost primaries for which the holder waits as after a graceful stop.
+// Either the primary has stopped gracefully, or the holder has; see unheardPrimary.
 func (w *world) takeOverStopped(holder *process) {
 	for _, k := range holder.server.Replication.Stored() {
-		if _, lost := w.lostStopped.Load(k.ID); lost && !k.Importing {
+		_, stopped := w.lostStopped.Load(k.ID)
+		unheard := holder.followsStop && k.TakeoverAfter > w.TakeoverAfter && w.isRetired(k.Owner)
+		if (stopped || unheard) && !k.Importing {
 			n, err := w.admin.TakeCopies(w.running, holder.host.httpAddress(), k.ID)
 			w.record("%v takes over %d messages of %s: %v", holder.host, n, k.Owner, err)
 		}
 	}
+}
+
+// isRetired reports whether the host with the HTTP address is retired.
+func (w *world) isRetired(address string) bool {
+	return slices.ContainsFunc(w.hosts, func(h *host) bool { return h.httpAddress() == address && h.is(&h.retired) })
 }
 
 // emptyChannel empties orders/b. A request that has failed may still take effect, at any time.
@@ -200,9 +208,7 @@ func (w *world) deleteChannel(*host, *rand.Rand) bool {
 	w.record("delete %v: %v, warnings %q", ordersOld, err, preview.Warnings)
 	ctxtime.Sleep(w.running, syncTimeout)
 	// The only warning concerns the own disk of a primary whose copy was reached, and that disk is gone.
-	lost := len(preview.Warnings) == 1 && len(preview.Primaries) == 1 && slices.ContainsFunc(w.hosts, func(h *host) bool {
-		return h.httpAddress() == preview.Primaries[0] && h.is(&h.retired)
-	})
+	lost := len(preview.Warnings) == 1 && len(preview.Primaries) == 1 && w.isRetired(preview.Primaries[0])
 	if err == nil && quiet() && (len(preview.Warnings) == 0 || lost) {
 		w.oldState.Store(oldDeleted)
 	}
