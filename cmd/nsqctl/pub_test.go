@@ -254,3 +254,36 @@ func TestPubProgressSharesATerminalWithNotes(t *testing.T) {
 		})
 	}
 }
+
+func TestPubWarnsWhenAFailedBatchGoesToAnotherNSQD(t *testing.T) {
+	n := withChannel(nsqdtest.Start(t))
+	failing := interceptPublishes(t, n, func(_ int64, w http.ResponseWriter, _ func(http.ResponseWriter)) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})
+	lines, input := numberedLines(10)
+	c := startPub(t, input, failing, "--nsqd-http-address="+n.HTTP)
+	if code := c.Wait(); code != exitOK {
+		t.Fatalf("exit code %d, want 0", code)
+	}
+	c.Stderr.Await(t, "^messages 1 to 5: .*503.* may be delivered twice\npublished 10 messages")
+	if got := n.Take("t", "c", len(lines)); !slices.Equal(got, lines) {
+		t.Errorf("received %q, want %q", got, lines)
+	}
+}
+
+func TestSignalLetsPubFinishTheCurrentBatch(t *testing.T) {
+	n := withChannel(nsqdtest.Start(t))
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	address := interceptPublishes(t, n, func(_ int64, w http.ResponseWriter, forward func(http.ResponseWriter)) {
+		interrupt()
+		forward(w)
+	})
+	_, input := numberedLines(3000)
+	var stderr strings.Builder
+	code := run(ctx, []string{"pub", "t", address}, input, io.Discard, &stderr, noEnvironment)
+	const want = "lines 1 to 1000 were acknowledged; no later line was published\nnsqctl pub: interrupted\n"
+	if code != exitFailed || !strings.HasSuffix(stderr.String(), want) {
+		t.Errorf("exit code %d, stderr %q; want %d and %q", code, stderr.String(), exitFailed, want)
+	}
+}
