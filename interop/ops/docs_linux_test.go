@@ -166,14 +166,19 @@ func TestDocsOnGoClients(t *testing.T) {
 	}
 	r.wantListed("orders", 4150)
 	consumer := r.background("consumer", "exec ./consumer")
-	harness.Eventually(t, docsLimit, "the consumer prints the message", consumer.Logs("hello\n", 0))
+	harness.Eventually(t, docsLimit, "the consumer prints the messages", func() error {
+		if out := r.run("cat " + consumer.Log); strings.Count(out, "hello\n") != 10 {
+			return fmt.Errorf("want 10 messages in its output:\n%s", out)
+		}
+		return nil
+	})
 	if err := unix.Kill(consumer.PID(), unix.SIGINT); err != nil {
 		t.Fatal(err)
 	}
 	if status, err := consumer.Wait(docsLimit); err != nil || status != 0 {
 		t.Errorf("after Ctrl-C, the consumer exited with %d, %v; want 0", status, err)
 	}
-	harness.Eventually(t, docsLimit, "the message is finished", func() error {
+	harness.Eventually(t, docsLimit, "the messages are finished", func() error {
 		out := r.run("curl 'http://127.0.0.1:4151/stats?format=json&topic=orders'")
 		if !regexp.MustCompile(`"channel_name":"billing","depth":0,[^}]*"in_flight_count":0,`).MatchString(out) {
 			return fmt.Errorf("the channel is not empty: %s", out)

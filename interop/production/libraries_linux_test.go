@@ -1,0 +1,144 @@
+package production
+
+import (
+	"crypto/rsa"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+const (
+	librariesPage = "reference/client-compatibility.md"
+	clientFiles   = "production/testdata/clients/"
+	// pynsqVariable names a directory with the real pynsq, which then replaces the stand-in.
+	pynsqVariable = "NSQRAFT_PYNSQ"
+)
+
+// TestClientLibraries checks on the recipe's cluster what the manual says that each client library needs.
+func TestClientLibraries(t *testing.T) {
+	requireDebianServices(t)
+	isolated(t, func(s *site) {
+		admin := s.machines["admin"]
+		admin.run("touch " + packageFile)
+		s.followAll(recipePage, recipeSteps[:4]...)
+		s.follow(recipePage, applicationSection)
+		admin.run("scp tls/shop.{pem,key} app1.example.com:/etc/nsq/ && nsqctl channel create orders billing")
+		for n := 1; n <= 3; n++ {
+			s.machines[fmt.Sprint("nsq", n)].run("source /etc/nsq/nsqctl.env")
+			admin.run(fmt.Sprintf("nsqctl pub orders -m first --nsqd-http-address=nsq%d.example.com:4151", n))
+		}
+		admin.await("curl -s --cacert tls/ca.pem https://nsq1.example.com:4161/lookup?topic=orders", `(tcp_port.*){3}`)
+		s.machines["app1"].await("curl -sd first "+proxyHTTP+"/pub?topic=orders", "^OK$")
+
+		for _, part := range []func(*site){securedGoExample, securedPythonExample, nsqdsAreValidForLocalhost, rsaCertificateIsAccepted, plainLookups} {
+			part(s)
+		}
+	})
+}
+
+// securedExample returns the code in the given language of the manual's section on secured clients.
+func (s *site) securedExample(language string) string {
+	for _, b := range s.blocks("getting-started/clients.md", "Secured cluster") {
+		if b.target == language {
+			return strings.Join(b.lines, "\n") + "\n"
+		}
+	}
+	s.t.Fatalf("the manual has no secured example in %s", language)
+	return ""
+}
+
+func securedGoExample(s *site) {
+	s.write("go/main.go", s.read(clientFiles+"run_example.go"))
+	s.write("go/secured.go", `package main; import ("crypto/tls"; "github.com/nsqio/go-nsq"); `+s.securedExample("go"))
+	// The working directory is in the interop module, which provides go-nsq.
+	build := exec.Command("go", "build", "-o", s.dir+"/go/example", s.dir+"/go/main.go", s.dir+"/go/secured.go")
+	if out, err := build.CombinedOutput(); err != nil {
+		s.t.Fatalf("compile the Go example: %v\n%s", err, out)
+	}
+	s.machines["app1"].expect(true, []expectation{{"SSL_CERT_FILE=/etc/nsq/ca.pem $SITE/go/example", "received from Go"}})
+}
+
+func securedPythonExample(s *site) {
+	s.write("python/example.py", s.securedExample("python"))
+	s.write("python/run.py", s.read(clientFiles+"run_example.py"))
+	library := os.Getenv(pynsqVariable)
+	if library == "" {
+		s.write("python/nsq.py", s.read(clientFiles+"standin/nsq.py"))
+	}
+	command := fmt.Sprintf("SSL_CERT_FILE=/etc/nsq/ca.pem PYTHONPATH=%q python3 -B $SITE/python/{run,example}.py", library)
+	s.machines["app1"].expect(true, []expectation{{command, "received from Python"}})
+}
+
+// nsqdsAreValidForLocalhost verifies each nsqd as nsqjs does behind HAProxy. nsqjs gives Node.js no server
+// name, and Node.js then expects localhost.
+func nsqdsAreValidForLocalhost(s *site) {
+	config := s.clientTLS("tls/ca.pem", "tls/shop")
+	config.ServerName = "localhost"
+	for _, address := range []string{proxyTCP, "nsq1.example.com:4150", "nsq2.example.com:4150", "nsq3.example.com:4150"} {
+		if err := negotiateTLS(address, config); err != nil {
+			s.t.Errorf("TLS with the server name localhost at %s: %v", address, err)
+		}
+	}
+}
+
+// negotiateTLS upgrades a new TCP connection to an nsqd. go-nsq would replace the server name of config.
+func negotiateTLS(address string, config *tls.Config) error {
+	conn, err := net.DialTimeout("tcp", address, limit)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(limit))
+
+	const identity = `{"feature_negotiation":true,"tls_v1":true}`
+	request := binary.BigEndian.AppendUint32([]byte("  V2IDENTIFY\n"), uint32(len(identity)))
+	if _, err := conn.Write(append(request, identity...)); err != nil {
+		return err
+	}
+	if _, err := nsq.ReadResponse(conn); err != nil {
+		return err
+	}
+	_, err = nsq.ReadResponse(tls.Client(conn, config))
+	return err
+}
+
+// rsaCertificateIsAccepted publishes with the only kind of key that nsq-ruby can load.
+func rsaCertificateIsAccepted(s *site) {
+	s.follow(librariesPage, "RSA keys")
+	admin := s.machines["admin"]
+	admin.run("/usr/share/nsqraft/production/application.sh reports --publish=orders --subscribe=orders")
+	admin.run("for host in $HOSTS; do scp tls/users.toml $host:/etc/nsq/; done")
+
+	config := s.clientTLS("tls/ca.pem", "tls/reports")
+	pair := config.Certificates[0]
+	if _, ok := pair.PrivateKey.(*rsa.PrivateKey); !ok || pair.Leaf.IsCA {
+		s.t.Fatalf("the key is a %T and IsCA is %t, want an RSA key and no CA", pair.PrivateKey, pair.Leaf.IsCA)
+	}
+	for n := 1; n <= 3; n++ { // each nsqd reloads the file
+		admin.await(fmt.Sprintf("curl -sd rsa --cacert tls/ca.pem --cert tls/reports.pem --key tls/reports.key https://nsq%d.example.com:4152/pub?topic=orders", n), "^OK$")
+	}
+	producer := s.proxiedProducer(config)
+	defer producer.Stop()
+	must(s.t, producer.Publish(topic, []byte("rsa")))
+}
+
+// plainLookups looks up a topic as nsq-j does, which has no HTTPS. Status must name the remedy, and the
+// remedy must open nothing but the anonymous role.
+func plainLookups(s *site) {
+	const lookUp = "curl -s http://nsq1.example.com:4161/lookup?topic=orders"
+	admin := s.machines["admin"]
+	admin.await(lookUp+"; nsqctl status", `(?s)TLS_REQUIRED.*A lookup used plain HTTP.*\(topic orders\).*--tls-required=false`)
+
+	s.follow(librariesPage, "Lookups without TLS")
+	admin.await(lookUp, `(tcp_port.*){3}`)
+	admin.expect(true, []expectation{{"curl -s -X POST http://nsq1.example.com:4161/topic/delete?topic=orders", "UNAUTHORIZED"}})
+	allPortsAuthenticate(s)
+}
