@@ -141,7 +141,7 @@ SOAK ?= 30m
 soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -tags long -v -run '^TestSoak$$' ./faults -soak=$(SOAK)
 
-interop-production: ## run the manual's procedures and host failures on secured hosts in network namespaces (needs root, HAProxy and Prometheus)
+interop-production: ## run the manual's procedures and host failures on secured hosts in network namespaces (needs root, HAProxy, Prometheus, Python and OpenSSL)
 	$(INTEROP) ./production
 	$(INTEROP) -parallel 2 -run '^TestHostFailure' ./outage -all-faults
 

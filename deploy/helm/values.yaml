@@ -148,7 +148,7 @@ tls:
   # each member PREFIX-nsqlookupd-N.PREFIX-nsqlookupd, all with and without the suffix .NAMESPACE.svc.
   nsqlookupdSecret: ""
   # Requires TLS and a client certificate from all clients of the nsqds. The certificate needs the
-  # names PREFIX-publish, PREFIX-publish.NAMESPACE.svc, 127.0.0.1, and for each nsqd
+  # names PREFIX-publish, PREFIX-publish.NAMESPACE.svc, 127.0.0.1, localhost, and for each nsqd
   # PREFIX-nsqd-N.PREFIX-nsqd.NAMESPACE.svc.
   nsqdSecret: ""
   # nsqadmin's client certificate. With roles, it needs the role admin.
