@@ -27,14 +27,13 @@ func TestDeleteRefusesANameThatBecameActiveDuringThePrompt(t *testing.T) {
 		t.Run(tt.command, func(t *testing.T) {
 			l := lookupdtest.Start(t)
 			n := nsqdtest.Start(t, l.TCP)
+			postTo(t, l.HTTP+"/channel/create?topic=orders&channel=billing")
 			if strings.HasPrefix(tt.command, "channel") { // --inactive selects only channels of active topics
 				postTo(t, n.HTTP+"/topic/create?topic=orders")
 				postTo(t, n.HTTP+"/channel/create?topic=orders&channel=billing")
-				awaitOutput(t, l.HTTP, "channel ls", "billing")
+				l.AwaitProducers("orders", 1)
 				postTo(t, n.HTTP+"/channel/delete?topic=orders&channel=billing")
 				awaitOutput(t, l.HTTP, "channel ls -o csv", "orders,billing,inactive")
-			} else {
-				postTo(t, l.HTTP+"/channel/create?topic=orders&channel=billing")
 			}
 			keyboard, program := openTerminal(t)
 			defer time.AfterFunc(time.Minute, func() { program.Close() }).Stop() // ends a blocking read of keyboard
