@@ -22,7 +22,7 @@ var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
 func checksOf(d defect.Defect) *regexp.Regexp {
 	checks := "loss|status|stats|idle"
 	switch d {
-	case defect.UnsyncedLog, defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange:
+	case defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange:
 		checks += "|corruption|deferral|damage|duplicates|attempts|origin" // the log also has the state and the origins
 	case defect.TruncatedCopies, defect.KeepUncommitted:
 		checks = "corruption|damage"
@@ -34,7 +34,7 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "duplicates|deferral|attempts"
 	case defect.EarlyConfirmation:
 		checks = "loss|status"
-	case defect.EarlyAcknowledgement:
+	case defect.EarlyAcknowledgement, defect.UnsyncedLog:
 		checks = "acknowledgement"
 	case defect.ReorderedResponse:
 		checks = "response"
