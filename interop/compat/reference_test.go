@@ -311,7 +311,7 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 }
 
 // TestManualLinks checks that every relative link leads to an existing file and heading,
-// and that the README links to every page.
+// and that the manual's index links to every page.
 func TestManualLinks(t *testing.T) {
 	t.Parallel()
 	fenced := regexp.MustCompile("(?s)```.*?```")
@@ -319,16 +319,18 @@ func TestManualLinks(t *testing.T) {
 	heading := regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation := regexp.MustCompile(`[^\w -]`)
 	prose := func(path string) string { return fenced.ReplaceAllString(fileText(t, path), "") }
-	readme := prose("../README.md")
+	const indexPage = "../docs/README.md"
+	index := prose(indexPage)
 
-	for _, pattern := range []string{"../*.md", "../*/DESIGN.md", "../docs/*/*.md"} {
+	for _, pattern := range []string{"../*.md", "../*/DESIGN.md", indexPage, "../docs/*/*.md"} {
 		pages, err := filepath.Glob(pattern)
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("no pages match %s: %v", pattern, err)
 		}
 		for _, page := range pages {
-			if strings.HasPrefix(page, "../docs/") && !strings.Contains(readme, "]("+strings.TrimPrefix(page, "../")+")") {
-				t.Errorf("README.md does not link to %s", page)
+			name, inManual := strings.CutPrefix(page, "../docs/")
+			if inManual && page != indexPage && !strings.Contains(index, "]("+name+")") {
+				t.Errorf("%s does not link to %s", indexPage, page)
 			}
 			for _, m := range link.FindAllStringSubmatch(prose(page), -1) {
 				target, anchor := page, m[2]
