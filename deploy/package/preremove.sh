@@ -7,5 +7,7 @@ remove | 0)
     if [ -d /run/systemd/system ]; then
         systemctl disable --now nsqadmin nsqd nsqlookupd
     fi
+    # Python caches the playbook's plugins if root runs it.
+    rm -rf /usr/share/nsqraft/ansible/plays/*_plugins/__pycache__
     ;;
 esac

@@ -24,6 +24,7 @@ func TestPlaybookCoversTheLifeOfACluster(t *testing.T) {
 	s.copyTo("admin", file, "/home/deploy/"+filepath.Base(file))
 
 	s.step("install", s.install)
+	s.step("check the installation", s.checkInstallation)
 	s.step("drill", s.drill)
 	s.startLoad("shop", "billing")
 	s.step("repeat", s.wantNoChange)
@@ -65,6 +66,9 @@ while not os.path.exists("/var/cache/nsqraft.deb"): time.sleep(0.2)
 time.sleep(8)'`)
 
 	s.want("admin", strings.Join(commands[2:], "\n"), `(?s)Wait until all members vote.*no alert reaches anyone`)
+}
+
+func (s *site) checkInstallation() {
 	s.want("admin", nsqctl+"policy ls", `(?s)max-attempts=5`)
 	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"6"\]`)
 	s.want("app1", "curl -sd x 127.0.0.1:4141/pub?topic=drill; curl -sd x 127.0.0.1:4141/pub?topic=other", "^OK.*FORBIDDEN")
