@@ -4,17 +4,19 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
-var forcedShutdowns = flag.Int("forced-shutdowns", 4, "number of power failures on each file system")
+var forcedShutdowns = flag.Int("forced-shutdowns", 8, "number of power failures on each file system, half of them with pipelining publishers")
 
 var fileSystems = map[string]func(testing.TB) *harness.Volume{"ext4": harness.NewExt4, "xfs": harness.NewXFS}
 
@@ -30,34 +32,90 @@ func isIntact(body string) bool {
 	return err == nil && size <= len(body) && body == checkedBody(round, publisher, serial, size)
 }
 
-// publishUntilFailure returns the acknowledged bodies. It calls reached after the given bytes, and publishes at
-// most 1 MB.
-func publishUntilFailure(addr, topic string, round, publisher, bytes int, reached func()) (acked []string) {
+// A powerPublisher publishes to one topic until the power fails.
+type powerPublisher struct {
+	topic         string
+	round, number int
+	window        int  // the most commands that wait for a response; 1: no pipelining
+	barriers      bool // some commands are a harness.Barrier, whose error must arrive in its place
+
+	conn    *harness.V2Client
+	pending []string // the body of each unanswered command; empty for a barrier
+	acked   []string
+	bytes   int   // of the acknowledged bodies
+	err     error // a response that does not belong to its command
+}
+
+// run publishes at most 1 MB. It calls reached after the given bytes are acknowledged.
+func (p *powerPublisher) run(addr string, bytes int, reached func()) {
 	defer reached()
-	c, err := harness.DialV2(addr)
-	if err != nil {
-		return nil
+	var err error
+	if p.conn, err = harness.DialV2(addr); err != nil {
+		return
 	}
-	defer c.Close()
+	defer p.conn.Close()
+	if p.barriers && p.conn.Do("SUB idle#ephemeral idle#ephemeral\n") != nil {
+		return
+	}
+
 	for serial, sent := 0, 0; sent < 1e6; serial++ {
-		size := []int{20, 1000, 1000, 9000}[rand.IntN(4)]
-		if rand.IntN(400) == 0 {
-			size = 300_000 // bypasses the redo log
-		}
-		body := checkedBody(round, publisher, serial, size)
-		command := harness.Pub(topic, body)
-		if serial%5 == 4 {
-			command = harness.WithBody("DPUB "+topic+" 1", body)
-		}
-		if c.Do(command) != nil {
+		command, body := p.command(serial)
+		if _, err := io.WriteString(p.conn, command); err != nil {
 			break
 		}
-		acked, sent = append(acked, body), sent+size
-		if sent > bytes {
+		p.pending, sent = append(p.pending, body), sent+len(body)
+		if len(p.pending) == p.window && !p.readResponse() {
+			return
+		}
+		if p.bytes > bytes {
 			reached()
 		}
 	}
-	return acked
+
+	reached()
+	for len(p.pending) > 0 {
+		if !p.readResponse() {
+			return
+		}
+	}
+}
+
+// command returns an encoded command, and the body that it publishes.
+func (p *powerPublisher) command(serial int) (command, body string) {
+	if p.barriers && rand.IntN(20) == 0 {
+		return harness.Barrier, ""
+	}
+	size := []int{20, 1000, 1000, 9000}[rand.IntN(4)]
+	if rand.IntN(400) == 0 {
+		size = 300_000 // bypasses the redo log
+	}
+	body = checkedBody(p.round, p.number, serial, size)
+	if serial%5 == 4 {
+		return harness.WithBody("DPUB "+p.topic+" 1", body), body
+	}
+	return harness.Pub(p.topic, body), body
+}
+
+// readResponse matches the next response to the oldest pending command. It reports whether more may follow.
+func (p *powerPublisher) readResponse() bool {
+	f, err := p.conn.Next(10 * time.Second)
+	if err != nil {
+		return false
+	}
+	body := p.pending[0]
+	p.pending = p.pending[1:]
+
+	code, _, _ := strings.Cut(string(f.Data), " ")
+	switch {
+	case body == "" && code == "E_FIN_FAILED":
+		return true
+	case body != "" && code == "OK":
+		p.acked, p.bytes = append(p.acked, body), p.bytes+len(body)
+		return true
+	case body == "" || !f.Fatal():
+		p.err = fmt.Errorf("%s: the command with the body %.20q received %q", p.topic, body, f.Data)
+	}
+	return false
 }
 
 // startShipped starts an nsqd in data with the flags and policies of a profile, in place of the site's flags. With
@@ -125,20 +183,36 @@ func checkForcedShutdowns(t *testing.T, profile shipped.Profile, newVolume func(
 }
 
 // cutPowerUnderLoad restarts d after a power failure, and returns the acknowledged bodies of each topic.
+// In every second round, the publishers pipeline.
 func cutPowerUnderLoad(t *testing.T, v *harness.Volume, d *harness.NSQD, topics []string, round int) [][]string {
-	acked, due, bytes := make([][]string, len(topics)), make(chan struct{}), rand.IntN(700_000)
+	due, bytes := make(chan struct{}), rand.IntN(700_000)
 	reached := sync.OnceFunc(func() { close(due) })
-	var publishers sync.WaitGroup
+	var running sync.WaitGroup
+	var publishers []*powerPublisher
 	for i, topic := range topics {
-		publishers.Go(func() { acked[i] = publishUntilFailure(d.TCP, topic, round, i, bytes, reached) })
+		p := &powerPublisher{topic: topic, round: round, number: i, window: 1}
+		if round%2 == 1 {
+			p.window, p.barriers = 8<<i, i%2 == 0
+		}
+		publishers = append(publishers, p)
+		running.Go(func() { p.run(d.TCP, bytes, reached) })
 	}
+
 	<-due
 	d.Halt()
 	err := v.CutPower()
 	d.Kill()
-	publishers.Wait()
+	running.Wait()
 	if err := errors.Join(err, v.RestorePower()); err != nil {
 		t.Fatal(err)
+	}
+
+	var acked [][]string
+	for _, p := range publishers {
+		if p.err != nil {
+			t.Errorf("round %d: %v", round, p.err)
+		}
+		acked = append(acked, p.acked)
 	}
 	if len(slices.Concat(acked...)) == 0 {
 		t.Fatalf("round %d: no publish was acknowledged", round)

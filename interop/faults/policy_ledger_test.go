@@ -25,6 +25,9 @@ const (
 	jobRejected                       // its publish to topic jobs was refused with QUEUE_FULL
 	worked                            // finished in jobs/work
 	logged                            // finished in jobs/log
+	pipelined                         // it was a job among pipelined events
+	eventAcked                        // its publish to topic events was acknowledged
+	stored                            // finished in events/store
 )
 
 func (f eventSet) has(events eventSet) bool { return f&events == events }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync"
@@ -38,6 +39,7 @@ const (
 //	orders.expired/archive  shows the expired messages to the ledger
 //	jobs/work               rejects publishes when it is full; it starts without a consumer
 //	jobs/log                is healthy, and must not receive rejected messages
+//	events/store            is healthy; its publishes are pipelined with those of jobs
 type policyWorkload struct {
 	*site
 	history    policyLedger
@@ -51,13 +53,13 @@ type policyWorkload struct {
 
 var workloadQueues = []string{
 	"orders/billing", "orders/audit", "orders/abandoned", "orders/stale",
-	"orders.dead/archive", "orders.dead/retry", "orders.expired/archive", "jobs/work", "jobs/log",
+	"orders.dead/archive", "orders.dead/retry", "orders.expired/archive", "jobs/work", "jobs/log", "events/store",
 }
 
 // finishedAs is the event that the consumer of each queue records.
 var finishedAs = map[string]eventSet{
 	"orders/billing": billed, "orders/audit": audited, "orders.dead/archive": deadLettered,
-	"orders.expired/archive": expired, "jobs/work": worked, "jobs/log": logged,
+	"orders.expired/archive": expired, "jobs/work": worked, "jobs/log": logged, "events/store": stored,
 }
 
 // newPolicyWorkload starts the workload with the given nsqd flags and default policies, in addition to its own.
@@ -102,7 +104,8 @@ func (s *policyWorkload) open() {
 	s.startPublisher(b)
 }
 
-// A workloadPublisher publishes about 80 orders and 20 jobs per second to one nsqd.
+// A workloadPublisher publishes about 80 orders and 20 jobs per second to one nsqd. On a second
+// connection, it pipelines events and jobs. suspend does not affect that connection, so faults interrupt it.
 type workloadPublisher struct {
 	turn chan struct{} // holds a token during a publish, or while the publisher is suspended
 	stop func()        // waits for the publisher
@@ -115,10 +118,10 @@ func (p *workloadPublisher) suspend() (resume func()) {
 }
 
 func (s *policyWorkload) startPublisher(b *broker) {
-	producer := quietProducer(s.t, b.TCP)
+	producer, pipelining := quietProducer(s.t, b.TCP), quietProducer(s.t, b.TCP)
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
-	p := &workloadPublisher{turn: make(chan struct{}, 1), stop: func() { cancel(); running.Wait(); producer.Stop() }}
+	p := &workloadPublisher{turn: make(chan struct{}, 1), stop: func() { cancel(); running.Wait(); producer.Stop(); pipelining.Stop() }}
 	address := b.HTTP
 	running.Go(func() {
 		for {
@@ -131,6 +134,12 @@ func (s *policyWorkload) startPublisher(b *broker) {
 			s.publishJobs(address, 10)
 			<-p.turn
 			time.Sleep(500 * time.Millisecond)
+		}
+	})
+	running.Go(func() {
+		for ctx.Err() == nil {
+			s.publishPipelined(pipelining, 20)
+			time.Sleep(250 * time.Millisecond)
 		}
 	})
 	s.t.Cleanup(p.stop)
@@ -169,6 +178,42 @@ func (s *policyWorkload) publishJobs(address string, n int) {
 		s.history.record(jobAcked, first, n)
 	case http.StatusTooManyRequests:
 		s.history.record(jobRejected, first, n)
+	}
+}
+
+// publishPipelined sends n publishes before it waits for their responses. One is a job, and the others are
+// events. While jobs/work is full, a response that reaches the wrong publish rejects an event.
+func (s *policyWorkload) publishPipelined(producer *nsq.Producer, n int) {
+	first, bodies := s.history.issue(n)
+	job := rand.IntN(n)
+	var pending []chan *nsq.ProducerTransaction
+	for i, body := range bodies {
+		topic := "events"
+		if i == job {
+			topic = "jobs"
+		}
+		done := make(chan *nsq.ProducerTransaction, 1)
+		if producer.PublishAsync(topic, body, done) != nil {
+			break
+		}
+		pending = append(pending, done)
+	}
+
+	for i, done := range pending {
+		err := (<-done).Error
+		// A publish that fails after it was stored has the same error code, so only the text identifies a rejection.
+		var refusal nsq.ErrProtocol
+		full := errors.As(err, &refusal) && strings.Contains(refusal.Reason, "queue is full")
+		switch {
+		case err == nil && i == job:
+			s.history.record(jobAcked|pipelined, first+i, 1)
+		case err == nil:
+			s.history.record(eventAcked, first+i, 1)
+		case full && i == job:
+			s.history.record(jobRejected|pipelined, first+i, 1)
+		case full:
+			s.t.Errorf("event %d received the response to a job: %v", first+i, err)
+		}
 	}
 }
 
@@ -294,6 +339,7 @@ func (s *policyWorkload) awaitMore(what string, events eventSet, n int) {
 func (s *policyWorkload) awaitProgress() {
 	s.t.Helper()
 	s.awaitMore("healthy orders", orderAcked|billed|audited, 100)
+	s.awaitMore("pipelined events", eventAcked|stored, 50)
 	s.awaitMore("dead letters", poisoned|deadLettered, 1)
 	s.awaitMore("expired orders", expired, 1)
 }
@@ -363,6 +409,7 @@ func (s *policyWorkload) balance() {
 	s.awaitAll("every stale order reaches the topic of expired messages", orderAcked, expired)
 	s.awaitAll("the limited channel delivers every accepted job", jobAcked, worked)
 	s.awaitAll("the other channel delivers every accepted job", jobAcked, logged)
+	s.awaitAll("every pipelined event is delivered", eventAcked, stored)
 	s.awaitEmpty("orders/billing", "orders/audit", "orders/stale", "orders.dead/archive", "jobs/work", "jobs/log")
 	if s.lastAttempts.Load() == 0 {
 		s.t.Errorf("no poison message was delivered %d times", billingAttempts)
@@ -380,6 +427,11 @@ func (s *policyWorkload) balanceRejections() {
 		s.t.Errorf("%d jobs were rejected and %d of those were delivered; want at least 1 and 0", rejected, delivered)
 	}
 	s.t.Logf("jobs: %d acknowledged and finished in both channels, %d rejected", s.history.count(jobAcked), rejected)
+
+	if s.history.count(jobRejected|pipelined) == 0 {
+		s.t.Error("no pipelined job was rejected, so the order of the responses was not checked")
+	}
+	s.t.Logf("pipelined: %d events acknowledged and finished, %d jobs rejected", s.history.count(eventAcked), s.history.count(jobRejected|pipelined))
 }
 
 // balanceDrops checks that the orders which have left orders/abandoned were counted as dropped. A crash
