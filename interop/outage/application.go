@@ -33,6 +33,7 @@ type application struct {
 	consumers  []*nsq.Consumer
 	publishers sync.WaitGroup
 	stopping   atomic.Bool
+	pipelines  *pipelines // nil without Scenario.Pipelining
 }
 
 func topicName(topic int) string { return fmt.Sprint("topic-", topic) }
@@ -48,6 +49,13 @@ func (a *application) start() error {
 			}
 		}
 	}
+	if a.Pipelining {
+		a.pipelines = &pipelines{cluster: a.cluster, config: a.config}
+		if err := a.pipelines.start(); err != nil {
+			return err
+		}
+	}
+
 	for topic := range topics {
 		if err := a.startPublisher(topic); err != nil {
 			return err
@@ -135,11 +143,24 @@ func (a *application) pauseConsumers() {
 	for _, consumer := range a.consumers {
 		consumer.ChangeMaxInFlight(0)
 	}
+	if a.pipelines != nil {
+		a.pipelines.pause(openTopic)
+	}
 }
 
 func (a *application) resumeConsumers() {
 	for _, consumer := range a.consumers {
 		consumer.ChangeMaxInFlight(a.config.MaxInFlight)
+	}
+	if a.pipelines != nil {
+		a.pipelines.resume(openTopic)
+	}
+}
+
+// prepareFault returns at the moment when a fault interrupts the most publishes.
+func (a *application) prepareFault() {
+	if a.pipelines != nil {
+		a.pipelines.awaitBurst()
 	}
 }
 
@@ -153,12 +174,22 @@ func (a *application) awaitProgress() error {
 
 func (a *application) awaitPublishes() error {
 	now := time.Now()
-	return a.await("all publishers succeed", func() error { return a.ledger.checkPublished(now) })
+	return a.await("all publishers succeed", func() error {
+		err := a.ledger.checkPublished(now)
+		if err == nil && a.pipelines != nil {
+			err = a.pipelines.ledger.checkAcknowledged(now)
+		}
+		return err
+	})
 }
 
 func (a *application) awaitDeliveries() error {
 	now := time.Now()
-	return a.await("all messages are delivered", func() error { return a.ledger.checkDelivered(now) })
+	err := a.await("all messages are delivered", func() error { return a.ledger.checkDelivered(now) })
+	if err != nil || a.pipelines == nil {
+		return err
+	}
+	return a.pipelines.awaitDeliveries(openTopic, now)
 }
 
 // finish stops the publishers after one more publish each, and waits for all deliveries.
@@ -167,7 +198,21 @@ func (a *application) finish() error {
 		return err
 	}
 	a.stopPublishers()
+	if a.pipelines != nil {
+		if err := a.pipelines.finish(); err != nil {
+			return err
+		}
+	}
 	return a.awaitDeliveries()
+}
+
+// result summarizes the messages after finish.
+func (a *application) result(fault time.Time) Result {
+	result := a.ledger.result(fault)
+	if a.pipelines != nil {
+		result.Pipelined = a.pipelines.ledger.counts()
+	}
+	return result
 }
 
 func (a *application) stopPublishers() {
@@ -178,6 +223,9 @@ func (a *application) stopPublishers() {
 // stop does not wait for the consumers, because go-nsq needs 30 s to give up a silent connection.
 func (a *application) stop() {
 	a.stopPublishers()
+	if a.pipelines != nil {
+		a.pipelines.stop()
+	}
 	for _, consumer := range a.consumers {
 		consumer.Stop()
 	}

@@ -3,6 +3,7 @@
 //
 // Three hosts each run a member and an nsqd, with the settings and policies of deploy/production.
 // A fourth runs go-nsq clients, and HAProxy with the unmodified deploy/haproxy/haproxy-tls.cfg.
+// In the tests, go-nsq and a client that behaves like pynsq also pipeline publishes, some to a full queue.
 //
 // Run needs Linux, root, HAProxy, ip, iptables and loop devices. It uses private network, mount
 // and PID namespaces, so it neither changes the machine nor leaves a process behind.

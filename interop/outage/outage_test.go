@@ -18,6 +18,7 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
+// Each scenario also has pipelining publishers at a full queue, whose responses must match the deliveries.
 func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	if err := Available(); err != nil {
@@ -39,6 +40,7 @@ func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
 			t.Parallel()
 			s.NSQD, s.NSQLookupd, s.NSQCtl = harness.NSQRaftBin("nsqd"), harness.NSQRaftBin("nsqlookupd"), harness.NSQRaftBin("nsqctl")
 			s.MemberFlags, s.Dir, s.Backlog = harness.MemberFlags(), t.TempDir(), *backlogMB*1e6
+			s.Pipelining = true
 			if *timed {
 				s.MemberFlags = nil
 			}

@@ -17,6 +17,9 @@ type Scenario struct {
 	Defaults bool
 	// Backlog is the size in bytes of the bodies that wait in another topic on each affected host.
 	Backlog int64
+	// Pipelining adds publishers that send bursts on one connection, partly to a full queue. A response that
+	// does not match the deliveries is an error. It cannot be combined with Defaults.
+	Pipelining bool
 
 	NSQD, NSQLookupd, NSQCtl string   // paths of the programs
 	MemberFlags              []string // override the settings of deploy/production
@@ -42,6 +45,8 @@ type Result struct {
 
 	Recovery          time.Duration // until all hosts are in sync again
 	BacklogDuplicates int           // the duplicates in Scenario.Backlog
+
+	Pipelined PipelinedCounts // the other fields do not include these publishes
 }
 
 // await polls check until it succeeds. The limits are generous, because the machine may be busy.
@@ -85,7 +90,7 @@ func (c *cluster) run() (Result, error) {
 		return Result{}, fmt.Errorf("after the return of %s: %w", victim.queue, err)
 	}
 
-	result := app.ledger.result(begun)
+	result := app.result(begun)
 	result.Recovery = recovery
 	result.BacklogDuplicates, err = queued.consume()
 	return result, err
@@ -104,6 +109,7 @@ func (c *cluster) affected(victim *machine) []*machine {
 
 // failAndRepair applies the fault to m, and returns when m has rejoined the cluster.
 func (c *cluster) failAndRepair(m *machine, app *application) error {
+	app.prepareFault()
 	repair, err := c.Fault.inject(m)
 	if err != nil {
 		return err
