@@ -116,6 +116,15 @@ var situations = []situation{
 		repair: func(o *operation) { o.permit("billing --subscribe=orders,clicks") },
 	},
 	{
+		name: "host-stopped-for-a-reboot", want: degraded, culprit: "nsq2.*not failed over",
+		cause: func(o *operation) {
+			// The deferral keeps a message on the host, although the consumer keeps up.
+			o.admin.run("nsqctl pub clicks -m deferred --defer=30s --nsqd-http-address=nsq2.example.com:4151")
+			o.host(2).run("systemctl stop nsqlookupd nsqd")
+		},
+		repair: func(o *operation) { o.host(2).run("systemctl start nsqlookupd nsqd") },
+	},
+	{
 		name: "host-unplugged", want: degraded, culprit: `nsq2|\bn2\b`,
 		cause:  func(o *operation) { o.shell("ip link set to2 nomaster") },
 		repair: func(o *operation) { o.shell("ip link set to2 master site") },
