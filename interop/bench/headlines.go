@@ -14,23 +14,22 @@ const readmePath = "../README.md"
 // headlineCell matches a generated table cell of the README. Its comment has a key of headlines.
 var headlineCell = regexp.MustCompile(`<!-- bench: ([a-z-]+) -->[^|\n]*\|`)
 
+// noFailures matches the text of outages.failures if every request succeeded.
+var noFailures = regexp.MustCompile(`^0 commands and 0 of \S+ lookups$`)
+
 // A headline summarizes the rows of one group.
 type headline struct {
 	group string
 	text  func([]row) string // empty if a row is missing
 }
 
+// headlines are the figures of the README, which has at most five.
 var headlines = map[string]headline{
-	"production-shared":   {"production/shared", productionThroughput},
-	"production":          {"production/separate", productionThroughput},
-	"kill":                {"kill", nextCommit},
-	"pause":               {"pause", nextCommit},
-	"outage":              {"outage", longestOutage},
-	"untuned":             {"untuned", longestOutage},
-	"services-memory":     {"services/separate", throughputIn(defaultFlags, throughputMetric.what)},
-	"services-replicated": {"services/separate", throughputIn(replicatedFlags, throughputMetric.what)},
-	"firehose":            {"firehose", throughputIn(defaultFlags, minimalThroughput)},
-	"register":            {"register", registrationRatios},
+	"production-shared": {"production/shared", productionThroughput},
+	"production":        {"production/separate", productionThroughput},
+	"services-memory":   {"services/separate", throughputInMemory},
+	"outage":            {"outage", longestOutage},
+	"kill":              {"kill", nextCommit},
 }
 
 // fillHeadlines returns readme with its generated cells replaced. A cell that lacks a result stays
@@ -72,8 +71,13 @@ func nextCommit(rows []row) string {
 	if r.Verdict == notMeasured {
 		return ""
 	}
+
 	median, _, _ := strings.Cut(strings.TrimPrefix(r.Ours, "p50 "), ",")
-	return fmt.Sprintf("Next commit after %s (median); %s failed", median, r.Failures)
+	failures := r.Failures + " failed"
+	if noFailures.MatchString(r.Failures) {
+		failures = "No registration or lookup failed"
+	}
+	return fmt.Sprintf("Registrations resume after %s (median). %s.", median, failures)
 }
 
 // longestOutage needs every host failure, because one that was not measured may be the longest.
@@ -88,22 +92,12 @@ func longestOutage(rows []row) string {
 	return fmt.Sprintf("Publishers pause for up to %.1f s; messages arrive within %.1f s", pause, delay)
 }
 
-// throughputIn summarizes one cell of a workload's table.
-func throughputIn(c configuration, figure string) func([]row) string {
-	return func(rows []row) string {
-		for _, r := range rows {
-			if r.Column == c.name && r.Figure == figure {
-				return fmt.Sprintf("%s deliveries/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
-			}
+// throughputInMemory summarizes a workload's throughput with nsqd's default flags.
+func throughputInMemory(rows []row) string {
+	for _, r := range rows {
+		if r.Column == defaultFlags.name && r.Figure == throughputMetric.what {
+			return fmt.Sprintf("%s deliveries/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
 		}
-		return ""
 	}
-}
-
-// registrationRatios summarizes the first two rows: through one member, and through all three.
-func registrationRatios(rows []row) string {
-	if len(rows) < 2 || rows[0].Ratio == "" || rows[1].Ratio == "" {
-		return ""
-	}
-	return fmt.Sprintf("%s / %s times upstream's throughput", rows[0].medianRatio(), rows[1].medianRatio())
+	return ""
 }

@@ -15,40 +15,59 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		r.Group, r.Column = "services/separate", c.name
 		return r
 	}
-	r := &report{
-		Complete: []string{"services/separate", "kill", "pause", "outage", "untuned", "register"},
-		Rows: []row{
-			throughput(defaultFlags, 12_000),
-			throughput(replicatedFlags, 500),
-			{Group: "firehose", Column: defaultFlags.name, Figure: minimalThroughput, Ours: "1/s", Ratio: "1"},
-			{Group: "kill", Ours: samples{time.Second, 2 * time.Second}.String(), Failures: "3 commands"},
-			{Group: "pause", Verdict: notMeasured},
-			{Group: "outage", PublishPause: 4, DeliveryDelay: 1},
-			{Group: "outage", PublishPause: 1, DeliveryDelay: 14},
-			{Group: "untuned", PublishPause: 1, DeliveryDelay: 1},
-			{Group: "untuned", Verdict: notMeasured},
-			{Group: "register", Ratio: "1.50 (1.40 to 1.60)"},
-			{Group: "register", Ratio: "0.50"},
-		},
+	kill := func(o *outages) row {
+		return row{Group: "kill", Ours: samples{time.Second, 2 * time.Second}.String(), Failures: o.failures()}
 	}
+	production := func(group, goal string) row {
+		return row{Group: group, What: productionFigures[0].what, Ours: "10.0k/s", Ratio: "2.50 (2.40 to 2.60)", Goal: goal}
+	}
+	hostFailures := []row{{Group: "outage", PublishPause: 4, DeliveryDelay: 1}, {Group: "outage", PublishPause: 1, DeliveryDelay: 14}}
+
 	const old = "old"
-	for name, text := range map[string]string{
-		"services-memory":     "12.0k deliveries/s, 12.00 times upstream's",
-		"services-replicated": "500 deliveries/s, 0.50 times upstream's",
-		"kill":                "Next commit after 1.00 s (median); 3 commands failed",
-		"outage":              "Publishers pause for up to 4.0 s; messages arrive within 14.0 s",
-		"register":            "1.50 / 0.50 times upstream's throughput",
-		"production":          old,
-		"firehose":            old,
-		"pause":               old,
-		"untuned":             old,
-		"unknown":             old,
+	for _, c := range []struct {
+		headline   string
+		rows       []row
+		incomplete bool
+		want       string
+	}{
+		{
+			headline: "services-memory", rows: []row{throughput(replicatedFlags, 500), throughput(defaultFlags, 12_000)},
+			want: "12.0k deliveries/s, 12.00 times upstream's",
+		},
+		{headline: "services-memory", rows: []row{throughput(defaultFlags, 12_000)}, incomplete: true, want: old},
+		{
+			headline: "production-shared", rows: []row{production("production/shared", "≥ 1")},
+			want: "10.0k deliveries/s, 2.50 times the faster of RabbitMQ and JetStream",
+		},
+		{headline: "production", rows: []row{production("production/shared", "≥ 1")}, want: old},
+		{headline: "production", rows: []row{production("production/separate", "")}, want: old},
+		{
+			headline: "kill", rows: []row{kill(&outages{lookups: lookups{asked: 1600}})},
+			want: "Registrations resume after 1.00 s (median). No registration or lookup failed.",
+		},
+		{
+			headline: "kill", rows: []row{kill(&outages{failed: 10, lookups: lookups{asked: 160}})},
+			want: "Registrations resume after 1.00 s (median). 10 commands and 0 of 160 lookups failed.",
+		},
+		{
+			headline: "kill", rows: []row{kill(&outages{lookups: lookups{asked: 160, failed: 1}})},
+			want: "Registrations resume after 1.00 s (median). 0 commands and 1 of 160 lookups failed.",
+		},
+		{headline: "kill", rows: []row{{Group: "kill", Verdict: notMeasured}}, want: old},
+		{headline: "outage", rows: hostFailures, want: "Publishers pause for up to 4.0 s; messages arrive within 14.0 s"},
+		{headline: "outage", rows: []row{hostFailures[0], {Group: "outage", Verdict: notMeasured}}, want: old},
+		{headline: "unknown", rows: hostFailures, want: old},
 	} {
-		line := func(text string) string { return "| Case | <!-- bench: " + name + " -->" + text + " |\n" }
+		r := &report{Rows: c.rows}
+		if !c.incomplete {
+			r.Complete = []string{c.rows[0].Group}
+		}
+		line := func(text string) string { return "| Case | <!-- bench: " + c.headline + " -->" + text + " |\n" }
+
 		var warnings strings.Builder
 		got := r.fillHeadlines(line(old), nil, &warnings)
-		if got != line(text) || (warnings.Len() > 0) != (text == old) {
-			t.Errorf("got %q with warnings %q; want %q", got, &warnings, line(text))
+		if got != line(c.want) || (warnings.Len() > 0) != (c.want == old) {
+			t.Errorf("got %q with warnings %q; want %q", got, &warnings, line(c.want))
 		}
 	}
 }
