@@ -13,7 +13,7 @@ func adviceOnForming(o *harness.Operator) {
 	o.T.Parallel()
 	c := harness.NewCluster(o.T, func(id string) string { return filepath.Join(harness.MemoryDir(o.T), id) })
 	n3 := c.Nodes[2]
-	n3.Args = append(n3.Args, "--raft-address="+harness.FreeAddr(o.T), "--raft-advertise="+n3.Raft)
+	n3.Args = n3.With("--raft-address="+harness.FreeAddr(o.T), "--raft-advertise="+n3.Raft)
 	for _, n := range c.Nodes {
 		n.MustStart()
 	}
@@ -21,9 +21,12 @@ func adviceOnForming(o *harness.Operator) {
 	o.Lookupds = []string{n3.HTTP, c.Nodes[1].HTTP, c.Nodes[0].HTTP} // n3 does not know the cause
 
 	o.AwaitProblem("The nsqlookupds have not formed a cluster.",
-		"Start every member of --initial-cluster, and check that the members can reach each other at the addresses in that flag. A firewall must allow the Raft port, by default 4162.")
+		"Start every member of --initial-cluster, and check that the members can reach each other at the addresses in that flag. Each member's --raft-address must listen there, and a firewall must allow that port.")
 	cause := "waiting for n3 at " + regexp.QuoteMeta(n3.Raft)
-	wantFailure(o.T, o.Lookupds, cause, "status")
+	o.Await("status quotes the member that forms the cluster", func() (string, bool) {
+		code, output := o.Status()
+		return output, code == 1 && regexp.MustCompile("Member n1 reports: "+cause).MatchString(output)
+	})
 	wantFailure(o.T, o.Lookupds, `(?m)^fail +quorum .*`+cause, "doctor")
 	wantFailure(o.T, o.Lookupds, "No cluster yet: "+cause, "cluster", "wait", "--members=3", "--timeout=3s")
 
