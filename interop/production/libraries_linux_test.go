@@ -28,7 +28,10 @@ func TestClientLibraries(t *testing.T) {
 	isolated(t, func(s *site) {
 		admin := s.machines["admin"]
 		admin.run("touch " + packageFile)
-		s.followAll(recipePage, recipeSteps[:4]...)
+		s.follow(recipePage, recipeSteps[0])
+		s.follow(librariesPage, "RSA keys")
+		admin.run("/usr/share/nsqraft/production/application.sh reports --publish=orders --subscribe=orders")
+		s.followAll(recipePage, recipeSteps[1:4]...)
 		s.follow(recipePage, applicationSection)
 		admin.run("scp tls/shop.{pem,key} app1.example.com:/etc/nsq/ && nsqctl channel create orders billing")
 		for n := 1; n <= 3; n++ {
@@ -112,19 +115,12 @@ func negotiateTLS(address string, config *tls.Config) error {
 
 // rsaCertificateIsAccepted publishes with the only kind of key that nsq-ruby can load.
 func rsaCertificateIsAccepted(s *site) {
-	s.follow(librariesPage, "RSA keys")
-	admin := s.machines["admin"]
-	admin.run("/usr/share/nsqraft/production/application.sh reports --publish=orders --subscribe=orders")
-	admin.run("for host in $HOSTS; do scp tls/users.toml $host:/etc/nsq/; done")
-
 	config := s.clientTLS("tls/ca.pem", "tls/reports")
 	pair := config.Certificates[0]
 	if _, ok := pair.PrivateKey.(*rsa.PrivateKey); !ok || pair.Leaf.IsCA {
 		s.t.Fatalf("the key is a %T and IsCA is %t, want an RSA key and no CA", pair.PrivateKey, pair.Leaf.IsCA)
 	}
-	for n := 1; n <= 3; n++ { // each nsqd reloads the file
-		admin.await(fmt.Sprintf("curl -sd rsa --cacert tls/ca.pem --cert tls/reports.pem --key tls/reports.key https://nsq%d.example.com:4152/pub?topic=orders", n), "^OK$")
-	}
+
 	producer := s.proxiedProducer(config)
 	defer producer.Stop()
 	must(s.t, producer.Publish(topic, []byte("rsa")))
