@@ -26,6 +26,8 @@ type finding struct {
 	Subject string `json:"subject"`
 	Text    string `json:"text"`
 	Hint    string `json:"hint"` // suggested fix; empty if ok
+
+	manual string // section of the manual; empty unless the finding is an unsilenced problem of package health
 }
 
 func newDoctorCommand(p *program) *cobra.Command {
@@ -60,15 +62,15 @@ type doctor struct {
 }
 
 func (d *doctor) ok(check, subject, format string, args ...any) {
-	d.findings = append(d.findings, finding{"ok", check, subject, fmt.Sprintf(format, args...), ""})
+	d.findings = append(d.findings, finding{"ok", check, subject, fmt.Sprintf(format, args...), "", ""})
 }
 
 func (d *doctor) warn(check, subject, hint, format string, args ...any) {
-	d.findings = append(d.findings, finding{"warn", check, subject, fmt.Sprintf(format, args...), hint})
+	d.findings = append(d.findings, finding{"warn", check, subject, fmt.Sprintf(format, args...), hint, ""})
 }
 
 func (d *doctor) fail(check, subject, hint, format string, args ...any) {
-	d.findings = append(d.findings, finding{"fail", check, subject, fmt.Sprintf(format, args...), hint})
+	d.findings = append(d.findings, finding{"fail", check, subject, fmt.Sprintf(format, args...), hint, ""})
 }
 
 // runDoctor runs all checks and returns the output of doctor.
@@ -130,15 +132,18 @@ func (d *doctor) page() *render.Page {
 		render.Table(t, findingColumns, d.findings)
 		hints := make(map[string]bool)
 		for _, f := range d.findings {
-			if f.Hint == "" || hints[f.Hint] {
+			if f.Hint == "" || hints[f.Hint+f.manual] {
 				continue
 			}
 			if len(hints) == 0 {
 				t.Blank()
 				t.Line(render.Heading, "What to do")
 			}
-			hints[f.Hint] = true
+			hints[f.Hint+f.manual] = true
 			t.Line(render.Plain, "%s, %s: %s", f.Check, f.Subject, f.Hint)
+			if f.manual != "" {
+				t.Line(render.Plain, "  manual: %s", f.manual)
+			}
 		}
 	}}
 	if counts["fail"] > 0 {
@@ -164,11 +169,14 @@ var checks = map[string]string{
 func (d *doctor) addProblems(v *clusterinfo.View) {
 	open, known := d.health.checker.Check(v).Aside(d.health.silences)
 	for _, p := range open {
-		add := d.fail
-		if p.Severity == health.Note {
-			add = d.warn
+		f := finding{
+			Result: "fail", Check: cmp.Or(checks[p.Kind], "messages"), Subject: p.Subject(),
+			Text: strings.TrimSpace(p.What + " " + p.Why), Hint: p.Do, manual: p.Manual(),
 		}
-		add(cmp.Or(checks[p.Kind], "messages"), p.Subject(), p.Do, "%s", strings.TrimSpace(p.What+" "+p.Why))
+		if p.Severity == health.Note {
+			f.Result = "warn"
+		}
+		d.findings = append(d.findings, f)
 	}
 	for _, p := range known {
 		d.warn(cmp.Or(checks[p.Kind], "messages"), p.Subject(), "", "%s This problem is silenced.", strings.TrimSpace(p.What+" "+p.Why))

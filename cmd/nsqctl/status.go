@@ -227,7 +227,13 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		}
 		mood := map[health.Severity]render.Tone{health.Down: render.Bad, health.Degraded: render.Warning, health.Note: render.Plain}[problem.Severity]
 		t.Line(mood, "%s: %s", problem.Severity, problem.Title)
-		for _, part := range [][2]string{{"evidence:", problem.Evidence}, {"since:", problem.start(r.at)}, {"hint:", problem.Hint}, {"run:", problem.Command}} {
+		for _, part := range [][2]string{
+			{"evidence:", problem.Evidence},
+			{"since:", problem.start(r.at)},
+			{"hint:", problem.Hint},
+			{"run:", problem.Command},
+			{"manual:", health.Manual(problem.Kind)},
+		} {
 			if part[1] != "" {
 				t.Line(render.Plain, "  %-9s %s", part[0], part[1])
 			}

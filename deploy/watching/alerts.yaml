@@ -4,6 +4,7 @@
 # The label "severity" is down (a function is unavailable, or messages are unreachable),
 # degraded (the system works partially or with reduced redundancy) or note.
 # The label "problem" is the problem's kind in nsqctl's JSON output.
+# The annotation "manual" is the section of the manual that explains the problem.
 # Job names must start with nsqlookupd and nsqd. Use one pair of jobs per cluster.
 # Silences set in nsqctl or nsqadmin do not affect these alerts, except that of a permanently lost nsqd; use Alertmanager.
 # A rule with "unless" leaves a consequence to the alert of its cause.
@@ -19,6 +20,7 @@ groups:
         annotations:
           summary: No nsqlookupd responds.
           description: Start an nsqlookupd.
+          manual: docs/reference/health-checks.md#no-lookupd
 
       - alert: NSQMajorityLost
         expr: |
@@ -31,6 +33,7 @@ groups:
           description: >-
             Start {{ range query (printf "up{job=%q} == 0" $labels.job) }}{{ .Labels.instance }} {{ end }}again. If their disks are lost,
             run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path.
+          manual: docs/reference/health-checks.md#no-leader
 
       - alert: NSQNoLeader
         expr: |
@@ -42,6 +45,7 @@ groups:
           summary: The nsqlookupds have no leader.
           description: >-
             A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs.
+          manual: docs/reference/health-checks.md#no-leader
 
       - alert: NSQLookupdDown
         expr: |
@@ -53,6 +57,7 @@ groups:
           summary: "1 member of the cluster does not respond: {{ $labels.instance }}."
           description: >-
             Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. Keep its --initial-cluster if that lists a running member; otherwise use --join instead. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
+          manual: docs/reference/health-checks.md#member-down
 
       - alert: NSQLookupdLinkBroken # the peer runs if a scraped member has no series for it: that member is the peer
         expr: |
@@ -66,6 +71,7 @@ groups:
           summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
           description: >-
             Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass.
+          manual: docs/reference/health-checks.md#link-broken
 
       - alert: NSQLookupdLinkStalled
         expr: nsqlookupd_peer_link_broken{kind="stalled"} == 1
@@ -75,6 +81,7 @@ groups:
           summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Only small requests from {{ $labels.instance }} reach {{ $labels.peer }}.
           description: >-
             Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.
+          manual: docs/reference/health-checks.md#link-broken
 
       - alert: NSQNoneMayFail # no scrape fails, but a member is unhealthy or is not a scrape target
         expr: |
@@ -89,6 +96,7 @@ groups:
         annotations:
           summary: The cluster is available, but cannot tolerate a member failure.
           description: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."
+          manual: docs/reference/health-checks.md#no-tolerance
 
       - alert: NSQRegistriesDiffer # continues after the diverged member has exited, until it is replaced
         expr: max by (job) (nsqlookupd_registry_mismatches) > 0
@@ -97,6 +105,7 @@ groups:
           summary: The registries of the members differ.
           description: >-
             Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.
+          manual: docs/reference/health-checks.md#registries-differ
 
       - alert: NSQElections
         expr: max by (job) (nsqlookupd_raft_unplanned_elections) >= 5
@@ -104,6 +113,7 @@ groups:
         annotations:
           summary: The nsqlookupd cluster has frequent leader elections. {{ $value }} elections in 10m.
           description: "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."
+          manual: docs/reference/health-checks.md#elections
 
       - alert: NSQLookupdSlowDisk
         expr: histogram_quantile(0.99, rate(nsqlookupd_raft_fsync_duration_seconds_bucket[5m])) >= 0.5
@@ -111,6 +121,7 @@ groups:
         annotations:
           summary: The disk of member {{ $labels.instance }} is slow. An fsync takes {{ $value | humanizeDuration }} (p99).
           description: Move its --data-path to a dedicated disk, or check which other processes use the disk.
+          manual: docs/reference/health-checks.md#slow-disk
 
       - alert: NSQLookupdDataPathLost
         expr: nsqlookupd_data_path_lost == 1
@@ -119,6 +130,7 @@ groups:
           summary: The --data-path of nsqlookupd {{ $labels.instance }} was deleted or replaced while it was running. All of its data will be lost when it exits.
           description: >-
             Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored.
+          manual: docs/reference/health-checks.md#data-path-lost
 
       - alert: NSQLookupdDiskNearlyFull # less than ten times its data size is free, and less than 1 GiB
         expr: |
@@ -128,6 +140,7 @@ groups:
         annotations: &little
           summary: The disk of {{ $labels.job }} {{ $labels.instance }} is nearly full. {{ $value | humanize1024 }}B are free.
           description: Free up space on the disk that holds its --data-path.
+          manual: docs/reference/health-checks.md#little-disk
 
   - name: nsqd
     rules:
@@ -178,6 +191,7 @@ groups:
           summary: No nsqd responds. Messages can be neither published nor consumed.
           description: >-
             Restore the nsqds. See the problem reported for each of them.
+          manual: docs/reference/health-checks.md#no-nsqd
 
       - alert: NSQAllDraining
         expr: min by (job) (nsqd_draining) == 1
@@ -186,6 +200,7 @@ groups:
         annotations:
           summary: No nsqd accepts publishes. All responding nsqds are draining.
           description: Start another nsqd, unless the whole deployment is being shut down.
+          manual: docs/reference/health-checks.md#all-draining
 
       - alert: NSQTopicRefusesPublishes # a full dead-letter topic is no outage, because its sources keep their messages
         expr: |
@@ -197,6 +212,7 @@ groups:
           summary: No nsqd accepts publishes for topic {{ $labels.topic }}.
           description: >-
             A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
+          manual: docs/reference/health-checks.md#queue-full
 
       - record: nsq:topic_publishers_stuck # other nsqds have room, but receive no publishes
         expr: |
@@ -214,6 +230,7 @@ groups:
           summary: All publishes to topic {{ $labels.topic }} fail.
           description: >-
             The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
+          manual: docs/reference/health-checks.md#queue-full
 
       - alert: NSQDGone # the last condition covers removed targets if no scraped nsqlookupd records absences
         expr: |
@@ -229,6 +246,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ with $value }}{{ . }}{{ else }}Its{{ end }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
           description: Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.
+          manual: docs/reference/health-checks.md#nsqd-gone
 
       - alert: NSQDSilent # it is not known to hold messages, or its replica has them
         expr: |
@@ -241,6 +259,7 @@ groups:
         annotations: &silent
           summary: nsqd {{ $labels.instance }} does not respond.
           description: Check its process and its log.
+          manual: docs/reference/health-checks.md#nsqd-silent
 
       - alert: NSQDSilent # clients are still directed to it, and no replica has its messages
         expr: up == 0 and on (job, instance) nsq:nsqd_state{state="registered"}
@@ -255,6 +274,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} has left the cluster, and no messages wait for it.
           description: Start it again, or remove its scrape target.
+          manual: docs/reference/health-checks.md#nsqd-silent
 
       - alert: NSQDIll
         expr: nsqd_healthy == 0 unless nsqd_disk_free_bytes < 107374182.4 unless nsqd_disk_hung_seconds > 0
@@ -262,6 +282,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is unhealthy.
           description: The usual cause is a failed write to its --data-path. Check its disk and its log.
+          manual: docs/reference/health-checks.md#nsqd-ill
 
       - alert: NSQDDiskHung # a brief stall needs no operator
         expr: nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0
@@ -270,6 +291,7 @@ groups:
         annotations: &hung
           summary: The disk of nsqd {{ $labels.instance }} hangs.
           description: Check the volume of its --data-path and the kernel log. nsqd continues when the disk responds; a restart does not help.
+          manual: docs/reference/health-checks.md#disk-hung
 
       - alert: NSQDDiskHung # it still serves from memory
         expr: nsqd_disk_hung_seconds > 0 and nsqd_healthy == 1
@@ -284,6 +306,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is refusing publishes. It runs with --copies-required=2, and no replica has all of its messages.
           description: Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica.
+          manual: docs/reference/health-checks.md#publishes-refused
 
       - alert: NSQDRefusesAllPublishes
         expr: |
@@ -296,6 +319,7 @@ groups:
           summary: nsqd {{ $labels.instance }} is refusing publishes.
           description: >-
             The label reason gives the cause; nsqctl status names the producer and the topic.
+          manual: docs/reference/health-checks.md#publishes-refused
 
       - alert: NSQDRefusesPublishes
         expr: |
@@ -307,6 +331,7 @@ groups:
           summary: nsqd {{ $labels.instance }} is refusing publishes.
           description: >-
             The label reason gives the cause; nsqctl status names the producer and the topic.
+          manual: docs/reference/health-checks.md#publishes-refused
 
       - alert: NSQDAuthFails
         expr: nsqd_auth_failing == 1
@@ -315,6 +340,7 @@ groups:
           summary: Clients of nsqd {{ $labels.instance }} fail to authenticate.
           description: >-
             The label reason gives the cause; nsqctl status names the client.
+          manual: docs/reference/health-checks.md#auth-fails
 
       - alert: NSQDCrashLoop # scrapes fail while it restarts
         expr: max_over_time(nsqd_crash_loop[2m]) == 1
@@ -323,6 +349,7 @@ groups:
           summary: nsqd {{ $labels.instance }} keeps crashing.
           description: >-
             Check its log, and check whether a memory limit or a liveness probe kills it.
+          manual: docs/reference/health-checks.md#nsqd-crashes
 
       - alert: NSQDDamagedMessages # increase() would miss the messages that were counted before the first scrape
         expr: |
@@ -333,6 +360,7 @@ groups:
           summary: nsqd {{ $labels.instance }} has skipped damaged messages.
           description: >-
             Check its disk, and that no other program changes its --data-path. Its log names the files. Publish the lost messages again.
+          manual: docs/reference/health-checks.md#messages-damaged
 
       - alert: NSQDBadFiles
         expr: nsqd_bad_files > 0
@@ -341,6 +369,7 @@ groups:
           summary: nsqd {{ $labels.instance }} keeps unreadable data in .bad files.
           description: >-
             Inspect the files named *.bad in its --data-path, and then delete them. nsqd does not need them.
+          manual: docs/reference/health-checks.md#bad-files
 
       - alert: NSQDNotListed
         expr: nsqd_listed == 0
@@ -349,6 +378,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is running, but is not registered with any nsqlookupd. Consumers cannot discover it.
           description: Check its log, and check that its --lookupd-tcp-address lists members of the cluster.
+          manual: docs/reference/health-checks.md#unregistered
 
       - alert: NSQDConnectionsFull
         expr: nsqd_connections_full == 1
@@ -356,6 +386,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} has reached its connection limit.
           description: Raise its --max-connections and its open file limit, or find the clients that open so many connections.
+          manual: docs/reference/health-checks.md#nsqd-full
 
       - alert: NSQDNoCopies # replication needs time to catch up after a start or the loss of the replica
         expr: |
@@ -366,6 +397,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} has messages that are not replicated. It runs with --copies=2, but no replica has all of its messages.
           description: Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.
+          manual: docs/reference/health-checks.md#no-copies
 
       - alert: NSQDOrphanedCopy # a restart of the primary, or the default failover delay, ends sooner
         expr: nsqd_copies_orphaned_messages > 0 unless nsqd_copies_orphaned_messages == nsqd_copies_orphaned_after_stop_messages
@@ -374,6 +406,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
           description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.
+          manual: docs/reference/health-checks.md#copies-left
 
       - alert: NSQDStopped # a reboot pages nobody until --takeover-after-stop has passed
         expr: |
@@ -384,6 +417,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is down, and its messages have not failed over yet.
           description: Start it again. If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages.
+          manual: docs/reference/health-checks.md#nsqd-gone
 
       - alert: NSQDFailoverUnfinished # with a short --takeover-after-stop, a backlog without consumers waits for its primary
         expr: nsqd_copies_importing_messages > 0 unless nsqd_copies_importing_messages == nsqd_copies_importing_after_stop_messages
@@ -392,6 +426,7 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} has not finished a failover.
           description: Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically.
+          manual: docs/reference/health-checks.md#failover-unfinished
 
       - alert: NSQDDiskNearlyFull
         expr: nsqd_disk_free_bytes < 1073741824 >= 107374182.4
@@ -409,6 +444,7 @@ groups:
         annotations:
           summary: The queues of nsqd {{ $labels.instance }} are filling its disk.
           description: Let consumers reduce the backlog, or add disk space.
+          manual: docs/reference/health-checks.md#disk-fills
 
   - name: nsq-channels
     rules:
@@ -432,6 +468,7 @@ groups:
         annotations:
           summary: Topic {{ $labels.topic }} has messages and no channel. {{ $value }} messages are queued.
           description: Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.
+          manual: docs/reference/health-checks.md#no-channel
 
       - alert: NSQChannelWithoutConsumer
         expr: |
@@ -447,6 +484,7 @@ groups:
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages and no consumer. {{ $value }} messages queued.
           description: "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic."
+          manual: docs/reference/health-checks.md#no-consumer
 
       - alert: NSQConsumersElsewhere
         expr: |
@@ -461,6 +499,7 @@ groups:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has no consumer on nsqd {{ $labels.instance }}. {{ $value }} messages are queued.
           description: >-
             The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.
+          manual: docs/reference/health-checks.md#consumers-elsewhere
 
       # nsqd applies the same rule as nsqctl to its own measurements, and exports the result.
       # If the nsqds of a channel differ, a cause precedes its effects.
@@ -471,6 +510,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} keep disconnecting.
           description: >-
             The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.
+          manual: docs/reference/health-checks.md#consumers-crash
 
       - alert: NSQChannelStuck
         expr: |
@@ -481,6 +521,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not finishing any messages.
           description: >-
             This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.
+          manual: docs/reference/health-checks.md#stuck
 
       - alert: NSQConsumersFail
         expr: |
@@ -491,6 +532,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
           description: >-
             Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower.
+          manual: docs/reference/health-checks.md#consumers-fail
 
       - alert: NSQTimeouts
         expr: |
@@ -501,6 +543,7 @@ groups:
           summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are timing out.
           description: >-
             The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.
+          manual: docs/reference/health-checks.md#time-outs
 
       - alert: NSQConsumersTakeNothing
         expr: |
@@ -514,6 +557,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not ready to receive messages.
           description: >-
             The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
+          manual: docs/reference/health-checks.md#not-ready
 
       - alert: NSQConsumersTakeNothing
         expr: |
@@ -526,6 +570,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} receive from only some of its nsqds at a time.
           description: >-
             Raise the max-in-flight setting of each consumer to at least the number of nsqds. The default of go-nsq and pynsq is 1.
+          manual: docs/reference/health-checks.md#not-ready
 
       - alert: NSQConsumersTakeNothing
         expr: |
@@ -547,6 +592,7 @@ groups:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages that fail repeatedly.
           description: >-
             Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.
+          manual: docs/reference/health-checks.md#poison
 
       - alert: NSQChannelHighLoss
         expr: |
@@ -558,6 +604,7 @@ groups:
           summary: A policy removes too many messages of channel {{ $labels.topic }} / {{ $labels.channel }}.
           description: >-
             The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`.
+          manual: docs/reference/health-checks.md#high-loss
 
       - alert: NSQChannelHighLoss
         expr: |
@@ -568,6 +615,7 @@ groups:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing, and its messages move to topic {{ $labels.dead_letter_topic }}.
           description: >-
             Check the consumers' logs for the cause. After the fix, return the messages with `nsqctl redrive`. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
+          manual: docs/reference/health-checks.md#high-loss
 
       - alert: NSQChannelDelayed
         expr: |
@@ -579,6 +627,7 @@ groups:
           summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are delayed.
           description: >-
             If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`.
+          manual: docs/reference/health-checks.md#delayed
 
       - alert: NSQChannelGrows # the delay exceeds its limit, and sustained growth is the cause
         expr: |
@@ -590,6 +639,7 @@ groups:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has a growing backlog.
           description: >-
             Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.
+          manual: docs/reference/health-checks.md#grows
 
       - alert: NSQTopicPaused
         expr: | # the second condition is for versions that do not report the age of a pause
@@ -599,6 +649,7 @@ groups:
         annotations:
           summary: Topic {{ $labels.topic }} is paused. It has been paused for over an hour.
           description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.
+          manual: docs/reference/health-checks.md#topic-paused
 
       - alert: NSQChannelPaused
         expr: | # the second condition is for versions that do not report the age of a pause
@@ -608,6 +659,7 @@ groups:
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have received no messages for over an hour.
           description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.
+          manual: docs/reference/health-checks.md#paused
 
   - name: nsq-policies # the label channel is absent for a topic's own queue
     rules:
@@ -624,6 +676,7 @@ groups:
           summary: '{{ with index $labels "channel" }}Channel {{ $labels.topic }} / {{ . }}{{ else }}Topic {{ $labels.topic }}{{ end }} is rejecting publishes.'
           description: >-
             While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`.
+          manual: docs/reference/health-checks.md#queue-full
 
       - alert: NSQPublishExceedsLimit
         expr: max by (job, topic, channel) (nsqd_policy_problem{kind="exceeds-limit"}) == 1
@@ -632,6 +685,7 @@ groups:
           summary: 'Publishes are larger than the size limit of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
           description: >-
             Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`.
+          manual: docs/reference/health-checks.md#exceeds-limit
 
       - alert: NSQDeadLettersBlocked
         expr: max by (job, topic, channel) (nsqd_policy_dead_letter_blocked) == 1
@@ -640,6 +694,7 @@ groups:
           summary: 'The dead-letter topic of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }} accepts no messages.'
           description: >-
             No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
+          manual: docs/reference/health-checks.md#dead-letters-blocked
 
       - alert: NSQPoliciesNotEnforced # matches the jobs by their suffix; versions without policies lack the metric
         expr: |
@@ -653,6 +708,7 @@ groups:
           summary: nsqd {{ $labels.instance }} does not enforce the current policies.
           description: >-
             Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated.
+          manual: docs/reference/health-checks.md#policies-not-enforced
 
       - alert: NSQDeadLetters # in the topic, or in a channel without consumers
         expr: |
@@ -666,6 +722,7 @@ groups:
           summary: Topic {{ $labels.topic }} holds dead letters.
           description: >-
             Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
+          manual: docs/reference/health-checks.md#dead-letters
 
       - alert: NSQPolicyRemovals
         expr: |
@@ -675,6 +732,7 @@ groups:
         annotations:
           summary: 'A policy has removed or rejected messages of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
           description: No action is needed if this is intended. Otherwise, check the consumers or change the policy.
+          manual: docs/reference/health-checks.md#policy-removals
 
   - name: nsq-certificates
     rules:
@@ -685,6 +743,7 @@ groups:
         annotations: &expires
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} expires soon.
           description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
+          manual: docs/reference/health-checks.md#certificate
 
       - alert: NSQCertificateExpires # within 7 days
         expr: |
@@ -699,6 +758,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} has expired.
           description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
+          manual: docs/reference/health-checks.md#certificate
 
   - name: nsq-clients # only verified names have these series, so unidentified clients cause no alert
     rules:
@@ -709,6 +769,7 @@ groups:
         annotations:
           summary: Client {{ $labels.client }} cannot connect with its certificate.
           description: Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.
+          manual: docs/reference/health-checks.md#client-refused
 
       - alert: NSQClientRevoked
         expr: |
@@ -717,6 +778,7 @@ groups:
         annotations:
           summary: Client {{ $labels.client }} keeps presenting a revoked certificate.
           description: If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address.
+          manual: docs/reference/health-checks.md#client-revoked
 
       - alert: NSQClientDenied
         expr: |
@@ -725,6 +787,7 @@ groups:
         annotations: &denied
           summary: Client {{ $labels.client }} is denied access to a topic.
           description: Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials.
+          manual: docs/reference/health-checks.md#client-denied
 
       - alert: NSQClientDenied # its messages stay queued
         expr: |
@@ -745,6 +808,7 @@ groups:
         annotations: &renew
           summary: The certificate of client {{ $labels.client }} needs renewal.
           description: Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy.
+          manual: docs/reference/health-checks.md#client-certificate
 
       - alert: NSQClientCertificateExpires # within 7 days, or expired on an open connection
         expr: nsq:client_certificate_expiry - time() < 7 * 86400
@@ -762,6 +826,7 @@ groups:
           summary: "{{ $labels.job }} {{ $labels.instance }} could not reload {{ $labels.file }}. The previous content remains in use. Cause: {{ $labels.reason }}."
           description: >-
             Correct the file and send the daemon SIGHUP. Restart it only to apply a change that requires a restart, because an invalid file prevents the start.
+          manual: docs/reference/health-checks.md#reload-failed
 
       - alert: NSQRestartRequired
         expr: |
@@ -770,3 +835,4 @@ groups:
         annotations:
           summary: "{{ $labels.job }} {{ $labels.instance }} needs a restart to apply {{ $labels.file }}."
           description: A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP.
+          manual: docs/reference/health-checks.md#restart-required

@@ -629,7 +629,7 @@ var (
 	varying = regexp.MustCompile(`\([0-9a-f]{8}\)|(([0-9]+[dhm])*[0-9][0-9.,:]*( ?(ns|µs|ms|s|m|h|[KMGT]?iB|B)\b)?)+|(^| )-( |$)`)
 	spaces  = regexp.MustCompile(` +`)
 	// slowDisk matches the problem that nsqctl status reports on a busy machine, with its details.
-	slowDisk = regexp.MustCompile(`(?m)^.*The disk of member n\d is slow.*(?:\n +(?:evidence|since|hint|run):.*)*`)
+	slowDisk = regexp.MustCompile(`(?m)^.*The disk of member n\d is slow.*(?:\n +(?:evidence|since|hint|run|manual):.*)*`)
 )
 
 // shape returns the lines without the parts that vary between runs. It sorts them, because the
