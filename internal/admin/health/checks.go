@@ -36,11 +36,22 @@ var checks = []struct {
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
 }{
-	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked client-denied unknown-clients draining versions"), (*evaluation).publishBasis},
+	{"publish", "Publishing", strings.Fields(`
+		no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung
+		nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked
+		client-denied unknown-clients draining versions`), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
-	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
-	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals channel-expiring nsqd-awaited"), (*evaluation).durabilityBasis},
-	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate client-certificate reload-failed restart-required flags-ignored policies-not-enforced"), (*evaluation).resourceBasis},
+	{"progress", "Channel progress", strings.Fields(`
+		no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows
+		stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored
+		registry-only dead-letters dead-letters-blocked`), (*evaluation).progressBasis},
+	{"durability", "Data safety", strings.Fields(`
+		nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished
+		disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals
+		channel-expiring nsqd-awaited`), (*evaluation).durabilityBasis},
+	{"resources", "Resources", strings.Fields(`
+		little-disk disk-fills no-room nsqd-full certificate client-certificate reload-failed restart-required
+		flags-ignored policies-not-enforced`), (*evaluation).resourceBasis},
 }
 
 // Check returns the name of the check that p belongs to.
@@ -57,7 +68,9 @@ func (p *Problem) Check() string {
 func (l *evaluation) checks() (all []Check) {
 	for _, c := range checks {
 		answer, evidence := c.basis(l)
-		found := slices.DeleteFunc(slices.Clone(l.verdict.Problems), func(p Problem) bool { return p.Severity == Note || p.Check() != c.name })
+		found := slices.DeleteFunc(slices.Clone(l.verdict.Problems), func(p Problem) bool {
+			return p.Severity == Note || p.Check() != c.name
+		})
 		if len(found) > 0 {
 			answer, evidence = map[Severity]Answer{Degraded: Impaired, Down: Failing}[found[0].Severity], found[0].What
 		}
@@ -125,10 +138,12 @@ func (l *evaluation) discoveryBasis() (Answer, string) {
 
 func (l *evaluation) progressBasis() (Answer, string) {
 	estimated := l.view.At.Sub(l.checker.firstAt) >= estimateAfter
-	why := l.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter), func(n *clusterinfo.Node) bool { return !n.Measures() && !estimated })
+	why := l.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter),
+		func(n *clusterinfo.Node) bool { return !n.Measures() && !estimated })
 	if why != "" {
 		return Unknown, why
 	}
+
 	var active int
 	var delay time.Duration
 	for _, t := range l.view.Topics {
@@ -141,6 +156,7 @@ func (l *evaluation) progressBasis() (Answer, string) {
 			}
 		}
 	}
+
 	evidence := format.Count(active, "active channel") + " checked"
 	if delay >= notableAge {
 		evidence += "; the oldest message has waited " + format.Span(delay.Round(notableAge))
@@ -159,7 +175,8 @@ func (l *evaluation) durabilityBasis() (Answer, string) {
 		return Unknown, "Not every replicating nsqd has a replica in sync."
 	}
 	if n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.Replication() != nil }); n > 0 {
-		return Healthy, fmt.Sprintf("%d of %s %s a replica in sync.", n, format.Count(l.countNSQDs(responds), "nsqd"), format.Verb(n, "has", "have"))
+		return Healthy, fmt.Sprintf("%d of %s %s a replica in sync.",
+			n, format.Count(l.countNSQDs(responds), "nsqd"), format.Verb(n, "has", "have"))
 	}
 	return Healthy, "No nsqd is missing. Message replication is off."
 }

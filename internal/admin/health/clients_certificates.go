@@ -29,7 +29,8 @@ func (l *evaluation) clientCertificates(groups ...[]clientReport) {
 			continue
 		}
 
-		p := Problem{Kind: clientCertificate, Severity: Note, Client: name, What: fmt.Sprintf("The certificate of client %s needs renewal.", name), Do: renewClient}
+		p := Problem{Kind: clientCertificate, Severity: Note, Client: name,
+			What: fmt.Sprintf("The certificate of client %s needs renewal.", name), Do: renewClient}
 		if left < certificateLate {
 			p.Severity = Degraded
 		}

@@ -21,7 +21,8 @@ const (
 	unknownClients    = "unknown-clients"
 )
 
-const renewClient = "Issue a new certificate with the same name, for example with `nsqctl tls issue`. Install it, then restart the application and reload its proxy."
+const renewClient = "Issue a new certificate with the same name, for example with `nsqctl tls issue`. " +
+	"Install it, then restart the application and reload its proxy."
 
 // refusalKinds describes the problem of each kind. what contains %s for the client's name.
 var refusalKinds = map[string]struct {
@@ -29,8 +30,10 @@ var refusalKinds = map[string]struct {
 	what, do string
 }{
 	clientRefused: {Down, "Client %s cannot connect with its certificate.", renewClient},
-	clientRevoked: {Degraded, "Client %s keeps presenting a revoked certificate.", "If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address."},
-	clientDenied:  {Degraded, "Client %s is denied access to a topic.", "Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials."},
+	clientRevoked: {Degraded, "Client %s keeps presenting a revoked certificate.",
+		"If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address."},
+	clientDenied: {Degraded, "Client %s is denied access to a topic.",
+		"Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials."},
 }
 
 // refusalReasons has the explanation of each reason, and the kind of its problem if the name is verified.
@@ -106,10 +109,12 @@ func (l *evaluation) refusedClients(reports []clientReport) {
 		}) {
 			kind.severity = Down
 		}
-		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client, What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
+		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client,
+			What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
 	}
 	if unverified != nil {
-		l.addRefusals(Problem{Kind: unknownClients, Severity: Note, What: "Unidentified clients are being refused.", Do: unverifiedAdvice(unverified)}, unverified)
+		l.addRefusals(Problem{Kind: unknownClients, Severity: Note,
+			What: "Unidentified clients are being refused.", Do: unverifiedAdvice(unverified)}, unverified)
 	}
 }
 
@@ -118,10 +123,13 @@ func unverifiedAdvice(records []refusedAt) string {
 	lacksTLS := func(r refusedAt) bool { return r.Reason == cluster.TLSRequired }
 	var advice []string
 	if slices.ContainsFunc(records, lacksTLS) {
-		advice = append(advice, "Consumers that look up over plain HTTP find no nsqd. Give them the members' addresses with https://. If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; the roles in --auth-file still apply.")
+		advice = append(advice, "Consumers that look up over plain HTTP find no nsqd. "+
+			"Give them the members' addresses with https://. If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; "+
+			"the roles in --auth-file still apply.")
 	}
 	if slices.ContainsFunc(records, func(r refusedAt) bool { return !lacksTLS(r) }) {
-		advice = append(advice, "If they are your applications, give each a certificate from the cluster's CA or a valid token. Otherwise, no action is needed.")
+		advice = append(advice, "If they are your applications, give each a certificate from the cluster's CA or a valid token. "+
+			"Otherwise, no action is needed.")
 	}
 	return strings.Join(advice, " ")
 }
@@ -158,7 +166,8 @@ func describeRefusals(records []refusedAt) string {
 	if last.Topic != "" {
 		text += " (topic " + last.Topic + ")"
 	}
-	text += fmt.Sprintf(". %s failed at %s. The last came from %s", format.Count(count, "attempt"), format.List(slices.Compact(daemons)), last.Address)
+	text += fmt.Sprintf(". %s failed at %s. The last came from %s",
+		format.Count(count, "attempt"), format.List(slices.Compact(daemons)), last.Address)
 	if !last.Verified && last.Name != "" {
 		text += fmt.Sprintf(" with the unverified name %q", last.Name)
 	}

@@ -36,6 +36,7 @@ func (l *evaluation) reloads() {
 			l.ignoredFlags(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.IgnoredFlags)
 		}
 	}
+
 	// Every status is used, because a member whose files are outdated may be partitioned from the leader.
 	for _, u := range l.view.Lookupds {
 		if c := u.Status(); c != nil {
@@ -48,12 +49,14 @@ func (l *evaluation) reloads() {
 			}
 		}
 	}
+
 	for _, n := range l.view.Nodes {
 		if !n.Stale() && n.Stats != nil {
 			l.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
 			l.ignoredFlags(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.IgnoredFlags)
 		}
 	}
+
 	for _, address := range slices.Sorted(maps.Keys(l.checker.adminFiles)) {
 		l.unapplied(Problem{}, "nsqadmin "+address, l.checker.adminFiles[address])
 	}
@@ -68,6 +71,7 @@ func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 		if since.After(l.view.At) { // the daemon's clock is ahead
 			since = time.Time{}
 		}
+
 		if f.Reason == cluster.FileNeedsRestart {
 			p := subject
 			p.Kind, p.Severity, p.Since = restartRequired, Note, since
@@ -76,17 +80,20 @@ func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 			l.add(p)
 			continue
 		}
+
 		names, causes = append(names, f.File), append(causes, "Cause: "+strings.TrimSuffix(f.Cause, ".")+".")
 		if failed.Since.IsZero() || !since.IsZero() && since.Before(failed.Since) {
 			failed.Since = since
 		}
 	}
+
 	if names == nil {
 		return
 	}
 	failed.Kind, failed.Severity = reloadFailed, Degraded
 	failed.What = fmt.Sprintf("%s could not reload %s.", daemon, format.List(names))
 	failed.Why = "The previous content remains in use. " + strings.Join(causes, " ")
-	failed.Do = "Correct the file and send the daemon SIGHUP. Restart it only to apply a change that requires a restart, because an invalid file prevents the start."
+	failed.Do = "Correct the file and send the daemon SIGHUP. " +
+		"Restart it only to apply a change that requires a restart, because an invalid file prevents the start."
 	l.add(failed)
 }

@@ -150,11 +150,13 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	if j.verdict != nil && (j.view == v || v.At.Before(j.view.At)) {
 		return j.verdict
 	}
+
 	l := &evaluation{checker: j, view: v, verdict: &Verdict{At: v.At}}
 	if j.firstAt.IsZero() {
 		j.firstAt = v.At
 	}
 	l.cluster, _ = v.Cluster()
+
 	l.lookupds()
 	l.members()
 	l.runningDrill()
@@ -163,18 +165,25 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	l.clients()
 	l.topics()
 	l.unlistedTopics()
+
 	l.setStartTimes()
 	l.sortProblems()
 	l.verdict.Checks = l.checks() // a consequence still affects its own check
 	l.mergeProblems()
 	l.sortProblems()
+
 	j.view, j.verdict = v, l.verdict
 	return l.verdict
 }
 
 func (l *evaluation) sortProblems() {
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
+		return cmp.Or(
+			cmp.Compare(b.Severity.Rank(), a.Severity.Rank()),
+			cmp.Compare(a.rank(), b.rank()),
+			cmp.Compare(b.Bytes, a.Bytes),
+			cmp.Compare(b.Size, a.Size),
+		)
 	})
 }
 

@@ -69,6 +69,7 @@ func (l *evaluation) lookupds() {
 		if u.State == clusterinfo.Suspect || u.State == clusterinfo.Down {
 			silent = append(silent, u)
 		}
+
 		switch {
 		case c != nil && c.RecoveredBy != "":
 			p := Problem{Kind: "left-behind", Severity: Degraded, Lookupd: u.Address,
@@ -77,7 +78,8 @@ func (l *evaluation) lookupds() {
 				Do:   joinRecovered}
 			switch {
 			case c.Leader != "":
-				p.Why = "There are now two clusters, and they do not share registrations. The recovered cluster is at " + c.RecoveredBy + "."
+				p.Why = "There are now two clusters, and they do not share registrations. " +
+					"The recovered cluster is at " + c.RecoveredBy + "."
 				p.Do = joinOneOfTwo
 			case u.State != clusterinfo.Up:
 				p.Why = "It rejects lookups and registrations. The recovered cluster is at " + c.RecoveredBy + "."
@@ -86,6 +88,7 @@ func (l *evaluation) lookupds() {
 		case c != nil && c.ClusterID != "":
 			clusters[c.ClusterID] = append(clusters[c.ClusterID], u.Address)
 		}
+
 		if c != nil && c.Moving != "" {
 			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
@@ -96,14 +99,17 @@ func (l *evaluation) lookupds() {
 			l.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it was running.", u.Address),
 				Why:  "All of its data will be lost when it exits.",
-				Do:   "Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored."})
+				Do: "Restart it with an empty --data-path while the other members are running; they bring it up to date. " +
+					"If there are no other members, only the registrations of running nsqds are restored."})
 		}
 	}
+
 	l.leftBehind()
 	l.formation()
 	if l.unformed() {
 		silent = slices.DeleteFunc(silent, func(u *clusterinfo.Lookupd) bool { return waitingError(u) != nil })
 	}
+
 	if len(silent) > 0 && len(silent) == len(l.view.Lookupds) {
 		what, cause := "No nsqlookupd responds.", silent[0].Err
 		if i := slices.IndexFunc(silent, func(u *clusterinfo.Lookupd) bool { return u.Status() != nil }); i >= 0 {
@@ -111,12 +117,15 @@ func (l *evaluation) lookupds() {
 		}
 		why, do := explainFailure(cause, "Start an nsqlookupd.")
 		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
-			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.", Do: do})
+			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.",
+			Do:  do})
 		return
 	}
+
 	for _, u := range silent {
 		l.unresponsiveLookupd(u)
 	}
+
 	if len(clusters) > 1 && Replicated(l.view) { // several standalone nsqlookupds are normal, as in upstream NSQ
 		var parts []string
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
@@ -134,7 +143,8 @@ func (l *evaluation) lookupds() {
 // partitioned.
 const (
 	joinRecovered = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
-	joinOneOfTwo  = joinRecovered + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
+	joinOneOfTwo  = joinRecovered + " Exception: if the old cluster never lost its leader, keep the old cluster " +
+		"and restart the recovered member in this way."
 )
 
 // leftBehind reports the old members that a recovered cluster has detected. It skips members that
@@ -146,16 +156,19 @@ func (l *evaluation) leftBehind() {
 			told[c.NodeID] = true
 		}
 	}
+
 	for _, u := range l.view.Lookupds {
 		if u.State != clusterinfo.Up || u.Cluster == nil {
 			continue
 		}
+
 		at := u.Address
 		for _, m := range u.Cluster.Members {
 			if m.ID == u.Cluster.NodeID {
 				at = cmp.Or(m.Address, at)
 			}
 		}
+
 		for _, id := range u.Cluster.LeftBehind {
 			if told[id] {
 				continue
@@ -163,8 +176,9 @@ func (l *evaluation) leftBehind() {
 			told[id], told[u.Cluster.NodeID] = true, true // id may report the same about u; only one of the two must be reset
 			l.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
-				Why:  "If other old members are also running, there are now two clusters that do not share registrations. The recovered cluster is at " + at + ".",
-				Do:   joinOneOfTwo})
+				Why: "If other old members are also running, there are now two clusters that do not share registrations. " +
+					"The recovered cluster is at " + at + ".",
+				Do: joinOneOfTwo})
 		}
 	}
 }
@@ -172,7 +186,9 @@ func (l *evaluation) leftBehind() {
 func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	m := memberAt(l.cluster, u.Address)
 	why, do := explainFailure(u.Err, "Start it, or remove its address from the configuration.")
-	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address, What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
+	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address,
+		What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
+
 	own := u.Status()
 	switch {
 	case own != nil && own.RecoveredBy != "":
@@ -185,17 +201,24 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
 		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
-		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
+		p.Why = "It rejects nsqd connections and lookups."
+		p.Do = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. " +
+			"To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	case errors.As(u.Err, new(*tlsconfig.RevokedError)): // whatever the other members report
 	case m != nil && m.Healthy:
 		p.Kind, p.Severity = "not-reached-here", Note
 		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
-		p.Why, p.Do = sentence(why)+"nsqds and consumers also use this address.", "If nsqds and consumers can reach it, no action is needed. Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
+		p.Why = sentence(why) + "nsqds and consumers also use this address."
+		p.Do = "If nsqds and consumers can reach it, no action is needed. " +
+			"Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
 	case m != nil && l.cluster.Voters > 1:
 		return // reported by the cluster checks
-	case m == nil && l.cluster != nil && slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.Role == "unreachable" && m.HTTPAddress == "" }):
+	case m == nil && l.cluster != nil && slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool {
+		return m.Role == "unreachable" && m.HTTPAddress == ""
+	}):
 		return // probably that member: the HTTP address of an unreachable member is unknown
 	}
+
 	l.add(p)
 }
 
@@ -235,22 +258,28 @@ func explainFailure(err error, otherwise string) (why, do string) {
 	var revoked *tlsconfig.RevokedError
 	var waiting *clusterinfo.WaitingError
 	var notReady *clusterinfo.NotReadyError
+
 	switch {
 	case err == nil:
 		return "", otherwise
 	case errors.As(err, &revoked):
-		return revoked.Error(), "If the daemon is still trusted, issue and install a new certificate. Otherwise, stop it and remove it from the cluster."
+		return revoked.Error(),
+			"If the daemon is still trusted, issue and install a new certificate. Otherwise, stop it and remove it from the cluster."
 	case tlsconfig.RejectedByPeer(err):
 		return "it is running, but requires a client certificate that it trusts (" + reason(err) + ")",
-			"Specify a valid client certificate: use --tls-cert and --tls-key for nsqctl, and --http-client-tls-cert and --http-client-tls-key for nsqadmin."
+			"Specify a valid client certificate: use --tls-cert and --tls-key for nsqctl, " +
+				"and --http-client-tls-cert and --http-client-tls-key for nsqadmin."
 	case clusterinfo.CertificateUnused(err):
-		return "it is running, but denied a request over plain HTTP, which cannot present the client certificate", "Enable TLS on the daemon, and write its address as https://HOST:PORT."
+		return "it is running, but denied a request over plain HTTP, which cannot present the client certificate",
+			"Enable TLS on the daemon, and write its address as https://HOST:PORT."
 	case clusterinfo.DeniedRole(err):
-		return "it is running, but " + reason(err), "Give nsqctl or nsqadmin a certificate or token that has a role in the daemon's --auth-file."
+		return "it is running, but " + reason(err),
+			"Give nsqctl or nsqadmin a certificate or token that has a role in the daemon's --auth-file."
 	case errors.As(err, &certificate):
 		do = "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name."
 		if errors.As(err, new(x509.UnknownAuthorityError)) {
-			do = "The daemon may be running normally. Specify the CA that signed its certificate: use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin."
+			do = "The daemon may be running normally. Specify the CA that signed its certificate: " +
+				"use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin."
 		}
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			do = "Check this host's clock. If it is correct, renew the daemon's certificate, for example with `nsqctl tls issue`."
@@ -259,13 +288,18 @@ func explainFailure(err error, otherwise string) (why, do string) {
 	case errors.As(err, &waiting) && waiting.Tries():
 		return waiting.Error(), "It retries automatically, and joins the cluster once the cause is fixed."
 	case errors.As(err, &waiting):
-		return waiting.Error(), "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`."
+		return waiting.Error(),
+			"The cluster forms once all members in its --initial-cluster have started. " +
+				"If it runs with --join=wait, add it with `nsqctl cluster add`."
 	case errors.As(err, &notReady):
 		return NotReady(notReady.Cluster)
 	case errors.As(err, new(*clusterinfo.LoopbackError)):
-		return clusterinfo.Cause(err), "If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. Otherwise, correct its --broadcast-address."
+		return clusterinfo.Cause(err),
+			"If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. " +
+				"Otherwise, correct its --broadcast-address."
 	case errors.As(err, &dns):
-		return "the host name " + dns.Name + " cannot be resolved", "Correct the host name in the configuration, or make it resolvable from this host."
+		return "the host name " + dns.Name + " cannot be resolved",
+			"Correct the host name in the configuration, or make it resolvable from this host."
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "the connection was refused", otherwise
 	}

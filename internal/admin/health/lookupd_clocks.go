@@ -53,8 +53,9 @@ func (l *evaluation) clocks(c *clusterinfo.Cluster) {
 
 	if len(wrong) > 0 && 2*len(wrong) >= len(reachable) {
 		l.add(Problem{Kind: "clock", Severity: Note, What: "The clocks of the members differ.",
-			Why: fmt.Sprintf("The clocks of %s are up to %s apart, and no majority shows which is correct. %s", format.List(reachable), format.Span(latest-earliest), effect),
-			Do:  advice, Command: l.nsqctl("doctor")}) // doctor compares each clock with that of its own host
+			Why: fmt.Sprintf("The clocks of %s are up to %s apart, and no majority shows which is correct. %s",
+				format.List(reachable), format.Span(latest-earliest), effect),
+			Do: advice, Command: l.nsqctl("doctor")}) // doctor compares each clock with that of its own host
 		return
 	}
 	for _, id := range wrong {

@@ -85,9 +85,11 @@ func (l *evaluation) members() {
 	if c == nil {
 		return
 	}
+
 	for _, m := range c.Members {
 		l.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
 	}
+
 	switch {
 	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported by evaluation.lookupds
 		return
@@ -104,6 +106,7 @@ func (l *evaluation) members() {
 		l.add(p)
 		return
 	}
+
 	links := l.brokenLinks(c)
 	l.leader(c, links)
 	l.reportLinks(c, links)
@@ -120,19 +123,24 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 	if c.RecoveredBy != "" {
 		return // the missing member has forced a new cluster and must not be replaced
 	}
+
 	missing, apart, waiting := l.missing(c, links)
 	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
 	led := c.Leader != "" && c.FailureTolerance >= 0
+
 	for _, id := range apart {
 		if led && !(slices.ContainsFunc(links, touches(id)) && l.reachedByAnother(c, id)) {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
-				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id), Why: "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
-				Do: "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link."})
+				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id),
+				Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
+				Do: "Members must be able to reach each other at their --raft-advertise addresses. " +
+					"Check for a firewall or a failed network link."})
 		}
 	}
 	for _, id := range waiting {
 		l.add(waitingMember(l.waitsToJoin(id), led))
 	}
+
 	switch {
 	case !led && answer >= need:
 		l.add(l.unavailable(c, answer, links))
@@ -143,8 +151,9 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 		}
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.serviceWithoutLeader()),
-			Do: restartOrRecover(missing)})
+			What: "The nsqlookupd cluster has lost its quorum.",
+			Why:  fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.serviceWithoutLeader()),
+			Do:   restartOrRecover(missing)})
 	case len(missing) > 0:
 		var unheard time.Duration // longest time since the leader's last contact with a missing member
 		for _, m := range c.Members {
@@ -160,11 +169,13 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
 			Do: "To tolerate one failure, start two more nsqlookupds with --join."})
 	case c.Voters == 2 && c.Whole():
-		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.", Why: "It loses its quorum if either of them fails.",
-			Do: "Start a third nsqlookupd with --join."})
+		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.",
+			Why: "It loses its quorum if either of them fails.",
+			Do:  "Start a third nsqlookupd with --join."})
 	case c.FailureTolerance == 0 && apart == nil && waiting == nil && len(links) == 0:
 		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
-			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."})
+			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. " +
+				"This usually resolves without intervention."})
 	}
 }
 
@@ -192,10 +203,12 @@ func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
 	case !led:
 		do = "It retries automatically, and can join once the cluster has a quorum."
 	case e.Tries():
-		do = "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members."
+		do = "Fix the cause; it retries automatically. " +
+			"If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members."
 	}
 	return Problem{Kind: "member-down", Severity: Degraded, Lookupd: e.NodeID,
-		What: fmt.Sprintf("Member %s is running without its data, and is waiting to join the cluster.", e.NodeID), Why: strings.TrimSpace(sentence(why)), Do: do}
+		What: fmt.Sprintf("Member %s is running without its data, and is waiting to join the cluster.", e.NodeID),
+		Why:  strings.TrimSpace(sentence(why)), Do: do}
 }
 
 // waitsToJoin returns the error of a running nsqlookupd that has the given node ID and no cluster, or nil.
@@ -209,11 +222,15 @@ func (l *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
 }
 
 func notAnswering(missing []string) string {
-	return fmt.Sprintf("%s of the cluster %s not respond: %s.", format.Count(len(missing), "member"), format.Verb(len(missing), "does", "do"), format.List(missing))
+	return fmt.Sprintf("%s of the cluster %s not respond: %s.",
+		format.Count(len(missing), "member"), format.Verb(len(missing), "does", "do"), format.List(missing))
 }
 
 func restartOrReplace(missing []string) string {
-	return "Start " + format.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. Keep its --initial-cluster if that lists a running member; otherwise use --join instead. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
+	return "Start " + format.List(missing) + " again. " +
+		"To replace a permanently lost member, start a new one with the same --node-id and an empty --data-path. " +
+		"Keep its --initial-cluster if that lists a running member; otherwise use --join instead. " +
+		"If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 }
 
 // ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
@@ -233,7 +250,8 @@ func capitalize(text string) string {
 }
 
 // Uncommitted describes the service of members that have no quorum and serve uncommitted registrations.
-const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. Administrative changes and failovers require a quorum."
+const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. " +
+	"Administrative changes and failovers require a quorum."
 
 // serviceWithoutLeader describes which operations continue without a leader and which are blocked.
 func (l *evaluation) serviceWithoutLeader() string {
@@ -286,6 +304,7 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
 			Do: awaitCatchUp})
 	}
+
 	disk := diskState(m)
 	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
 		disk.Severity = Degraded // the disk may be the reason that there is no leader
@@ -297,6 +316,7 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
 			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
 	}
+
 	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
 }
 
@@ -312,16 +332,20 @@ func lowDiskLimit(m *clusterinfo.Member) int64 {
 const (
 	freeDiskSpace = "Free up space on the disk that holds its --data-path."
 	awaitCatchUp  = "The member catches up automatically once it can reach the leader. If it does not, check its log."
-	awaitElection = "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs."
+	awaitElection = "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. " +
+		"If it takes longer, check their logs."
 )
 
 // restartOrRecover returns the advice for a cluster that has lost its quorum with the missing members.
 // There are none if all unavailable members run without their data.
 func restartOrRecover(missing []string) string {
 	if len(missing) == 0 {
-		return "If the waiting members' data still exists, restart them with that --data-path. Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join."
+		return "If the waiting members' data still exists, restart them with that --data-path. " +
+			"Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join."
 	}
-	return "Start " + format.List(missing) + " again. If " + format.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
+	return "Start " + format.List(missing) + " again. If " + format.Verb(len(missing), "its disk is", "their disks are") +
+		" lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. " +
+		"Then start the other members with an empty --data-path."
 }
 
 // NotReady explains why the member that reported c rejects lookups. why is a clause, and do is the
@@ -332,10 +356,12 @@ func NotReady(c *clusterinfo.Cluster) (why, do string) {
 		switch {
 		case m.Role == "unreachable" && m.Voter:
 			missing = append(missing, m.ID)
-		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/criticalDiskDivisor && (c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
+		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/criticalDiskDivisor &&
+			(c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
 			full = append(full, m.ID)
 		}
 	}
+
 	switch {
 	case c.RecoveredBy != "" && c.Leader == "":
 		return "the cluster was recovered without " + c.NodeID + " and now runs at " + c.RecoveredBy, joinRecovered
@@ -406,8 +432,9 @@ func (l *evaluation) elections(c *clusterinfo.Cluster) {
 	if n := c.UnplannedElections; n >= manyElections {
 		l.add(Problem{Kind: "elections", Severity: Degraded,
 			What: "The nsqlookupd cluster has frequent leader elections.",
-			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", format.Count(n, "election"), format.Span(cluster.ElectionSpan)),
-			Do:   "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."})
+			Why: fmt.Sprintf("%s in %s. Nothing is committed during an election.",
+				format.Count(n, "election"), format.Span(cluster.ElectionSpan)),
+			Do: "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."})
 	}
 }
 
@@ -423,6 +450,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 		if m.Role == "unreachable" || m.RegistryHash == "" {
 			continue
 		}
+
 		switch m.Registry {
 		case "differs":
 			if !majorityAgrees(c) { // the responding member may be the wrong one
@@ -434,6 +462,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 				compared++
 			}
 		}
+
 		h, ok := hashes[m.AppliedIndex]
 		switch {
 		case ok && h != m.RegistryHash:
@@ -445,6 +474,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 		indexes = append(indexes, m.AppliedIndex)
 		newest = max(newest, m.AppliedIndex)
 	}
+
 	short := func(index uint64) string { return hashes[index][:min(8, len(hashes[index]))] }
 	switch {
 	case len(indexes) == 0:
@@ -482,7 +512,11 @@ func majorityAgrees(c *clusterinfo.Cluster) bool {
 
 func (l *evaluation) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
-		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
-			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path."})
+		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.",
+			Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
+			Do: "Run `nsqctl debug bundle` to collect data for a bug report. " +
+				"Start all stopped members with their existing data. " +
+				"The member that a majority contradicts then exits. " +
+				"Let only that member rejoin with an empty --data-path."})
 	}
 }

@@ -14,7 +14,8 @@ func (l *evaluation) runningDrill() {
 	l.add(Problem{
 		Kind: "drill-running", Severity: Note,
 		What: "nsqdrill is testing the cluster.",
-		Why: fmt.Sprintf("It has registered %s, which publishers and health checks ignore. Its topics have the prefix drill-. Its faults may cause other problems.",
+		Why: fmt.Sprintf("It has registered %s, which publishers and health checks ignore. "+
+			"Its topics have the prefix drill-. Its faults may cause other problems.",
 			format.Count(*l.cluster.SimulatedNSQDs, "simulated nsqd")),
 		Do: "Wait until the drill ends, or interrupt nsqdrill to undo its faults.",
 	})

@@ -14,9 +14,14 @@ import (
 
 // Advice for broken links between members.
 const (
-	repairLink    = "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass."
-	repairMTU     = "Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP \"fragmentation needed\" messages."
-	repairNetwork = "Check that every member can open connections to the --raft-advertise address of every other member, and that large packets pass. The members' logs show the failures."
+	repairLink = "Check the firewall rules and routes between these members. " +
+		"Each member must be able to open connections to the --raft-advertise address of every other member. " +
+		"With TLS, also check that large packets pass."
+	repairMTU = "Large packets are lost between these members. " +
+		"Set the MTU of their network interfaces to that of the path, or allow ICMP \"fragmentation needed\" messages."
+	repairNetwork = "Check that every member can open connections to the --raft-advertise address of every other member, " +
+		"and that large packets pass. " +
+		"The members' logs show the failures."
 )
 
 // BrokenLinks returns the broken links between running members, sorted by their ends. statuses are the
@@ -112,7 +117,8 @@ func (l *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenL
 		var own []cluster.BrokenLink
 		for _, link := range rest {
 			for _, end := range []string{link.From, link.To} {
-				if of := slices.DeleteFunc(slices.Clone(rest), func(o cluster.BrokenLink) bool { return !touches(end)(o) }); len(of) > len(own) {
+				of := slices.DeleteFunc(slices.Clone(rest), func(o cluster.BrokenLink) bool { return !touches(end)(o) })
+				if len(of) > len(own) {
 					id, own = end, of
 				}
 			}
@@ -129,6 +135,7 @@ func (l *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []clus
 	if len(links) == 1 {
 		p.What = fmt.Sprintf("The link from member %s to member %s is broken.", links[0].From, links[0].To)
 	}
+
 	var longest time.Duration
 	var evidence []string
 	for _, link := range links {
@@ -143,6 +150,7 @@ func (l *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []clus
 		}
 		evidence, p.Do = append(evidence, "requests from "+link.From+" to "+to+" get no response"), repairLink
 	}
+
 	p.Since, p.Why = l.ago(longest), capitalize(strings.Join(evidence, "; "))+"."
 	if c.Leader != "" && c.FailureTolerance >= 0 {
 		p.Why += " The cluster is available, and " + Tolerance(c.FailureTolerance) + "."

@@ -20,6 +20,7 @@ import (
 func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	why, elsewhere := failedLocally(n)
 	last := func() string { return "last response " + format.Span(at.Sub(n.StatsAt)) + " ago" }
+
 	switch {
 	case !n.GoneSince.IsZero() && n.Stale():
 		return State{Fine, true, "gone", "not registered with any nsqlookupd for " + format.Span(at.Sub(n.GoneSince))}
@@ -79,6 +80,7 @@ func (l *evaluation) nsqds() {
 	versions := make(map[string]int)
 	l.drains()
 	l.losses()
+
 	for _, n := range l.view.Nodes {
 		if !n.Stale() && n.Version != "" {
 			versions[n.Version]++
@@ -91,6 +93,7 @@ func (l *evaluation) nsqds() {
 			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
 		}
 	}
+
 	l.awaitedNSQDs()
 	l.unfinishedFailovers()
 	l.undeliveredReplicas()
@@ -99,6 +102,7 @@ func (l *evaluation) nsqds() {
 	l.noNSQD()
 	l.allDraining()
 	l.clones()
+
 	if l.cluster != nil {
 		for _, n := range l.cluster.Namesakes {
 			l.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
@@ -107,12 +111,15 @@ func (l *evaluation) nsqds() {
 				Do:   "Give each nsqd a unique --broadcast-address or unique ports."})
 		}
 	}
+
 	if len(versions) > 1 {
 		var names []string
 		for _, version := range slices.Sorted(maps.Keys(versions)) {
 			names = append(names, fmt.Sprintf("%s on %s", version, format.Count(versions[version], "nsqd")))
 		}
-		l.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.", Why: format.List(names) + ".", Do: "This is expected during an upgrade. Upgrade the remaining nsqds."})
+		l.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.",
+			Why: format.List(names) + ".",
+			Do:  "This is expected during an upgrade. Upgrade the remaining nsqds."})
 	}
 }
 
@@ -193,6 +200,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	case n.State == clusterinfo.Unknown:
 		return
 	}
+
 	add := func(kind, what, why, do string) {
 		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
@@ -200,29 +208,43 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 		l.hungDisk(n)
 	} else if unhealthy(n) {
 		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
-			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "The usual cause is a failed write to its --data-path. Check its disk and its log."})
+			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")),
+			Do:  "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}
+
 	missing := len(l.view.Lookupds) - len(n.Lookupds)
 	switch {
 	case n.State == clusterinfo.Draining:
 		left, _ := remainingMessages(n)
 		l.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
-			What: fmt.Sprintf("nsqd %s is draining.", n.Address), Why: format.Count(left, "message") + " left.", Do: "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
+			What: fmt.Sprintf("nsqd %s is draining.", n.Address),
+			Why:  format.Count(left, "message") + " left.",
+			Do:   "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
 	case len(n.Lookupds) == 0 && len(l.view.Lookupds) > 0:
-		add("unregistered", "is running, but is not registered with any nsqlookupd.", "Consumers cannot discover it.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
+		add("unregistered", "is running, but is not registered with any nsqlookupd.",
+			"Consumers cannot discover it.",
+			"Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
 	case clusterinfo.Orphaned(l.cluster, n):
-		add("orphaned", "is not connected to any running nsqlookupd.", "Its registrations will expire soon, and new consumers will not discover it.",
+		add("orphaned", "is not connected to any running nsqlookupd.",
+			"Its registrations will expire soon, and new consumers will not discover it.",
 			"Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
 	case missing > 0 && !Replicated(l.view):
-		add("partly-registered", "is not registered with all nsqlookupds.", "Consumers that query only the other nsqlookupds cannot discover it.",
+		add("partly-registered", "is not registered with all nsqlookupds.",
+			"Consumers that query only the other nsqlookupds cannot discover it.",
 			"Give it a --lookupd-tcp-address for every nsqlookupd.")
 	}
+
 	if n.Full {
-		add("nsqd-full", "has reached its connection limit.", "All connections allowed by --max-connections or by its open file limit are in use, so new clients must wait.", "Raise its --max-connections and its open file limit, or find the clients that open so many connections.")
+		add("nsqd-full", "has reached its connection limit.",
+			"All connections allowed by --max-connections or by its open file limit are in use, so new clients must wait.",
+			"Raise its --max-connections and its open file limit, or find the clients that open so many connections.")
 	}
 	if n.Deaf {
-		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
+		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.",
+			"Consumers are directed to "+n.TCPAddress()+".",
+			"Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
+
 	l.diskFailure(n)
 	l.unreplicated(n)
 	l.unreplicatingReplica(n)
@@ -230,6 +252,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	l.refusals(n)
 	l.crashes(n)
 	l.damage(n)
+
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
 	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
 		l.nameLargestQueue(&l.verdict.Problems[last], n)
@@ -252,23 +275,29 @@ func (l *evaluation) undeliveredReplicas() {
 			if l.stranded(&k) {
 				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
 					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
-					Why:  fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.", n.Address, format.Count(k.Messages, "message"), k.Problem),
-					Do:   startOrTakeOver, Command: l.nsqctl("nsqd failover", k.Owner)})
+					Why: fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.",
+						n.Address, format.Count(k.Messages, "message"), k.Problem),
+					Do: startOrTakeOver, Command: l.nsqctl("nsqd failover", k.Owner)})
 			} else if l.unclaimed(&k, n) {
 				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
 				messages[k.Owner] += int64(k.Messages)
 			}
 		}
 	}
+
 	for _, owner := range slices.Sorted(maps.Keys(keepers)) {
 		copies := "Copies"
 		if messages[owner] > 0 {
 			copies += " of " + format.Count(messages[owner], "message")
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner], Command: l.nsqctl("nsqd failover", owner),
-			What: fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
-			Why:  fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.", copies, format.List(slices.Compact(keepers[owner]))),
-			Do:   "To deliver them, run `nsqctl nsqd failover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl silence`."})
+		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
+			Command: l.nsqctl("nsqd failover", owner),
+			What:    fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
+			Why: fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.",
+				copies, format.List(slices.Compact(keepers[owner]))),
+			Do: "To deliver them, run `nsqctl nsqd failover` with that address. " +
+				"If the new nsqd uses the --data-path of the previous one, that delivers them twice; " +
+				"in that case, silence this problem instead, in nsqadmin or with `nsqctl silence`."})
 	}
 }
 
@@ -283,12 +312,15 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
 		return false
 	}
-	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace { // otherwise the replica has not counted the messages since it started
+	// Within replicationGrace of its start, the replica has not counted the messages yet.
+	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace {
 		return false
 	}
 	patience := outdatedTime
 	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
-	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.ID != "" && c.ID == k.ID })
+	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
+		return c.ID != "" && c.ID == k.ID
+	})
 	if k.Problem != "" || replaced || !n.Is(k.ID, k.Owner) {
 		patience = replicationGrace
 	}
@@ -376,7 +408,9 @@ func (l *evaluation) isRegistered(address string) bool {
 // holdsReplica reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
 // messages.
 func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
-	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address && n.Is(c.KeeperID, c.Keeper) })
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
+		return c.Keeper == n.Address && n.Is(c.KeeperID, c.Keeper)
+	})
 }
 
 // gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd that left
@@ -386,11 +420,13 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 	if !known {
 		left, known = l.recordedMessages(n)
 	}
+
 	p := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: n.GoneSince, Size: left}
 	heir, succeeded := l.failoverTarget(n)
 	keeper := l.replica(n)
 	switch {
-	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the failover target, or for the primaries that n is the replica of
+	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)):
+		// Reported for the failover target, or for the primaries that n is the replica of.
 		return
 	case l.exitedEmpty(n):
 		return
@@ -412,14 +448,18 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
 		p.Why = "No other nsqd has all of its messages."
-		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
+		p.Do = "Start the primary again. " +
+			"If its disk is lost, start the replica, which then delivers the messages. " +
+			"If both are permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	case keeper != "":
 		l.awaitingFailover(&p, n, keeper)
 	case known && left > 0:
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
-		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost."
-		p.Do = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
+		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. " +
+			"If it was killed, messages that were only in memory are lost."
+		p.Do = "Start it again to deliver its messages. " +
+			"If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	default:
 		p.Severity = Degraded
 		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
@@ -429,6 +469,7 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		}
 		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	}
+
 	l.add(p)
 }
 
@@ -450,22 +491,28 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	if known {
 		p.Since = n.StatsAt
 	}
+
 	why, do := explainFailure(n.Err, "")
 	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
 	switch {
 	case st.Word == "wrong answer":
 		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
-		p.Why, p.Do = sentence(st.Why), "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
+		p.Why = sentence(st.Why)
+		p.Do = "Check its log, and check that the process at this address is an nsqd. " +
+			"If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
 		if clusterinfo.DeniedRole(n.Err) {
 			p.Do = do
 		}
 		l.add(p)
 		return
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
-		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
-		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
+		p.Kind = "nsqd-not-reached-here"
+		p.What = fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
+		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. " +
+			"Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
 	case !known && errors.As(n.Err, new(*clusterinfo.LoopbackError)):
-		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
+		p.Kind = "nsqd-not-reached-here"
+		p.What = fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 	case do != "": // the cause may be local to this host
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:
@@ -476,6 +523,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	default:
 		p.Do = "Check its process and its log."
 	}
+
 	f, failedOver := n.Failover, n.Failover != nil
 	holder := l.holderOf(n)
 	// The severity must not depend on how long this process has been polling.
@@ -485,10 +533,12 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	case silentSinceStart(n):
 		p.Severity = Down
 	}
+
 	switch {
 	case failedOver:
 		p.Why, p.Size = sentence(why)+"Its messages have failed over to nsqd "+f.Keeper+".", 0
-		if gone := (Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}); l.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
+		gone := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}
+		if l.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
 			l.add(gone)
 		}
 	case holder != "":
@@ -520,12 +570,14 @@ func (l *evaluation) explainNeverResponded(n *clusterinfo.Node, why string) (rea
 	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
 	switch {
 	case l.cluster != nil && slices.Contains(l.cluster.Orphans, n.Address):
-		return cmp.Or(why, "the request timed out") + ", and it is not connected to any running nsqlookupd", "The nsqd or its host has probably crashed. Start it again."
+		return cmp.Or(why, "the request timed out") + ", and it is not connected to any running nsqlookupd",
+			"The nsqd or its host has probably crashed. Start it again."
 	case refused:
 		return why, "If it has exited, start it. If it is running, correct its --broadcast-address or --broadcast-http-port."
 	}
 	return cmp.Or(why, "the request timed out") + "; it is hung or unreachable from this host",
-		"Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port."
+		"Check whether the process is hung or its host is unreachable. " +
+			"If neither is the case, correct its --broadcast-address or --broadcast-http-port."
 }
 
 // A drain is the progress of a draining nsqd, from its last two responses.
@@ -573,7 +625,8 @@ func (l *evaluation) filling(n *clusterinfo.Node) {
 	full := time.Duration(seconds) * time.Second
 	p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
 		What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
-		Why: fmt.Sprintf("%s are free. That lasts %s at the average growth of the last 30 minutes, and less if the growth began later. nsqd then rejects messages.",
+		Why: fmt.Sprintf("%s are free. That lasts %s at the average growth of the last 30 minutes, "+
+			"and less if the growth began later. nsqd then rejects messages.",
 			format.Size(n.DiskFreeBytes), format.Span(full.Round(time.Minute))),
 		Do: "Let consumers reduce the backlog, or add disk space."}
 	l.nameLargestQueue(&p, n)

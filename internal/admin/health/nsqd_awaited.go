@@ -32,7 +32,8 @@ func (l *evaluation) awaitedNSQDs() {
 		l.add(Problem{Kind: "nsqd-awaited", Severity: Note, NSQD: a.NSQD, Since: a.Since,
 			What: fmt.Sprintf("The registry waits for an nsqd that disconnected unexpectedly from the address %s.", a.NSQD),
 			Why:  "Idle channels and the copies of deleted channels stay until an nsqd registers with its data directory.",
-			Do:   "If that data directory is permanently lost, silence this problem without an expiry, in nsqadmin or with `nsqctl silence --for=0`."})
+			Do: "If that data directory is permanently lost, silence this problem without an expiry, " +
+				"in nsqadmin or with `nsqctl silence --for=0`."})
 	}
 }
 

@@ -24,8 +24,11 @@ func (l *evaluation) damage(n *clusterinfo.Node) {
 		}
 		l.add(Problem{Kind: "messages-damaged", Severity: Degraded, NSQD: n.Address, Since: l.ago(age), Size: d.Messages,
 			What: fmt.Sprintf("nsqd %s has skipped damaged messages.", n.Address),
-			Why:  fmt.Sprintf("It could not read %s since its start, most recently in %s. %s", format.Count(d.Messages, "message"), strings.Replace(d.LastQueue, ":", "/", 1), outcome),
-			Do:   "Check its disk, and that no other program changes its --data-path. Its log names the files. Publish the lost messages again."})
+			Why: fmt.Sprintf("It could not read %s since its start, most recently in %s. %s",
+				format.Count(d.Messages, "message"), strings.Replace(d.LastQueue, ":", "/", 1), outcome),
+			Do: "Check its disk, and that no other program changes its --data-path. " +
+				"Its log names the files. " +
+				"Publish the lost messages again."})
 	}
 
 	if d.BadFiles > 0 {

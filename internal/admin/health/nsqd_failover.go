@@ -15,7 +15,8 @@ import (
 // The checks in this file rely on what the holders of copies report. The registry's records only add to
 // that, because they may be missing, late, or show an intent instead of a result.
 
-const startOrTakeOver = "Start it again. If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages."
+const startOrTakeOver = "Start it again. " +
+	"If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages."
 
 // A heldCopy is a copy as its responding holder reports it.
 type heldCopy struct {
@@ -68,8 +69,10 @@ func (l *evaluation) unfinishedFailovers() {
 	problem := func(primary, holder string) Problem {
 		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: l.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("nsqd %s has not finished a failover.", holder),
-			Do:   "Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
+			Do: "Keep the primary's disk until the failover ends. " +
+				"If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
 	}
+
 	for _, c := range l.disconnectedCopies() {
 		if !l.importing(c) || l.reported(c.Owner, kind) {
 			continue
@@ -82,13 +85,16 @@ func (l *evaluation) unfinishedFailovers() {
 		}
 		l.add(p)
 	}
+
 	if l.cluster == nil {
 		return
 	}
 	for _, f := range l.cluster.Taken {
 		if unimported(f) && l.isRegistered(f.Keeper) && !l.reported(f.NSQD, kind) {
 			p := problem(f.NSQD, f.Keeper)
-			p.Why = fmt.Sprintf("It has not confirmed that it has taken over all messages of nsqd %s. The number of messages left is unknown.", f.NSQD)
+			p.Why = fmt.Sprintf("It has not confirmed that it has taken over all messages of nsqd %s. "+
+				"The number of messages left is unknown.",
+				f.NSQD)
 			l.add(p)
 		}
 	}
@@ -109,10 +115,13 @@ func (l *evaluation) orphanedCopies() {
 		if n != nil && n.Is(c.ID, c.Owner) && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
 			continue
 		}
-		l.add(Problem{Kind: "copies-left", Severity: l.waitSeverity(&c.Kept), NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
+		l.add(Problem{Kind: "copies-left", Severity: l.waitSeverity(&c.Kept), NSQD: c.Owner,
+			Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
-			Why:  fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s", c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
-			Do:   "Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
+			Why: fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s",
+				c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
+			Do: "Start or repair the primary. " +
+				"If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
 	}
 }
 
@@ -166,7 +175,10 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("nsqd %s cannot serve its messages, because its disk has failed.", n.Address),
 		Why:  sentence(strings.TrimSuffix(n.DiskFailure(), ".")),
-		Do:   "Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd failover` with its address."}
+		Do: "Repair its disk, or replace the nsqd. " +
+			"Keep the disk until a failover is complete. " +
+			"If no failover begins, run `nsqctl nsqd failover` with its address."}
+
 	copies := l.disconnectedCopies()
 	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
 	switch f, failedOver := n.Failover, n.Failover != nil; {
@@ -188,5 +200,6 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 	default:
 		p.Why += "No responding nsqd has a copy that awaits a failover."
 	}
+
 	l.add(p)
 }

@@ -49,6 +49,7 @@ func (l *evaluation) losses() {
 		if gone := l.checker.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
 			lost[n.Address] = gone
 		}
+
 		if n.Stale() || n.Stats == nil {
 			if known {
 				accounts[n.Address] = before
@@ -59,23 +60,30 @@ func (l *evaluation) losses() {
 			l.lostWithReplica(n)
 			continue
 		}
+
 		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left() - inCopies(n.Stats)}
 		now.dropped, now.removed = droppedMessages(n)
 		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
+
 		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
 			lost[n.Address] = loss{time.Unix(now.start, 0), missing}
 		}
 		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
 			lost[n.Address] = other
 		}
+
 		if gone, ok := lost[n.Address]; ok {
 			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
-				Why:  format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
-				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
+				Why: format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. " +
+					"Messages that are only in memory are lost when nsqd is killed.",
+				Do: "Check that it uses the same --data-path as before. " +
+					"To keep all messages on disk, set --mem-queue-size=0. " +
+					"This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 		}
 	}
+
 	l.checker.counters, l.checker.lost = accounts, lost
 }
 
@@ -95,8 +103,10 @@ func (l *evaluation) lostWithReplica(n *clusterinfo.Node) {
 	}
 	l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: a.Since, Size: a.Messages,
 		What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
-		Why:  "It and its replica have new data directories, and there was no failover. It last reported " + format.Count(a.Messages, "message") + ".",
-		Do:   "Check that both use the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
+		Why: "It and its replica have new data directories, and there was no failover. " +
+			"It last reported " + format.Count(a.Messages, "message") + ".",
+		Do: "Check that both use the same --data-path as before. " +
+			"This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 }
 
 // inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a

@@ -17,11 +17,13 @@ func (l *evaluation) singleCopies() {
 	if l.cluster == nil {
 		return
 	}
+
 	failovers := slices.Concat(l.cluster.Earlier, l.cluster.Returned, l.cluster.Taken)
 	for _, n := range l.view.Nodes {
 		if n.Stale() || n.Stats == nil {
 			continue
 		}
+
 		var primaries []string
 		var taken int64
 		for _, f := range failovers {
@@ -32,6 +34,7 @@ func (l *evaluation) singleCopies() {
 		if primaries == nil {
 			continue
 		}
+
 		slices.Sort(primaries)
 		p := Problem{Kind: "one-copy", Severity: Degraded, NSQD: n.Address, Size: min(taken, n.Stats.Left()),
 			What: fmt.Sprintf("nsqd %s may hold the only copy of messages that it has taken over.", n.Address),
@@ -41,7 +44,8 @@ func (l *evaluation) singleCopies() {
 			p.Why += "It runs with --copies=1, and still has messages from before the failover."
 		} else {
 			p.Why += "It has not replicated them yet."
-			p.Do, p.Command = "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd.", l.nsqctl("nsqd replication")
+			p.Do = "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd."
+			p.Command = l.nsqctl("nsqd replication")
 		}
 		l.add(p)
 	}
@@ -64,10 +68,12 @@ func mayHold(n *clusterinfo.Node, before time.Time) bool {
 	if !n.Measures() {
 		return n.Stats.Left() > 0
 	}
+
 	elapsed := n.StatsAt.Sub(before)
 	old := func(depth int64, oldestAge float64) bool {
 		return depth > 0 && progress.Duration(oldestAge)+importTolerance >= elapsed
 	}
+
 	for _, t := range n.Stats.Topics {
 		if wire.Ephemeral(t.Name) {
 			continue
@@ -78,7 +84,8 @@ func mayHold(n *clusterinfo.Node, before time.Time) bool {
 		for _, c := range t.Channels {
 			s := c.State()
 			slow := elapsed < usualDelivery || progress.Duration(s.OldestInFlight) >= notableAge
-			if !wire.Ephemeral(c.Name) && (old(s.Depth, s.OldestAge) || s.InFlight > 0 && slow || s.Deferred > 0 && elapsed < usualDeferral) {
+			if !wire.Ephemeral(c.Name) &&
+				(old(s.Depth, s.OldestAge) || s.InFlight > 0 && slow || s.Deferred > 0 && elapsed < usualDeferral) {
 				return true
 			}
 		}

@@ -16,22 +16,29 @@ import (
 type cause struct{ because, do string }
 
 var publishCauses = map[string]cause{
-	progress.TooLarge:      {"a message or batch was too large", "Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
-	progress.Invalid:       {"the request was invalid", "Check the producer's log for the error. Common causes are an invalid topic name, an empty message and a connection without TLS."},
-	progress.Unauthorized:  {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
-	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands", "Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
-	progress.WriteFailed:   {"the messages could not be written", "Check the free space and the health of the disk that holds its --data-path."},
+	progress.TooLarge: {"a message or batch was too large",
+		"Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
+	progress.Invalid: {"the request was invalid",
+		"Check the producer's log for the error. " +
+			"Common causes are an invalid topic name, an empty message and a connection without TLS."},
+	progress.Unauthorized: {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
+	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands",
+		"Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
+	progress.WriteFailed: {"the messages could not be written",
+		"Check the free space and the health of the disk that holds its --data-path."},
 }
 
 var authCauses = map[string]cause{
-	progress.QueryFailed:  {"the auth server rejected the secret or did not respond", "Check that the server at nsqd's --auth-http-address is running and accepts the clients' secrets. nsqd logs its responses."},
+	progress.QueryFailed: {"the auth server rejected the secret or did not respond",
+		"Check that the server at nsqd's --auth-http-address is running and accepts the clients' secrets. nsqd logs its responses."},
 	progress.NoAuth:       {"the client did not send AUTH", "Configure the client with its auth secret."},
 	progress.Unauthorized: {"the client lacked the permission", "Check the client's permissions on the auth server."},
 }
 
 // roleCause replaces an entry of authCauses for progress.Refused.ByRole. Only message replication requires
 // a role over TCP.
-var roleCause = cause{"the client lacked the role nsqd, which message replication requires", "Give that client's certificate the role nsqd in this nsqd's --auth-file."}
+var roleCause = cause{"the client lacked the role nsqd, which message replication requires",
+	"Give that client's certificate the role nsqd in this nsqd's --auth-file."}
 
 // refusals reports the publishes and authentications that n keeps refusing, each for its most frequent
 // reason.
@@ -60,7 +67,8 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 	if unready && !progress.ServerFault(worst) {
 		worst = ""
 	}
-	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address), reason: cmp.Or(worst, progress.NotReplicated)}
+	p := Problem{Kind: "publishes-refused", Severity: Degraded,
+		What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address), reason: cmp.Or(worst, progress.NotReplicated)}
 	if _, total := all.PublishProblem(worst); total || unready {
 		p.Severity = Down
 	}
@@ -95,6 +103,7 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 	if n.Stats == nil || n.Stats.Crashes.Count == 0 {
 		return
 	}
+
 	c := n.Stats.Crashes
 	if !c.Looping() {
 		restart := l.ago(progress.Duration(c.Since))
@@ -107,7 +116,9 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 		}
 		return
 	}
-	why := fmt.Sprintf("It restarted %d times in %s without a graceful exit.", c.Count, format.Span(progress.Duration(c.For).Round(time.Second)))
+
+	why := fmt.Sprintf("It restarted %d times in %s without a graceful exit.",
+		c.Count, format.Span(progress.Duration(c.For).Round(time.Second)))
 	if n.Replication() == nil {
 		why += " Each crash loses the messages that are only in memory."
 	}
@@ -149,14 +160,19 @@ func (l *evaluation) noNSQD() {
 			return
 		}
 		listed = listed || n.GoneSince.IsZero()
-		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, l.view.At).Severity == Down || silentSinceStart(n)) || l.absent(n) && !l.isSilenced(n)
+		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, l.view.At).Severity == Down || silentSinceStart(n)) ||
+			l.absent(n) && !l.isSilenced(n)
 	}
 	switch {
 	case lost:
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "Messages can be neither published nor consumed.", Do: "Restore the nsqds. See the problem reported for each of them."})
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+			Why: "Messages can be neither published nor consumed.",
+			Do:  "Restore the nsqds. See the problem reported for each of them."})
 	case listed || !slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
 	case slices.ContainsFunc(l.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.", Do: "Start nsqd with --lookupd-tcp-address."})
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+			Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.",
+			Do:  "Start nsqd with --lookupd-tcp-address."})
 	default:
 		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
 	}

@@ -43,9 +43,11 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 	if own != nil { // more recent than the gauge
 		alone = !own.Complete && own.DiskFailure == ""
 	}
-	if !alone || l.young(n) || l.cluster != nil && l.cluster.Leader == "" { // without a leader no failover is possible, which is reported separately
+	// Without a leader no failover is possible, which is reported separately.
+	if !alone || l.young(n) || l.cluster != nil && l.cluster.Leader == "" {
 		return
 	}
+
 	p := Problem{Kind: "no-copies", Severity: Degraded, NSQD: n.Address,
 		What: "nsqd " + n.Address + " has messages that are not replicated.",
 		Why:  "It runs with --copies=2, but no replica has all of its messages.",
@@ -61,12 +63,16 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
 			if own.Keeper == "" && lacksSpace(own.Problem) {
-				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. A smaller backlog also needs less space."
-			} else if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
+				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. " +
+					"A smaller backlog also needs less space."
+			} else if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool {
+				return o != n && o.State == clusterinfo.Up && o.Measures()
+			}) {
 				p.Do = "Fix the cause that the primary reports. Its log has the details."
 			}
 		}
 	}
+
 	l.add(p)
 }
 
@@ -118,18 +124,21 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 	if f.Imported {
 		counts = " The replica took over " + format.Count(f.Messages, "message") + "."
 	}
+
 	if f.Completeness == "complete" {
 		p.Severity, p.Size = Note, 0
 		p.Why = "The replica was in sync when the primary disconnected." + counts
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
 		return !f.HandedOver && !unimported(f) && !l.takingOver(f)
 	}
+
 	p.Size = cmp.Or(f.Backlog, p.Size)
 	if p.Size > f.Messages {
 		counts += " The primary last reported " + format.Count(p.Size, "message") + "."
 	} else { // the last report may predate the missing messages
 		counts += " The number of missing messages is unknown."
 	}
+
 	p.Severity, p.Why = Degraded, "It is unknown whether the replica had all messages."+counts
 	if f.Completeness == "incomplete" {
 		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over only part of its messages.", n.Address, heir)
@@ -144,12 +153,14 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 	f, _ := n.Record(l.cluster.Kept)
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
 	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd failover", n.Address)
+
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
 	k := keptBy(l.view.Node(keeper), n)
 	p.Severity = l.waitSeverity(k)
 	if !known && k != nil {
 		delay, stopped, known = k.TakeoverAfter, k.Left, true
 	}
+
 	p.Why = "Its replica is nsqd " + keeper + ". "
 	switch elapsed := l.view.At.Sub(n.GoneSince); {
 	case !known:
@@ -163,6 +174,7 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 	default:
 		p.Why += failoverOutlook(delay, false, elapsed)
 	}
+
 	if f.Completeness == "incomplete" {
 		p.Severity = Down
 		p.Why += " The replica was not in sync, so keep the primary's disk."
@@ -174,7 +186,9 @@ func keptBy(keeper, primary *clusterinfo.Node) *cluster.Kept {
 	if keeper == nil || keeper.Copies == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(keeper.Copies.Kept, func(k cluster.Kept) bool { return k.Owner == primary.Address && primary.Is(k.ID, k.Owner) }); i >= 0 {
+	if i := slices.IndexFunc(keeper.Copies.Kept, func(k cluster.Kept) bool {
+		return k.Owner == primary.Address && primary.Is(k.ID, k.Owner)
+	}); i >= 0 {
 		return &keeper.Copies.Kept[i]
 	}
 	return nil

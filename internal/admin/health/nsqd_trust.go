@@ -25,7 +25,8 @@ func (l *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo
 	}
 	p.What = fmt.Sprintf("%s %s is paused in the registry, but not every nsqd accepts that pause.", capitalize(kind), p.name())
 	p.Why = d.Ignores("the registry's pauses") + "."
-	p.Do = fmt.Sprintf("To pause it on the nsqds that have it now, run `nsqctl %s pause %s`; to clear the pause, unpause it. For pauses to reach all nsqds, %s.",
+	p.Do = fmt.Sprintf("To pause it on the nsqds that have it now, run `nsqctl %s pause %s`; to clear the pause, unpause it. "+
+		"For pauses to reach all nsqds, %s.",
 		kind, strings.TrimSpace(topic+" "+channel), cluster.TrustAdvice)
 	l.add(p)
 	return true
@@ -39,7 +40,8 @@ func (l *evaluation) untrustedReplication(n *clusterinfo.Node) {
 	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {
 		l.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
 			What: "nsqd " + n.Address + " does not use the registry for message replication.",
-			Why:  "It has access control, but " + untrusted[0].Reason + ". It chooses no new replica, and does not fail over automatically.",
-			Do:   capitalize(cluster.TrustAdvice) + "."})
+			Why: "It has access control, but " + untrusted[0].Reason +
+				". It chooses no new replica, and does not fail over automatically.",
+			Do: capitalize(cluster.TrustAdvice) + "."})
 	}
 }

@@ -19,14 +19,17 @@ func (l *evaluation) mergeProblems() {
 			open[p.ID()] = p
 		}
 	}
+
 	// The silence of a missing nsqd must not hide what happens to the others.
 	var missing []*Problem
 	unsilenced, _ := l.verdict.Aside(l.checker.silences)
 	for _, p := range unsilenced {
-		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone" || p.Kind == "disk-hung") && p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
+		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone" || p.Kind == "disk-hung") &&
+			p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
 			missing = append(missing, open[p.ID()])
 		}
 	}
+
 	merged := make(map[string]bool)
 	for i := range all {
 		p := &all[i]
@@ -46,6 +49,7 @@ func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 	sameSubject := func(kind string) *Problem {
 		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
 	}
+
 	switch {
 	case followsFromHungDisk(p) && sameSubject("disk-hung") != nil:
 		return sameSubject("disk-hung")

@@ -63,11 +63,13 @@ func Grouped(problems []Problem) []Group {
 		severity Severity
 		do       string
 	}
+
 	of := make(map[kind][]Problem)
 	for _, p := range problems {
 		k := kind{p.Kind, p.Severity, p.Do}
 		of[k] = append(of[k], p)
 	}
+
 	var groups []Group
 	for _, p := range problems {
 		k := kind{p.Kind, p.Severity, p.Do}
@@ -92,7 +94,10 @@ type Group struct {
 
 func together(list []Problem) Group {
 	first := list[0]
-	g := Group{Members: list, Problem: Problem{Kind: first.Kind, Severity: first.Severity, Do: first.Do, Command: first.Command, Since: first.Since, Older: first.Older}}
+	g := Group{Members: list, Problem: Problem{
+		Kind: first.Kind, Severity: first.Severity, Do: first.Do, Command: first.Command,
+		Since: first.Since, Older: first.Older,
+	}}
 	var names []string
 	for _, p := range list {
 		g.Size += p.Size

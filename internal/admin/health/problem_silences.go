@@ -58,7 +58,8 @@ func (n Silence) Limits() string {
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
 func (n *Silence) covers(p *Problem, at time.Time) bool {
-	again := (p.Kind == "nsqd-gone" || p.Kind == "nsqd-awaited" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
+	again := (p.Kind == "nsqd-gone" || p.Kind == "nsqd-awaited" || p.Kind == "messages-lost") &&
+		!n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
 	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
 }
 
@@ -117,7 +118,8 @@ func (v *Verdict) Aside(silences map[string]Silence) (open []Problem, known []Si
 func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dormant []Silenced) {
 	for _, id := range slices.Sorted(maps.Keys(silences)) {
 		n, key := silences[id], strings.SplitN(id, "|", 5)
-		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
+		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) ||
+			slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue
 		}
 		lookupd, client, _ := strings.Cut(key[4], "|")
@@ -125,7 +127,8 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 		if key[0] == plannedKind {
 			what = "Future problems are silenced, up to the severity " + string(n.Severity) + "."
 		}
-		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: lookupd, Client: client,
+		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3],
+			Lookupd: lookupd, Client: client,
 			Severity: n.Severity, Since: n.Since, What: what}, n, id})
 	}
 	return dormant
@@ -161,5 +164,6 @@ func calm(known []Silenced) (text string, well bool) {
 	for _, g := range Grouped(wrong) {
 		which = append(which, g.brief())
 	}
-	return fmt.Sprintf("Nothing new is wrong, and %s %s silenced: %s", format.Count(len(wrong), "problem"), format.Verb(len(wrong), "is", "are"), strings.Join(which, "; ")), false
+	return fmt.Sprintf("Nothing new is wrong, and %s %s silenced: %s",
+		format.Count(len(wrong), "problem"), format.Verb(len(wrong), "is", "are"), strings.Join(which, "; ")), false
 }

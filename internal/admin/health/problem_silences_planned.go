@@ -63,15 +63,18 @@ func subjectsOf(v *clusterinfo.View) map[string]Problem {
 	all := make(map[string]Problem)
 	add := func(p Problem) { all[p.Subject()] = p }
 	add(Problem{})
+
 	for _, t := range v.Topics {
 		add(Problem{Topic: t.Name})
 		for _, c := range t.Channels {
 			add(Problem{Topic: t.Name, Channel: c.Name})
 		}
 	}
+
 	for _, n := range v.Nodes {
 		add(Problem{NSQD: n.Address})
 	}
+
 	for _, u := range v.Lookupds {
 		p := Problem{Lookupd: u.Address}
 		if c := u.Status(); c != nil && c.Role != "alone" {

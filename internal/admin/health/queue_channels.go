@@ -61,17 +61,20 @@ func (s *survey) add(d diagnosis) {
 	if left := progress.Duration(d.UnservedFor); left > 0 && (s.leftFor == 0 || left < s.leftFor) {
 		s.leftFor = left
 	}
+
 	if d.Consumers == 0 && d.Depth > 0 {
 		s.timedOut += d.TimeoutsSinceFinish
 		if d.nsqd != "" {
 			s.unattendedFor = max(s.unattendedFor, progress.Duration(d.UnattendedFor()))
 		}
 	}
+
 	switch {
 	case d.trouble == progress.None, d.trouble == progress.NoConsumer:
 	case d.trouble == s.worst.trouble:
 		s.affected++
-		if cmp.Or(cmp.Compare(s.worst.rank(), d.rank()), cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
+		if cmp.Or(cmp.Compare(s.worst.rank(), d.rank()),
+			cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
 			s.worst = d
 		}
 	case s.affected == 0 || d.rank() < s.worst.rank():
@@ -117,6 +120,7 @@ func (l *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *
 		default:
 			upstream.add(on.Node, on.Stats)
 		}
+
 		if depth := on.Stats.Depth + on.Stats.TopicDepth; on.Stats.ClientCount == 0 && depth > 0 {
 			s.unattended, s.waiting = append(s.unattended, on.Node.Address), s.waiting+depth
 			s.copied.add(c.Topic, on)
@@ -126,6 +130,7 @@ func (l *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *
 			}
 		}
 	}
+
 	if upstream.nsqds == 0 {
 		past.estimator = nil
 		return s
@@ -155,8 +160,10 @@ func (s *survey) explained() bool {
 func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Channel {
 	past := l.history(queueKey{c.Topic, c.Name}, c.Paused)
 	s, backlog := l.survey(t, c, past), c.Backlog()
-	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
+	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name,
+		Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
 	keepsDeadLetters := l.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
+
 	var word string
 	switch {
 	case c.Paused:
@@ -175,6 +182,7 @@ func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 		l.undiscovered(&p, min(s.unattendedFor, s.servedFor))
 		s.copied.explain(&p, len(s.unattended))
 	}
+
 	out := Channel{State: calmState(c, &s, backlog), PausedAt: past.pausedAt()}
 	if p.Kind != "" {
 		out.State = State{p.Severity, false, word, p.Why}
@@ -183,6 +191,7 @@ func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 	} else if keepsDeadLetters && !c.Paused && c.StaleNodes == 0 {
 		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
+
 	out.State = l.channelPolicy(c, out.State, p.Kind == string(progress.HighLoss))
 	l.idleChannel(c)
 	return out
@@ -236,7 +245,9 @@ func (l *evaluation) noConsumer(p *Problem, s *survey) string {
 	case s.leftFor < restartGrace:
 		p.Severity, p.Do = Note, "Its last consumer has just disconnected. No action is needed if it is restarting."
 	default:
-		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, set the longest acceptable wait with `nsqctl policy update --delay-limit`."
+		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. " +
+			"Start them again. " +
+			"If they run on a schedule, set the longest acceptable wait with `nsqctl policy update --delay-limit`."
 	}
 	return "no consumer"
 }
@@ -253,7 +264,10 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 	case progress.Requeuing:
 		word, p.What = "consumers fail", "The consumers of channel "+name+" are failing."
 		p.Why = d.failures("requeued", d.RequeuesSinceFinish, d.RequeueRate)
-		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower."
+		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. " +
+			"By default, client libraries discard a message after 5 attempts. " +
+			"To keep such messages, set a policy with --max-attempts and --dead-letter-topic. " +
+			"The limit in the client (MaxAttempts, max_tries) must not be lower."
 		if d.Discarding() {
 			p.Why, p.Size = s.loss(c), p.Size+int64(s.result.Lost())
 			p.Do += " If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`."
@@ -266,7 +280,8 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		word, p.What = "time-outs", "Messages of channel "+name+" are timing out."
 		p.Why = d.failures("timed out", d.TimeoutsSinceFinish, d.TimeoutRate)
 		if d.HungConsumers > 0 {
-			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s", d.HungConsumers, format.Count(d.Consumers, "consumer"), d.HungConsumer)
+			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s",
+				d.HungConsumers, format.Count(d.Consumers, "consumer"), d.HungConsumer)
 		}
 		if d.LateAnswers > 0 {
 			p.Why += "; " + format.Count(d.LateAnswers, "response") + " (FIN or REQ) arrived after the timeout"
@@ -274,7 +289,9 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		if d.Discarding() {
 			p.Why += "; " + s.loss(c)
 		}
-		p.Do = "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout."
+		p.Do = "The consumers are hung, or take longer than their message timeout. " +
+			"Check their logs. " +
+			"For slow messages, send TOUCH or raise msg_timeout."
 		if s.consumers == 0 {
 			p.Why += "; no consumer is connected any more, with " + queued(p.Size, p.Age)
 		}
@@ -292,7 +309,8 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 	case progress.Poison:
 		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
-		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
+		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. " +
+			"To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
 		p.Command = l.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
 	case progress.Growing:
 		word, p.What = "growing", "Channel "+name+" has a growing backlog."
@@ -301,13 +319,18 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
 	case progress.Delayed:
 		word, p.What = "delayed", "Messages of channel "+name+" are delayed."
-		p.Why = fmt.Sprintf("%s; %s, %s in flight and %s deferred", d.delay(), queued(p.Size, 0), format.Integer(c.InFlight), format.Integer(c.Deferred))
+		p.Why = fmt.Sprintf("%s; %s, %s in flight and %s deferred",
+			d.delay(), queued(p.Size, 0), format.Integer(c.InFlight), format.Integer(c.Deferred))
 		p.Age, p.Size = max(p.Age, d.KnownDelay()), p.Size+c.InFlight+c.Deferred
-		p.Do = "If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`."
+		p.Do = "If messages are queued, add consumers. " +
+			"If they are deferred or in flight, check the consumers' logs for messages that keep failing. " +
+			"If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`."
 	case progress.HighLoss:
 		word, p.What = "high loss", "A policy removes too many messages of channel "+name+"."
 		p.Why, p.Size = s.loss(c), int64(s.result.Lost())
-		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
+		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. " +
+			"Check their logs. " +
+			"If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
 		p.Command = l.nsqctl("policy show"+channelFlag(c.Name), c.Topic)
 		if topic := deadLetterTopicOf(c); topic != "" && d.Result.MostlyExhausted() {
 			p.What = "The consumers of channel " + name + " are failing, and its messages move to topic " + topic + "."
@@ -317,9 +340,11 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		return word
 	case progress.Stuck:
 		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
-		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s", format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
+		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s",
+			format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
 		p.Do = "This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung."
 	}
+
 	if d.nsqd != "" && len(c.Nodes) > 1 {
 		p.Why += fmt.Sprintf(" (measured on nsqd %s; %d of %d nsqds affected)", d.nsqd, s.affected, len(c.Nodes))
 	}
@@ -350,7 +375,8 @@ func (s *survey) loss(c *clusterinfo.Channel) string {
 	add(r.Discarded, "probably discarded at the client library's attempt limit")
 	add(r.Exhausted, "dead-lettered")
 	add(r.Removed-r.Exhausted, otherRemovals(c, r))
-	text := fmt.Sprintf("%s and %s finished %s, a loss of %.0f%%", strings.Join(parts, ", "), format.Integer(int64(r.Finished-r.Discarded)), period, 100*r.Loss())
+	text := fmt.Sprintf("%s and %s finished %s, a loss of %.0f%%",
+		strings.Join(parts, ", "), format.Integer(int64(r.Finished-r.Discarded)), period, 100*r.Loss())
 	if s.affected < len(c.Nodes) {
 		text += fmt.Sprintf(", and of %.0f%% on nsqd %s", 100*s.worst.Result.Loss(), s.worst.nsqd)
 	}
@@ -393,7 +419,8 @@ func (d *diagnosis) failures(what string, sinceFinish uint64, rate float64) stri
 	if d.nsqd == "" && d.LastFinish == 0 && n > 0 { // the counts may predate the first reading
 		return fmt.Sprintf("%s %s and none finished", format.Count(n, "message"), what)
 	}
-	return fmt.Sprintf("%s %s and %d finished in the last %s", format.Count(n, "message"), what, finished, format.Span(max(time.Second, progress.Duration(seconds).Round(time.Second))))
+	return fmt.Sprintf("%s %s and %d finished in the last %s",
+		format.Count(n, "message"), what, finished, format.Span(max(time.Second, progress.Duration(seconds).Round(time.Second))))
 }
 
 // decimals returns the number of decimal places that shows a rate without rounding it to 0.

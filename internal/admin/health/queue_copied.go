@@ -12,7 +12,8 @@ import (
 )
 
 // stopCopying is the advice for a copied channel that has no consumer.
-const stopCopying = "If the channel's consumers are not meant to use that nsqd, start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
+const stopCopying = "If the channel's consumers are not meant to use that nsqd, " +
+	"start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
 
 // copiedChannels summarizes the nsqds on which a channel is a copy from the registry and has a backlog.
 type copiedChannels struct {
@@ -34,7 +35,9 @@ func (c *copiedChannels) add(topic string, on *clusterinfo.ChannelOnNode) {
 		return
 	}
 	topics := on.Node.Stats.Topics
-	i, found := slices.BinarySearchFunc(topics, topic, func(t *clusterinfo.TopicStats, name string) int { return strings.Compare(t.Name, name) })
+	i, found := slices.BinarySearchFunc(topics, topic, func(t *clusterinfo.TopicStats, name string) int {
+		return strings.Compare(t.Name, name)
+	})
 	if found && topics[i].Progress != nil {
 		c.oldest = max(c.oldest, progress.Duration(topics[i].Progress.OldestAge))
 	}

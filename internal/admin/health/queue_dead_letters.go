@@ -18,6 +18,7 @@ func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 	if !l.deadLetterTopics[t.Name] || t.Paused {
 		return p, false
 	}
+
 	var fullest *clusterinfo.Channel // of those without a consumer
 	durable, consumed := 0, false
 	for _, c := range t.Receivers() {
@@ -29,6 +30,7 @@ func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 			fullest = c
 		}
 	}
+
 	command := "redrive"
 	if !consumed {
 		p.Size = t.Depth
@@ -43,9 +45,12 @@ func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 	if p.Size == 0 {
 		return p, false
 	}
+
 	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, l.ago(p.Age)
 	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(p.Size, p.Age))+"."
-	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`. " + redriveAccess
+	p.Do = "Inspect them with `nsqctl dead-letter ls`. " +
+		"Fix the cause, then return them to their channels with `nsqctl redrive`, " +
+		"or discard them with `nsqctl dead-letter delete`. " + redriveAccess
 	p.Command = l.nsqctl(command, t.Name)
 	return p, true
 }

@@ -36,16 +36,20 @@ func (l *evaluation) idleChannel(c *clusterinfo.Channel) {
 		return
 	}
 	applied := stored.Set.Resolve(c.Topic, c.Name)
-	p := Problem{Kind: "channel-expiring", Severity: Note, Topic: c.Topic, Channel: c.Name, Since: l.ago(idle), Size: c.Depth + c.Deferred + c.InFlight,
+	p := Problem{Kind: "channel-expiring", Severity: Note, Topic: c.Topic, Channel: c.Name,
+		Since: l.ago(idle), Size: c.Depth + c.Deferred + c.InFlight,
 		Command: l.nsqctl("policy show"+channelFlag(c.Name), c.Topic),
 		Do:      "No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy."}
-	p.What = fmt.Sprintf("Channel %s will be deleted with its messages in %s at the earliest.", p.name(), format.Span(max(time.Second, maxIdle-idle)))
-	p.Why = fmt.Sprintf("It has had no consumer for %s, and has %s. Policy %s has --max-idle=%s.", format.Span(idle), format.Count(p.Size, "message"), applied.Selector, applied.MaxIdle)
+	p.What = fmt.Sprintf("Channel %s will be deleted with its messages in %s at the earliest.",
+		p.name(), format.Span(max(time.Second, maxIdle-idle)))
+	p.Why = fmt.Sprintf("It has had no consumer for %s, and has %s. Policy %s has --max-idle=%s.",
+		format.Span(idle), format.Count(p.Size, "message"), applied.Selector, applied.MaxIdle)
 
 	switch blockers := l.expiryBlockers(c); {
 	case len(blockers) > 0:
 		p.What = fmt.Sprintf("Channel %s is idle, but its deletion waits for nsqd %s.", p.name(), format.List(blockers))
-		p.Do = "To keep the channel, start a consumer, pause it or change the policy. To let it expire, restore or upgrade those nsqds, or let them finish draining. " +
+		p.Do = "To keep the channel, start a consumer, pause it or change the policy. " +
+			"To let it expire, restore or upgrade those nsqds, or let them finish draining. " +
 			"Write off a permanently lost nsqd with `nsqctl silence --for=0`."
 	case idle > maxIdle+idleOverdue:
 		p.What = fmt.Sprintf("Channel %s has reached its max-idle, and can be deleted with its messages at any time.", p.name())

@@ -26,9 +26,11 @@ func (l *evaluation) publishOutage(t *clusterinfo.Topic) (what, do string) {
 	switch {
 	case !full || l.deadLetterTopics[t.Name]:
 	case !free:
-		return "No nsqd accepts publishes for topic " + t.Name + ".", "A full queue that does not shrink refuses every publish to its topic. " + remedy
+		return "No nsqd accepts publishes for topic " + t.Name + ".",
+			"A full queue that does not shrink refuses every publish to its topic. " + remedy
 	case failing && !accepting:
-		return "All publishes to topic " + t.Name + " fail.", "The publishers keep using an nsqd whose queue is full, for example through a proxy. " + remedy
+		return "All publishes to topic " + t.Name + " fail.",
+			"The publishers keep using an nsqd whose queue is full, for example through a proxy. " + remedy
 	}
 	return "", ""
 }

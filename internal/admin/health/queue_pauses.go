@@ -81,6 +81,7 @@ func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 			complete = false
 			return
 		}
+
 		at := time.Unix(start, 0)
 		if skew := time.Unix(n.Clock(), 0).Sub(n.StatsAt); skew.Abs() > DateSkew {
 			at = at.Add(-skew)
@@ -89,6 +90,7 @@ func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 			earliest = at
 		}
 	}
+
 	t := l.view.Topic(q.topic)
 	if q.channel == "" {
 		complete = !t.PausedInRegistry
@@ -97,6 +99,7 @@ func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 		}
 		return earliest, complete
 	}
+
 	c := t.Channel(q.channel)
 	complete = !c.PausedInRegistry
 	for _, on := range c.Nodes {

@@ -60,15 +60,18 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	if s == nil || n.Stale() {
 		return
 	}
+
 	now := n.Clock()
 	e.applied = cmp.Or(e.applied, s.Applied)
 	e.deadLettered.add(s.DeadLettered, now)
 	e.expired.add(s.Expired, now)
 	e.dropped.add(s.Dropped, now)
+
 	if s.Oversized.Recent(now) {
 		e.oversized, e.oversizedCount = append(e.oversized, n.Address), e.oversizedCount+int64(s.Oversized.Burst)
 		e.oversizedFor = max(e.oversizedFor, elapsed(s.Oversized.Since, now))
 	}
+
 	if progress.Rejecting(s, now) {
 		e.rejecting, e.rejections = append(e.rejecting, n.Address), e.rejections+int64(s.Rejected.Burst)
 		if s.Rejected.Total > 0 {
@@ -77,6 +80,7 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	} else if !s.Oversized.Recent(now) {
 		e.rejected.add(s.Rejected, now)
 	}
+
 	if s.Blocked != "" {
 		e.blocked, e.blockedBy, e.pending = append(e.blocked, n.Address), s.Blocked, e.pending+s.Pending
 		e.blockedFor = max(e.blockedFor, elapsed(s.BlockedSince, now))
@@ -114,6 +118,7 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 	if queue.Channel != "" {
 		name = "channel " + queue.name()
 	}
+
 	report := func(word string, p Problem) {
 		if p.Severity.Rank() > st.Severity.Rank() {
 			st = State{p.Severity, false, word, p.Why}
@@ -122,12 +127,14 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		p.Command = cmp.Or(p.Command, l.nsqctl("policy show"+channelFlag(queue.Channel), queue.Topic))
 		l.add(p)
 	}
+
 	if e.rejecting != nil {
 		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
 		if e.rejections > 0 {
 			why += "; " + format.Count(e.rejections, "message") + " rejected"
 		}
-		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. " +
+			"Start or add consumers, or raise the limit with `nsqctl policy update`."
 		p := Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
 		if what, do := l.publishOutage(l.view.Topic(queue.Topic)); what != "" {
@@ -139,17 +146,22 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		}
 		report("full", p)
 	}
+
 	if e.oversized != nil {
-		report("publishes too large", Problem{Kind: "exceeds-limit", Severity: Degraded, Since: l.ago(e.oversizedFor), Size: e.oversizedCount,
+		report("publishes too large", Problem{Kind: "exceeds-limit", Severity: Degraded,
+			Since: l.ago(e.oversizedFor), Size: e.oversizedCount,
 			What: "Publishes are larger than the size limit of " + name + ".",
-			Why:  fmt.Sprintf("%s rejected on nsqd %s, because a single publish exceeded %s", format.Count(e.oversizedCount, "message"), format.List(e.oversized), sizeLimit(e.applied)),
-			Do:   "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."})
+			Why: fmt.Sprintf("%s rejected on nsqd %s, because a single publish exceeded %s",
+				format.Count(e.oversizedCount, "message"), format.List(e.oversized), sizeLimit(e.applied)),
+			Do: "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."})
 	}
+
 	if e.blocked != nil {
 		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
 			What: "The dead-letter topic of " + name + " accepts no messages.",
 			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(e.blocked), e.blockedBy),
-			Do:   "No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. " + redriveAccess}
+			Do: "No message is lost. " +
+				"Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. " + redriveAccess}
 		if e.pending > 0 {
 			p.Why += "; " + format.Count(e.pending, "dead letter") + " pending"
 		}
@@ -158,6 +170,7 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		}
 		report("dead letters blocked", p)
 	}
+
 	if word, why, all := e.removals(); all.total > 0 && !e.losing {
 		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: l.ago(all.span), Size: all.total,
 			What: "A policy has removed or rejected messages of " + name + ".", Why: why,
@@ -180,7 +193,8 @@ func (e *enforcement) removals() (word, why string, all recentCount) {
 			word, all.last = "messages "+c.verb, c.last
 		}
 		all.total, all.span = all.total+c.total, max(all.span, c.span)
-		parts = append(parts, fmt.Sprintf("%s %s, the last %s ago", format.Count(c.total, "message"), c.verb, format.Span(max(time.Second, c.last))))
+		parts = append(parts, fmt.Sprintf("%s %s, the last %s ago",
+			format.Count(c.total, "message"), c.verb, format.Span(max(time.Second, c.last))))
 	}
 	return word, "since nsqd started: " + strings.Join(parts, "; "), all
 }
@@ -213,11 +227,15 @@ func (l *evaluation) unenforced(n *clusterinfo.Node) {
 	if stored == nil || n.Stale() {
 		return
 	}
-	do := "Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. " +
+
+	do := "Until it does, size limits, expiry and dead letters may not apply to its queues. " +
+		"It needs a version that supports policies, and a connection to the cluster. " +
 		"With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated."
 	switch n.Enforcement.State {
 	case clusterinfo.Untrusted:
-		do = "It keeps the policies that it has stored. Anyone may have changed the registry's, so check them with `nsqctl policy ls`. Then " + cluster.TrustAdvice + "."
+		do = "It keeps the policies that it has stored. " +
+			"Anyone may have changed the registry's, so check them with `nsqctl policy ls`. " +
+			"Then " + cluster.TrustAdvice + "."
 	case clusterinfo.Unsupported:
 		if len(stored.Policies) == 0 {
 			return
@@ -229,6 +247,7 @@ func (l *evaluation) unenforced(n *clusterinfo.Node) {
 	default:
 		return
 	}
+
 	l.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("policy ls"),
 		What: "nsqd " + n.Address + " does not enforce the current policies.",
 		Why:  capitalize(strings.TrimSuffix(n.Enforcement.Reason, "; "+cluster.TrustAdvice)) + ".",

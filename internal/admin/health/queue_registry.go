@@ -13,8 +13,10 @@ import (
 
 // Advice for names on which the registry and the nsqds disagree.
 const (
-	deleteRegistryOnly = "If the channel is no longer needed, delete it in nsqadmin or with `nsqctl channel delete`. Otherwise, start its consumer."
-	registerAgain      = "To register the topic again, restart those nsqds one at a time. To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
+	deleteRegistryOnly = "If the channel is no longer needed, delete it in nsqadmin or with `nsqctl channel delete`. " +
+		"Otherwise, start its consumer."
+	registerAgain = "To register the topic again, restart those nsqds one at a time. " +
+		"To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
 )
 
 // RegistryOnly describes the consequence of c, a channel that no nsqd has, and how long it stays.
@@ -68,10 +70,12 @@ func (j *Checker) Unsettled(v *clusterinfo.View) bool {
 func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
 	before := j.unlisted
 	j.unlisted, confirmed = make(map[topicOnNSQD]time.Time), make(map[string][]string)
+
 	c, _ := v.Cluster()
 	if c != nil && (c.Leader == "" || c.FailureTolerance < 0) {
 		return nil, false // a member may lack the registrations of the others
 	}
+
 	for _, n := range v.Nodes {
 		if n.State != clusterinfo.Up || n.Stats == nil || clusterinfo.Orphaned(c, n) {
 			continue
@@ -80,10 +84,13 @@ func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]s
 		if !known {
 			continue
 		}
+
 		for _, t := range n.Stats.Topics {
-			if _, listed := slices.BinarySearchFunc(n.Topics, t.Name, func(t clusterinfo.ProducerTopic, name string) int { return strings.Compare(t.Topic, name) }); listed {
+			byName := func(t clusterinfo.ProducerTopic, name string) int { return strings.Compare(t.Topic, name) }
+			if _, listed := slices.BinarySearchFunc(n.Topics, t.Name, byName); listed {
 				continue
 			}
+
 			key := topicOnNSQD{t.Name, n.Address}
 			since, ok := before[key]
 			if !ok {

@@ -36,13 +36,18 @@ func (l *evaluation) topics() {
 
 func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	past := l.history(queueKey{t.Name, ""}, t.Paused)
-	out := Topic{PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
+	out := Topic{
+		PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry,
+		Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels)),
+	}
+
 	deadLetters, holdsDeadLetters := l.deadLettersOf(t)
 	out.State = topicState(t)
 	if holdsDeadLetters && t.StaleNodes < len(t.Nodes) {
 		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
 	out.State = l.topicPolicy(t, l.adjustForUnknown(out.State, t))
+
 	for i, c := range t.Channels {
 		ch := l.channel(t, c)
 		ch.State = l.adjustForUnknown(ch.State, t)
@@ -56,6 +61,7 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 			}
 		}
 	}
+
 	oldest, served := topicAges(t)
 	p := Problem{Severity: Degraded, Topic: t.Name, Size: t.Depth, Age: oldest}
 	paused, older := past.pausedSince()
@@ -67,14 +73,17 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	_, reachable := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
 		return on.Node, on.Stats.Depth, true
 	})
+
 	switch {
 	case t.Paused && l.view.At.Sub(paused) > longPause:
 		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why, p.Do = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels.", unpauseTopic
+		p.Why = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels."
+		p.Do = unpauseTopic
 		l.add(p)
 	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, l.view.At):
 		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why, p.Do = format.Count(t.Depth, "message")+" queued"+past.pauseAgeClause(l.view.At)+". Messages are not copied to its channels.", unpauseTopic
+		p.Why = format.Count(t.Depth, "message") + " queued" + past.pauseAgeClause(l.view.At) + ". Messages are not copied to its channels."
+		p.Do = unpauseTopic
 		l.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
@@ -85,7 +94,9 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	case len(t.Receivers()) == 0 && reachable > 0 && !t.Paused:
 		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
-		p.Why, p.Do = queuedSentence(reachable)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
+		p.Why = queuedSentence(reachable) + " Messages are not delivered until the topic has a channel."
+		p.Do = "Start a consumer; subscribing creates its channel. " +
+			"You can also create a channel first, which keeps the messages until a consumer subscribes."
 		if full != nil {
 			p.Why += fullDisksSentence(full)
 			p.Do = "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel."
@@ -103,7 +114,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
 		})
 		if nsqds != nil {
-			p.Kind, p.What, p.Why = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds)), queuedSentence(depth)
+			p.Kind, p.What = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds))
+			p.Why = queuedSentence(depth)
 			l.undiscovered(&p, min(oldest, served))
 			l.add(p)
 		}
@@ -115,7 +127,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 // that have moved, are silenced, or whose messages have failed over.
 func (l *evaluation) unknown() (nsqds []string) {
 	for _, n := range l.view.Nodes {
-		if n.State != clusterinfo.Unknown && neverResponded(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 && !l.moved(n) && !l.isSilenced(n) && !l.delivered(n) {
+		if n.State != clusterinfo.Unknown && neverResponded(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 &&
+			!l.moved(n) && !l.isSilenced(n) && !l.delivered(n) {
 			nsqds = append(nsqds, n.Address)
 		}
 	}
@@ -160,8 +173,11 @@ func fullDisksSentence(nsqds []string) string {
 // Advice for consumers that are not connected to every nsqd that has messages for them. findIt applies
 // at first, and notFound after discoveryGrace.
 const (
-	findIt   = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
-	notFound = "The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address."
+	findIt = "Consumers normally discover an nsqd within two minutes. " +
+		"If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
+	notFound = "The consumers should have discovered this nsqd by now. " +
+		"Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. " +
+		"Check that they can reach it at its --broadcast-address."
 )
 
 // nsqdsLacking returns the addresses of the responding nsqds that have queued messages and for which lacks
