@@ -134,7 +134,8 @@ func (p *program) noteInactiveTopics(s *selection, v *clusterinfo.View, args []s
 		}
 	}
 	if skipped != nil {
-		p.console.note("skipping the channels of %s: no running nsqd has the topic, and a stopped nsqd may need them; to delete one, run nsqctl channel delete TOPIC CHANNEL", format.List(skipped))
+		p.console.note("skipping the channels of %s: no running nsqd has the topic, and a stopped nsqd may need them; "+
+			"to delete one, run nsqctl channel delete TOPIC CHANNEL", format.List(skipped))
 	}
 }
 
@@ -143,7 +144,8 @@ func (s *selection) bulk() bool { return s.match.given() || s.inactive }
 
 // selectsTopic reports whether the flags select t.
 func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
-	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
+	return s.bulk() && s.match.ok(t.Name) &&
+		(!s.inactive || t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
 }
 
 // selectsChannel reports whether the flags select c, a channel of t. name is compared with --match. As for the expiry
@@ -161,7 +163,8 @@ func onAbsentNSQD(c *clusterinfo.Channel) bool {
 func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 	cmd.Flags().Var(&s.match, "match", match)
 	if a.verb == clusterinfo.Delete {
-		cmd.Flags().BoolVar(&s.inactive, "inactive", false, "select only those that are in the registry and on no running nsqd; without --match, select all of them")
+		cmd.Flags().BoolVar(&s.inactive, "inactive", false,
+			"select only those that are in the registry and on no running nsqd; without --match, select all of them")
 	}
 	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "show what would change, without changing anything")
 	yes := "do not ask for confirmation"
@@ -175,7 +178,10 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: string(a.verb) + " [TOPIC...]", Short: a.topics,
-		Example:           examples("nsqctl topic "+string(a.verb)+" orders", "nsqctl topic "+string(a.verb)+" --match 'test-.*' --dry-run"),
+		Example: examples(
+			"nsqctl topic "+string(a.verb)+" orders",
+			"nsqctl topic "+string(a.verb)+" --match 'test-.*' --dry-run",
+		),
 		ValidArgsFunction: p.completeTopics,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 == s.bulk() {
@@ -185,24 +191,35 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []clusterinfo.Action, error) {
-				v, err := p.view(ctx)
-				if err != nil {
-					return nil, nil, err
-				}
-				p.findUnreadNSQDs(&s, v)
-				return v, selectTopics(v, a, &s, args), nil
+				return p.findTopicActions(ctx, a, &s, args)
 			})
 		},
 	}
+
 	s.flags(cmd, a, "select all topics whose whole name matches this regular `expression`")
 	return cmd
+}
+
+// findTopicActions is the actionFinder of the topic commands.
+func (p *program) findTopicActions(
+	ctx context.Context, a action, s *selection, args []string,
+) (*clusterinfo.View, []clusterinfo.Action, error) {
+	v, err := p.view(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	p.findUnreadNSQDs(s, v)
+	return v, selectTopics(v, a, s, args), nil
 }
 
 func newChannelActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: string(a.verb) + " [TOPIC] [CHANNEL...]", Short: a.channels,
-		Example:           examples("nsqctl channel "+string(a.verb)+" orders billing", "nsqctl channel "+string(a.verb)+" --match '.*/audit' --dry-run"),
+		Example: examples(
+			"nsqctl channel "+string(a.verb)+" orders billing",
+			"nsqctl channel "+string(a.verb)+" --match '.*/audit' --dry-run",
+		),
 		ValidArgsFunction: p.completeChannels,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if s.bulk() && len(args) > 1 || !s.bulk() && len(args) < 2 {
@@ -212,19 +229,28 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []clusterinfo.Action, error) {
-				v, err := p.channelView(ctx, args...)
-				if err != nil {
-					return nil, nil, err
-				}
-				p.findUnreadNSQDs(&s, v)
-				p.noteInactiveTopics(&s, v, args)
-				actions, err := selectChannels(v, a, &s, args)
-				return v, actions, err
+				return p.findChannelActions(ctx, a, &s, args)
 			})
 		},
 	}
-	s.flags(cmd, a, "select all channels of TOPIC whose whole name matches this regular `expression`; without TOPIC, match against topic/channel")
+
+	s.flags(cmd, a, "select all channels of TOPIC whose whole name matches this regular `expression`; "+
+		"without TOPIC, match against topic/channel")
 	return cmd
+}
+
+// findChannelActions is the actionFinder of the channel commands.
+func (p *program) findChannelActions(
+	ctx context.Context, a action, s *selection, args []string,
+) (*clusterinfo.View, []clusterinfo.Action, error) {
+	v, err := p.channelView(ctx, args...)
+	if err != nil {
+		return nil, nil, err
+	}
+	p.findUnreadNSQDs(s, v)
+	p.noteInactiveTopics(s, v, args)
+	actions, err := selectChannels(v, a, s, args)
+	return v, actions, err
 }
 
 // selectTopics returns a for each topic that is named in args or selected by s.
@@ -299,7 +325,9 @@ func (p *program) planActions(ctx context.Context, s *selection, find actionFind
 
 // planAgain returns the current plans for the confirmed queues, because the prompt may have been open for
 // long. It fails if their nsqds have changed. It ignores queues that have begun to match the selection.
-func (p *program) planAgain(ctx context.Context, s *selection, find actionFinder, confirmed []*clusterinfo.Plan) (*clusterinfo.View, []*clusterinfo.Plan, error) {
+func (p *program) planAgain(
+	ctx context.Context, s *selection, find actionFinder, confirmed []*clusterinfo.Plan,
+) (*clusterinfo.View, []*clusterinfo.Plan, error) {
 	v, plans, err := p.planActions(ctx, s, find)
 	if err != nil {
 		return nil, nil, err
@@ -313,7 +341,9 @@ func (p *program) planAgain(ctx context.Context, s *selection, find actionFinder
 		return nil, nil, scopeFailure(err)
 	}
 	known := clusterinfo.Warnings(confirmed...)
-	p.console.noteEach("warning", slices.DeleteFunc(clusterinfo.Warnings(plans...), func(w string) bool { return slices.Contains(known, w) }))
+	p.console.noteEach("warning", slices.DeleteFunc(clusterinfo.Warnings(plans...), func(w string) bool {
+		return slices.Contains(known, w)
+	}))
 	return v, plans, nil
 }
 
@@ -329,16 +359,19 @@ func (p *program) act(ctx context.Context, a action, s *selection, find actionFi
 	if err != nil {
 		return err
 	}
+
 	asks := a.verb.Discards() && !s.yes
 	p.console.noteEach("warning", clusterinfo.Warnings(plans...))
 	if s.dry || asks {
 		p.console.noteEach("warning", clusterinfo.Caveats(plans...))
 	}
+
 	objects := objectsOf(plans)
 	if s.dry {
 		p.console.note("nothing was changed (--dry-run)")
 		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
 	}
+
 	if len(plans) == 0 {
 		flag := "--match"
 		if s.inactive {
@@ -347,6 +380,7 @@ func (p *program) act(ctx context.Context, a action, s *selection, find actionFi
 		p.console.note("nothing matches %s; nothing was changed", flag)
 		return p.console.showResults([]actionResult{})
 	}
+
 	if asks {
 		if err := p.console.confirm(ctx, false, confirmationPrompt(a, objects)); err != nil {
 			return err
@@ -356,6 +390,7 @@ func (p *program) act(ctx context.Context, a action, s *selection, find actionFi
 			return err
 		}
 	}
+
 	return p.applyPlans(ctx, v, plans)
 }
 
@@ -395,10 +430,12 @@ func confirmationPrompt(a action, objects []object) string {
 		}
 		names = append(names, a.on(o.Topic, o.Channel).Name())
 	}
+
 	what := strings.Join(names, ", ")
 	if len(names) > 5 {
 		what = fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 	}
+
 	cost := fmt.Sprintf("This discards %s on %s", format.Count(int(messages), "message"), format.Count(len(nsqds), "nsqd"))
 	if inCopies > 0 {
 		cost += fmt.Sprintf(" (%s in the copies of absent nsqds)", format.Integer(inCopies))
@@ -411,7 +448,8 @@ func confirmationPrompt(a action, objects []object) string {
 
 // invalidName returns the usage error for an invalid topic or channel name.
 func invalidName(kind, name string) error {
-	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral", "%q is not a valid %s name", name, kind)
+	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral",
+		"%q is not a valid %s name", name, kind)
 }
 
 // notFoundError returns the error for a topic or channel that does not exist. Its hint suggests the

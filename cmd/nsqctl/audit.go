@@ -80,6 +80,7 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 			al.appendEvent(ctx, lookupds, e, text) // best effort
 		}
 	}
+
 	if len(all) > maxRecorded {
 		kind := "topic"
 		if all[0].Channel != "" {
@@ -88,6 +89,7 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, pastTense[all[0].Action]+" "+format.Count(len(all), kind))
 		return
 	}
+
 	for _, d := range all {
 		e := cluster.Event{Action: d.Action + "_topic", Topic: d.Topic, Channel: d.Channel}
 		name := "topic " + d.Topic
@@ -97,6 +99,7 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 		for _, r := range d.Results[:min(maxRecorded, len(d.Results))] {
 			e.Results = append(e.Results, cluster.EventResult(r))
 		}
+
 		text := pastTense[d.Action] + " " + name
 		switch {
 		case len(d.Results) == 0:

@@ -53,7 +53,8 @@ func newDebugCommand(p *program) *cobra.Command {
 			return p.bundle(cmd.Context(), name, cpu)
 		},
 	}
-	bundle.Flags().StringVarP(&name, "file", "f", "", "output `file`, which must not exist; - for stdout (default nsqctl-bundle-<time>.tar.gz)")
+	bundle.Flags().StringVarP(&name, "file", "f", "",
+		"output `file`, which must not exist; - for stdout (default nsqctl-bundle-<time>.tar.gz)")
 	bundle.Flags().DurationVar(&cpu, "cpu", 0, "also record a CPU profile for this `duration` (default: no CPU profile)")
 	return group("debug", "Collect diagnostics for troubleshooting", bundle)
 }
@@ -65,12 +66,14 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 	if err != nil {
 		return err
 	}
+
 	now := time.Now().UTC()
 	folder := "nsqctl-bundle-" + now.Format("20060102T150405Z")
 	out := p.console.stdout
 	if name == "" {
 		name = folder + ".tar.gz"
 	}
+
 	var file *os.File
 	if name != "-" {
 		// A bundle contains sensitive information, so only its owner may read it.
@@ -80,6 +83,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		defer file.Close()
 		out = file
 	}
+
 	b := newBundle(p, out, folder, now)
 	b.collect(ctx, v, cpu)
 	if err := b.close(); err != nil {
@@ -91,8 +95,10 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		}
 		p.console.note("%s: %s, %s", name, format.Count(len(b.manifest.Files), "file"), format.CompactSize(b.written))
 	}
+
 	if n := b.failures(); n > 0 {
-		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, format.Count(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
+		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, format.Count(len(b.manifest.Files), "file")),
+			"manifest.json in the bundle lists the missing files and the errors"}
 	}
 	return nil
 }
@@ -249,7 +255,8 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 			b.options(ctx, o.address, folder)
 		}
 		if cpu > 0 {
-			b.fetch(ctx, o.address, folder, bundleSource{"cpu.pb.gz", fmt.Sprintf("/debug/pprof/profile?seconds=%d", max(1, int(cpu.Seconds()))), true}, cpu)
+			b.fetch(ctx, o.address, folder,
+				bundleSource{"cpu.pb.gz", fmt.Sprintf("/debug/pprof/profile?seconds=%d", max(1, int(cpu.Seconds()))), true}, cpu)
 		}
 	})
 }

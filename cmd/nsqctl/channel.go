@@ -24,7 +24,9 @@ func newChannelCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl channel describe orders billing"),
 			Args:    exactly("TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.channelPage(ctx, args[0], args[1]) })
+				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+					return p.channelPage(ctx, args[0], args[1])
+				})
 			},
 		},
 		&cobra.Command{
@@ -58,33 +60,41 @@ func newChannelListCommand(p *program) *cobra.Command {
 		Args:    between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				v, err := p.channelView(ctx, args...)
-				if err != nil {
-					return nil, err
-				}
-				if len(args) > 0 {
-					if _, err := topicOf(v, args[0]); err != nil {
-						return nil, err
-					}
-				}
-				rows := []channelRow{}
-				checked := p.health.checker.Check(v).Topics
-				for i, t := range v.Topics {
-					for j, c := range t.Channels {
-						if match.ok(c.Name) && (len(args) == 0 || t.Name == args[0]) {
-							rows = append(rows, newChannelRow(c, checked[i].Channels[j]))
-						}
-					}
-				}
-				if len(rows) == 0 {
-					p.console.note("no channels")
-				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, channelColumns, rows) }, Err: incompleteError(v)}, nil
+				return p.channelsPage(ctx, &match, args)
 			})
 		},
 	}
+
 	cmd.Flags().Var(&match, "match", "list only channels whose whole name matches this regular `expression`")
 	return cmd
+}
+
+// channelsPage returns the output of channel ls. args is empty, or holds the only topic to list.
+func (p *program) channelsPage(ctx context.Context, match *pattern, args []string) (*render.Page, error) {
+	v, err := p.channelView(ctx, args...)
+	if err != nil {
+		return nil, err
+	}
+	if len(args) > 0 {
+		if _, err := topicOf(v, args[0]); err != nil {
+			return nil, err
+		}
+	}
+
+	rows := []channelRow{}
+	checked := p.health.checker.Check(v).Topics
+	for i, t := range v.Topics {
+		for j, c := range t.Channels {
+			if match.ok(c.Name) && (len(args) == 0 || t.Name == args[0]) {
+				rows = append(rows, newChannelRow(c, checked[i].Channels[j]))
+			}
+		}
+	}
+	if len(rows) == 0 {
+		p.console.note("no channels")
+	}
+	text := func(t *render.Writer) { render.Table(t, channelColumns, rows) }
+	return &render.Page{Value: rows, Text: text, Err: incompleteError(v)}, nil
 }
 
 // A channelRow holds a channel's statistics summed over all nsqds. The JSON names match nsqd's
@@ -167,7 +177,9 @@ var channelColumns = []render.Column[channelRow]{
 		}
 		return render.Cell{Text: format.Integer(r.Clients)}
 	}},
-	{Name: "DELAY", Right: true, Wide: true, Cell: func(r channelRow) render.Cell { return render.Cell{Text: format.OrDash(r.delayText())} }},
+	{Name: "DELAY", Right: true, Wide: true, Cell: func(r channelRow) render.Cell {
+		return render.Cell{Text: format.OrDash(r.delayText())}
+	}},
 	{Name: "NSQDS", Cell: func(r channelRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
 }
 
@@ -233,7 +245,8 @@ type clientRow struct {
 
 func newClientRow(topic, channel, nsqd string, c *clusterinfo.ClientStats) clientRow {
 	r := clientRow{
-		Topic: topic, Channel: channel, Node: nsqd, Client: c.ClientID, Hostname: c.Hostname, Remote: c.RemoteAddress, UserAgent: c.UserAgent,
+		Topic: topic, Channel: channel, Node: nsqd,
+		Client: c.ClientID, Hostname: c.Hostname, Remote: c.RemoteAddress, UserAgent: c.UserAgent,
 		Ready: c.ReadyCount, InFlight: c.InFlightCount, Finished: c.FinishCount, Requeued: c.RequeueCount, Messages: c.MessageCount,
 		Connected: c.ConnectTime, Traits: []string{},
 	}
@@ -267,7 +280,9 @@ var clientColumns = []render.Column[clientRow]{
 	{Name: "CONNECTED", Right: true, Cell: func(r clientRow) render.Cell {
 		return render.Cell{Text: format.CompactDuration(time.Since(time.Unix(r.Connected, 0)))}
 	}},
-	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(strings.Join(r.Traits, " "))} }},
+	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell {
+		return render.Cell{Text: format.OrDash(strings.Join(r.Traits, " "))}
+	}},
 	{Name: "USER AGENT", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.UserAgent)} }},
 }
 
@@ -296,9 +311,12 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		value.Nodes = append(value.Nodes, newChannelNSQDRow(n))
 		nsqds = append(nsqds, n.Node)
 	}
-	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
+	value.Clients = append(value.Clients,
+		p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
-		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, format.Integer(c.Depth), format.Integer(c.InFlight), format.Count(int(c.Clients), "consumer"))
+		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s",
+			c.Name, c.Topic, value.Condition,
+			format.Integer(c.Depth), format.Integer(c.InFlight), format.Count(int(c.Clients), "consumer"))
 		if delay := value.delayText(); delay != "" {
 			out.Line(render.Plain, "Delay: %s (how long the oldest unfinished message has been due)", delay)
 		}

@@ -34,29 +34,13 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 			Use: "status", Aliases: []string{"describe"}, Short: "Show the cluster's health; exit with code 1 if it is not healthy",
 			Example: examples("nsqctl cluster status", "nsqctl cluster status -o wide --watch"),
 			Args:    exactly(),
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				return cc.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-					c, at, err := cc.daemons.cluster(ctx)
-					if err != nil {
-						return nil, err
-					}
-					return clusterPage(cc.daemons.awaitCatchUp(ctx, at, c)), nil
-				})
-			},
+			RunE:    func(cmd *cobra.Command, _ []string) error { return cc.console.show(cmd.Context(), cc.statusPage) },
 		},
 		&cobra.Command{
 			Use: "members", Aliases: []string{"ls"}, Short: "List the members and their addresses",
 			Example: examples("nsqctl cluster members"),
 			Args:    exactly(),
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				return cc.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-					c, _, err := cc.daemons.cluster(ctx)
-					if err != nil {
-						return nil, err
-					}
-					return &render.Page{Value: c.Members, Text: func(t *render.Writer) { render.Table(t, identityColumns, c.Members) }}, nil
-				})
-			},
+			RunE:    func(cmd *cobra.Command, _ []string) error { return cc.console.show(cmd.Context(), cc.membersPage) },
 		},
 		&cobra.Command{
 			Use: "transfer [MEMBER]", Short: "Transfer leadership to MEMBER, or to the most up-to-date follower",
@@ -64,11 +48,7 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 			Args:              between(0, "MEMBER"),
 			ValidArgsFunction: cc.completeMembers,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				to := ""
-				if len(args) > 0 {
-					to = args[0]
-				}
-				return cc.transfer(cmd.Context(), to)
+				return cc.transfer(cmd.Context(), strings.Join(args, ""))
 			},
 		},
 		&cobra.Command{
@@ -101,6 +81,22 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 	)
 }
 
+func (cc *clusterCommands) statusPage(ctx context.Context) (*render.Page, error) {
+	c, at, err := cc.daemons.cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return clusterPage(cc.daemons.awaitCatchUp(ctx, at, c)), nil
+}
+
+func (cc *clusterCommands) membersPage(ctx context.Context) (*render.Page, error) {
+	c, _, err := cc.daemons.cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &render.Page{Value: c.Members, Text: func(t *render.Writer) { render.Table(t, identityColumns, c.Members) }}, nil
+}
+
 // transfer transfers leadership to the member to, or to the most up-to-date follower if to is
 // empty. It waits for the new leader and reports it.
 func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
@@ -117,11 +113,14 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 			return cc.showTransfer(transferResult{Leader: to, Before: to, Term: before.Term})
 		}
 	}
+
 	start := time.Now()
 	if err := cc.daemons.client.TransferLeadership(ctx, at, to); err != nil {
 		return clusterFailure("transfer leadership", err)
 	}
-	defer cc.audit.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
+	defer cc.audit.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to},
+		"transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
+
 	after, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 		switch {
 		case c.Leader == "" || c.Leader == before.Leader || to != "" && c.Leader != to:
@@ -134,7 +133,9 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, format.OrDash(before.Leader), time.Since(start).Milliseconds())
+
+	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms",
+		after.Leader, after.Term, format.OrDash(before.Leader), time.Since(start).Milliseconds())
 	return cc.showTransfer(transferResult{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
@@ -157,7 +158,9 @@ func (cc *clusterCommands) showTransfer(t transferResult) error {
 
 func (cc *clusterCommands) addMember(ctx context.Context, address string) error {
 	if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" || port == "0" {
-		return usageError("ADDRESS is the <host>:<port> at which the other members can reach the new member's --raft-address, such as 10.0.0.4:4162", "%q is not a valid address", address)
+		return usageError("ADDRESS is the <host>:<port> at which the other members can reach the new member's --raft-address, "+
+			"such as 10.0.0.4:4162",
+			"%q is not a valid address", address)
 	}
 	c, at, err := cc.daemons.cluster(ctx)
 	if err != nil {
@@ -179,7 +182,8 @@ func (cc *clusterCommands) addMember(ctx context.Context, address string) error 
 func addressTaken(c *clusterinfo.Cluster, address string) error {
 	for _, m := range c.Members {
 		if m.Address == address && m.Role != "unreachable" {
-			return &failure{exitFailed, fmt.Errorf("%s is the address of %s, which is already a member", address, m.ID), "see nsqctl cluster members"}
+			return &failure{exitFailed, fmt.Errorf("%s is the address of %s, which is already a member", address, m.ID),
+				"see nsqctl cluster members"}
 		}
 	}
 	return nil
@@ -191,9 +195,11 @@ func additionFailure(address string, err error) error {
 		code, _, _ := strings.Cut(status.Text, ":")
 		switch code {
 		case "NODE_UNREACHABLE":
-			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "start the new member with --join=wait; ADDRESS must be where the other members can reach its --raft-address"}
+			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err),
+				"start the new member with --join=wait; ADDRESS must be where the other members can reach its --raft-address"}
 		case "MEMBER_OF_ANOTHER_CLUSTER":
-			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait, without --initial-cluster"}
+			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err),
+				"to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait, without --initial-cluster"}
 		}
 	}
 	return clusterFailure(what, err)
@@ -212,31 +218,39 @@ func newClusterRemoveCommand(cc *clusterCommands) *cobra.Command {
 		Args:              exactly("MEMBER"),
 		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			plan, c, at, err := cc.planRemoval(ctx, args[0], force)
-			if err != nil {
-				return err
-			}
-			cc.console.note("%s", plan)
-			cc.console.note("%s", cc.dependents(ctx, at, args[0]))
-			if dry {
-				cc.console.note("nothing was changed (--dry-run)")
-				return nil
-			}
-			if err := cc.console.confirm(ctx, yes, "Remove "+args[0]+"?"); err != nil {
-				return err
-			}
-			if err := cc.daemons.client.RemoveMember(ctx, at, args[0]); err != nil {
-				return clusterFailure("remove "+args[0], err)
-			}
-			cc.audit.record(ctx, remainingMembers(c, at, args[0]), cluster.Event{Action: "remove_member", Node: args[0]}, "removed member "+args[0])
-			cc.console.note("removed %s", args[0])
-			return nil
+			return cc.removeMember(cmd.Context(), args[0], yes, dry, force)
 		},
 	}
+
 	addConfirmFlags(cmd, &yes, &dry)
-	cmd.Flags().BoolVar(&force, "force", false, "request the removal even if the cluster appears to lose its quorum; the leader can still refuse")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"request the removal even if the cluster appears to lose its quorum; the leader can still refuse")
 	return cmd
+}
+
+func (cc *clusterCommands) removeMember(ctx context.Context, member string, yes, dry, force bool) error {
+	plan, c, at, err := cc.planRemoval(ctx, member, force)
+	if err != nil {
+		return err
+	}
+
+	cc.console.note("%s", plan)
+	cc.console.note("%s", cc.dependents(ctx, at, member))
+	if dry {
+		cc.console.note("nothing was changed (--dry-run)")
+		return nil
+	}
+	if err := cc.console.confirm(ctx, yes, "Remove "+member+"?"); err != nil {
+		return err
+	}
+
+	if err := cc.daemons.client.RemoveMember(ctx, at, member); err != nil {
+		return clusterFailure("remove "+member, err)
+	}
+	cc.audit.record(ctx, remainingMembers(c, at, member),
+		cluster.Event{Action: "remove_member", Node: member}, "removed member "+member)
+	cc.console.note("removed %s", member)
+	return nil
 }
 
 // remainingMembers returns the HTTP addresses of members that remain after the member gone is removed.
@@ -258,25 +272,30 @@ func (cc *clusterCommands) dependents(ctx context.Context, at, member string) st
 	nsqds, err := cc.daemons.client.Dependents(ctx, at, member)
 	switch {
 	case errors.Is(err, clusterinfo.ErrNotClustered):
-		return fmt.Sprintf("%s is too old to report which nsqds are registered only through %s; check the --lookupd-tcp-address of each nsqd", at, member)
+		return fmt.Sprintf("%s is too old to report which nsqds are registered only through %s; "+
+			"check the --lookupd-tcp-address of each nsqd", at, member)
 	case err != nil:
 		return fmt.Sprintf("cannot determine which nsqds are registered only through %s: %v", member, err)
 	case len(nsqds) == 0:
 		return fmt.Sprintf("no nsqd is registered only through %s", member)
 	}
-	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal: %s; first add other members to their --lookupd-tcp-address",
+	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal: %s; "+
+		"first add other members to their --lookupd-tcp-address",
 		format.Count(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }
 
 // planRemoval checks that member can be removed. It returns a description of the remaining
 // cluster, the current status, and the address to send the request to. It retries for
 // catchUpTimeout, because members may not yet follow a newly elected leader.
-func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force bool) (plan string, c *clusterinfo.Cluster, at string, err error) {
+func (cc *clusterCommands) planRemoval(
+	ctx context.Context, member string, force bool,
+) (plan string, c *clusterinfo.Cluster, at string, err error) {
 	for start := time.Now(); ; {
 		c, at, err := cc.daemons.cluster(ctx)
 		if err != nil {
 			return "", nil, "", err
 		}
+
 		plan, err := removal(c, member)
 		switch {
 		case plan == "": // there is no such member
@@ -285,10 +304,12 @@ func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force
 			return "", nil, "", leftBehind(c)
 		case c.Leader == "":
 			err = &failure{exitFailed, errors.New("cannot remove a member: the cluster has no leader"),
-				fmt.Sprintf("restart members until %d of %d are reachable; if they are permanently lost, see nsqctl cluster recover --help", health.Quorum(c.Voters), c.Voters)}
+				fmt.Sprintf("restart members until %d of %d are reachable; if they are permanently lost, see nsqctl cluster recover --help",
+					health.Quorum(c.Voters), c.Voters)}
 		case err == nil || force:
 			return plan, c, at, nil
 		}
+
 		if time.Since(start) > catchUpTimeout {
 			return "", nil, "", err
 		}
@@ -319,6 +340,7 @@ func (dc *daemonClient) awaitCatchUp(ctx context.Context, address string, c *clu
 			}
 			return c
 		}
+
 		select {
 		case <-ctx.Done():
 			return c
@@ -339,6 +361,7 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	voters, healthy := 0, 0
 	var dead []string
 	for _, m := range c.Members {
@@ -351,10 +374,13 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 			}
 		}
 	}
+
 	spare := healthy - health.Quorum(voters)
-	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, format.Count(voters, "voter"), healthy, health.Quorum(voters), tolerance(spare))
+	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s",
+		member, format.Count(voters, "voter"), healthy, health.Quorum(voters), tolerance(spare))
 	if gone.Voter && voters == 0 {
-		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member), "add another member first, or stop this member instead of removing it"}
+		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member),
+			"add another member first, or stop this member instead of removing it"}
 	}
 	if gone.Voter && spare < 0 {
 		hint := "add another member first"
@@ -373,6 +399,7 @@ func (cc *clusterCommands) snapshot(ctx context.Context, ids []string) error {
 	if err != nil {
 		return err
 	}
+
 	members := c.Members
 	if len(ids) > 0 {
 		members = nil
@@ -384,6 +411,7 @@ func (cc *clusterCommands) snapshot(ctx context.Context, ids []string) error {
 			members = append(members, m)
 		}
 	}
+
 	var results []clusterinfo.Result
 	for _, m := range members {
 		r := clusterinfo.Result{Address: m.ID, Kind: "nsqlookupd"}
@@ -396,6 +424,7 @@ func (cc *clusterCommands) snapshot(ctx context.Context, ids []string) error {
 		r.Took = time.Since(start)
 		results = append(results, r)
 	}
+
 	d := newActionResult("snapshot", "", "", results)
 	return cc.console.showResultsTable([]actionResult{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
 }
@@ -413,12 +442,15 @@ var snapshotColumns = []render.Column[outcome]{
 
 // clusterWhen polls the cluster's status until lacking returns "", for at most limit. lacking
 // returns the condition that is not yet met. A long wait prints that condition on con.
-func (dc *daemonClient) clusterWhen(ctx context.Context, con *console, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
+func (dc *daemonClient) clusterWhen(
+	ctx context.Context, con *console, limit time.Duration, lacking func(*clusterinfo.Cluster) string,
+) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var why error // latest error that was not caused by the deadline
 	lacks := ""
 	progress := newWaitProgress(con)
+
 	for {
 		c, _, err := dc.cluster(waiting)
 		reason := fmt.Sprint(err)
@@ -430,6 +462,7 @@ func (dc *daemonClient) clusterWhen(ctx context.Context, con *console, limit tim
 			reason = lacks
 			err = &failure{exitFailed, fmt.Errorf("timed out after %v: %s", limit, lacks), "run nsqctl doctor to find the cause"}
 		}
+
 		if errors.Is(err, errDenied) {
 			return nil, err // retrying cannot succeed
 		}
@@ -439,6 +472,7 @@ func (dc *daemonClient) clusterWhen(ctx context.Context, con *console, limit tim
 		if waiting.Err() == nil {
 			progress.report(reason)
 		}
+
 		select {
 		case <-waiting.Done():
 			switch {
@@ -475,8 +509,10 @@ func clusterFailure(what string, err error) error {
 	var status *clusterinfo.StatusError
 	if errors.Is(err, clusterinfo.ErrNotClustered) {
 		// The member is in a cluster, since it returned a status. It only lacks the endpoint.
-		f.err, f.hint = fmt.Errorf("%s: this member does not support the operation", what), "the member runs an older version than nsqctl; upgrade it"
+		f.err = fmt.Errorf("%s: this member does not support the operation", what)
+		f.hint = "the member runs an older version than nsqctl; upgrade it"
 	}
+
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
 		f.hint = "run nsqctl cluster status to see whether the change took effect"
 	} else if errors.As(err, &status) {

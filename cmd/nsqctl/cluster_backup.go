@@ -44,6 +44,7 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 	if name == "" {
 		return usageError("specify a file name such as nsq-$(date +%F).backup, or - for stdout", "FILE must not be empty")
 	}
+
 	c, at, err := cc.daemons.cluster(ctx)
 	if err != nil {
 		return err
@@ -54,24 +55,28 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 			from = append(from, m.HTTPAddress)
 		}
 	}
+
 	if name == "-" {
 		return cc.writeBackup(ctx, from, name, cc.console.stdout)
 	}
 	if _, err := os.Lstat(name); err == nil {
 		return &failure{exitFailed, fmt.Errorf("%s already exists", name), "choose a new file name, such as nsq-$(date +%F).backup"}
 	}
+
 	unfinished, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
 	if err != nil {
 		return &failure{exitFailed, backupWriteError(name, err), "the directory of FILE must exist and be writable"}
 	}
 	defer os.Remove(unfinished.Name())
 	defer unfinished.Close()
+
 	if err := cc.writeBackup(ctx, from, name, unfinished); err != nil {
 		return err
 	}
 	if err := errors.Join(unfinished.Sync(), unfinished.Close()); err != nil {
 		return backupWriteError(name, err)
 	}
+
 	if err := os.Rename(unfinished.Name(), name); err != nil {
 		return err
 	}
@@ -114,6 +119,7 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 		copied.CloseWithError(err)
 		damaged <- err
 	}()
+
 	file, err := &errorTrackingWriter{Writer: w}, error(clusterinfo.ErrNotClustered)
 	for i := 0; i < len(from) && errors.Is(err, clusterinfo.ErrNotClustered); i++ {
 		err = cc.daemons.client.Backup(ctx, from[i], io.MultiWriter(file, checked))
@@ -122,13 +128,16 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 	if wrong := <-damaged; err == nil {
 		err = wrong
 	}
+
 	if file.err != nil {
 		return backupWriteError(name, file.err)
 	}
 	if err != nil {
 		return clusterFailure("back up the registry", err)
 	}
-	cc.console.note("%s: %s, %s, as of log entry %d, from %s", name, format.Count(about.Topics, "topic"), format.Count(about.Channels, "channel"), about.Index, about.NodeID)
+
+	cc.console.note("%s: %s, %s, as of log entry %d, from %s",
+		name, format.Count(about.Topics, "topic"), format.Count(about.Channels, "channel"), about.Index, about.NodeID)
 	if !about.Consistent {
 		cc.console.note("the cluster has no leader, so the latest registrations may be missing from the backup")
 	}
@@ -152,54 +161,67 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			"channels that nsqds have registered again.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			backup, err := cc.readBackup(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			_, at, err := cc.daemons.cluster(ctx)
-			if err != nil {
-				return err
-			}
-			plan, err := cc.daemons.client.Restore(ctx, at, backup, true, foreign)
-			if err != nil {
-				return restoreFailure(err)
-			}
-			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), format.CompactDuration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
-			cc.console.note("to restore: %s", summarizeRestored(plan))
-			cc.noteSkipped(plan.Skipped)
-			if len(plan.Policies) > 0 {
-				cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
-			}
-			producers, err := cc.daemons.client.Producers(ctx, []string{at})
-			if err != nil {
-				return clusterFailure("list the running nsqds", err)
-			}
-			for _, warning := range restoreWarnings(plan, producers) {
-				cc.console.note("warning: %s", warning)
-			}
-			if dry {
-				cc.console.note("nothing was changed (--dry-run)")
-				return cc.showRestored(plan)
-			}
-			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+len(plan.Policies)+plan.Journal+plan.Notices+plan.ReplicaSets+plan.Incidents == 0 {
-				return cc.showRestored(plan)
-			}
-			if err := cc.console.confirm(ctx, yes, "Restore the backup?"); err != nil {
-				return err
-			}
-			done, err := cc.daemons.client.Restore(ctx, at, backup, false, foreign)
-			if err != nil {
-				return restoreFailure(err)
-			}
-			cc.audit.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+summarizeRestored(done)+" from a backup")
-			cc.console.note("done")
-			return cc.showRestored(done)
+			return cc.restore(cmd.Context(), args[0], yes, dry, foreign)
 		},
 	}
+
 	addConfirmFlags(cmd, &yes, &dry)
 	cmd.Flags().BoolVar(&foreign, "other-cluster", false, "allow a backup that was taken from a different cluster")
 	return cmd
+}
+
+// restore runs cluster restore. foreign allows the backup of another cluster.
+func (cc *clusterCommands) restore(ctx context.Context, file string, yes, dry, foreign bool) error {
+	backup, err := cc.readBackup(ctx, file)
+	if err != nil {
+		return err
+	}
+	_, at, err := cc.daemons.cluster(ctx)
+	if err != nil {
+		return err
+	}
+
+	plan, err := cc.daemons.client.Restore(ctx, at, backup, true, foreign)
+	if err != nil {
+		return restoreFailure(err)
+	}
+	cc.console.note("the backup was taken at %s (%s ago) from %s",
+		plan.Backup.Time.Format(time.DateTime+" MST"), format.CompactDuration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
+	cc.console.note("to restore: %s", summarizeRestored(plan))
+	cc.noteSkipped(plan.Skipped)
+	if len(plan.Policies) > 0 {
+		cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
+	}
+
+	producers, err := cc.daemons.client.Producers(ctx, []string{at})
+	if err != nil {
+		return clusterFailure("list the running nsqds", err)
+	}
+	for _, warning := range restoreWarnings(plan, producers) {
+		cc.console.note("warning: %s", warning)
+	}
+
+	if dry {
+		cc.console.note("nothing was changed (--dry-run)")
+		return cc.showRestored(plan)
+	}
+	entries := len(plan.Topics) + len(plan.Channels) + len(plan.Paused) + len(plan.Policies)
+	records := plan.Journal + plan.Notices + plan.ReplicaSets + plan.Incidents
+	if entries+records == 0 {
+		return cc.showRestored(plan)
+	}
+	if err := cc.console.confirm(ctx, yes, "Restore the backup?"); err != nil {
+		return err
+	}
+
+	done, err := cc.daemons.client.Restore(ctx, at, backup, false, foreign)
+	if err != nil {
+		return restoreFailure(err)
+	}
+	cc.audit.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"},
+		"restored "+summarizeRestored(done)+" from a backup")
+	cc.console.note("done")
+	return cc.showRestored(done)
 }
 
 // readBackup reads a backup from the file name, or from stdin for "-". It verifies the backup
@@ -219,8 +241,10 @@ func (cc *clusterCommands) readBackup(ctx context.Context, name string) ([]byte,
 		defer f.Close()
 		source = f
 	}
+
 	in := command.NewInput(ctx, source)
 	defer in.Close()
+
 	// The header is checked first, so that a large file of another kind is not read into memory.
 	var content bytes.Buffer
 	buffered := bufio.NewReader(io.TeeReader(in, &content))
@@ -231,6 +255,7 @@ func (cc *clusterCommands) readBackup(ctx context.Context, name string) ([]byte,
 	if err == nil {
 		_, err = io.Copy(io.Discard, state)
 	}
+
 	switch {
 	case ctx.Err() != nil:
 		return nil, errInterrupted
@@ -251,6 +276,7 @@ func summarizeRestored(r *cluster.Restored) string {
 			parts = append(parts, countAndNames(of.names, of.word))
 		}
 	}
+
 	if r.Journal > 0 {
 		parts = append(parts, format.Count(r.Journal, "audit log record"))
 	}
@@ -263,6 +289,7 @@ func summarizeRestored(r *cluster.Restored) string {
 	if r.Incidents > 0 {
 		parts = append(parts, format.Count(r.Incidents, "absence or loss record"))
 	}
+
 	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
 		return "nothing"
 	}
@@ -288,6 +315,7 @@ func restoreWarnings(plan *cluster.Restored, running []*clusterinfo.Producer) (w
 		topic, _, _ := strings.Cut(name, "/")
 		restored[topic] = true
 	}
+
 	var nsqds []string
 	for _, p := range running {
 		has := false
@@ -300,19 +328,24 @@ func restoreWarnings(plan *cluster.Restored, running []*clusterinfo.Producer) (w
 			nsqds = append(nsqds, p.HTTPAddress())
 		}
 	}
+
 	channels := slices.DeleteFunc(slices.Clone(plan.Channels), func(name string) bool {
 		topic, _, _ := strings.Cut(name, "/")
 		return !active[topic]
 	})
 	if len(channels) > 0 {
 		warnings = append(warnings, fmt.Sprintf("this creates %s on %s at once, unless they run upstream NSQ or --follow-channels=none; "+
-			"each channel then stores every message of its topic until it is consumed or deleted", countAndNames(channels, "channel"), countAndNames(nsqds, "running nsqd")))
+			"each channel then stores every message of its topic until it is consumed or deleted",
+			countAndNames(channels, "channel"), countAndNames(nsqds, "running nsqd")))
 	}
+
 	switch {
 	case len(plan.CreatedPaused) > 0:
-		warnings = append(warnings, "this creates "+countAndNames(plan.CreatedPaused, "queue")+" paused, as in the backup; messages accumulate until nsqctl topic unpause or nsqctl channel unpause")
+		warnings = append(warnings, "this creates "+countAndNames(plan.CreatedPaused, "queue")+" paused, as in the backup; "+
+			"messages accumulate until nsqctl topic unpause or nsqctl channel unpause")
 	case plan.CreatedPaused == nil && len(plan.Topics)+len(plan.Channels) > 0:
-		warnings = append(warnings, "topics and channels that are paused in the backup are created paused; this nsqlookupd version does not report which")
+		warnings = append(warnings, "topics and channels that are paused in the backup are created paused; "+
+			"this nsqlookupd version does not report which")
 	}
 	return warnings
 }
@@ -350,7 +383,8 @@ func restoreFailure(err error) error {
 	if status, ok := errors.AsType[*clusterinfo.StatusError](err); ok {
 		switch {
 		case strings.HasPrefix(status.Text, "BACKUP_OF_ANOTHER_CLUSTER"):
-			return &failure{exitFailed, err, "nothing was changed. If this cluster was created or recovered after the backup, or the mismatch is intended, add --other-cluster"}
+			return &failure{exitFailed, err, "nothing was changed. " +
+				"If this cluster was created or recovered after the backup, or the mismatch is intended, add --other-cluster"}
 		case strings.HasPrefix(status.Text, "INVALID_BACKUP"):
 			return &failure{exitFailed, err, "nothing was changed"}
 		case strings.HasPrefix(status.Text, "PARTLY_RESTORED"):

@@ -35,7 +35,10 @@ func newClusterImportCommand(cc *clusterCommands) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: "import NSQLOOKUPD...", Short: "Copy missing topics and channels from upstream nsqlookupds",
-		Example: examples("nsqctl cluster import stock1:4161 stock2:4161 --dry-run", "nsqctl cluster import stock1:4161 --match 'orders/.*' --yes"),
+		Example: examples(
+			"nsqctl cluster import stock1:4161 stock2:4161 --dry-run",
+			"nsqctl cluster import stock1:4161 --match 'orders/.*' --yes",
+		),
 		Long: "Creates the topics and channels that any NSQLOOKUPD lists and this cluster lacks.\n" +
 			"NSQLOOKUPD is an HTTP address. Use the command during a migration, because no\n" +
 			"nsqd registers a channel that was created only in nsqlookupd. It skips ephemeral\n" +
@@ -50,8 +53,10 @@ func newClusterImportCommand(cc *clusterCommands) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error { return cc.importRegistry(cmd.Context(), args, s) },
 	}
+
 	addConfirmFlags(cmd, &s.yes, &s.dry)
-	cmd.Flags().Var(&s.match, "match", "import only the entries whose whole name, topic or topic/channel, matches this regular `expression`")
+	cmd.Flags().Var(&s.match, "match",
+		"import only the entries whose whole name, topic or topic/channel, matches this regular `expression`")
 	return cmd
 }
 
@@ -65,6 +70,7 @@ func (cc *clusterCommands) importRegistry(ctx context.Context, sources []string,
 	if err != nil {
 		return err
 	}
+
 	rows = slices.DeleteFunc(rows, func(r importRow) bool { return !s.match.ok(r.name()) })
 	if err := cc.console.write(&render.Page{Value: rows, Text: func(t *render.Writer) {
 		if len(rows) > 0 {
@@ -73,13 +79,16 @@ func (cc *clusterCommands) importRegistry(ctx context.Context, sources []string,
 	}}); err != nil {
 		return err
 	}
+
 	if len(rows) == 0 {
 		cc.console.note("nothing to import")
 		return nil
 	}
 	if slices.ContainsFunc(rows, func(r importRow) bool { return r.Channel != "" && r.NSQDs > 0 }) {
-		cc.console.note("a channel with NSQDS above 0 starts to queue messages immediately; use --match to omit channels that have no consumer")
+		cc.console.note("a channel with NSQDS above 0 starts to queue messages immediately; " +
+			"use --match to omit channels that have no consumer")
 	}
+
 	if s.dry {
 		cc.console.note("nothing was changed (--dry-run)")
 		return nil
@@ -87,6 +96,7 @@ func (cc *clusterCommands) importRegistry(ctx context.Context, sources []string,
 	if err := cc.console.confirm(ctx, s.yes, "Import "+summarizeImport(rows)+"?"); err != nil {
 		return err
 	}
+
 	done, err := cc.createImported(ctx, at, rows)
 	if done > 0 {
 		text := "imported " + summarizeImport(rows[:done])

@@ -20,14 +20,17 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 			up++
 		}
 	}
+
 	registry := registrySummary(c)
 	if links := health.BrokenLinks(c); len(links) > 0 {
 		registry.Text = strings.TrimSpace("Broken links: " + health.LinkNames(links) + ". " + registry.Text)
 	}
 	lost := membersWithLostData(c)
 	if len(lost) > 0 {
-		registry.Text = strings.TrimSpace("The --data-path of " + format.List(lost) + " was deleted or replaced; run nsqctl doctor before any restart. " + registry.Text)
+		registry.Text = strings.TrimSpace("The --data-path of " + format.List(lost) +
+			" was deleted or replaced; run nsqctl doctor before any restart. " + registry.Text)
 	}
+
 	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
 		service = health.Uncommitted
@@ -36,13 +39,16 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	case c.Role == "removed":
 		return render.Bad, fmt.Sprintf("Removed: %s is no longer a member of its cluster.", c.NodeID)
 	case c.Role == "alone":
-		return render.Plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): its registry is lost when it exits. %s", c.NodeID, registry.Text)
+		return render.Plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): its registry is lost when it exits. %s",
+			c.NodeID, registry.Text)
 	case c.Voters == 0 && c.Waits != "":
 		return render.Bad, "No cluster yet: " + c.Waits + "."
 	case c.Voters == 0:
 		return render.Bad, "No cluster: this nsqlookupd reports no voters."
 	case c.RecoveredBy != "" && c.Leader == "":
-		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s, without --initial-cluster.", c.NodeID, c.RecoveredBy)
+		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. "+
+			"Start it with an empty --data-path and --join=%s, without --initial-cluster.",
+			c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
 		return render.Bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
 			health.Answering(c), format.Count(c.Voters, "voter"), health.Quorum(c.Voters), service, registry.Text)
@@ -50,17 +56,22 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		return render.Bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
 			up, c.Voters, health.Quorum(c.Voters), service, registry.Text)
 	}
+
 	state, mood, silent := "Healthy", render.Good, ""
 	if joining := joiningMembers(c); len(joining) > 0 {
 		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}
+
 	split := ""
 	switch {
 	case c.RecoveredBy != "":
-		split = fmt.Sprintf(" There are two clusters: the one at %s was recovered from this one. Run nsqctl status for instructions.", c.RecoveredBy)
+		split = fmt.Sprintf(" There are two clusters: the one at %s was recovered from this one. "+
+			"Run nsqctl status for instructions.", c.RecoveredBy)
 	case len(c.LeftBehind) > 0:
-		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with the old data. Run nsqctl status for instructions.", format.List(c.LeftBehind), format.Verb(len(c.LeftBehind), "runs", "run"))
+		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with the old data. Run nsqctl status for instructions.",
+			format.List(c.LeftBehind), format.Verb(len(c.LeftBehind), "runs", "run"))
 	}
+
 	switch {
 	case split != "":
 		state, mood = "Split", render.Warning
@@ -72,6 +83,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		state, mood = "Catching up", render.Warning
 		silent = fmt.Sprintf(" (%s behind)", strings.Join(laggingMembers(c), ", "))
 	}
+
 	return mood, fmt.Sprintf("%s: %d of %s%s, leader %s (%s), %s. %s",
 		state, up, format.Count(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
 }
@@ -197,6 +209,7 @@ func statusColumns(c *clusterinfo.Cluster) []render.Column[*clusterinfo.Member] 
 	words := func(f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) render.Cell {
 		return func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(f(m))} }
 	}
+
 	type member = *clusterinfo.Member
 	return []render.Column[member]{
 		{Name: "MEMBER", Cell: words(func(m member) string { return m.ID })},

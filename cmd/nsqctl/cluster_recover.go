@@ -29,51 +29,65 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 		Args:              between(0, "MEMBER"),
 		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			// A leader that has just lost its quorum takes a moment to step down.
-			c, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
-				if c.Leader != "" && health.Answering(c) < health.Quorum(c.Voters) {
-					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
-				}
-				return ""
-			})
-			if err != nil {
-				return err
-			}
-			survivor, err := survivorOf(c, strings.Join(args, ""))
-			if err != nil {
-				return err
-			}
-			others := othersThan(c, survivor)
-			cc.console.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, format.Count(int(survivor.Topics), "topic"), survivor.LastLogIndex)
-			own, err := cc.daemons.client.Cluster(ctx, survivor.HTTPAddress)
-			if err != nil {
-				return clusterFailure("read the status of "+survivor.ID, err)
-			}
-			join := joinFlag(own, survivor)
-			cc.console.note("%s must not restart with the old --data-path: start each with an empty directory; members already waiting with one join automatically; if their --initial-cluster or --join does not list %s, replace it with %s", others, survivor.ID, join)
-			if dry {
-				cc.console.note("nothing was changed (--dry-run)")
-				return nil
-			}
-			if err := cc.console.confirm(ctx, yes, "Discard any changes that are stored only on "+others+"?"); err != nil {
-				return err
-			}
-			if err := cc.daemons.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
-				return clusterFailure("recover "+survivor.ID, err)
-			}
-			recovered, err := cc.awaitRecovery(ctx, survivor)
-			if err != nil {
-				return err
-			}
-			if m, err := memberOf(recovered, survivor.ID); err == nil && join != "--join="+m.Address {
-				cc.console.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s, without --initial-cluster", survivor.ID, others, m.Address)
-			}
-			return nil
+			return cc.recoverCluster(cmd.Context(), strings.Join(args, ""), yes, dry)
 		},
 	}
 	addConfirmFlags(cmd, &yes, &dry)
 	return cmd
+}
+
+// recoverCluster forces a new cluster from the member wanted, or from the most up-to-date survivor if wanted is empty.
+func (cc *clusterCommands) recoverCluster(ctx context.Context, wanted string, yes, dry bool) error {
+	// A leader that has just lost its quorum takes a moment to step down.
+	c, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
+		if c.Leader != "" && health.Answering(c) < health.Quorum(c.Voters) {
+			return c.Leader + " still reports itself as the leader, although no quorum is reachable"
+		}
+		return ""
+	})
+	if err != nil {
+		return err
+	}
+
+	survivor, err := survivorOf(c, wanted)
+	if err != nil {
+		return err
+	}
+
+	others := othersThan(c, survivor)
+	cc.console.note("%s will form a new single-member cluster with %s and all other data up to log entry %d",
+		survivor.ID, format.Count(int(survivor.Topics), "topic"), survivor.LastLogIndex)
+	own, err := cc.daemons.client.Cluster(ctx, survivor.HTTPAddress)
+	if err != nil {
+		return clusterFailure("read the status of "+survivor.ID, err)
+	}
+	join := joinFlag(own, survivor)
+	cc.console.note("%s must not restart with the old --data-path: start each with an empty directory; "+
+		"members already waiting with one join automatically; "+
+		"if their --initial-cluster or --join does not list %s, replace it with %s",
+		others, survivor.ID, join)
+
+	if dry {
+		cc.console.note("nothing was changed (--dry-run)")
+		return nil
+	}
+	if err := cc.console.confirm(ctx, yes, "Discard any changes that are stored only on "+others+"?"); err != nil {
+		return err
+	}
+
+	if err := cc.daemons.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
+		return clusterFailure("recover "+survivor.ID, err)
+	}
+	recovered, err := cc.awaitRecovery(ctx, survivor)
+	if err != nil {
+		return err
+	}
+
+	if m, err := memberOf(recovered, survivor.ID); err == nil && join != "--join="+m.Address {
+		cc.console.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s, without --initial-cluster",
+			survivor.ID, others, m.Address)
+	}
+	return nil
 }
 
 // survivorOf returns the member to force a new cluster from: the reachable voter with the most
@@ -89,8 +103,10 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 		}
 	}
 	if c.Voters == 0 {
-		return nil, &failure{exitFailed, fmt.Errorf("%s is not in a cluster: there is nothing to recover", c.NodeID), "see nsqctl cluster status"}
+		return nil, &failure{exitFailed, fmt.Errorf("%s is not in a cluster: there is nothing to recover", c.NodeID),
+			"see nsqctl cluster status"}
 	}
+
 	var alive []*clusterinfo.Member
 	for _, m := range c.Members {
 		if m.Voter && m.Role != "unreachable" && m.HTTPAddress != "" {
@@ -99,20 +115,26 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	}
 	switch {
 	case c.Voters == 1 && len(alive) == 1:
-		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
+		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID),
+			"see nsqctl cluster status"}
 	case c.Leader != "" || len(alive) >= health.Quorum(c.Voters):
-		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), format.Count(c.Voters, "voter"), health.Quorum(c.Voters)),
+		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover",
+			len(alive), format.Count(c.Voters, "voter"), health.Quorum(c.Voters)),
 			"see nsqctl cluster status"}
 	case len(alive) == 0:
-		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", format.Count(c.Voters, "voter")),
-			"start a voter that still has its data; if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"}
+		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster",
+			format.Count(c.Voters, "voter")),
+			"start a voter that still has its data; " +
+				"if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"}
 	}
+
 	best := slices.MaxFunc(alive, func(a, b *clusterinfo.Member) int {
 		return cmp.Or(cmp.Compare(a.LastLogTerm, b.LastLogTerm), cmp.Compare(a.LastLogIndex, b.LastLogIndex))
 	})
 	if wanted == "" || wanted == best.ID {
 		return best, nil
 	}
+
 	hint := "nsqctl cluster recover " + best.ID
 	i := slices.IndexFunc(alive, func(m *clusterinfo.Member) bool { return m.ID == wanted })
 	switch {

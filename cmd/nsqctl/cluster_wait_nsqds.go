@@ -133,7 +133,8 @@ func replicaLack(n *clusterinfo.Node) string {
 		case k.Importing:
 			return fmt.Sprintf("nsqd %s is still taking over the messages of %s", n.Address, k.Owner)
 		case !k.Connected && k.Messages > 0:
-			return fmt.Sprintf("nsqd %s stores %s of %s, which is not connected to it", n.Address, format.Count(k.Messages, "message"), k.Owner)
+			return fmt.Sprintf("nsqd %s stores %s of %s, which is not connected to it",
+				n.Address, format.Count(k.Messages, "message"), k.Owner)
 		}
 	}
 	return ""

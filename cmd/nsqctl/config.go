@@ -64,6 +64,7 @@ func newConfigCommand(cc *configCommands) *cobra.Command {
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return cc.checkConfig(args[0], name) },
 	}
+
 	show := &cobra.Command{
 		Use: "show FILE", Short: "Show the effective value and the source of each option",
 		Example: examples("nsqctl config show /etc/nsq/nsqd.cfg", "nsqctl config show lookup.cfg --app=nsqlookupd -o wide"),
@@ -72,19 +73,25 @@ func newConfigCommand(cc *configCommands) *cobra.Command {
 			"unless --show-secrets is set.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return cc.console.show(cmd.Context(), func(context.Context) (*render.Page, error) { return cc.configPage(args[0], name, secrets) })
+			return cc.console.show(cmd.Context(), func(context.Context) (*render.Page, error) {
+				return cc.configPage(args[0], name, secrets)
+			})
 		},
 	}
+
 	for _, cmd := range []*cobra.Command{check, show} {
-		cmd.Flags().StringVar(&name, "app", "", "the `daemon` that the file is for: "+appNames()+" (default: detected from the file's name or keys)")
+		cmd.Flags().StringVar(&name, "app", "",
+			"the `daemon` that the file is for: "+appNames()+" (default: detected from the file's name or keys)")
 	}
 	show.Flags().BoolVar(&secrets, "show-secrets", false, "show passwords and tokens unmasked")
+
 	example := &cobra.Command{
 		Use: "example DAEMON", Short: "Print a configuration file with all options and their defaults commented out",
 		Example: examples("nsqctl config example nsqd > nsqd.cfg"),
 		Args:    exactly("DAEMON"), ValidArgs: strings.Split(appNames(), ", "),
 		RunE: func(_ *cobra.Command, args []string) error { return cc.exampleConfig(args[0]) },
 	}
+
 	return group("config", "Validate, inspect and generate configuration files", check, show, example)
 }
 
@@ -150,7 +157,10 @@ func (cc *configCommands) readConfig(file, name string) (*evaluatedConfig, error
 	if settings == nil {
 		return nil, err
 	}
-	s := &evaluatedConfig{File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings, hint: "nsqctl config show FILE lists the valid keys"}
+	s := &evaluatedConfig{
+		File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings,
+		hint: "nsqctl config show FILE lists the valid keys",
+	}
 	if err != nil {
 		s.Problems = append(s.Problems, strings.Split(err.Error(), "\n")...)
 	} else if err := opts.Validate(); err != nil {
@@ -170,6 +180,7 @@ func appOf(file, name string) (*app, error) {
 	if name != "" {
 		return nil, usageError("", "--app must be one of %s, not %q", appNames(), name)
 	}
+
 	var best *app
 	fewest, tie := 0, false
 	for i, a := range apps {
@@ -184,8 +195,10 @@ func appOf(file, name string) (*app, error) {
 			tie = true
 		}
 	}
+
 	if tie {
-		return nil, usageError("add --app="+strings.ReplaceAll(appNames(), ", ", " or --app="), "cannot detect which daemon %s is for", file)
+		return nil, usageError("add --app="+strings.ReplaceAll(appNames(), ", ", " or --app="),
+			"cannot detect which daemon %s is for", file)
 	}
 	return best, nil
 }
@@ -208,23 +221,27 @@ func (cc *configCommands) checkConfig(file, name string) error {
 		return err
 	}
 	s.hideSecrets()
+
 	set := 0
 	for _, setting := range s.Settings {
 		if setting.Source != config.FromDefault {
 			set++
 		}
 	}
+
 	pg := &render.Page{Value: s, Rows: s.Settings, Text: func(t *render.Writer) {
 		for _, problem := range s.Problems {
 			t.Line(render.Bad, "%s", problem)
 		}
 		if len(s.Problems) == 0 {
-			t.Line(render.Good, "%s is valid for %s: %s, %s", file, s.App, format.Count(set, "option")+" set", format.Count(len(s.Settings)-set, "default"))
+			t.Line(render.Good, "%s is valid for %s: %s, %s",
+				file, s.App, format.Count(set, "option")+" set", format.Count(len(s.Settings)-set, "default"))
 		}
 	}}
 	if err := cc.console.write(pg); err != nil {
 		return err
 	}
+
 	if n := len(s.Problems); n > 0 {
 		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, format.Count(n, "problem"), s.App), s.hint}
 	}

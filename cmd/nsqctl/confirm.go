@@ -28,7 +28,8 @@ func (con *console) confirm(ctx context.Context, yes bool, question string) erro
 		return nil
 	}
 	if !con.interactive() {
-		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"), "add --yes to confirm, or --dry-run to preview the change"}
+		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"),
+			"add --yes to confirm, or --dry-run to preview the change"}
 	}
 	fmt.Fprintf(con.stderr, "%s Type yes to continue: ", render.Escape(question))
 	if !saysYes(ctx, con.stdin) {

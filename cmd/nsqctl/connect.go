@@ -80,6 +80,7 @@ func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answe
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
 	answers = dc.fetchStatuses(ctx, cancel, dc.lookupds)
 	cancel()
+
 	known := make(map[string]bool) // members that are already in addresses
 	reached := false
 	for _, a := range answers {
@@ -91,6 +92,7 @@ func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answe
 	if !reached {
 		return nil, nil, unreachableError(answers)
 	}
+
 	addresses = append(addresses, dc.lookupds...)
 	for _, a := range answers {
 		if a.cluster == nil {
@@ -99,7 +101,9 @@ func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answe
 		for _, m := range a.cluster.Members {
 			key := a.cluster.ClusterID + "/" + m.ID
 			// A configured member that has not responded is known only by its address.
-			configured := slices.ContainsFunc(dc.lookupds, func(address string) bool { return authorityOf(address) == authorityOf(m.HTTPAddress) })
+			configured := slices.ContainsFunc(dc.lookupds, func(address string) bool {
+				return authorityOf(address) == authorityOf(m.HTTPAddress)
+			})
 			if m.HTTPAddress != "" && !known[key] && !configured {
 				known[key] = true
 				addresses = append(addresses, m.HTTPAddress)
@@ -147,7 +151,8 @@ var (
 // unreachableError returns the failure for answers that all failed, with a hint that matches the
 // cause.
 func unreachableError(answers []statusResponse) error {
-	hint := "start an nsqlookupd, or specify a running one with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; the default HTTP port is 4161"
+	hint := "start an nsqlookupd, or specify a running one with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; " +
+		"the default HTTP port is 4161"
 	problem := errNoLookupd
 	var texts []string
 	for _, a := range answers {
@@ -156,25 +161,31 @@ func unreachableError(answers []statusResponse) error {
 			text = a.lookupd + ": " + text
 		}
 		texts = append(texts, text)
+
 		if waiting, ok := errors.AsType[*clusterinfo.WaitingError](a.err); ok && waiting.Tries() {
 			hint = "the nsqlookupd retries automatically until the cause is resolved"
 		} else if ok {
-			hint = "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS"
+			hint = "the nsqlookupd starts serving once all members in its configuration have started; " +
+				"if it runs with --join=wait, add it with nsqctl cluster add ADDRESS"
 		}
 		if notReady, ok := errors.AsType[*clusterinfo.NotReadyError](a.err); ok {
 			why, do := health.NotReady(notReady.Cluster)
 			hint = why + ". " + do
 		}
 		if errors.As(a.err, new(*tls.CertificateVerificationError)) {
-			hint = "pass the CA that signed the server's certificate to --tls-root-ca-file, and connect with a host name listed in the certificate; nsqctl tls show FILE checks a certificate"
+			hint = "pass the CA that signed the server's certificate to --tls-root-ca-file, " +
+				"and connect with a host name listed in the certificate; " +
+				"nsqctl tls show FILE checks a certificate"
 		}
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](a.err); ok && invalid.Reason == x509.Expired {
-			hint = "the nsqlookupd is running, but its certificate or CA has expired or is not yet valid; check this host's clock, then renew the certificate with nsqctl tls issue and install it; the daemon reloads it"
+			hint = "the nsqlookupd is running, but its certificate or CA has expired or is not yet valid; " +
+				"check this host's clock, then renew the certificate with nsqctl tls issue and install it; the daemon reloads it"
 		}
 		if refusesCertificate(a.err) {
 			problem = errDenied
 			hint = "the nsqlookupd is running but rejected the client certificate from --tls-cert or NSQ_TLS_CERT; its log has the reason"
 		}
+
 		var status *clusterinfo.StatusError
 		switch {
 		case !errors.As(a.err, &status):
@@ -183,9 +194,11 @@ func unreachableError(answers []statusResponse) error {
 			hint = "use a different --tls-cert or --lookupd-token; the nsqlookupd's --auth-file defines the users and their roles"
 			hint = cmp.Or(deniedHint(a.err, hint), hint)
 		case status.Status == http.StatusNotFound:
-			hint = a.lookupd + " is not an nsqlookupd; it may be an nsqd (default HTTP port 4151). The default HTTP port of nsqlookupd is 4161"
+			hint = a.lookupd + " is not an nsqlookupd; it may be an nsqd (default HTTP port 4151). " +
+				"The default HTTP port of nsqlookupd is 4161"
 		}
 	}
+
 	return &failure{exitUnreachable, fmt.Errorf("%w: %s", problem, strings.Join(texts, "; ")), hint}
 }
 
@@ -242,7 +255,8 @@ func bestResponse(answers []statusResponse) statusResponse {
 		case best.cluster == nil,
 			best.cluster.Voters == 0 && (c.Voters > 0 || c.NodeID < best.cluster.NodeID),
 			c.Role == "leader" && (best.cluster.Role != "leader" || c.Term > best.cluster.Term),
-			best.cluster.Role != "leader" && (c.Term > best.cluster.Term || c.Term == best.cluster.Term && c.AppliedIndex > best.cluster.AppliedIndex):
+			best.cluster.Role != "leader" &&
+				(c.Term > best.cluster.Term || c.Term == best.cluster.Term && c.AppliedIndex > best.cluster.AppliedIndex):
 			best = a
 		}
 	}

@@ -41,6 +41,7 @@ func (con *console) show(ctx context.Context, next func(context.Context) (*rende
 			}
 			err = pg.Err
 		}
+
 		if con.watch == 0 || ctx.Err() != nil {
 			return err
 		}

@@ -37,15 +37,19 @@ func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Source, "source", "", "select only the dead letters from this `queue`: TOPIC/CHANNEL, or TOPIC for all its channels")
 	flags.StringVar(&f.Reason, "reason", "", "select only the dead letters with this `reason`: attempts, expired or unknown")
-	flags.StringVar(&f.Since, "since", "", "select only messages that became dead letters since this `time`: a duration such as 2h, a date or time in UTC, or RFC 3339")
+	flags.StringVar(&f.Since, "since", "",
+		"select only messages that became dead letters since this `time`: a duration such as 2h, a date or time in UTC, or RFC 3339")
 	flags.StringVar(&f.Until, "until", "", "select only messages that became dead letters before this `time`")
 	flags.StringVar(&f.Contains, "contains", "", "select only messages whose body contains this `text`")
 	flags.StringSliceVar(&f.IDs, "id", nil, "select only the message with this `ID` or original ID; may be repeated or comma-separated")
 	flags.StringVar(&f.from, "from-channel", "", "take the messages only from the dead-letter topic's channel with this `name`")
-	cmd.RegisterFlagCompletionFunc("reason", cobra.FixedCompletions([]string{wire.ReasonAttempts, wire.ReasonExpired, wire.ReasonUnknown}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.RegisterFlagCompletionFunc("from-channel", func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
-		return p.completeChannels(cmd, append(args, "")[:1], word)
-	})
+	cmd.RegisterFlagCompletionFunc("reason",
+		cobra.FixedCompletions([]string{wire.ReasonAttempts, wire.ReasonExpired, wire.ReasonUnknown},
+			cobra.ShellCompDirectiveNoFileComp))
+	cmd.RegisterFlagCompletionFunc("from-channel",
+		func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+			return p.completeChannels(cmd, append(args, "")[:1], word)
+		})
 }
 
 // parse validates the flags and the dead-letter topic, and sets f.filter.
@@ -59,7 +63,10 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
 			return err
 		}
 	}
-	for name, value := range map[string]string{"source": f.Source, "reason": f.Reason, "since": f.Since, "until": f.Until, "contains": f.Contains, "id": strings.Join(f.IDs, "")} {
+	for name, value := range map[string]string{
+		"source": f.Source, "reason": f.Reason, "since": f.Since,
+		"until": f.Until, "contains": f.Contains, "id": strings.Join(f.IDs, ""),
+	} {
 		if value == "" && cmd.Flags().Changed(name) { // probably an unset shell variable, which must not select everything
 			return usageError("", "--%s is empty", name)
 		}
@@ -113,6 +120,7 @@ func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLet
 	if _, err := topicOf(v, f.topic); err != nil {
 		return nil, err
 	}
+
 	plan, err := v.PlanDeadLetters(clusterinfo.DeadLetterQuery{Topic: f.topic, Channel: f.from, Filter: f.filter, AllowLive: f.allowLive})
 	if source, ok := errors.AsType[*clusterinfo.DeadLetterSource](err); ok {
 		return nil, usageError("name the dead-letter topic: "+f.commandFor(source.Destinations[0]), "%w", err)
@@ -125,6 +133,7 @@ func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLet
 			return nil, err
 		}
 	}
+
 	s := &deadLetterSet{DeadLetterPlan: plan, view: v}
 	if plan.Omitted != "" {
 		s.notes = append(s.notes, "note: "+plan.Omitted)
@@ -143,9 +152,11 @@ func (p *program) confirmDeadLetters(ctx context.Context, f *deadLetterFlags, s 
 			p.console.note("warning: the messages of nsqd %s are not counted: %v", h.Node.Address, h.Err)
 		}
 	}
+
 	if err := p.console.confirm(ctx, yes, question); err != nil || yes {
 		return err
 	}
+
 	current, err := p.deadLetters(ctx, f)
 	if err != nil {
 		return err
@@ -153,6 +164,7 @@ func (p *program) confirmDeadLetters(ctx context.Context, f *deadLetterFlags, s 
 	if err := current.CheckScope(s.Scope()); err != nil {
 		return scopeFailure(err)
 	}
+
 	for _, h := range current.Holders {
 		if shown := s.Holder(h.Node.Address); shown != nil {
 			shown.Err = cmp.Or(h.Err, shown.Err)
@@ -253,21 +265,25 @@ func newDeadLetterCountCommand(p *program) *cobra.Command {
 			if err := f.parse(cmd, args[0]); err != nil {
 				return err
 			}
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				s, err := p.deadLetters(ctx, &f)
-				if err != nil {
-					return nil, err
-				}
-				rows := []deadLetterCount{}
-				for _, g := range s.count(ctx, p.daemons.client) {
-					rows = append(rows, deadLetterCount{clusterinfo.SourceOf(g), g.Reason, g.Count, g.Oldest, g.Newest})
-				}
-				return &render.Page{Value: rows, Err: s.incomplete(), Text: func(out *render.Writer) { render.Table(out, deadLetterCountColumns, rows) }}, nil
-			})
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.deadLetterCountPage(ctx, &f) })
 		},
 	}
 	f.register(p, cmd)
 	return cmd
+}
+
+func (p *program) deadLetterCountPage(ctx context.Context, f *deadLetterFlags) (*render.Page, error) {
+	s, err := p.deadLetters(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+
+	rows := []deadLetterCount{}
+	for _, g := range s.count(ctx, p.daemons.client) {
+		rows = append(rows, deadLetterCount{clusterinfo.SourceOf(g), g.Reason, g.Count, g.Oldest, g.Newest})
+	}
+	text := func(out *render.Writer) { render.Table(out, deadLetterCountColumns, rows) }
+	return &render.Page{Value: rows, Err: s.incomplete(), Text: text}, nil
 }
 
 // A deadLetterRow is a row of dead-letter ls. Times are in Unix nanoseconds.
@@ -285,7 +301,10 @@ type deadLetterRow struct {
 }
 
 func newDeadLetterRow(m locatedMessage) deadLetterRow {
-	r := deadLetterRow{ID: m.ID, NSQD: m.node.Address, Reason: wire.ReasonUnknown, Timestamp: m.Timestamp, Size: m.Size, preview: newMessageRow(m).preview}
+	r := deadLetterRow{
+		ID: m.ID, NSQD: m.node.Address, Reason: wire.ReasonUnknown, Timestamp: m.Timestamp, Size: m.Size,
+		preview: newMessageRow(m).preview,
+	}
 	if o := m.Origin; o != nil {
 		r.Source = clusterinfo.SourceOf(wire.DeadLetterGroup{Topic: o.Topic, Channel: o.Channel})
 		r.Reason, r.Attempts, r.OriginalID, r.Published = o.Reason, int(o.Attempts), o.ID, o.Timestamp
@@ -315,7 +334,10 @@ func newDeadLetterListCommand(p *program) *cobra.Command {
 	var most int
 	cmd := &cobra.Command{
 		Use: "ls TOPIC [CHANNEL]", Short: "List dead letters with their origin, without consuming them",
-		Example: examples("nsqctl dead-letter ls orders.dead", "nsqctl dead-letter ls orders.dead --source=orders/billing --reason=expired -o wide"),
+		Example: examples(
+			"nsqctl dead-letter ls orders.dead",
+			"nsqctl dead-letter ls orders.dead --source=orders/billing --reason=expired -o wide",
+		),
 		Long: "Lists the oldest messages of a dead-letter topic. AGE is the time since a message\n" +
 			"became a dead letter; -o wide adds its original ID and publish time. For a whole\n" +
 			"body, use nsqctl message get.",
@@ -330,6 +352,7 @@ func newDeadLetterListCommand(p *program) *cobra.Command {
 			return p.listDeadLetters(cmd.Context(), &f, most)
 		},
 	}
+
 	f.register(p, cmd)
 	cmd.Flags().IntVarP(&most, "number", "n", 20, "number of messages to list")
 	return cmd
@@ -340,12 +363,14 @@ func (p *program) listDeadLetters(ctx context.Context, f *deadLetterFlags, most 
 	if err != nil {
 		return err
 	}
+
 	lists := make([][]wire.Message, len(s.Holders))
 	s.eachHolder(func(i int, h *clusterinfo.DeadLetterHolder) (err error) {
 		// One more shows whether the list is complete.
 		lists[i], err = p.daemons.client.ListDeadLetters(ctx, h.Node.Address, s.DeadLetters, max(most, most+1), previewBytes)
 		return interrupted(ctx, err)
 	})
+
 	rows := []deadLetterRow{}
 	for i, list := range lists {
 		for _, m := range list {
@@ -357,7 +382,9 @@ func (p *program) listDeadLetters(ctx context.Context, f *deadLetterFlags, most 
 		rows = rows[:most]
 		defer p.console.note("stopped after %s; raise -n to see more", format.Count(most, "message"))
 	}
-	if err := p.console.write(&render.Page{Value: rows, Text: func(out *render.Writer) { render.Table(out, deadLetterColumns, rows) }}); err != nil {
+
+	text := func(out *render.Writer) { render.Table(out, deadLetterColumns, rows) }
+	if err := p.console.write(&render.Page{Value: rows, Text: text}); err != nil {
 		return err
 	}
 	return s.incomplete()
@@ -368,7 +395,10 @@ func newDeadLetterDeleteCommand(p *program) *cobra.Command {
 	var all, yes, dry bool
 	cmd := &cobra.Command{
 		Use: "delete TOPIC [CHANNEL]", Short: "Delete selected dead letters",
-		Example: examples("nsqctl dead-letter delete orders.dead --id=18f3a2b4c5d6e000", "nsqctl dead-letter delete orders.dead --reason=expired --until=7d --dry-run"),
+		Example: examples(
+			"nsqctl dead-letter delete orders.dead --id=18f3a2b4c5d6e000",
+			"nsqctl dead-letter delete orders.dead --reason=expired --until=7d --dry-run",
+		),
 		Long: "Permanently deletes the selected messages of a dead-letter topic on all nsqds.\n" +
 			"It requires a selection or --all. In-flight and deferred messages stay.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeOneTopic,
@@ -377,11 +407,13 @@ func newDeadLetterDeleteCommand(p *program) *cobra.Command {
 				return err
 			}
 			if all != f.IsZero() {
-				return usageError("select with --source, --reason, --since, --until, --contains or --id", "specify either a selection or --all")
+				return usageError("select with --source, --reason, --since, --until, --contains or --id",
+					"specify either a selection or --all")
 			}
 			return p.deleteDeadLetters(cmd.Context(), &f, yes, dry)
 		},
 	}
+
 	f.register(p, cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "delete all messages")
 	addConfirmFlags(cmd, &yes, &dry)
@@ -393,6 +425,7 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	if err != nil {
 		return err
 	}
+
 	s.change = !dry
 	selected := s.count(ctx, p.daemons.client)
 	for _, note := range s.notes {
@@ -405,6 +438,7 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	if s.ConsumerWarning != "" && len(selected) > 0 {
 		p.console.note("warning: %s", s.ConsumerWarning)
 	}
+
 	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), selected.Noun()), s.Topic, selected.Sources())
 	switch {
 	case len(selected) == 0 && s.incomplete() != nil:
@@ -417,9 +451,11 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 		p.console.note("would delete %s; nothing was changed (--dry-run)", what)
 		return s.incomplete()
 	}
+
 	if err := p.confirmDeadLetters(ctx, f, s, yes, "Delete "+what+"? They cannot be recovered."); err != nil {
 		return err
 	}
+
 	scope := s.Scope()
 	results := make([]messageResult, len(s.Holders))
 	forEachConcurrently(len(results), func(i int) {
@@ -429,14 +465,17 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 			change := clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, Delete: true}
 			var limit int64
 			change.Filter, limit = scope.Limit(r.NSQD, s.Filter)
-			h.Err = interrupted(ctx, p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, limit, func(done clusterinfo.DeadLetterGroups) { r.Changed += int(done.Total()) }))
+			count := func(done clusterinfo.DeadLetterGroups) { r.Changed += int(done.Total()) }
+			h.Err = interrupted(ctx, p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, limit, count))
 		}
 		if h.Err != nil {
 			h.Err = &clusterinfo.DaemonError{Address: r.NSQD, Err: h.Err}
 		}
-		r.event = newActionResult(r.Action, "", "", []clusterinfo.Result{{Address: r.NSQD, Kind: "nsqd", Err: h.Err, Took: time.Since(start)}}).Results[0]
+		result := clusterinfo.Result{Address: r.NSQD, Kind: "nsqd", Err: h.Err, Took: time.Since(start)}
+		r.event = newActionResult(r.Action, "", "", []clusterinfo.Result{result}).Results[0]
 		r.Outcome, r.Error = r.event.Outcome, r.event.Error
 	})
+
 	e, deleted := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}, 0
 	for _, r := range results {
 		deleted += r.Changed

@@ -6,7 +6,8 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-const needsOtherCredentials = "use a different --tls-cert, --lookupd-token or --nsqd-token; the daemon's --auth-file defines the users and their roles"
+const needsOtherCredentials = "use a different --tls-cert, --lookupd-token or --nsqd-token; " +
+	"the daemon's --auth-file defines the users and their roles"
 
 // deniedHint returns the fix if err is a denial by an --auth-file, and otherwise "". roleHint, which may be
 // empty, is the fix for credentials that lack the role.

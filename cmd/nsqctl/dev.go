@@ -34,12 +34,15 @@ leader, the time until the next committed write, and the number of failed lookup
 			return devcluster.Run(cmd.Context(), o, con.stdin, con.stdout, con.stderr)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.IntVar(&o.Lookupds, "lookupds", 3, "`number` of nsqlookupds, 1 to 9")
 	flags.IntVar(&o.NSQDs, "nsqds", 2, "`number` of nsqds, 0 to 9")
 	flags.BoolVar(&o.NoAdmin, "no-admin", false, "do not start nsqadmin")
-	flags.StringVar(&o.DataDir, "data-dir", "", "`directory` for data and logs, which is kept and reused (default: a temporary directory, deleted on exit)")
-	flags.StringVar(&o.BinDir, "bin-dir", "", "`directory` that contains the daemons' binaries (default: the directory of nsqctl, then PATH)")
+	flags.StringVar(&o.DataDir, "data-dir", "",
+		"`directory` for data and logs, which is kept and reused (default: a temporary directory, deleted on exit)")
+	flags.StringVar(&o.BinDir, "bin-dir", "",
+		"`directory` that contains the daemons' binaries (default: the directory of nsqctl, then PATH)")
 	flags.BoolVar(&o.FreePorts, "free-ports", false, "use free ports even if the standard NSQ ports are available")
 	flags.BoolVar(&o.Secure, "secure", false, "require TLS client certificates with roles for the nsqlookupds, and a password for nsqadmin")
 	return cmd

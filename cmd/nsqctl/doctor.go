@@ -45,11 +45,15 @@ func newDoctorCommand(p *program) *cobra.Command {
 			if err := validAddresses("--nsqadmin-http-address", nsqadmins); err != nil {
 				return err
 			}
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.runDoctor(ctx, folder, nsqds, nsqadmins...) })
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+				return p.runDoctor(ctx, folder, nsqds, nsqadmins...)
+			})
 		},
 	}
+
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
-	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose access control and reloads are checked too; may be repeated")
+	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address",
+		"`address` (<addr>:<port> or URL) of an nsqadmin whose access control and reloads are checked too; may be repeated")
 	addNSQDs(cmd, &nsqds)
 	return cmd
 }
@@ -79,6 +83,7 @@ func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string, 
 	if folder != "" {
 		d.checkFsync(folder)
 	}
+
 	v, err := p.healthView(ctx, nsqds)
 	var f *failure
 	switch {
@@ -110,7 +115,8 @@ func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string, 
 
 var findingColumns = []render.Column[finding]{
 	{Name: "RESULT", Cell: func(f finding) render.Cell {
-		return render.Cell{Text: f.Result, Tone: map[string]render.Tone{"ok": render.Good, "warn": render.Warning, "fail": render.Bad}[f.Result]}
+		tones := map[string]render.Tone{"ok": render.Good, "warn": render.Warning, "fail": render.Bad}
+		return render.Cell{Text: f.Result, Tone: tones[f.Result]}
 	}},
 	{Name: "CHECK", Cell: func(f finding) render.Cell { return render.Cell{Text: f.Check} }},
 	{Name: "SUBJECT", Cell: func(f finding) render.Cell { return render.Cell{Text: f.Subject} }},
@@ -122,12 +128,14 @@ func (d *doctor) page() *render.Page {
 		f := &d.findings[i]
 		f.Subject, f.Text, f.Hint = mask.Text(f.Subject), mask.Text(f.Text), mask.Text(f.Hint)
 	}
+
 	rank := map[string]int{"fail": 0, "warn": 1, "ok": 2}
 	slices.SortStableFunc(d.findings, func(a, b finding) int { return rank[a.Result] - rank[b.Result] })
 	counts := make(map[string]int)
 	for _, f := range d.findings {
 		counts[f.Result]++
 	}
+
 	pg := &render.Page{Value: d.findings, Text: func(t *render.Writer) {
 		render.Table(t, findingColumns, d.findings)
 		hints := make(map[string]bool)
@@ -146,6 +154,7 @@ func (d *doctor) page() *render.Page {
 			}
 		}
 	}}
+
 	if counts["fail"] > 0 {
 		pg.Err = &failure{exitFailed, fmt.Errorf("%d of %s failed", counts["fail"], format.Count(len(d.findings), "check")), ""}
 	}
@@ -154,12 +163,19 @@ func (d *doctor) page() *render.Page {
 
 // checks maps each kind of health problem to the name of the doctor check that reports it.
 var checks = map[string]string{
-	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach", "nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach", "no-nsqd": "reach", "nsqd-gone": "reach",
-	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum", "not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
-	"member-down": "member", "member-behind": "member", "link-broken": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
-	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
-	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
-	"client-certificate": "certificates", "client-refused": "certificates", "client-revoked": "certificates", "client-denied": "access", "unknown-clients": "access",
+	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach",
+	"nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach",
+	"no-nsqd": "reach", "nsqd-gone": "reach",
+	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum",
+	"not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
+	"member-down": "member", "member-behind": "member", "link-broken": "member", "member-moving": "member",
+	"removed": "member", "left-behind": "member", "registries-differ": "registry",
+	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk",
+	"slow-disk": "fsync", "clock": "clocks", "versions": "versions",
+	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered",
+	"no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
+	"client-certificate": "certificates", "client-refused": "certificates", "client-revoked": "certificates",
+	"client-denied": "access", "unknown-clients": "access",
 	"reload-failed": "reload", "restart-required": "reload", "flags-ignored": "flags", "bad-files": "disk",
 	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "disk-hung": "health", "nsqd-full": "health",
 }
@@ -194,6 +210,7 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 			d.ok(check, subject, format, args...)
 		}
 	}
+
 	for _, l := range v.Lookupds {
 		switch {
 		case l.State != clusterinfo.Up:
@@ -203,11 +220,14 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 			ok("reach", "nsqlookupd "+l.Address, "answers in %s as %s", format.CompactMillis(ms(l.RoundTrip)), l.Cluster.NodeID)
 		}
 	}
+
 	if c, _ := v.Cluster(); c != nil {
 		d.cluster(c, found, ok)
 	} else if len(v.Lookupds) > 0 && !found["quorum"] {
-		d.warn("quorum", "nsqlookupds", "run the nsqlookupds as a cluster: set --data-path and --initial-cluster on three hosts", "the registry is not replicated: each nsqlookupd has only its own registrations, and loses them when it exits")
+		d.warn("quorum", "nsqlookupds", "run the nsqlookupds as a cluster: set --data-path and --initial-cluster on three hosts",
+			"the registry is not replicated: each nsqlookupd has only its own registrations, and loses them when it exits")
 	}
+
 	for _, n := range v.Nodes {
 		if n.Stale() {
 			continue
@@ -218,6 +238,7 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 			ok("disk", "nsqd "+n.Address, "%s free", format.CompactSize(n.DiskFreeBytes))
 		}
 	}
+
 	if !found["versions"] && len(v.Nodes) > 0 {
 		d.ok("versions", "nsqds", "%s", format.OrDash(v.Nodes[0].Version))
 	}

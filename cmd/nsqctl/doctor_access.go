@@ -39,10 +39,12 @@ func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins
 	for _, address := range nsqadmins {
 		daemons = append(daemons, &daemonPorts{program: "nsqadmin", address: address})
 	}
+
 	forEachConcurrently(len(daemons), func(i int) { daemons[i].fetch(ctx, d.daemons.client) })
 	for _, daemon := range daemons {
 		d.addAccess(daemon)
 	}
+
 	d.addTopicPermissions(daemons)
 	d.addRevocations(daemons)
 	if distrust := v.Distrust(v.Nodes); len(distrust.NSQDs) > 0 {
@@ -95,9 +97,11 @@ func (p *daemonPorts) inferLookupd() {
 func (d *doctor) addAccess(p *daemonPorts) {
 	subject := p.program + " " + p.address
 	if p.err != nil {
-		d.warn("access", subject, "check its flags against docs/operations/tls-and-access-control.md", "cannot tell which ports are unauthenticated: %v", p.err)
+		d.warn("access", subject, "check its flags against docs/operations/tls-and-access-control.md",
+			"cannot tell which ports are unauthenticated: %v", p.err)
 		return
 	}
+
 	var gaps []accessGap
 	var local []string
 	affected := make(map[accessGap][]string)
@@ -113,6 +117,7 @@ func (d *doctor) addAccess(p *daemonPorts) {
 			affected[gap] = append(affected[gap], portName(port))
 		}
 	}
+
 	for _, gap := range gaps {
 		d.warn("access", subject, gap.fix, "%s: %s", strings.Join(affected[gap], ", "), gap.problem)
 	}
@@ -137,15 +142,20 @@ type accessGap struct{ problem, fix string }
 func gapOf(program string, p access.Port) accessGap {
 	const manual = " (see docs/operations/tls-and-access-control.md)"
 	open := p.Authentication == access.Unauthenticated
+
 	switch {
 	case p.Name == "raft" && open && p.TLS == access.TLSOptional:
-		return accessGap{"unauthenticated; any host can join the cluster", "remove --raft-allow-plaintext when all members have --raft-tls-cert" + manual}
+		return accessGap{"unauthenticated; any host can join the cluster",
+			"remove --raft-allow-plaintext when all members have --raft-tls-cert" + manual}
 	case p.Name == "raft" && open:
-		return accessGap{"unauthenticated; any host can join the cluster", "set --raft-tls-cert, --raft-tls-key and --raft-tls-ca on all members" + manual}
+		return accessGap{"unauthenticated; any host can join the cluster",
+			"set --raft-tls-cert, --raft-tls-key and --raft-tls-ca on all members" + manual}
 	case p.Name == "raft" && p.Authentication == access.ByCA:
-		return accessGap{"any client certificate can join the cluster and bypass its role", `give every member's certificate role = "member" in --auth-file, on all members` + manual}
+		return accessGap{"any client certificate can join the cluster and bypass its role",
+			`give every member's certificate role = "member" in --auth-file, on all members` + manual}
 	case program == "nsqd" && p.Name == "tcp" && open:
-		return accessGap{"unauthenticated; anyone can publish and consume", "set --tls-client-auth-policy=require-verify or --auth-http-address on the nsqds" + manual}
+		return accessGap{"unauthenticated; anyone can publish and consume",
+			"set --tls-client-auth-policy=require-verify or --auth-http-address on the nsqds" + manual}
 	case program == "nsqd" && p.Name != "tcp" && p.Authentication == access.ByCA:
 		return accessGap{"any client certificate can empty and delete topics", "set --auth-file on the nsqds" + manual}
 	case open:
@@ -156,7 +166,8 @@ func gapOf(program string, p access.Port) accessGap {
 		}
 		return accessGap{"unauthenticated; anyone can " + harm[program], fmt.Sprintf("set --auth-file on the %ss%s", program, manual)}
 	case p.Anonymous != "" && p.Anonymous != access.Viewer.String():
-		return accessGap{"unauthenticated clients have role " + p.Anonymous, fmt.Sprintf(`remove anonymous from the %s's --auth-file, or set it to "viewer"`, program)}
+		return accessGap{"unauthenticated clients have role " + p.Anonymous,
+			fmt.Sprintf(`remove anonymous from the %s's --auth-file, or set it to "viewer"`, program)}
 	}
 	return accessGap{}
 }

@@ -28,8 +28,10 @@ func (d *doctor) checkBroadcast(ctx context.Context, v *clusterinfo.View) {
 	})
 	for i, n := range v.Nodes {
 		if origins[i] != "" {
-			d.warn("broadcast", "nsqd "+n.Address, "no action is needed if all consumers run on the host that publishes its ports; otherwise, change its --broadcast-address",
-				"consumers are sent to %s, a loopback address that does not lead to it from this host; nsqctl reached the nsqd at %s", n.TCPAddress(), origins[i])
+			d.warn("broadcast", "nsqd "+n.Address,
+				"no action is needed if all consumers run on the host that publishes its ports; otherwise, change its --broadcast-address",
+				"consumers are sent to %s, a loopback address that does not lead to it from this host; nsqctl reached the nsqd at %s",
+				n.TCPAddress(), origins[i])
 		} else if n.GoneSince.IsZero() || !n.Stale() {
 			d.address(v, n, dialled[i])
 		}
@@ -52,20 +54,28 @@ func (dc *daemonClient) dial(ctx context.Context, address string) error {
 // dialling it.
 func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 	subject := "nsqd " + n.Address
-	const hint = "set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs; nsqlookupd returns these values to consumers"
+	const hint = "set the nsqd's --broadcast-address to a name or address that consumers can reach, " +
+		"and --broadcast-tcp-port if the port differs; " +
+		"nsqlookupd returns these values to consumers"
 	at := hostOf(d.daemons.client.Asked(n.Address))
+
 	switch {
 	case errors.As(err, new(*net.DNSError)) && at != hostOf(n.Address):
-		d.warn("broadcast", subject, fmt.Sprintf("no action is needed unless consumers run on this host; they must be able to resolve the name, for example through the line \"%s %s\" in /etc/hosts", at, n.BroadcastAddress),
+		d.warn("broadcast", subject, fmt.Sprintf("no action is needed unless consumers run on this host; "+
+			"they must be able to resolve the name, for example through the line \"%s %s\" in /etc/hosts",
+			at, n.BroadcastAddress),
 			"consumers are sent to %s, which does not resolve on this host; nsqctl reached the nsqd at %s", n.TCPAddress(), at)
 	case errors.As(err, new(*net.DNSError)):
-		d.warn("broadcast", subject, "run nsqctl doctor on a consumer's host; if the name does not resolve there either, "+hint, "consumers are sent to %s, which does not resolve on this host", n.TCPAddress())
+		d.warn("broadcast", subject, "run nsqctl doctor on a consumer's host; if the name does not resolve there either, "+hint,
+			"consumers are sent to %s, which does not resolve on this host", n.TCPAddress())
 	case n.Stale() && !clusterinfo.Answered(n.Err):
 		// The nsqd is already reported as unresponsive. Its address may be correct, and a hung
 		// nsqd still accepts connections.
 	case err != nil:
 		d.fail("broadcast", subject, hint, "consumers are sent to %s: %v", n.TCPAddress(), err)
-	case clusterinfo.Loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return clusterinfo.Loopback(hostOf(l.Address)) }):
+	case clusterinfo.Loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool {
+		return clusterinfo.Loopback(hostOf(l.Address))
+	}):
 		d.warn("broadcast", subject, hint, "consumers are sent to %s, a loopback address that other hosts cannot reach", n.TCPAddress())
 	default:
 		d.ok("broadcast", subject, "consumers reach it at %s", n.TCPAddress())
@@ -97,9 +107,11 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 			subjects, addresses = append(subjects, "nsqd "+n.Address), append(addresses, n.Address)
 		}
 	}
+
 	skews := make([]time.Duration, len(addresses))
 	known := make([]bool, len(addresses))
 	forEachConcurrently(len(addresses), func(i int) { skews[i], known[i] = d.daemons.skew(ctx, addresses[i]) })
+
 	wrong := false
 	for i, subject := range subjects {
 		if known[i] && skews[i].Abs() > health.DateSkew {
@@ -108,7 +120,8 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 				direction = "behind"
 			}
 			// Only warn, as the health check does: correctness does not depend on clocks.
-			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", format.CompactDuration(skews[i].Abs()), direction)
+			d.warn("clocks", subject, "synchronize the clocks with NTP",
+				"its clock is %s %s this host's clock", format.CompactDuration(skews[i].Abs()), direction)
 			wrong = true
 		}
 	}
@@ -148,10 +161,12 @@ func (d *doctor) checkFsync(name string) {
 	}
 	slices.Sort(costs)
 	worst := costs[len(costs)-1]
-	text := fmt.Sprintf("median %s, worst %s of %d", format.CompactMillis(ms(costs[len(costs)/2])), format.CompactMillis(ms(worst)), len(costs))
+	text := fmt.Sprintf("median %s, worst %s of %d",
+		format.CompactMillis(ms(costs[len(costs)/2])), format.CompactMillis(ms(worst)), len(costs))
 	switch {
 	case health.Slow(worst):
-		d.warn("fsync", subject, "this disk is too slow for a member's Raft log; measure again in case it was busy, or use a faster disk", "%s", text)
+		d.warn("fsync", subject,
+			"this disk is too slow for a member's Raft log; measure again in case it was busy, or use a faster disk", "%s", text)
 	default:
 		d.ok("fsync", subject, "%s", text)
 	}

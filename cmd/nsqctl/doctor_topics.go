@@ -13,6 +13,7 @@ func (d *doctor) addTopicPermissions(daemons []*daemonPorts) {
 		manual = " (see docs/operations/tls-and-access-control.md#topic-permissions)"
 		enable = "list each application's topics in --auth-file, then add " + access.EnforceKey + " = true as its first line" + manual
 	)
+
 	enforcedSomewhere := slices.ContainsFunc(daemons, func(p *daemonPorts) bool { return p.nsqdTCP().TopicPermissions })
 	authenticates := func(p access.Port) bool { return p.Authentication != access.Unauthenticated }
 	for _, p := range daemons {
@@ -28,11 +29,14 @@ func (d *doctor) addTopicPermissions(daemons []*daemonPorts) {
 		case tcp.TopicPermissions:
 			d.ok("access", subject, "topic permissions are enforced")
 		case enforcedSomewhere:
-			d.warn("access", subject, "install the same --auth-file on all nsqds"+manual, "topic permissions are not enforced, although another nsqd enforces them")
+			d.warn("access", subject, "install the same --auth-file on all nsqds"+manual,
+				"topic permissions are not enforced, although another nsqd enforces them")
 		case tcp.Authentication == access.ByAuthServer:
-			d.ok("access", subject, "the auth server restricts the topics of TCP clients; topic permissions are not enforced for HTTP publishers")
+			d.ok("access", subject,
+				"the auth server restricts the topics of TCP clients; topic permissions are not enforced for HTTP publishers")
 		case tcp.Authentication == access.ByCA:
-			d.warn("access", subject, enable, "topic permissions are not enforced: any certificate from the CA can publish and subscribe to every topic")
+			d.warn("access", subject, enable,
+				"topic permissions are not enforced: any certificate from the CA can publish and subscribe to every topic")
 		case slices.ContainsFunc(p.ports, authenticates):
 			d.warn("access", subject, enable, "topic permissions are not enforced: any TCP client can publish and subscribe to every topic")
 		}

@@ -32,6 +32,7 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(address, "/")+path, nil)
 	if err != nil {
 		return nil, err
@@ -40,6 +41,7 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 	if authorization != "" {
 		req.Header.Set("Authorization", authorization)
 	}
+
 	resp, err := httpclient.Fetch(client.Do, req, most)
 	switch {
 	case resp == nil:
@@ -47,6 +49,7 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 	case err != nil:
 		return nil, fmt.Errorf("read the response: %w", err)
 	}
+
 	f := &fetched{status: resp.Status, body: resp.Body, took: resp.Latency}
 	f.date, _ = http.ParseTime(resp.Header.Get("Date"))
 	if resp.Truncated {

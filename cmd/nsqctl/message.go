@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -70,33 +71,44 @@ func newMessageListCommand(p *program) *cobra.Command {
 	var most int
 	cmd := &cobra.Command{
 		Use: "ls TOPIC [CHANNEL]", Short: "List unfinished messages without consuming them",
-		Example: examples("nsqctl message ls orders billing --min-attempts=5", "nsqctl message ls orders billing --state=deferred -n 1000 -o json"),
+		Example: examples(
+			"nsqctl message ls orders billing --min-attempts=5",
+			"nsqctl message ls orders billing --state=deferred -n 1000 -o json",
+		),
 		Long: "Lists the queued, deferred and in-flight messages of a channel, or the messages\n" +
 			"queued in the topic itself. The filters search the whole backlog, including the\n" +
 			"part on disk. For whole bodies, use nsqctl message get or nsqctl peek --queued.",
 		Args: between(1, "TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if most < 1 {
-				return usageError("", "-n must be at least 1, not %d", most)
-			}
-			q, err := p.messageQueue(cmd.Context(), args[0], strings.Join(args[1:], ""), &filter)
-			if err != nil {
-				return err
-			}
-			rows := []messageRow{}
-			more, incomplete := q.each(cmd.Context(), most, func(m locatedMessage) bool {
-				rows = append(rows, newMessageRow(m))
-				return true
-			})
-			if err := p.console.writeMessages(rows); err != nil {
-				return err
-			}
-			return p.console.finishListing(q, len(rows), more, incomplete)
+			return p.listMessages(cmd.Context(), args[0], strings.Join(args[1:], ""), &filter, most)
 		},
 	}
+
 	cmd.Flags().IntVarP(&most, "number", "n", 20, "number of messages to list")
 	filter.register(cmd)
 	return cmd
+}
+
+// listMessages runs message ls. An empty channel selects the topic's own queue.
+func (p *program) listMessages(ctx context.Context, topic, channel string, filter *filterFlags, most int) error {
+	if most < 1 {
+		return usageError("", "-n must be at least 1, not %d", most)
+	}
+
+	q, err := p.messageQueue(ctx, topic, channel, filter)
+	if err != nil {
+		return err
+	}
+
+	rows := []messageRow{}
+	more, incomplete := q.each(ctx, most, func(m locatedMessage) bool {
+		rows = append(rows, newMessageRow(m))
+		return true
+	})
+	if err := p.console.writeMessages(rows); err != nil {
+		return err
+	}
+	return p.console.finishListing(q, len(rows), more, incomplete)
 }
 
 func newMessageGetCommand(p *program) *cobra.Command {
@@ -108,26 +120,34 @@ func newMessageGetCommand(p *program) *cobra.Command {
 			"On a terminal, control characters are escaped. -o json prints a JSON object.",
 		Args: between(2, "TOPIC", "ID", "ID"), ValidArgsFunction: p.completeChannels,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ids := args[len(args)-1:]
-			if err := validMessageIDs(ids); err != nil {
-				return err
-			}
-			if o := p.console.output; o == "yaml" || o == "csv" {
-				return usageError("use -o json", "%s output is not supported for a message body", strings.ToUpper(o))
-			}
-			q, err := p.messageQueue(cmd.Context(), args[0], strings.Join(args[1:len(args)-1], ""), &filter)
-			if err != nil {
-				return err
-			}
-			found, err := q.find(cmd.Context(), ids)
-			if err != nil {
-				return err
-			}
-			return p.console.writeBody(args[0], found[0])
+			last := len(args) - 1
+			return p.getMessage(cmd.Context(), args[0], strings.Join(args[1:last], ""), args[last], &filter)
 		},
 	}
+
 	filter.registerNSQD(cmd)
 	return cmd
+}
+
+// getMessage runs message get. An empty channel selects the topic's own queue.
+func (p *program) getMessage(ctx context.Context, topic, channel, id string, filter *filterFlags) error {
+	ids := []string{id}
+	if err := validMessageIDs(ids); err != nil {
+		return err
+	}
+	if o := p.console.output; o == "yaml" || o == "csv" {
+		return usageError("use -o json", "%s output is not supported for a message body", strings.ToUpper(o))
+	}
+
+	q, err := p.messageQueue(ctx, topic, channel, filter)
+	if err != nil {
+		return err
+	}
+	found, err := q.find(ctx, ids)
+	if err != nil {
+		return err
+	}
+	return p.console.writeBody(topic, found[0])
 }
 
 func (con *console) writeBody(topic string, m locatedMessage) error {

@@ -65,6 +65,7 @@ func newMessageActionCommand(p *program, a messageAction) *cobra.Command {
 			return p.changeMessages(cmd.Context(), args[0], args[1], &c)
 		},
 	}
+
 	c.filter.register(cmd)
 	cmd.Flags().BoolVar(&c.all, "all", false, "select messages without a filter")
 	cmd.Flags().IntVarP(&c.most, "number", "n", 10_000, "select at most this many messages with filters or --all")
@@ -127,7 +128,8 @@ func (c *messageChange) selectMessages(ctx context.Context, q *messageQueue) (ro
 		return true
 	})
 	if err != nil {
-		err = &failure{exitFailed, fmt.Errorf("select messages: %w", c.withRole(err)), "nothing was changed; select a working nsqd with --nsqd, or give message IDs"}
+		err = &failure{exitFailed, fmt.Errorf("select messages: %w", c.withRole(err)),
+			"nothing was changed; select a working nsqd with --nsqd, or give message IDs"}
 	}
 	return rows, more, err
 }
@@ -157,6 +159,7 @@ func (p *program) changeMessages(ctx context.Context, topic, channel string, c *
 	if err := c.checkDestination(q.view); err != nil {
 		return err
 	}
+
 	rows, more, err := c.selectMessages(ctx, q)
 	switch {
 	case err != nil:
@@ -166,11 +169,13 @@ func (p *program) changeMessages(ctx context.Context, topic, channel string, c *
 	case len(rows) == 0:
 		p.console.note("no message in %s matches; nothing was changed", q)
 	}
+
 	if c.to != "" && len(rows) > 0 {
 		for _, warning := range q.view.MoveWarnings(c.to) {
 			p.console.note("warning: %s", warning)
 		}
 	}
+
 	if c.dry {
 		p.console.note("nothing was changed (--dry-run)")
 		return p.console.writeMessages(rows)
@@ -180,6 +185,7 @@ func (p *program) changeMessages(ctx context.Context, topic, channel string, c *
 			return err
 		}
 	}
+
 	results := c.apply(ctx, q, rows)
 	p.recordMessageChange(ctx, q, c, results)
 	return p.console.showMessageResults(append(results, c.absentResults(q.view)...), more)
@@ -193,7 +199,9 @@ func (c *messageChange) absentResults(v *clusterinfo.View) (results []messageRes
 	for _, n := range v.Nodes {
 		if v.MayHaveAnyTopic(n) {
 			err := &clusterinfo.DaemonError{Address: n.Address, Err: clusterinfo.SkipError(n)}
-			results = append(results, messageResult{Action: c.verb, NSQD: n.Address, Outcome: "failed", Error: err.Error(), command: c.name})
+			results = append(results, messageResult{
+				Action: c.verb, NSQD: n.Address, Outcome: "failed", Error: err.Error(), command: c.name,
+			})
 		}
 	}
 	return results
@@ -234,7 +242,8 @@ func (c *messageChange) apply(ctx context.Context, q *messageQueue, rows []messa
 		r, start := &results[i], time.Now()
 		var err error
 		r.Changed, err = q.client.ChangeMessages(ctx, r.NSQD, q.query.Topic, q.query.Channel, c.verb, ids[r.NSQD], c.to)
-		r.event = newActionResult(c.verb, "", "", []clusterinfo.Result{{Address: r.NSQD, Kind: "nsqd", Err: err, Took: time.Since(start)}}).Results[0]
+		result := clusterinfo.Result{Address: r.NSQD, Kind: "nsqd", Err: err, Took: time.Since(start)}
+		r.event = newActionResult(c.verb, "", "", []clusterinfo.Result{result}).Results[0]
 		r.Outcome, r.Error = r.event.Outcome, r.event.Error
 	})
 	return results
@@ -263,7 +272,8 @@ func (p *program) recordMessageChange(ctx context.Context, q *messageQueue, c *m
 // showMessageResults prints the results. It returns a failure unless all selected messages were
 // changed and no more may match.
 func (con *console) showMessageResults(results []messageResult, more bool) error {
-	if err := con.write(&render.Page{Value: results, Text: func(t *render.Writer) { render.Table(t, messageResultColumns, results) }}); err != nil {
+	text := func(t *render.Writer) { render.Table(t, messageResultColumns, results) }
+	if err := con.write(&render.Page{Value: results, Text: text}); err != nil {
 		return err
 	}
 	code := exitFailed

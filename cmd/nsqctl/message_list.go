@@ -59,6 +59,7 @@ func (p *program) messageQueue(ctx context.Context, topic, channel string, f *fi
 	case !slices.Contains([]string{"", wire.StateWaiting, wire.StateDeferred, wire.StateInFlight}, f.State):
 		return nil, usageError("", "--state must be queued, deferred or in_flight, not %q", f.State)
 	}
+
 	v, err := p.channelView(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -72,7 +73,11 @@ func (p *program) messageQueue(ctx context.Context, topic, channel string, f *fi
 			return nil, err
 		}
 	}
-	q := &messageQueue{client: p.daemons.client, view: v, query: clusterinfo.MessageQuery{Topic: topic, Channel: channel, Filter: f.MessageFilter}}
+
+	q := &messageQueue{
+		client: p.daemons.client, view: v,
+		query: clusterinfo.MessageQuery{Topic: topic, Channel: channel, Filter: f.MessageFilter},
+	}
 	for _, on := range t.Nodes {
 		if f.nsqd == "" || on.Node == v.Node(f.nsqd) || on.Node.TCPAddress() == f.nsqd {
 			q.nodes = append(q.nodes, on.Node)
@@ -139,6 +144,7 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 		streams[i].query.Limit = min(most, wire.MaxMessages)
 		streams[i].fill(ctx, q.client)
 	})
+
 	for range most {
 		var oldest *messageStream
 		for i := range streams {
@@ -157,6 +163,7 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 			break
 		}
 	}
+
 	for _, s := range streams {
 		q.listed = q.listed || s.listed
 		more, incomplete = more || len(s.pending) > 0 || !s.ended, errors.Join(incomplete, s.err)
@@ -171,15 +178,18 @@ func (q *messageQueue) find(ctx context.Context, ids []string) ([]locatedMessage
 	forEachConcurrently(len(q.nodes), func(i int) {
 		found[i], errs[i] = q.client.FindMessages(ctx, q.nodes[i].Address, q.query.Topic, q.query.Channel, ids...)
 	})
+
 	byID := make(map[string]locatedMessage)
 	for i, node := range q.nodes {
 		for _, m := range found[i] {
 			if other, twice := byID[m.ID]; twice {
-				return nil, usageError("select one with --nsqd", "nsqds %s and %s both have a message %s", other.node.Address, node.Address, m.ID)
+				return nil, usageError("select one with --nsqd",
+					"nsqds %s and %s both have a message %s", other.node.Address, node.Address, m.ID)
 			}
 			byID[m.ID] = locatedMessage{m, node}
 		}
 	}
+
 	var messages []locatedMessage
 	listed := make(map[string]bool)
 	for _, id := range ids {
@@ -188,7 +198,8 @@ func (q *messageQueue) find(ctx context.Context, ids []string) ([]locatedMessage
 		case !ok && err != nil:
 			return nil, fmt.Errorf("find message %s in %s: %w", id, q, err)
 		case !ok:
-			return nil, &failure{exitFailed, fmt.Errorf("there is no message %s in %s", id, q), "it may have been finished; see nsqctl message ls " + strings.TrimSpace(q.query.Topic+" "+q.query.Channel)}
+			return nil, &failure{exitFailed, fmt.Errorf("there is no message %s in %s", id, q),
+				"it may have been finished; see nsqctl message ls " + strings.TrimSpace(q.query.Topic+" "+q.query.Channel)}
 		case !listed[id]:
 			messages, listed[id] = append(messages, m), true
 		}
@@ -212,6 +223,7 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	default:
 		con.note("no messages are queued in %s", q)
 	}
+
 	if t := q.view.Topic(q.query.Topic); t != nil {
 		for _, c := range t.Channels {
 			if kept := c.KeptByTopic(); c.Name == q.query.Channel && kept > 0 {
@@ -220,13 +232,15 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 		}
 	}
 	if pending > 0 {
-		con.note("the listing omits %s of %s; see nsqctl policy show %s", format.Count(int(pending), "pending dead letter"), q, q.query.Topic)
+		con.note("the listing omits %s of %s; see nsqctl policy show %s",
+			format.Count(int(pending), "pending dead letter"), q, q.query.Topic)
 	}
 	for _, c := range q.view.Topic(q.query.Topic).Channels {
 		if n := c.Unfinished(); q.query.Channel == "" && n > 0 {
 			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, format.Count(int(n), "message"), q.query.Topic, c.Name)
 		}
 	}
+
 	if incomplete == nil {
 		return nil
 	}

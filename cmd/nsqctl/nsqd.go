@@ -24,19 +24,7 @@ func newNSQDCommand(p *program) *cobra.Command {
 			Use: "ls", Short: "List the nsqds with their statistics",
 			Example: examples("nsqctl nsqd ls", "nsqctl nsqd ls -o wide"),
 			Args:    exactly(),
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-					v, err := p.nsqdView(ctx)
-					if err != nil {
-						return nil, err
-					}
-					rows := nsqdRows(v)
-					if len(rows) == 0 {
-						p.console.note("no nsqds")
-					}
-					return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }, Err: incompleteError(v)}, nil
-				})
-			},
+			RunE:    func(cmd *cobra.Command, _ []string) error { return p.console.show(cmd.Context(), p.nsqdsPage) },
 		},
 		&cobra.Command{
 			Use: "describe NSQD", Short: "Show an nsqd's topics and channels; NSQD is an HTTP address or a host name",
@@ -48,6 +36,20 @@ func newNSQDCommand(p *program) *cobra.Command {
 		},
 		newDrainCommand(p), newReplicationCommand(p), newFailoverCommand(p), newRemoveCopyCommand(p),
 	)
+}
+
+// nsqdsPage returns the output of nsqd ls.
+func (p *program) nsqdsPage(ctx context.Context) (*render.Page, error) {
+	v, err := p.nsqdView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rows := nsqdRows(v)
+	if len(rows) == 0 {
+		p.console.note("no nsqds")
+	}
+	text := func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }
+	return &render.Page{Value: rows, Text: text, Err: incompleteError(v)}, nil
 }
 
 // A nsqdRow is one nsqd.
@@ -139,12 +141,16 @@ var nsqdColumns = []render.Column[nsqdRow]{
 		}
 		return render.Cell{Text: format.CompactDuration(time.Since(time.Unix(r.StartTime, 0)))}
 	}},
-	{Name: "RTT", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: format.CompactMillis(r.RoundTripMS)} }},
+	{Name: "RTT", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell {
+		return render.Cell{Text: format.CompactMillis(r.RoundTripMS)}
+	}},
 	{Name: "TCP", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(r.TCPPort)} }},
 	{Name: "ZONE", Wide: true, Cell: func(r nsqdRow) render.Cell {
 		return render.Cell{Text: format.OrDash(strings.Trim(r.Region+"/"+r.Zone, "/"))}
 	}},
-	{Name: "NSQLOOKUPDS", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(len(r.Lookupds))} }},
+	{Name: "NSQLOOKUPDS", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell {
+		return render.Cell{Text: fmt.Sprint(len(r.Lookupds))}
+	}},
 	{Name: "VERSION", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Version)} }},
 }
 
@@ -167,6 +173,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 	if err != nil {
 		return nil, err
 	}
+
 	value := struct {
 		nsqdRow
 		TopicRows   []topicRow   `json:"topic_list"`
@@ -180,6 +187,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 			value.ChannelRows = append(value.ChannelRows, newChannelRow(c, checked[i].Channels[j]))
 		}
 	}
+
 	pg := &render.Page{Value: value, Rows: value.ChannelRows, Text: func(out *render.Writer) {
 		render.Table(out, nsqdColumns, []nsqdRow{value.nsqdRow})
 		if value.Error != "" {
@@ -194,6 +202,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 			render.Table(out, channelColumns[:len(channelColumns)-1], value.ChannelRows)
 		}
 	}}
+
 	if n.Stale() {
 		pg.Err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "run nsqctl doctor for details"}
 	}
@@ -217,6 +226,7 @@ func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	if n := v.Node(name); n != nil {
 		return n, nil
 	}
+
 	var addresses []string
 	var found []*clusterinfo.Node
 	for _, n := range v.Nodes {
@@ -225,12 +235,15 @@ func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 			found = append(found, n)
 		}
 	}
+
 	switch {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return nil, &failure{exitFailed, fmt.Errorf("there are %d nsqds at %s", len(found), name), "specify the nsqd by its HTTP address; nsqctl nsqd ls lists the addresses"}
+		return nil, &failure{exitFailed, fmt.Errorf("there are %d nsqds at %s", len(found), name),
+			"specify the nsqd by its HTTP address; nsqctl nsqd ls lists the addresses"}
 	}
+
 	f := &failure{exitFailed, fmt.Errorf("there is no nsqd %q", name), ""}
 	if len(addresses) > 0 {
 		f.hint = "see nsqctl nsqd ls"
@@ -241,8 +254,13 @@ func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	return nil, f
 }
 
+// drainOptions are the flags of nsqd drain.
+type drainOptions struct {
+	yes, dry, wait, handOver, scaledIn bool
+}
+
 func newDrainCommand(p *program) *cobra.Command {
-	var yes, dry, wait, handOver, scaledIn bool
+	var o drainOptions
 	cmd := &cobra.Command{
 		Use: "drain NSQD", Short: "Drain an nsqd: reject new messages and exit when its consumers have finished",
 		Example: examples("nsqctl nsqd drain queue1:4151 --wait", "nsqctl nsqd drain queue1:4151 --hand-over --yes"),
@@ -251,68 +269,81 @@ func newDrainCommand(p *program) *cobra.Command {
 			"have no consumer stay on its disk. A drain cannot be cancelled; restart the nsqd\n" +
 			"to use it again.",
 		Args: exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			drain := p.daemons.client.Drain
-			if handOver {
-				drain = p.daemons.client.HandOver
-			}
-			if scaledIn {
-				return p.preStop(ctx, args[0], drain)
-			}
-			v, err := p.view(ctx)
-			if err != nil {
-				return err
-			}
-			n, err := p.findNSQD(ctx, v, args[0])
-			if err != nil {
-				return err
-			}
-			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, format.Count(int(n.Unfinished()), "message"), format.Integer(n.InFlight), format.Count(int(n.Clients), "consumer"))
-			if pending := n.PendingDeadLetters(); pending > 0 {
-				plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", format.Count(int(pending), "pending dead letter"))
-			}
-			if handOver {
-				for _, warning := range v.HandOverWarnings(n) {
-					p.console.note("warning: %s", warning)
-				}
-			}
-			if dry {
-				if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
-					return drainFailure(err)
-				}
-				p.console.note("%s", plan)
-				p.console.note("nothing was changed (--dry-run)")
-				return nil
-			}
-			if err := p.console.confirm(ctx, yes, plan); err != nil {
-				return err
-			}
-			if err := drain(ctx, n.Address); err != nil {
-				return drainFailure(err)
-			}
-			p.audit.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
-			p.console.note("%s is draining", n.Address)
-			if !wait {
-				return nil
-			}
-			left, err := p.awaitDrained(ctx, n.Address, n.Unfinished())
-			switch {
-			case err != nil:
-				return err
-			case handOver:
-				return p.confirmHandOver(ctx, n, left)
-			case left > 0:
-				p.console.note("%s had %s at its last response; keep its disk until nsqctl status shows that none are left", n.Address, format.Count(left, "message"))
-			}
-			return nil
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.drainNSQD(cmd.Context(), args[0], o) },
 	}
-	addConfirmFlags(cmd, &yes, &dry)
-	cmd.Flags().BoolVar(&handOver, "hand-over", false, "hand the remaining messages over to the replica; use this if the nsqd will not return")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd has exited; with --hand-over, fail unless a replica has taken over its messages")
-	cmd.Flags().BoolVar(&scaledIn, "if-scaled-in", false, "for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, otherwise do nothing; NSQD must be an HTTP address")
+
+	addConfirmFlags(cmd, &o.yes, &o.dry)
+	cmd.Flags().BoolVar(&o.handOver, "hand-over", false,
+		"hand the remaining messages over to the replica; use this if the nsqd will not return")
+	cmd.Flags().BoolVar(&o.wait, "wait", false,
+		"wait until the nsqd has exited; with --hand-over, fail unless a replica has taken over its messages")
+	cmd.Flags().BoolVar(&o.scaledIn, "if-scaled-in", false,
+		"for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, "+
+			"otherwise do nothing; NSQD must be an HTTP address")
 	return cmd
+}
+
+func (p *program) drainNSQD(ctx context.Context, name string, o drainOptions) error {
+	drain := p.daemons.client.Drain
+	if o.handOver {
+		drain = p.daemons.client.HandOver
+	}
+	if o.scaledIn {
+		return p.preStop(ctx, name, drain)
+	}
+
+	v, err := p.view(ctx)
+	if err != nil {
+		return err
+	}
+	n, err := p.findNSQD(ctx, v, name)
+	if err != nil {
+		return err
+	}
+
+	plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.",
+		n.Address, format.Count(int(n.Unfinished()), "message"), format.Integer(n.InFlight), format.Count(int(n.Clients), "consumer"))
+	if pending := n.PendingDeadLetters(); pending > 0 {
+		plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", format.Count(int(pending), "pending dead letter"))
+	}
+	if o.handOver {
+		for _, warning := range v.HandOverWarnings(n) {
+			p.console.note("warning: %s", warning)
+		}
+	}
+
+	if o.dry {
+		if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
+			return drainFailure(err)
+		}
+		p.console.note("%s", plan)
+		p.console.note("nothing was changed (--dry-run)")
+		return nil
+	}
+
+	if err := p.console.confirm(ctx, o.yes, plan); err != nil {
+		return err
+	}
+	if err := drain(ctx, n.Address); err != nil {
+		return drainFailure(err)
+	}
+	p.audit.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
+	p.console.note("%s is draining", n.Address)
+
+	if !o.wait {
+		return nil
+	}
+	left, err := p.awaitDrained(ctx, n.Address, n.Unfinished())
+	switch {
+	case err != nil:
+		return err
+	case o.handOver:
+		return p.confirmHandOver(ctx, n, left)
+	case left > 0:
+		p.console.note("%s had %s at its last response; keep its disk until nsqctl status shows that none are left",
+			n.Address, format.Count(left, "message"))
+	}
+	return nil
 }
 
 const needsAdminRole = "use a --tls-cert or --nsqd-token that has the role admin in the nsqd's --auth-file"
@@ -326,11 +357,13 @@ func drainFailure(err error) error {
 	case notReached(err):
 		f.code = exitUnreachable
 	case errors.As(err, &status) && strings.Contains(status.Error(), "NO_COPIES"):
-		f.hint = "--hand-over requires an nsqd that runs with --copies=2; without --hand-over, the nsqd drains and keeps the remaining messages on disk"
+		f.hint = "--hand-over requires an nsqd that runs with --copies=2; " +
+			"without --hand-over, the nsqd drains and keeps the remaining messages on disk"
 	case clusterinfo.DeniedRole(err):
 		f.hint = needsAdminRole
 	case errors.As(err, &status) && status.Status == 403:
-		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr networks, by default from its own host; run nsqctl there, or add this host to the list"
+		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr networks, by default from its own host; " +
+			"run nsqctl there, or add this host to the list"
 	case errors.As(err, &status):
 		f.hint = "upstream nsqd cannot drain: stop publishing to it, wait until nsqctl nsqd ls shows depth 0, then stop it"
 	}
@@ -346,6 +379,7 @@ func (p *program) awaitDrained(ctx context.Context, address string, unfinished i
 			p.console.note("%s has exited", address)
 			return unfinished, nil
 		}
+
 		if err == nil {
 			unfinished = stats.Left()
 			left := int64(0)
@@ -359,6 +393,7 @@ func (p *program) awaitDrained(ctx context.Context, address string, unfinished i
 			}
 			last = left
 		}
+
 		select {
 		case <-ctx.Done():
 			return unfinished, fmt.Errorf("wait for %s to exit: %w", address, ctx.Err())

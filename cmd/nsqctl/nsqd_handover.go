@@ -52,23 +52,28 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 			f = &c.Taken[i]
 		}
 	}
+
 	if f != nil && f.Imported && f.Completeness == "complete" {
 		r := handOverResult{text: fmt.Sprintf("%s has taken over %s", f.Keeper, format.Count(f.Messages, "message")), final: true}
-		if heir := v.Responding(f.KeeperID, f.Keeper); f.Messages > 0 && heir != nil && (heir.Replication() == nil || !heir.Replication().Complete && !f.Replicated) {
+		heir := v.Responding(f.KeeperID, f.Keeper)
+		if f.Messages > 0 && heir != nil && (heir.Replication() == nil || !heir.Replication().Complete && !f.Replicated) {
 			r.text += "; they have only this one copy"
 		}
 		return r
 	}
+
 	for _, holder := range v.Nodes {
 		if holder.Stale() || holder.Copies == nil {
 			continue
 		}
 		for _, k := range holder.Copies.Kept {
 			if n.Is(k.ID, k.Owner) && k.Messages > 0 {
-				return handOverResult{left: k.Messages, err: fmt.Errorf("the hand-over did not finish: %s has not taken over %s", holder.Address, format.Count(k.Messages, "message"))}
+				return handOverResult{left: k.Messages, err: fmt.Errorf("the hand-over did not finish: %s has not taken over %s",
+					holder.Address, format.Count(k.Messages, "message"))}
 			}
 		}
 	}
+
 	switch listed := v.Node(n.Address); {
 	case f != nil && f.Completeness == "": // a replica of version 0.4.0 reports no result
 		return handOverResult{text: f.Keeper + " has taken over the messages", final: true}

@@ -31,6 +31,7 @@ func (p *program) preStop(ctx context.Context, address string, drain func(contex
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	name, err := os.Hostname()
 	if err != nil {
 		return err
@@ -45,6 +46,7 @@ func (p *program) preStop(ctx context.Context, address string, drain func(contex
 		p.console.note("not draining: the pod is not being removed by a scale-down")
 		return nil
 	}
+
 	if err := drain(asked, address); err != nil {
 		return drainFailure(err)
 	}
@@ -60,6 +62,7 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	if dash < 0 || err != nil {
 		return false, fmt.Errorf("%q is not the name of a StatefulSet pod", pod)
 	}
+
 	files := make(map[string]string)
 	for _, name := range []string{"namespace", "token", "ca.crt"} {
 		b, err := os.ReadFile(filepath.Join(account, name))
@@ -70,14 +73,17 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(files["ca.crt"]))
+
 	host, _ := p.console.env("KUBERNETES_SERVICE_HOST")
 	port, _ := p.console.env("KUBERNETES_SERVICE_PORT")
-	url := fmt.Sprintf("https://%s/apis/apps/v1/namespaces/%s/statefulsets/%s", net.JoinHostPort(host, port), files["namespace"], pod[:dash])
+	url := fmt.Sprintf("https://%s/apis/apps/v1/namespaces/%s/statefulsets/%s",
+		net.JoinHostPort(host, port), files["namespace"], pod[:dash])
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false, err
 	}
 	req.Header.Set("Authorization", "Bearer "+files["token"])
+
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {
@@ -91,6 +97,7 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	default:
 		return false, fmt.Errorf("GET %s: %s", url, resp.Status)
 	}
+
 	var set struct {
 		Spec struct {
 			Replicas int

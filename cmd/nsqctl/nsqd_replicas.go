@@ -43,20 +43,20 @@ func newReplicationCommand(p *program) *cobra.Command {
 		Use: "replication", Short: "Show the state of message replication (nsqd --copies=2)",
 		Example: examples("nsqctl nsqd replication"),
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				rows, v, err := p.replicas(ctx)
-				if err != nil {
-					return nil, err
-				}
-				unasked := incompleteError(v)
-				if len(rows) == 0 && unasked == nil {
-					p.console.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
-				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, replicaColumns, rows) }, Err: unasked}, nil
-			})
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return p.console.show(cmd.Context(), p.replicationPage) },
 	}
+}
+
+func (p *program) replicationPage(ctx context.Context) (*render.Page, error) {
+	rows, v, err := p.replicas(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unasked := incompleteError(v)
+	if len(rows) == 0 && unasked == nil {
+		p.console.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
+	}
+	return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, replicaColumns, rows) }, Err: unasked}, nil
 }
 
 var replicaColumns = []render.Column[replicaRow]{
@@ -109,6 +109,7 @@ func replicaState(r replicaRow) (state render.Cell) {
 	default:
 		state = render.Cell{Text: "primary disconnected for " + format.CompactDuration(time.Since(r.Heard)), Tone: render.Bad}
 	}
+
 	if r.Problem != "" {
 		state.Text += ": " + r.Problem
 	}
@@ -121,12 +122,14 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 	if err != nil {
 		return nil, nil, err
 	}
+
 	answers := make([]*cluster.Copies, len(v.Nodes))
 	forEachConcurrently(len(v.Nodes), func(i int) {
 		if !v.Nodes[i].Stale() {
 			answers[i], _ = p.daemons.client.Copies(ctx, v.Nodes[i].Address) // fails on upstream nsqd, which has no replicas
 		}
 	})
+
 	rows := []replicaRow{}
 	for i, a := range answers {
 		if a == nil {
@@ -137,16 +140,23 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 			rows = append(rows, replicaRow{Kept: k, Keeper: v.Nodes[i].Address, keeperID: cmp.Or(a.ID, own.ID)})
 		}
 		if a.Own != nil && a.Own.Keeper == "" {
-			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: cmp.Or(a.Own.DiskFailure, a.Own.Problem)}, State: a.Own.State})
+			rows = append(rows, replicaRow{
+				Kept:  cluster.Kept{Owner: v.Nodes[i].Address, Problem: cmp.Or(a.Own.DiskFailure, a.Own.Problem)},
+				State: a.Own.State,
+			})
 		}
 	}
+
 	for i, a := range answers { // add the state that primaries report about their replicas
 		for j := range rows {
-			if r := &rows[j]; a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address && r.heldBy(replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}) {
+			r := &rows[j]
+			if a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address &&
+				r.heldBy(replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}) {
 				r.Problem, r.State, r.Lag = cmp.Or(a.Own.Problem, r.Problem), a.Own.State, a.Own.Lag
 			}
 		}
 	}
+
 	slices.SortFunc(rows, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Owner, b.Owner), b.Heard.Compare(a.Heard)) })
 	return rows, v, nil
 }
@@ -197,66 +207,79 @@ func newFailoverCommand(p *program) *cobra.Command {
 			"It exits with 4 if some messages wait for disk space on the replica. The failover\n" +
 			"then continues in the background.",
 		Args: exactly("NSQD"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			rows, v, err := p.replicas(ctx)
-			if err != nil {
-				return err
-			}
-			kept := func(r replicaRow) bool { return r.Keeper != "" && (r.Owner == args[0] || r.ID == args[0]) }
-			// Prefer a disconnected primary: a new nsqd may be running at the lost one's
-			// address.
-			i := slices.IndexFunc(rows, func(r replicaRow) bool { return kept(r) && !r.Connected })
-			if i < 0 {
-				i = slices.IndexFunc(rows, kept)
-			}
-			if i < 0 {
-				hint := "nsqctl nsqd replication lists the nsqds that have a replica"
-				if j := slices.IndexFunc(rows, func(r replicaRow) bool { return strings.HasPrefix(r.Owner, args[0]+":") }); j >= 0 {
-					hint = "did you mean " + rows[j].Owner + "?"
-				}
-				return &failure{exitFailed, fmt.Errorf("no nsqd holds a replica of %q", args[0]), hint}
-			}
-			if !rows[i].Connected && slices.ContainsFunc(rows, func(r replicaRow) bool { return kept(r) && !r.Connected && r.ID != rows[i].ID }) {
-				p.console.note("several data directories have used the address %s; run the command again for the next one", args[0])
-			}
-			r := bestCopy(rows, rows[i].ID, p.registeredReplica(ctx, v, rows[i].ID))
-			if r.Connected {
-				return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner), "to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
-			}
-			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, format.CompactDuration(time.Since(r.Heard)))
-			if dry {
-				p.console.note("%s", plan)
-				p.console.note("nothing was changed (--dry-run)")
-				return nil
-			}
-			if err := p.console.confirm(ctx, yes, plan); err != nil {
-				return err
-			}
-			n, err := p.daemons.client.TakeCopies(ctx, r.Keeper, r.ID)
-			event := cluster.Event{Action: "take_over", Node: r.Owner}
-			if errors.Is(err, clusterinfo.ErrFailoverWaits) {
-				p.audit.record(ctx, targets(v), event, "began to fail over the messages of nsqd "+r.Owner+" to "+r.Keeper)
-				return p.waitingFailover(ctx, r)
-			}
-			if err != nil {
-				f := &failure{exitFailed, fmt.Errorf("fail over: %w", err), "it is safe to run the command again; messages that have already failed over are kept"}
-				if notReached(err) {
-					f.code = exitUnreachable
-				} else if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
-					f.hint = "run nsqctl nsqd replication to see whether the failover happened"
-				} else if clusterinfo.DeniedRole(err) {
-					f.hint = needsAdminRole
-				}
-				return f
-			}
-			p.audit.record(ctx, targets(v), event, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
-			p.console.note("%s now delivers %s from %s", r.Keeper, format.Count(n, "message"), r.Owner)
-			return nil
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.failOver(cmd.Context(), args[0], yes, dry) },
 	}
+
 	addConfirmFlags(cmd, &yes, &dry)
 	return cmd
+}
+
+// failOver runs nsqd failover. primary is an HTTP address or the ID of a data directory.
+func (p *program) failOver(ctx context.Context, primary string, yes, dry bool) error {
+	rows, v, err := p.replicas(ctx)
+	if err != nil {
+		return err
+	}
+
+	kept := func(r replicaRow) bool { return r.Keeper != "" && (r.Owner == primary || r.ID == primary) }
+	// Prefer a disconnected primary: a new nsqd may be running at the lost one's
+	// address.
+	i := slices.IndexFunc(rows, func(r replicaRow) bool { return kept(r) && !r.Connected })
+	if i < 0 {
+		i = slices.IndexFunc(rows, kept)
+	}
+	if i < 0 {
+		hint := "nsqctl nsqd replication lists the nsqds that have a replica"
+		if j := slices.IndexFunc(rows, func(r replicaRow) bool { return strings.HasPrefix(r.Owner, primary+":") }); j >= 0 {
+			hint = "did you mean " + rows[j].Owner + "?"
+		}
+		return &failure{exitFailed, fmt.Errorf("no nsqd holds a replica of %q", primary), hint}
+	}
+	if !rows[i].Connected && slices.ContainsFunc(rows, func(r replicaRow) bool {
+		return kept(r) && !r.Connected && r.ID != rows[i].ID
+	}) {
+		p.console.note("several data directories have used the address %s; run the command again for the next one", primary)
+	}
+
+	r := bestCopy(rows, rows[i].ID, p.registeredReplica(ctx, v, rows[i].ID))
+	if r.Connected {
+		return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner),
+			"to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
+	}
+
+	plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?",
+		r.Keeper, r.Owner, format.CompactDuration(time.Since(r.Heard)))
+	if dry {
+		p.console.note("%s", plan)
+		p.console.note("nothing was changed (--dry-run)")
+		return nil
+	}
+	if err := p.console.confirm(ctx, yes, plan); err != nil {
+		return err
+	}
+
+	n, err := p.daemons.client.TakeCopies(ctx, r.Keeper, r.ID)
+	event := cluster.Event{Action: "take_over", Node: r.Owner}
+	if errors.Is(err, clusterinfo.ErrFailoverWaits) {
+		p.audit.record(ctx, targets(v), event, "began to fail over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+		return p.waitingFailover(ctx, r)
+	}
+	if err != nil {
+		f := &failure{exitFailed, fmt.Errorf("fail over: %w", err),
+			"it is safe to run the command again; messages that have already failed over are kept"}
+		if notReached(err) {
+			f.code = exitUnreachable
+		} else if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
+			f.hint = "run nsqctl nsqd replication to see whether the failover happened"
+		} else if clusterinfo.DeniedRole(err) {
+			f.hint = needsAdminRole
+		}
+		return f
+	}
+
+	p.audit.record(ctx, targets(v), event, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+	p.console.note("%s now delivers %s from %s", r.Keeper, format.Count(n, "message"), r.Owner)
+	return nil
 }
 
 // waitingFailover returns the error for a failover of the copy r that waits for disk space.

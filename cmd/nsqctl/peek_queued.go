@@ -18,7 +18,11 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 		return err
 	}
 	q.query.WholeBodies = true
-	show := &messagePrinter{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: func() {}}
+
+	show := &messagePrinter{
+		l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout),
+		text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: func() {},
+	}
 	var omitted error
 	more, incomplete := q.each(ctx, l.most, func(m locatedMessage) bool {
 		if err := q.completeBody(ctx, &m); err != nil {
@@ -28,6 +32,7 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 		show.print(m.node.TCPAddress(), m.Message)
 		return show.err == nil
 	})
+
 	shown, err := show.result()
 	if err != nil {
 		return fmt.Errorf("write to stdout: %w", err)
@@ -38,11 +43,13 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 // noteBacklog prints the commands that show the queued messages of t and of its channels.
 func (con *console) noteBacklog(t *clusterinfo.Topic) {
 	if t.Depth > 0 {
-		con.note("waiting for new messages; to show the %s queued in the topic, run: nsqctl peek %s --queued", format.Count(t.Depth, "message"), t.Name)
+		con.note("waiting for new messages; to show the %s queued in the topic, run: nsqctl peek %s --queued",
+			format.Count(t.Depth, "message"), t.Name)
 	}
 	for _, c := range t.Channels {
 		if n := c.Unfinished(); n > 0 {
-			con.note("waiting for new messages; to show the %s in channel %s, run: nsqctl peek %s %s", format.Count(n, "message"), c.Name, t.Name, c.Name)
+			con.note("waiting for new messages; to show the %s in channel %s, run: nsqctl peek %s %s",
+				format.Count(n, "message"), c.Name, t.Name, c.Name)
 		}
 	}
 }

@@ -45,10 +45,12 @@ func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error 
 	if size := cmd.Flag("max-bytes"); size != nil && size.Changed {
 		for _, unit := range args {
 			if _, err := units.ParseSize(size.Value.String() + " " + unit); err == nil {
-				return usageError("write --max-bytes="+size.Value.String()+unit, "the unit %s is separated from the number of --max-bytes", unit)
+				return usageError("write --max-bytes="+size.Value.String()+unit,
+					"the unit %s is separated from the number of --max-bytes", unit)
 			}
 		}
 	}
+
 	s := policy.Selector{Topic: args[0], Channel: args[1]}
 	v, err := p.channelView(cmd.Context())
 	if err != nil {
@@ -57,6 +59,7 @@ func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error 
 	if slices.ContainsFunc(v.Topics, func(t *clusterinfo.Topic) bool { return s.MatchesTopic(t.Name) && t.Channel(s.Channel) != nil }) {
 		return nil
 	}
+
 	doc, err := p.daemons.client.Policies(cmd.Context(), targets(v))
 	if err != nil {
 		return policyFailure("read the policies", interrupted(cmd.Context(), err))
@@ -64,6 +67,7 @@ func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error 
 	if slices.ContainsFunc(doc.Policies, func(one policy.Policy) bool { return one.Selector == s }) {
 		return nil
 	}
+
 	return usageError(quotePattern+"; write a channel that does not exist yet as TOPIC/CHANNEL",
 		"expected one topic or pattern and at most one of its channels, but got %s", format.List(args))
 }
@@ -129,7 +133,8 @@ func (p *program) policies(ctx context.Context) (*clusterPolicies, error) {
 	cp := &clusterPolicies{view: v, lookupds: targets(v)}
 	if _, from := v.Cluster(); from != nil {
 		if len(cp.lookupds) > 1 {
-			p.console.note("warning: using the policies of %s; they are not shared with %s, outside its cluster", from.Address, format.List(cp.lookupds[1:]))
+			p.console.note("warning: using the policies of %s; they are not shared with %s, outside its cluster",
+				from.Address, format.List(cp.lookupds[1:]))
 		}
 		cp.lookupds = []string{from.Address}
 	}
@@ -138,7 +143,8 @@ func (p *program) policies(ctx context.Context) (*clusterPolicies, error) {
 	}
 	cp.set = policy.StoredSet(cp.doc.Policies)
 	for _, s := range slices.SortedFunc(maps.Keys(cp.doc.Unknown), policy.Selector.Compare) {
-		p.console.note("warning: policy %s has settings from a newer version: %s; upgrade nsqctl to see or change them", s, format.List(cp.doc.Unknown[s]))
+		p.console.note("warning: policy %s has settings from a newer version: %s; upgrade nsqctl to see or change them",
+			s, format.List(cp.doc.Unknown[s]))
 	}
 	return cp, nil
 }
@@ -171,7 +177,9 @@ func (p *program) enforcement(ctx context.Context, v *clusterinfo.View, doc *pol
 
 // notEnforcing returns the entries of all whose state is not Enforcing. It is never nil.
 func notEnforcing(all []clusterinfo.Enforcement) []clusterinfo.Enforcement {
-	return slices.DeleteFunc(append([]clusterinfo.Enforcement{}, all...), func(e clusterinfo.Enforcement) bool { return e.State == clusterinfo.Enforcing })
+	return slices.DeleteFunc(append([]clusterinfo.Enforcement{}, all...), func(e clusterinfo.Enforcement) bool {
+		return e.State == clusterinfo.Enforcing
+	})
 }
 
 var enforcementColumns = []render.Column[clusterinfo.Enforcement]{
@@ -263,6 +271,7 @@ func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	queues := make(map[policy.Selector]int64)
 	for _, t := range cp.view.Topics {
 		for _, q := range queuesOf(t) {
@@ -275,10 +284,12 @@ func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
 	for _, one := range cp.set.All() {
 		rows = append(rows, policyRow{one, queues[one.Selector]})
 	}
+
 	for _, e := range notEnforcing(p.enforcement(ctx, cp.view, cp.doc)) {
 		if len(rows) > 0 || e.HasOtherPolicies() {
 			p.console.note("warning: nsqd %s may not enforce these policies: %s", e.NSQD, e.Reason)
 		}
 	}
-	return &render.Page{Value: rows, Err: incompleteError(cp.view), Text: func(out *render.Writer) { render.Table(out, policyColumns, rows) }}, nil
+	text := func(out *render.Writer) { render.Table(out, policyColumns, rows) }
+	return &render.Page{Value: rows, Err: incompleteError(cp.view), Text: text}, nil
 }

@@ -76,6 +76,7 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 		return nil, err
 	}
 	change.User = operatorName()
+
 	selectors := func(policies []policy.Policy) []string {
 		names := []string{}
 		for _, one := range policies {
@@ -91,6 +92,7 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 	if change.New == nil {
 		result.Action = "delete"
 	}
+
 	plan := &policyPlan{clusterPolicies: cp, change: change, result: result, expanded: looksExpanded(cp.view, change)}
 	if edit.replaces {
 		plan.removed = change.RemovedSettings()
@@ -114,6 +116,7 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 		if err != nil {
 			return err
 		}
+
 		// Scripts rely on policy set to replace the whole policy, so only a terminal is asked about that.
 		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || plan.losesSettings() && p.console.interactive())
 		if ask {
@@ -121,13 +124,16 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 				return err
 			}
 		}
+
 		doc, err := p.daemons.client.ApplyPolicyChange(ctx, plan.lookupds, plan.change, edit.dry)
-		if errors.Is(err, clusterinfo.ErrPolicyConflict) && !ask && time.Since(begun) < p.daemons.timeout && ctxtime.Sleep(ctx, rand.N(conflictBackoff)) {
+		if errors.Is(err, clusterinfo.ErrPolicyConflict) && !ask &&
+			time.Since(begun) < p.daemons.timeout && ctxtime.Sleep(ctx, rand.N(conflictBackoff)) {
 			continue
 		}
 		if err != nil {
 			return policyFailure(plan.result.Action+" the policy", err)
 		}
+
 		if edit.dry {
 			doc = plan.doc
 		}
@@ -175,6 +181,7 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 			return err
 		}
 	}
+
 	if len(r.Overrides) > 0 && !c.New.Enforces() {
 		con.note("note: Its queues may now be subject to %s.", format.List(r.Overrides))
 	} else if len(r.Overrides) > 0 {
@@ -183,17 +190,21 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 	if len(r.OverriddenBy) > 0 && c.New.Enforces() {
 		con.note("note: This policy is overridden by %s where both match. Settings are not combined.", format.List(r.OverriddenBy))
 	}
+
 	if plan.expanded {
-		con.note("warning: %s is a file in this directory, and no such topic exists. If you typed a pattern, the shell has replaced it; quote it, as in 'logs.*'.", c.Topic)
+		con.note("warning: %s is a file in this directory, and no such topic exists. "+
+			"If you typed a pattern, the shell has replaced it; quote it, as in 'logs.*'.", c.Topic)
 	} else if c.New != nil && !slices.ContainsFunc(plan.queuePolicyRows(c.Selector), func(r queuePolicyRow) bool { return r.Exists }) {
 		con.note("note: No existing queue matches %s. The policy applies once one is created.", c.Selector)
 	}
 	if plan.orphaned != nil {
-		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", format.List(plan.orphaned))
+		con.note("warning: This change removes the policies of another registry from %s. "+
+			"To keep them, first run nsqctl cluster restore.", format.List(plan.orphaned))
 	}
 	if len(plan.removed) > 0 {
 		con.note("warning: This change removes %s. To keep the other settings, use nsqctl policy update.", format.FullList(plan.removed))
 	}
+
 	con.noteEach("warning", c.LostSettings())
 	for _, warning := range c.DeadLetterWarnings() {
 		con.note("warning: %s", warning)
@@ -221,6 +232,7 @@ func (con *console) showPolicyResult(plan *policyPlan) error {
 		}
 		con.note("nothing was changed (--dry-run)")
 	}
+
 	err := con.write(&render.Page{Value: r, Rows: []policyResult{r}, Text: func(out *render.Writer) {
 		if !r.DryRun {
 			writeEnforcement(out, r.NSQDs)
@@ -229,6 +241,7 @@ func (con *console) showPolicyResult(plan *policyPlan) error {
 	if err != nil || r.DryRun {
 		return err
 	}
+
 	var failed []string
 	hint := "an nsqd applies it automatically once it is upgraded and connected; check with nsqctl policy ls"
 	for _, e := range others {

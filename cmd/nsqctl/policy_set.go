@@ -36,27 +36,31 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			"The command asks for confirmation if the policy may discard existing messages.\n" +
 			"It exits with 4 if the policy is stored but a registered nsqd does not enforce it.",
 		Args: oneSelector, ValidArgsFunction: p.completeOneTopic,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			given, err := givenPolicy(cmd, args[0], "omit the flag for no limit; nsqctl policy rm removes a policy")
-			if err != nil {
-				return err
-			}
-			if err := given.Validate(); err != nil {
-				return usageError("see nsqctl policy set --help", "%w", err)
-			}
-			edit.replaces = true
-			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-				return clusterinfo.PlanPolicySet(cp.doc, given)
-			}
-			return p.editPolicy(cmd.Context(), edit)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.setPolicy(cmd, args[0], edit) },
 	}
+
 	p.addSelectorFlag(cmd, "apply the policy only to the channel with this `name`")
 	for _, s := range policy.Settings {
 		p.addSettingFlag(cmd, s)
 	}
 	addConfirmFlags(cmd, &edit.yes, &edit.dry)
 	return cmd
+}
+
+func (p *program) setPolicy(cmd *cobra.Command, topic string, edit policyEdit) error {
+	given, err := givenPolicy(cmd, topic, "omit the flag for no limit; nsqctl policy rm removes a policy")
+	if err != nil {
+		return err
+	}
+	if err := given.Validate(); err != nil {
+		return usageError("see nsqctl policy set --help", "%w", err)
+	}
+
+	edit.replaces = true
+	edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+		return clusterinfo.PlanPolicySet(cp.doc, given)
+	}
+	return p.editPolicy(cmd.Context(), edit)
 }
 
 // addSettingFlag adds the flag of s to cmd. givenPolicy parses its value.
@@ -115,24 +119,28 @@ func newPolicyRemoveCommand(p *program) *cobra.Command {
 			"may then apply to its queues. The command asks for confirmation if that policy\n" +
 			"may discard existing messages.",
 		Args: oneSelector, ValidArgsFunction: p.completePolicies,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			selector, err := selectorOf(cmd, args[0])
-			if err != nil {
-				return err
-			}
-			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-				change, err := clusterinfo.PlanPolicyDelete(cp.doc, selector)
-				if errors.Is(err, policy.ErrNotFound) {
-					err = noPolicyError(cp.doc, selector)
-				}
-				return change, err
-			}
-			return p.editPolicy(cmd.Context(), edit)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.removePolicy(cmd, args[0], edit) },
 	}
+
 	p.addSelectorFlag(cmd, "remove the policy of the channel with this `name`")
 	addConfirmFlags(cmd, &edit.yes, &edit.dry)
 	return cmd
+}
+
+func (p *program) removePolicy(cmd *cobra.Command, topic string, edit policyEdit) error {
+	selector, err := selectorOf(cmd, topic)
+	if err != nil {
+		return err
+	}
+
+	edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+		change, err := clusterinfo.PlanPolicyDelete(cp.doc, selector)
+		if errors.Is(err, policy.ErrNotFound) {
+			err = noPolicyError(cp.doc, selector)
+		}
+		return change, err
+	}
+	return p.editPolicy(cmd.Context(), edit)
 }
 
 // noPolicyError returns the error for a selector without a policy. Its hint suggests a similar one.

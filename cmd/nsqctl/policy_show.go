@@ -16,7 +16,11 @@ import (
 func newPolicyShowCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show TOPIC [CHANNEL]", Short: "Show the effective policy and the counters of a topic's queues",
-		Example: examples("nsqctl policy show orders", "nsqctl policy show orders --channel=billing -o json", "nsqctl policy show 'logs.*'"),
+		Example: examples(
+			"nsqctl policy show orders",
+			"nsqctl policy show orders --channel=billing -o json",
+			"nsqctl policy show 'logs.*'",
+		),
 		Long: "Shows the policy that applies to each queue of TOPIC, the policies that it\n" +
 			"overrides, and the nsqds that do not enforce it. TOPIC may be a pattern, or a\n" +
 			"topic that does not exist yet.\n\n" +
@@ -31,6 +35,7 @@ func newPolicyShowCommand(p *program) *cobra.Command {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.policyPage(ctx, selector) })
 		},
 	}
+
 	p.addSelectorFlag(cmd, "show only the channel with this `name`")
 	return cmd
 }
@@ -125,6 +130,7 @@ func (cp *clusterPolicies) queuePolicyRows(selector policy.Selector) []queuePoli
 			}
 		}
 	}
+
 	if strings.HasSuffix(selector.Topic, "*") {
 		return rows
 	}
@@ -146,22 +152,26 @@ func (p *program) policyPage(ctx context.Context, selector policy.Selector) (*re
 	if err != nil {
 		return nil, err
 	}
+
 	rows, enforcement := cp.queuePolicyRows(selector), p.enforcement(ctx, cp.view, cp.doc)
 	value := struct {
 		Revision uint64                    `json:"revision"`
 		Queues   []queuePolicyRow          `json:"queues"`
 		NSQDs    []clusterinfo.Enforcement `json:"nsqds"`
 	}{cp.doc.Revision, rows, enforcement}
+
 	return &render.Page{Value: value, Rows: rows, Err: incompleteError(cp.view), Text: func(out *render.Writer) {
 		if len(rows) == 0 {
 			out.Line(render.Faint, "No existing queue matches %s. nsqctl policy ls lists the policies.", selector)
 			return
 		}
+
 		render.Table(out, queuePolicyColumns, rows)
 		out.Blank()
 		for _, r := range rows {
 			writePendingDeadLetters(out, r.name(), r.Pending, r.Blocked)
 		}
+
 		applies, differs := writeEffectivePolicies(out, rows), slices.ContainsFunc(enforcement, clusterinfo.Enforcement.HasOtherPolicies)
 		if !applies && !differs {
 			out.Line(render.Faint, "No policy applies.")

@@ -17,7 +17,10 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 	var edit policyEdit
 	cmd := &cobra.Command{
 		Use: "update TOPIC [CHANNEL]", Short: "Change some settings of a policy and keep the others",
-		Example: examples("nsqctl policy update orders --channel=billing --max-depth=200000", "nsqctl policy update 'logs.*' --unset=max-age"),
+		Example: examples(
+			"nsqctl policy update orders --channel=billing --max-depth=200000",
+			"nsqctl policy update 'logs.*' --unset=max-age",
+		),
 		Long: "Changes the given settings of the policy with this TOPIC and --channel, and keeps\n" +
 			"its other settings. If there is no such policy, the command creates it from the\n" +
 			"less specific policy that applies now. --delay-limit and --loss-limit alone\n" +
@@ -36,36 +39,7 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 	slices.Sort(settings)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		given, err := givenPolicy(cmd, args[0], "remove a setting with --unset")
-		if err != nil {
-			return err
-		}
-		for _, name := range unset {
-			if !slices.Contains(settings, name) {
-				return usageError("the settings are "+strings.Join(settings, ", "), "--unset: %q is not a setting", name)
-			} else if cmd.Flags().Changed(name) {
-				return usageError("", "--%s and --unset=%s contradict each other", name, name)
-			}
-		}
-		if len(unset) == 0 && !slices.ContainsFunc(settings, cmd.Flags().Changed) {
-			return usageError("see nsqctl policy update --help", "give at least one setting or --unset")
-		}
-
-		edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-			base := updateBase(cp.set, &given, unset)
-			if base == nil {
-				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", given.Selector), "create one with nsqctl policy set"}
-			}
-			if err := cp.doc.CheckKnown(base.Selector); err != nil {
-				return nil, err
-			}
-			updated, err := updatedPolicy(*base, given, unset)
-			if err != nil {
-				return nil, err
-			}
-			return clusterinfo.PlanPolicySet(cp.doc, updated)
-		}
-		return p.editPolicy(cmd.Context(), edit)
+		return p.updatePolicy(cmd, args[0], edit, settings, unset)
 	}
 
 	p.addSelectorFlag(cmd, "change the policy of the channel with this `name`")
@@ -75,11 +49,47 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 	return cmd
 }
 
+// updatePolicy runs policy update. settings are the names of all settings, and unset those to remove.
+func (p *program) updatePolicy(cmd *cobra.Command, topic string, edit policyEdit, settings, unset []string) error {
+	given, err := givenPolicy(cmd, topic, "remove a setting with --unset")
+	if err != nil {
+		return err
+	}
+	for _, name := range unset {
+		if !slices.Contains(settings, name) {
+			return usageError("the settings are "+strings.Join(settings, ", "), "--unset: %q is not a setting", name)
+		} else if cmd.Flags().Changed(name) {
+			return usageError("", "--%s and --unset=%s contradict each other", name, name)
+		}
+	}
+	if len(unset) == 0 && !slices.ContainsFunc(settings, cmd.Flags().Changed) {
+		return usageError("see nsqctl policy update --help", "give at least one setting or --unset")
+	}
+
+	edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+		base := updateBase(cp.set, &given, unset)
+		if base == nil {
+			return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", given.Selector), "create one with nsqctl policy set"}
+		}
+		if err := cp.doc.CheckKnown(base.Selector); err != nil {
+			return nil, err
+		}
+		updated, err := updatedPolicy(*base, given, unset)
+		if err != nil {
+			return nil, err
+		}
+		return clusterinfo.PlanPolicySet(cp.doc, updated)
+	}
+	return p.editPolicy(cmd.Context(), edit)
+}
+
 // updateBase returns the policy that an update with the given settings starts from, or nil if there is none.
 // Inherited settings are copied only if the update would override them.
 func updateBase(set *policy.Set, given *policy.Policy, unset []string) *policy.Policy {
 	own := set.Get(given.Selector)
-	overrides := given.Enforces() || slices.ContainsFunc(unset, func(name string) bool { return !policy.SettingNamed(name).IsHealthLimit() })
+	overrides := given.Enforces() || slices.ContainsFunc(unset, func(name string) bool {
+		return !policy.SettingNamed(name).IsHealthLimit()
+	})
 	if inherited := set.Resolve(given.Topic, given.Channel); overrides && inherited != nil {
 		return new(inherited.WithLimitsOf(own))
 	}
@@ -107,7 +117,8 @@ func updatedPolicy(base, given policy.Policy, unset []string) (policy.Policy, er
 	}
 
 	if updated == (policy.Policy{Selector: given.Selector}) {
-		return updated, usageError("remove the policy with nsqctl policy rm "+selectorArguments(given.Selector), "no setting remains after removing %s", format.List(unset))
+		return updated, usageError("remove the policy with nsqctl policy rm "+selectorArguments(given.Selector),
+			"no setting remains after removing %s", format.List(unset))
 	}
 	if err := updated.Validate(); err != nil {
 		return updated, usageError("the current settings are "+clusterinfo.PolicySettings(&base), "%w", err)

@@ -92,7 +92,10 @@ func newProblem(g health.Group) problem {
 		subject, _, _ = strings.Cut(g.Members[0].Subject(), " ")
 		subject += "s"
 	}
-	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since, problemParts{g.What, g.Why, g.Command, g.Check()}}
+	return problem{
+		Severity: g.Severity, Subject: subject, Text: strings.TrimSpace(g.What + " " + g.Why), Hint: g.Do, Kind: g.Kind, Since: g.Since,
+		problemParts: problemParts{Title: g.What, Evidence: g.Why, Command: g.Command, Check: g.Check()},
+	}
 }
 
 // loadSilences loads the silences and passes them to the health check. It ignores errors, because

@@ -58,7 +58,8 @@ func newPubCommand(p *program) *cobra.Command {
 	flags.Float64Var(&o.rate, "rate", 0, "maximum messages per second (default: unlimited)")
 	flags.IntVar(&o.count, "count", 1, "publish each message this many times")
 	flags.DurationVar(&o.delay, "defer", 0, "defer delivery to consumers by this `duration`")
-	flags.Var((*command.List)(&o.nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to publish to; may be repeated (default: discovered through the nsqlookupds)")
+	flags.Var((*command.List)(&o.nsqds), "nsqd-http-address",
+		"`<addr>:<port>` of an nsqd to publish to; may be repeated (default: discovered through the nsqlookupds)")
 	return cmd
 }
 
@@ -209,6 +210,7 @@ func (p *program) publishTargets(ctx context.Context, topic string) ([]string, e
 	if err != nil {
 		return nil, err
 	}
+
 	var have, all []string
 	for _, n := range v.Nodes {
 		if n.State != clusterinfo.Up {
@@ -224,6 +226,7 @@ func (p *program) publishTargets(ctx context.Context, topic string) ([]string, e
 			}
 		}
 	}
+
 	switch {
 	case len(have) > 0:
 		return have, nil

@@ -265,7 +265,8 @@ func classifyRefusal(err error) load.Refusal {
 
 // queueFull returns the refusal in err if that is due to a size limit, and otherwise nil.
 func queueFull(err error) error {
-	if status, ok := errors.AsType[*clusterinfo.StatusError](err); ok && status.Status == http.StatusTooManyRequests && status.Text == "QUEUE_FULL" {
+	status, ok := errors.AsType[*clusterinfo.StatusError](err)
+	if ok && status.Status == http.StatusTooManyRequests && status.Text == "QUEUE_FULL" {
 		return status
 	}
 	return nil

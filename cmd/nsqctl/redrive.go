@@ -60,12 +60,14 @@ func newRedriveCommand(p *program) *cobra.Command {
 			return p.redrive(cmd.Context(), &o)
 		},
 	}
+
 	o.register(p, cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.to, "to", "", "destination `channel`, instead of each message's source: TOPIC/CHANNEL, or TOPIC with --channel")
 	flags.StringVar(&o.channel, "channel", "", "`name` of the destination channel; requires --to")
 	flags.Var((*decimal)(&o.limit), "limit", "move at most this `number` of messages in total")
 	addConfirmFlags(cmd, &o.yes, &o.dry)
+
 	cmd.RegisterFlagCompletionFunc("to", p.completeTopics)
 	cmd.RegisterFlagCompletionFunc("channel", func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		return p.completeChannels(cmd, []string{o.to}, word)
@@ -80,7 +82,8 @@ func (o *redriveOptions) validate(cmd *cobra.Command) error {
 			o.to, o.channel = topic, channel
 		}
 		if o.to == "" || o.channel == "" {
-			return usageError("omit both to return each message to its source, or select a source with --source=TOPIC/CHANNEL", "--to and --channel are required together")
+			return usageError("omit both to return each message to its source, or select a source with --source=TOPIC/CHANNEL",
+				"--to and --channel are required together")
 		}
 		if err := cmp.Or(durableName("topic", o.to), durableName("channel", o.channel)); err != nil {
 			return err
@@ -88,7 +91,8 @@ func (o *redriveOptions) validate(cmd *cobra.Command) error {
 	}
 	switch {
 	case o.topic == o.to && (o.from == "" || o.from == o.channel):
-		return usageError("to move messages within one topic, name another channel with --from-channel", "the source and the destination must differ")
+		return usageError("to move messages within one topic, name another channel with --from-channel",
+			"the source and the destination must differ")
 	case !cmd.Flags().Changed("limit"):
 		o.limit = math.MaxInt64
 	case o.limit < 1:
@@ -168,6 +172,7 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 	if err != nil {
 		return err
 	}
+
 	var destination *clusterinfo.Channel
 	if o.to != "" {
 		v, err := p.daemons.client.CompleteChannels(ctx, s.view, o.to)
@@ -178,11 +183,13 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 			return err
 		}
 	}
+
 	s.change = !o.dry
 	plan := planRedrive(s, s.count(ctx, p.daemons.client), destination, o)
 	for _, note := range plan.notes {
 		p.console.note("%s", note)
 	}
+
 	selected, _ := plan.totals()
 	if o.dry {
 		p.console.note("would move %s; nothing was changed (--dry-run)", plan.describe(selected, plan.planned))
@@ -194,6 +201,7 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 		}
 		plan.skipFailed(s.Holders)
 	}
+
 	p.runRedrive(ctx, plan, s.Scope())
 	p.console.note("moved %s", plan.describeMoved())
 	p.recordRedrive(ctx, s.view, plan)
@@ -211,6 +219,7 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clus
 			p.console.note("moved %s of %s", format.Integer(moved.Load()), format.Count(selected, "message"))
 		}
 	})
+
 	forEachConcurrently(len(plan.results), func(i int) {
 		r, start := &plan.results[i], time.Now()
 		if r.err != nil {
@@ -220,11 +229,13 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clus
 			r.Moved += n
 			moved.Add(n)
 		}
+
 		var err error
 		if r.plain {
 			queues := slices.Clone(plan.Queues)
 			slices.Reverse(queues) // the channel has the older messages
-			err = p.daemons.client.Redrive(ctx, r.NSQD, clusterinfo.Redrive{Topic: plan.Topic, Queues: queues, To: plan.To, ToChannel: plan.ToChannel}, r.Selected, count)
+			redrive := clusterinfo.Redrive{Topic: plan.Topic, Queues: queues, To: plan.To, ToChannel: plan.ToChannel}
+			err = p.daemons.client.Redrive(ctx, r.NSQD, redrive, r.Selected, count)
 		} else {
 			change := plan.DeadLetterChange
 			change.Filter, _ = scope.Limit(r.NSQD, plan.Filter) // r.Selected is within the limit
@@ -233,11 +244,13 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clus
 				count(batch.Total())
 			})
 		}
+
 		r.Outcome, r.took = "done", time.Since(start)
 		if err != nil {
 			r.fail(interrupted(ctx, err))
 		}
 	})
+
 	close(finished)
 	reporter.Wait()
 }
@@ -265,7 +278,10 @@ func (p *program) recordRedrive(ctx context.Context, v *clusterinfo.View, plan *
 
 // showRedrive prints the results. It returns a failure if the redrive is incomplete on any nsqd.
 func (con *console) showRedrive(plan *redrivePlan) error {
-	f := &failure{code: exitFailed, hint: "no message was lost; the rest is still in " + plan.Topic + ", so you can run the same command again"}
+	f := &failure{
+		code: exitFailed,
+		hint: "no message was lost; the rest is still in " + plan.Topic + ", so you can run the same command again",
+	}
 	incomplete := 0
 	for _, r := range plan.results {
 		if r.err == nil || r.Moved > 0 {
@@ -285,6 +301,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 		}
 		f.hint = cmp.Or(accessHint(r.err, true), f.hint)
 	}
+
 	err := con.write(&render.Page{Value: plan.results, Text: func(out *render.Writer) { render.Table(out, redriveColumns, plan.results) }})
 	switch selected, _ := plan.totals(); {
 	case err != nil || incomplete == 0 && plan.unknown == 0:

@@ -44,7 +44,9 @@ func (pl *redrivePlan) moves(g wire.DeadLetterGroup) bool {
 
 // planRedrive returns the plan for the valid options o and the counted selection s, whose sum is
 // selected. destination is nil without --to. It counts the holders of s that record no origins from their depth.
-func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destination *clusterinfo.Channel, o *redriveOptions) *redrivePlan {
+func planRedrive(
+	s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destination *clusterinfo.Channel, o *redriveOptions,
+) *redrivePlan {
 	pl := &redrivePlan{
 		DeadLetterChange: clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, To: o.to, ToChannel: o.channel},
 		results:          []redriveResult{}, notes: s.notes,
@@ -52,10 +54,12 @@ func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destin
 	if destination != nil {
 		// The policy counts too: a second run must not give the destination what the first has left.
 		status := destination.Policy
-		isSource := slices.ContainsFunc(selected, pl.isDestination) || status != nil && status.Applied != nil && status.Applied.DeadLetterTopic == pl.Topic
+		isSource := slices.ContainsFunc(selected, pl.isDestination) ||
+			status != nil && status.Applied != nil && status.Applied.DeadLetterTopic == pl.Topic
 		namesOther := pl.Filter.SourceChannel != "" || pl.Filter.SourceTopic != "" && pl.Filter.SourceTopic != pl.To
 		pl.AnySource = !isSource || namesOther
 	}
+
 	var unready int64
 	var left clusterinfo.DeadLetterGroups
 	overflows, limit := make(clusterinfo.Overflows), o.limit
@@ -67,12 +71,14 @@ func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destin
 				h.Err = clusterinfo.ErrNoRedrive
 			}
 		}
+
 		r := redriveResult{NSQD: h.Node.Address, Queued: h.Ready, Outcome: "planned"}
 		if h.Err != nil {
 			r.fail(h.Err)
 			pl.results = append(pl.results, r)
 			continue
 		}
+
 		moved, others := h.Groups.Split(pl.moves)
 		r.Selected = min(moved.Total(), r.Queued, limit)
 		r.plain = destination != nil && o.IsZero() && !slices.ContainsFunc(h.Groups, clusterinfo.HasOrigin)
@@ -80,11 +86,13 @@ func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destin
 		limit, unready = limit-r.Selected, unready+h.Unready
 		s.AddOverflows(overflows, h, moved, r.Selected, destination)
 	}
+
 	if destination == nil {
 		pl.unknown = left.Total()
 	} else {
 		pl.noteOtherSources(s.view, left)
 	}
+
 	if unready > 0 {
 		pl.notef("note: The source also has %s in flight or deferred. Only ready messages are moved.", format.Count(unready, "message"))
 	}
@@ -117,12 +125,14 @@ func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.De
 	if left != nil {
 		pl.notef("note: The dead letters from %s stay in %s. To return them, run nsqctl redrive %[2]s.", left.Sources(), pl.Topic)
 	}
+
 	known, unknown := pl.planned.Split(clusterinfo.HasOrigin)
 	if _, foreign := known.Split(pl.isDestination); foreign != nil {
 		pl.notef("warning: The dead letters from %s are moved to %s instead of their source.", foreign.Sources(), pl.destination())
 		// Another channel of the same topic has probably processed them already.
 		pl.doubtful, pl.risky = true, slices.ContainsFunc(foreign, func(g wire.DeadLetterGroup) bool { return g.Topic == pl.To })
 	}
+
 	if unknown.Total() == 0 {
 		return
 	}
@@ -138,6 +148,7 @@ func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.De
 			}
 		}
 	}
+
 	if others != nil {
 		pl.notef("warning: %s also receives the dead letters of %s. The redrive moves %s of unknown origin to %s.",
 			pl.Topic, format.List(others), format.Count(unknown.Total(), "message"), pl.destination())

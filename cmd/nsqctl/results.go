@@ -76,9 +76,15 @@ var resultColumns = []render.Column[actionResult]{
 		case d.Failed+d.Unknown == 0:
 			return render.Cell{Text: "done on " + format.Count(len(d.Results), "daemon"), Tone: render.Good}
 		case d.Failed == 0:
-			return render.Cell{Text: fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, format.Count(len(d.Results), "daemon")), Tone: render.Warning}
+			return render.Cell{
+				Text: fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, format.Count(len(d.Results), "daemon")),
+				Tone: render.Warning,
+			}
 		case d.Unknown > 0:
-			return render.Cell{Text: fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, format.Count(len(d.Results), "daemon")), Tone: render.Bad}
+			return render.Cell{
+				Text: fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, format.Count(len(d.Results), "daemon")),
+				Tone: render.Bad,
+			}
 		}
 		return render.Cell{Text: fmt.Sprintf("FAILED on %d of %s", d.Failed, format.Count(len(d.Results), "daemon")), Tone: render.Bad}
 	}},
@@ -109,6 +115,7 @@ func (con *console) showResultsTable(all []actionResult, table func(t *render.Wr
 			}
 		}
 	}
+
 	err := con.write(&render.Page{Value: all, Text: table})
 	switch {
 	case err != nil:
@@ -120,9 +127,11 @@ func (con *console) showResultsTable(all []actionResult, table func(t *render.Wr
 		if failed+unknown == asked {
 			code = exitFailed
 		}
-		return &failure{code, fmt.Errorf("the outcome of %d of %d requests is unknown: they may still take effect", unknown, asked), "check the current state before you try again"}
+		return &failure{code, fmt.Errorf("the outcome of %d of %d requests is unknown: they may still take effect", unknown, asked),
+			"check the current state before you try again"}
 	case failed < asked:
-		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked), cmp.Or(denial, "run the same command again to finish; the successful requests remain in effect")}
+		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked),
+			cmp.Or(denial, "run the same command again to finish; the successful requests remain in effect")}
 	case notReached(first):
 		return &failure{exitUnreachable, errors.New("no daemon could be reached"), "run nsqctl doctor to find the cause"}
 	}

@@ -70,9 +70,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 // newRootCommand returns nsqctl with all its commands.
 func newRootCommand(p *program) *cobra.Command {
 	root := &cobra.Command{
-		Use:     "nsqctl",
-		Short:   "Inspect and manage an NSQ cluster",
-		Example: examples("nsqctl status", "nsqctl topic ls --lookupd-http-address=lookup1:4161", "nsqctl channel describe orders billing -o json"),
+		Use:   "nsqctl",
+		Short: "Inspect and manage an NSQ cluster",
+		Example: examples(
+			"nsqctl status",
+			"nsqctl topic ls --lookupd-http-address=lookup1:4161",
+			"nsqctl channel describe orders billing -o json",
+		),
 		Long: "nsqctl inspects and manages an NSQ cluster. It needs the address of one\n" +
 			"nsqlookupd, from which it discovers the other members and the nsqds.\n\n" +
 			"A channel is written as \"orders billing\", \"orders/billing\" or\n" +
@@ -86,13 +90,17 @@ func newRootCommand(p *program) *cobra.Command {
 			return p.configure(cmd)
 		},
 	}
+
 	root.SetIn(p.console.stdin)
 	root.SetOut(p.console.stdout)
 	root.SetErr(p.console.stderr)
 	root.SetVersionTemplate(daemon.Version("nsqctl", version.Version) + "\n")
 	root.SetFlagErrorFunc(flagError)
+
 	flags := root.PersistentFlags()
-	flags.StringArrayVar(&p.daemons.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
+	flags.StringArrayVar(&p.daemons.lookupds, "lookupd-http-address", nil,
+		"`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated "+
+			"(default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
 	flags.StringVarP(&p.console.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
 	flags.BoolVar(&p.console.noColor, "no-color", false, "disable colours (also disabled if stdout is not a terminal or NO_COLOR is set)")
 	flags.DurationVar(&p.daemons.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
@@ -100,6 +108,7 @@ func newRootCommand(p *program) *cobra.Command {
 	flags.Lookup("watch").NoOptDefVal = "2s"
 	p.credentialFlags.Register(flags)
 	p.credentialFlags.RegisterNSQDToken(flags)
+
 	root.AddCommand(commands(p)...)
 	applyVocabulary(root)
 	addBuiltinCommands(root)
@@ -136,7 +145,9 @@ func commands(p *program) []*cobra.Command {
 		newKnownCommand(p),
 		newAuditCommand(p),
 		newTopCommand(p),
-		newClusterCommand(&clusterCommands{console: p.console, daemons: p.daemons, audit: p.audit, view: p.view, completeMembers: p.completeMembers}),
+		newClusterCommand(&clusterCommands{
+			console: p.console, daemons: p.daemons, audit: p.audit, view: p.view, completeMembers: p.completeMembers,
+		}),
 		newTopicCommand(p),
 		newChannelCommand(p),
 		newNSQDCommand(p),
@@ -216,6 +227,7 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 	if p.console.watch < 0 || cmd.Flags().Changed("watch") && p.console.watch < 100*time.Millisecond {
 		return usageError("", "--watch must be at least 100ms, not %v", p.console.watch)
 	}
+
 	p.console.output = typed.Trim(p.console.output)
 	p.daemons.lookupds = split(p.daemons.lookupds)
 	from := "--lookupd-http-address"
@@ -230,6 +242,7 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 	if err := validAddresses(from, p.daemons.lookupds); err != nil {
 		return err
 	}
+
 	// These commands contact no daemon, and must work while the operator's own certificate is missing.
 	if strings.HasPrefix(p.console.command, "nsqctl tls ") {
 		return nil

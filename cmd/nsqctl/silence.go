@@ -53,9 +53,7 @@ func newKnownCommand(p *program) *cobra.Command {
 
 // newSilenceSubjectCommand returns the silence command without its subcommands.
 func newSilenceSubjectCommand(p *program) *cobra.Command {
-	var n health.Silence
-	var span time.Duration
-	var withdraw, planned bool
+	var o silenceOptions
 	cmd := &cobra.Command{
 		Use: "silence [SUBJECT]", Short: "Silence the problems of a subject, and list or remove silences",
 		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
@@ -77,42 +75,58 @@ func newSilenceSubjectCommand(p *program) *cobra.Command {
 			_, err := subjectArgument(cmd, args)
 			return err
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return p.console.show(cmd.Context(), p.silencesPage)
-			}
-			if span < 0 {
-				return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", span)
-			}
-			if n.MaxMessages < 0 || n.MaxAge < 0 {
-				return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
-			}
-			if planned && withdraw {
-				return usageError("nsqctl silence delete removes all silences of the subject", "--planned and --withdraw cannot be combined")
-			}
-			if span > 0 {
-				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
-			}
-			n.By, n.Why = operatorName(), strings.TrimSpace(n.Why)
-			subject, err := subjectArgument(cmd, args)
-			if err != nil {
-				return err
-			}
-			if withdraw {
-				return p.withdrawSilences(cmd.Context(), subject)
-			}
-			return p.silence(cmd.Context(), subject, n, planned)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return p.runSilence(cmd, args, o) },
 	}
-	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
-	cmd.Flags().Int64Var(&n.MaxMessages, "max-messages", 0, "report the problem again while it affects more than this `number` of messages; 0 means no limit")
-	cmd.Flags().DurationVar(&n.MaxAge, "max-age", 0, "report the problem again while its oldest message is older than this; 0 means no limit")
-	cmd.Flags().StringVar(&n.Why, "reason", "", "`text` that explains the silence to other users")
-	cmd.Flags().BoolVar(&planned, "planned", false, "also silence future problems, even if the subject has a problem now")
-	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "remove the silence")
+
+	cmd.Flags().DurationVar(&o.span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
+	cmd.Flags().Int64Var(&o.silence.MaxMessages, "max-messages", 0,
+		"report the problem again while it affects more than this `number` of messages; 0 means no limit")
+	cmd.Flags().DurationVar(&o.silence.MaxAge, "max-age", 0,
+		"report the problem again while its oldest message is older than this; 0 means no limit")
+	cmd.Flags().StringVar(&o.silence.Why, "reason", "", "`text` that explains the silence to other users")
+	cmd.Flags().BoolVar(&o.planned, "planned", false, "also silence future problems, even if the subject has a problem now")
+	cmd.Flags().BoolVar(&o.withdraw, "withdraw", false, "remove the silence")
 	cmd.Flags().Lookup("withdraw").Hidden = true // the released form of silence delete
 	addChannelFlag(cmd)
 	return cmd
+}
+
+// silenceOptions are the flags of silence.
+type silenceOptions struct {
+	silence           health.Silence // the limits and the reason
+	span              time.Duration
+	withdraw, planned bool
+}
+
+// runSilence sets or removes the silence of the subject in args. Without a subject, it lists the silences.
+func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions) error {
+	if len(args) == 0 {
+		return p.console.show(cmd.Context(), p.silencesPage)
+	}
+	if o.span < 0 {
+		return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", o.span)
+	}
+	if o.silence.MaxMessages < 0 || o.silence.MaxAge < 0 {
+		return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
+	}
+	if o.planned && o.withdraw {
+		return usageError("nsqctl silence delete removes all silences of the subject",
+			"--planned and --withdraw cannot be combined")
+	}
+
+	if o.span > 0 {
+		o.silence.Until = time.Now().Add(o.span).UTC().Truncate(time.Second)
+	}
+	o.silence.By, o.silence.Why = operatorName(), strings.TrimSpace(o.silence.Why)
+	subject, err := subjectArgument(cmd, args)
+	if err != nil {
+		return err
+	}
+
+	if o.withdraw {
+		return p.withdrawSilences(cmd.Context(), subject)
+	}
+	return p.silence(cmd.Context(), subject, o.silence, o.planned)
 }
 
 // subjectKinds are the first words of health.Problem.Subject. "client" is omitted, because the two
@@ -201,7 +215,8 @@ func (p *program) silence(ctx context.Context, subject string, n health.Silence,
 	}
 	open = slices.DeleteFunc(open, func(x health.Problem) bool { return x.Subject() != subject })
 	if i := slices.IndexFunc(open, func(x health.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 {
-		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", open[i].What, open[i].Why), "raise --max-messages or --max-age"}
+		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", open[i].What, open[i].Why),
+			"raise --max-messages or --max-age"}
 	}
 	if planned || len(open) == 0 {
 		return p.silenceInAdvance(ctx, v, subject, n)
@@ -220,9 +235,11 @@ func (p *program) silenceInAdvance(ctx context.Context, v *clusterinfo.View, sub
 		return unknownSubject(err)
 	}
 	if err := n.Plan(&future); err != nil {
-		return &failure{exitFailed, fmt.Errorf("silence the future problems of %s: %w", subject, err), "set --for, --max-messages or --max-age"}
+		return &failure{exitFailed, fmt.Errorf("silence the future problems of %s: %w", subject, err),
+			"set --for, --max-messages or --max-age"}
 	}
-	return p.storeSilence(ctx, v, []string{future.ID()}, n, fmt.Sprintf("future problems of %s, up to the severity %s", future.Subject(), n.Severity))
+	return p.storeSilence(ctx, v, []string{future.ID()}, n,
+		fmt.Sprintf("future problems of %s, up to the severity %s", future.Subject(), n.Severity))
 }
 
 // unknownSubject adds a hint to the error of health.FindSubject.
@@ -244,7 +261,8 @@ func (p *program) storeSilence(ctx context.Context, v *clusterinfo.View, keys []
 		err = errors.Join(err, p.daemons.client.Acknowledge(ctx, targets(v), key, text))
 	}
 	if errors.Is(err, clusterinfo.ErrNoJournal) {
-		return &failure{exitFailed, err, "upstream nsqlookupd cannot store silences; silence the problem in nsqadmin, where it applies to that nsqadmin only"}
+		return &failure{exitFailed, err,
+			"upstream nsqlookupd cannot store silences; silence the problem in nsqadmin, where it applies to that nsqadmin only"}
 	}
 	if err != nil {
 		return err
@@ -260,6 +278,7 @@ func (p *program) withdrawSilences(ctx context.Context, subject string) error {
 	if err != nil {
 		return err
 	}
+
 	future, unknown := health.FindSubject(v, subject) // a deleted subject can still have silences
 	known = slices.DeleteFunc(known, func(k health.Silenced) bool {
 		return k.Subject() != subject && (unknown != nil || k.Key != future.ID())
@@ -270,12 +289,14 @@ func (p *program) withdrawSilences(ctx context.Context, subject string) error {
 		}
 		return &failure{exitFailed, fmt.Errorf("%s has no silenced problem", subject), "see nsqctl silence ls"}
 	}
+
 	for _, k := range known {
 		err = errors.Join(err, p.daemons.client.WithdrawNotice(ctx, targets(v), k.Key))
 	}
 	if err != nil {
 		return err
 	}
+
 	what := fmt.Sprintf("%s of %s", format.Count(len(known), "problem"), subject)
 	if slices.ContainsFunc(known, func(k health.Silenced) bool { return k.Planned() }) {
 		what = "current and future problems of " + subject

@@ -31,23 +31,31 @@ func newStatusCommand(p *program) *cobra.Command {
 				return err
 			}
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				v, err := p.healthView(ctx, nsqds)
-				if err != nil {
-					return nil, err
-				}
-				p.health.loadSilences(cmd.Context())
-				p.health.loadHistory(cmd.Context(), v)
-				for _, err := range p.health.loadAdminFiles(cmd.Context(), nsqadmins) {
-					p.console.note("%v; %s", err, adminCredentialsHint)
-				}
-				p.console.noteUnread(v)
-				return p.health.statusPage(v), nil
+				return p.runStatus(ctx, nsqds, nsqadmins)
 			})
 		},
 	}
-	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose failed reloads are reported too; may be repeated")
+
+	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address",
+		"`address` (<addr>:<port> or URL) of an nsqadmin whose failed reloads are reported too; may be repeated")
 	addNSQDs(cmd, &nsqds)
 	return cmd
+}
+
+// runStatus queries the daemons and returns the output of status.
+func (p *program) runStatus(ctx context.Context, nsqds, nsqadmins []string) (*render.Page, error) {
+	v, err := p.healthView(ctx, nsqds)
+	if err != nil {
+		return nil, err
+	}
+
+	p.health.loadSilences(ctx)
+	p.health.loadHistory(ctx, v)
+	for _, err := range p.health.loadAdminFiles(ctx, nsqadmins) {
+		p.console.note("%v; %s", err, adminCredentialsHint)
+	}
+	p.console.noteUnread(v)
+	return p.health.statusPage(v), nil
 }
 
 // A statusReport is the output of status.
@@ -143,7 +151,9 @@ var lookupdColumns = []render.Column[lookupdRow]{
 var checkColumns = []render.Column[health.Check]{
 	{Name: "CHECK", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Title} }},
 	{Name: "STATE", Cell: func(c health.Check) render.Cell {
-		tones := map[health.Answer]render.Tone{health.Healthy: render.Good, health.Impaired: render.Warning, health.Failing: render.Bad, health.Unknown: render.Plain}
+		tones := map[health.Answer]render.Tone{
+			health.Healthy: render.Good, health.Impaired: render.Warning, health.Failing: render.Bad, health.Unknown: render.Plain,
+		}
 		return render.Cell{Text: string(c.Answer), Tone: tones[c.Answer]}
 	}},
 	{Name: "EVIDENCE", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
@@ -189,6 +199,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	default:
 		t.Line(render.Bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
 	}
+
 	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterSummary(r.Cluster)
 		verdict = strings.TrimSpace(verdict)
@@ -199,6 +210,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	} else if len(r.Lookupds) > 0 {
 		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}
+
 	sum := r.Totals
 	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", format.Count(sum.Topics, "topic"), format.Count(sum.Channels, "channel"),
 		format.Integer(sum.Depth), format.Integer(sum.InFlight), format.Count(int(sum.Clients), "consumer"))
@@ -209,6 +221,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, format.Count(sum.Nodes, "nsqd"))
 	}
 	t.Line(render.Plain, "%s", numbers)
+
 	if len(r.Lookupds) > 0 {
 		t.Blank()
 		render.Table(t, lookupdColumns, r.Lookupds)
@@ -221,12 +234,13 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		t.Blank()
 		render.Table(t, checkColumns, r.Checks)
 	}
+
 	for i, problem := range r.Problems {
 		if i == 0 {
 			t.Blank()
 		}
-		mood := map[health.Severity]render.Tone{health.Down: render.Bad, health.Degraded: render.Warning, health.Note: render.Plain}[problem.Severity]
-		t.Line(mood, "%s: %s", problem.Severity, problem.Title)
+		tones := map[health.Severity]render.Tone{health.Down: render.Bad, health.Degraded: render.Warning, health.Note: render.Plain}
+		t.Line(tones[problem.Severity], "%s: %s", problem.Severity, problem.Title)
 		for _, part := range [][2]string{
 			{"evidence:", problem.Evidence},
 			{"since:", problem.start(r.at)},
@@ -239,6 +253,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 			}
 		}
 	}
+
 	for i, k := range r.Known {
 		if i == 0 {
 			t.Blank()

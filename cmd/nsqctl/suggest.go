@@ -43,8 +43,11 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 // with that meaning or a similar spelling, or else the paths of such commands in other groups.
 func meantCommands(parent *cobra.Command, word string) (meant []string) {
 	means := func(c *cobra.Command) bool {
-		return c.Name() == word || slices.ContainsFunc(synonyms[word], func(name string) bool { return c.Name() == name || c.HasAlias(name) })
+		return c.Name() == word || slices.ContainsFunc(synonyms[word], func(name string) bool {
+			return c.Name() == name || c.HasAlias(name)
+		})
 	}
+
 	var names []string
 	for _, c := range parent.Commands() {
 		if !c.IsAvailableCommand() {
@@ -55,6 +58,7 @@ func meantCommands(parent *cobra.Command, word string) (meant []string) {
 		}
 		names = append(names, c.Name())
 	}
+
 	if near := suggest.Nearest(word, names); near != "" && synonyms[word] == nil {
 		return []string{near}
 	}

@@ -48,8 +48,9 @@ func newTailCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "tail TOPIC", Short: "Print messages as they are published",
 		Example: examples("nsqctl tail orders", "nsqctl tail orders -n 5 -o json"),
-		Long:    "Prints message bodies as they are published, until interrupted. -o wide adds a\nheader line before each message, and -o json prints each as a JSON object.\n\n" + tailHelp,
-		Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
+		Long: "Prints message bodies as they are published, until interrupted. -o wide adds a\n" +
+			"header line before each message, and -o json prints each as a JSON object.\n\n" + tailHelp,
+		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			l.topic, l.head = args[0], p.console.output == "wide"
 			return p.tail(cmd.Context(), &l)
@@ -68,7 +69,9 @@ func newPeekCommand(p *program) *cobra.Command {
 		Use: "peek TOPIC [CHANNEL]", Short: "Show a sample of a topic's new or queued messages",
 		Example: examples("nsqctl peek orders", "nsqctl peek orders billing -n 3"),
 		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + tailHelp +
-			"\n\nWith CHANNEL, --queued or a filter, the command shows queued messages instead,\nwith their whole bodies, and does not consume them. It reads them from CHANNEL,\nor else from the topic itself. See also nsqctl message.",
+			"\n\nWith CHANNEL, --queued or a filter, the command shows queued messages instead,\n" +
+			"with their whole bodies, and does not consume them. It reads them from CHANNEL,\n" +
+			"or else from the topic itself. See also nsqctl message.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if l.most < 1 {
@@ -81,9 +84,11 @@ func newPeekCommand(p *program) *cobra.Command {
 			return p.tail(cmd.Context(), &l)
 		},
 	}
+
 	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "number of messages to show")
 	cmd.Flags().BoolVar(&queued, "queued", false, "show queued messages instead of new ones")
-	cmd.Flags().StringVar(&channel, "channel", "", "show the messages queued in this `channel`; implies --queued (default: the topic itself)")
+	cmd.Flags().StringVar(&channel, "channel", "",
+		"show the messages queued in this `channel`; implies --queued (default: the topic itself)")
 	filter.register(cmd)
 	cmd.Flags().DurationVar(&l.during, "for", 10*time.Second, "how long to wait for new messages; 0 means no time limit")
 	cmd.Flags().BoolVar(&l.force, "force", false, "consume the backlog of a topic that has no channel")
@@ -101,10 +106,12 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	case p.console.output == "yaml" || p.console.output == "csv":
 		return usageError("use -o json", "%s output is not supported for a stream of messages", strings.ToUpper(p.console.output))
 	}
+
 	lookupds, err := p.prepareTail(ctx, l)
 	if err != nil {
 		return err
 	}
+
 	ctx, deny := context.WithCancelCause(ctx)
 	defer deny(nil)
 	ctx, cancel := context.WithCancel(ctx)
@@ -113,24 +120,32 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 		ctx, cancel = context.WithTimeout(ctx, l.during)
 		defer cancel()
 	}
+
 	options := consume.NewOptions("nsqctl", log.New(io.Discard, "", 0))
 	options.Lookupds, options.Asker = lookupds, p.daemons.client
-	options.Config.TlsConfig, options.Config.TlsV1 = p.daemons.credentials.TLS, p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
+	options.Config.TlsConfig = p.daemons.credentials.TLS
+	options.Config.TlsV1 = p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
 	options.Denied = deny
+
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
-	show := &messagePrinter{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel}
+	show := &messagePrinter{
+		l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout),
+		text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel,
+	}
 	consumer, err := options.Start(l.topic, channel, show, 1)
 	if err != nil {
 		return fmt.Errorf("consume %s: %w", l.topic, err)
 	}
+
 	<-ctx.Done()
 	consumer.Stop()
 	shown, err := show.result()
 	if err != nil {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
+
 	if denial, ok := errors.AsType[*wire.Error](context.Cause(ctx)); ok {
 		return &failure{exitFailed, fmt.Errorf("subscribe to %s: %w", l.topic, denial),
 			"use a --tls-cert that has the role operator or may subscribe to this topic; a token cannot authorize a subscription"}
@@ -153,20 +168,25 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 	if err != nil {
 		return nil, err
 	}
+
 	t := v.Topic(l.topic)
 	if t == nil {
 		p.console.note("there is no topic %s yet", l.topic)
 		return lookupds, nil
 	}
+
 	waiting, first := firstOn(t)
 	switch {
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
-			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, format.Count(int(waiting), "message")),
-			fmt.Sprintf("view the backlog with nsqctl peek %s --queued, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
+			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s",
+				l.topic, format.Count(int(waiting), "message")),
+			fmt.Sprintf("view the backlog with nsqctl peek %s --queued, "+
+				"keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
 		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
+
 	if t.Paused {
 		p.console.note("%s is paused on %s: no messages will arrive from there", l.topic, format.Count(t.PausedOn, "nsqd"))
 	}
@@ -267,13 +287,16 @@ func (s *messagePrinter) render(nsqd string, m wire.Message) []byte {
 		}
 		return b.Bytes()
 	}
+
 	if s.l.head {
-		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, format.Count(len(m.Body), "byte"), m.Attempts)
+		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d",
+			time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, format.Count(len(m.Body), "byte"), m.Attempts)
 		if m.State != "" && m.State != wire.StateWaiting {
 			about += ", " + m.State
 		}
 		b.WriteString(s.text.Paint(render.Faint, render.Escape(about)) + "\n")
 	}
+
 	if s.terminal {
 		for i, line := range strings.Split(string(m.Body), "\n") {
 			if i > 0 {

@@ -39,8 +39,10 @@ func newTLSIssueCommand(con *console, dir *string) *cobra.Command {
 		Args: oneOrMore("NAME", "ADDRESS"),
 		RunE: func(_ *cobra.Command, args []string) error { return o.run(con, *dir, args) },
 	}
+
 	flags := cmd.Flags()
-	flags.StringVar(&o.role, "role", "", "`role` of the certificate in users.toml: viewer, publisher, nsqd, operator, admin or member (default: users.toml is not changed)")
+	flags.StringVar(&o.role, "role", "",
+		"`role` of the certificate in users.toml: viewer, publisher, nsqd, operator, admin or member (default: users.toml is not changed)")
 	flags.StringArrayVar(&o.publish, "publish", nil, "comma-separated `topics` or patterns, such as 'logs.*', that the user may publish to")
 	flags.StringArrayVar(&o.subscribe, "subscribe", nil, "comma-separated `topics` or patterns that the user may subscribe to")
 	flags.BoolVar(&o.ifMissing, "if-missing", false, "if a valid NAME.pem exists, keep it and only update users.toml")
@@ -83,7 +85,8 @@ func (o *issueOptions) run(con *console, dir string, hosts []string) error {
 	con.note("%s has role %s in %s", name, role, file)
 	switch {
 	case grant.Topics.Listed() && !grant.Enforced:
-		con.note("warning: topic permissions are not enforced; when all applications have theirs, add %s = true as the first line of %s", access.EnforceKey, file)
+		con.note("warning: topic permissions are not enforced; when all applications have theirs, add %s = true as the first line of %s",
+			access.EnforceKey, file)
 	case role == access.Publisher && !grant.Topics.Listed() && grant.Enforced:
 		con.note("warning: %s has access to no topic; repeat the command with --if-missing, and --publish or --subscribe", name)
 	}
@@ -144,7 +147,8 @@ func warnOfNamesakes(con *console, a *ca.Authority, cert *x509.Certificate) {
 		con.note("warning: cannot check which role the certificate has: %v", err)
 	}
 	for _, n := range namesakes {
-		con.note("warning: the name %s matches user %s in %s, which can give this certificate the role %s; if that is not intended, delete its key and choose another name",
+		con.note("warning: the name %s matches user %s in %s, which can give this certificate the role %s; "+
+			"if that is not intended, delete its key and choose another name",
 			n.Name, n.User, a.Path(ca.UsersFile), n.Role)
 	}
 }

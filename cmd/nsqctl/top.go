@@ -31,35 +31,21 @@ func newTopCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show live statistics of topics, channels, nsqds or clients",
 		Example: examples("nsqctl top", "nsqctl top --by=channels --sort=depth", "nsqctl top --count=1 -o json"),
-		Long:    "Shows continuously updated statistics and rates of topics, channels, nsqds or\nclients. Keys:\n\n  tab, 1-4   switch the list\n  s, S       sort by the next or previous column\n  r          reverse the sort order\n  /          filter by name\n  space      pause or resume updates\n  up, down   scroll\n  q          quit\n\nWithout a terminal, or with an output format other than table, it prints one\nreport per --watch interval.",
-		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.set(list, sort); err != nil {
-				return err
-			}
-			if o.most < 0 || o.pages < 0 {
-				return usageError("", "--limit and --count must not be negative")
-			}
-			o.every = p.console.watch
-			if o.every == 0 {
-				o.every = time.Second
-			}
-			ctx := cmd.Context()
-			addresses, _, err := p.daemons.discover(ctx)
-			if err != nil {
-				return err
-			}
-			poller, stop, err := p.poll(ctx, addresses, o.every)
-			if err != nil {
-				return err
-			}
-			defer stop()
-			if p.console.output == "table" && o.pages == 0 && render.IsTerminal(p.console.stdout) && render.IsTerminal(p.console.stdin) {
-				return p.screen(ctx, poller, &o)
-			}
-			return p.topPages(ctx, poller, &o)
-		},
+		Long: "Shows continuously updated statistics and rates of topics, channels, nsqds or\n" +
+			"clients. Keys:\n\n" +
+			"  tab, 1-4   switch the list\n" +
+			"  s, S       sort by the next or previous column\n" +
+			"  r          reverse the sort order\n" +
+			"  /          filter by name\n" +
+			"  space      pause or resume updates\n" +
+			"  up, down   scroll\n" +
+			"  q          quit\n\n" +
+			"Without a terminal, or with an output format other than table, it prints one\n" +
+			"report per --watch interval.",
+		Args: exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error { return p.runTop(cmd.Context(), &o, list, sort) },
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&list, "by", list, "`list` to show: "+listingNames())
 	flags.StringVar(&sort, "sort", "", "`column` to sort by, such as depth or fin/s (default: the first numeric column)")
@@ -68,6 +54,35 @@ func newTopCommand(p *program) *cobra.Command {
 	flags.IntVar(&o.most, "limit", 20, "maximum rows per report in non-interactive mode; 0 shows all rows")
 	flags.IntVar(&o.pages, "count", 0, "print this many reports and exit")
 	return cmd
+}
+
+// runTop runs top. list and sort are the values of --by and --sort.
+func (p *program) runTop(ctx context.Context, o *topOptions, list, sort string) error {
+	if err := o.set(list, sort); err != nil {
+		return err
+	}
+	if o.most < 0 || o.pages < 0 {
+		return usageError("", "--limit and --count must not be negative")
+	}
+	o.every = p.console.watch
+	if o.every == 0 {
+		o.every = time.Second
+	}
+
+	addresses, _, err := p.daemons.discover(ctx)
+	if err != nil {
+		return err
+	}
+	poller, stop, err := p.poll(ctx, addresses, o.every)
+	if err != nil {
+		return err
+	}
+	defer stop()
+
+	if p.console.output == "table" && o.pages == 0 && render.IsTerminal(p.console.stdout) && render.IsTerminal(p.console.stdin) {
+		return p.screen(ctx, poller, o)
+	}
+	return p.topPages(ctx, poller, o)
 }
 
 func listingNames() string {
@@ -106,7 +121,9 @@ func defaultSort(columns []render.Column[topRow]) int {
 }
 
 func (o *topOptions) keep(r *topRow) bool {
-	return !o.match.given() || slices.ContainsFunc(strings.Split(r.names(), "\n"), func(name string) bool { return name != "" && o.match.ok(name) })
+	return !o.match.given() || slices.ContainsFunc(strings.Split(r.names(), "\n"), func(name string) bool {
+		return name != "" && o.match.ok(name)
+	})
 }
 
 // topPages prints a report after each polling round, for non-interactive use.
@@ -120,18 +137,21 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *t
 			return nil
 		case <-time.After(o.every):
 		}
+
 		asking, cancel := context.WithTimeout(ctx, p.daemons.timeout)
 		poller.Refresh(asking) // daemons that time out keep their previous statistics
 		cancel()
 		if ctx.Err() != nil {
 			return nil
 		}
+
 		v := poller.View()
 		r.observe(v)
 		rows := arrange(list.rows(ctx, p, v, &r), list.columns[o.sort], o.reverse, o.keep)
 		if o.most > 0 {
 			rows = rows[:min(o.most, len(rows))]
 		}
+
 		if err := p.console.write(p.topPage(v, list, rows)); err != nil {
 			return err
 		}
@@ -152,7 +172,9 @@ func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *ren
 // summary returns a one-line summary of the cluster.
 func (hc *healthChecker) summary(v *clusterinfo.View) string {
 	sum := hc.totals(v)
-	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", format.Count(sum.Nodes, "nsqd"), format.Count(sum.Topics, "topic"), format.Integer(sum.Depth), format.Integer(sum.InFlight), format.Count(int(sum.Clients), "consumer"))
+	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s",
+		format.Count(sum.Nodes, "nsqd"), format.Count(sum.Topics, "topic"),
+		format.Integer(sum.Depth), format.Integer(sum.InFlight), format.Count(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
 		s += fmt.Sprintf("; %d not responding", sum.Stale)
 	}

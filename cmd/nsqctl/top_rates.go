@@ -36,6 +36,7 @@ func (r *rates) observe(v *clusterinfo.View) {
 	for _, s := range r.seen {
 		s.kept = false
 	}
+
 	for _, t := range v.Topics {
 		for _, n := range t.Nodes {
 			if n.Node.Stats != nil {
@@ -49,6 +50,7 @@ func (r *rates) observe(v *clusterinfo.View) {
 			}
 		}
 	}
+
 	for p, s := range r.seen {
 		if !s.kept {
 			delete(r.seen, p)

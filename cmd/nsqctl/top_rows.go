@@ -55,7 +55,8 @@ type listing struct {
 
 var listings = []listing{
 	{"topics", topColumns("TOPIC", "DEPTH", "PUB/S", "FIN/S", "IN FLIGHT", "DEFERRED", "CHANNELS", "CLIENTS", "STATE"), topTopics},
-	{"channels", topColumns("TOPIC", "CHANNEL", "DEPTH", "IN/S", "FIN/S", "IN FLIGHT", "DEFERRED", "REQUEUED", "TIMED OUT", "CLIENTS", "STATE"), topChannels},
+	{"channels", topColumns("TOPIC", "CHANNEL", "DEPTH", "IN/S", "FIN/S", "IN FLIGHT", "DEFERRED",
+		"REQUEUED", "TIMED OUT", "CLIENTS", "STATE"), topChannels},
 	{"nsqds", topColumns("NSQD", "DEPTH", "PUB/S", "FIN/S", "IN FLIGHT", "TOPICS", "CLIENTS", "STATE"), topNSQDs},
 	{"clients", topColumns("TOPIC", "CHANNEL", "CLIENT", "REMOTE", "NSQD", "RDY", "IN FLIGHT", "FINISHED", "REQUEUED"), topClients},
 }
@@ -75,11 +76,13 @@ func topColumn(name string) render.Column[topRow] {
 			Cell:  func(r topRow) render.Cell { return render.Cell{Text: format.OrDash(f(r))} },
 			Order: func(a, b topRow) int { return strings.Compare(f(a), f(b)) }}
 	}
+
 	amount := func(f func(topRow) int64) render.Column[topRow] {
 		return render.Column[topRow]{Name: name, Right: true,
 			Cell:  number(f),
 			Order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // descending
 	}
+
 	rate := func(f func(topRow) *float64) render.Column[topRow] {
 		value := func(r topRow) float64 {
 			if v := f(r); v != nil {
@@ -96,6 +99,7 @@ func topColumn(name string) render.Column[topRow] {
 			},
 			Order: func(a, b topRow) int { return cmp.Compare(value(b), value(a)) }}
 	}
+
 	switch name {
 	case "TOPIC":
 		return word(func(r topRow) string { return r.Topic })
@@ -186,7 +190,11 @@ func topChannels(_ context.Context, p *program, v *clusterinfo.View, r *rates) [
 func topNSQDs(_ context.Context, _ *program, v *clusterinfo.View, r *rates) []topRow {
 	var rows []topRow
 	for _, n := range v.Nodes {
-		row := topRow{Node: n.Address, State: string(n.State), Depth: n.Depth, InFlight: n.InFlight, Clients: n.Clients, Finished: n.Finished}
+		row := topRow{
+			Node: n.Address, State: string(n.State),
+			Depth: n.Depth, InFlight: n.InFlight, Clients: n.Clients, Finished: n.Finished,
+		}
+
 		var in, out flow
 		if n.Stats != nil {
 			in.known = !n.Stale()
@@ -201,6 +209,7 @@ func topNSQDs(_ context.Context, _ *program, v *clusterinfo.View, r *rates) []to
 				}
 			}
 		}
+
 		row.flow(flow{in.in, out.out, in.known})
 		rows = append(rows, row)
 	}

@@ -233,12 +233,14 @@ func (s *screen) View() tea.View {
 	var b bytes.Buffer
 	t := &render.Writer{Out: &b, Coloured: s.p.console.coloured()}
 	list := s.list()
+
 	state := ""
 	if s.frozen {
 		state = " (paused)"
 	}
 	t.Line(render.Heading, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.health.summary(s.view))
 	t.Line(render.Plain, "%s", s.tabs())
+
 	columns := append([]render.Column[topRow]{}, list.columns...)
 	arrow := "v"
 	if s.opts.reverse {
@@ -246,6 +248,7 @@ func (s *screen) View() tea.View {
 	}
 	columns[s.opts.sort].Name += arrow
 	render.Table(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.visibleRows())])
+
 	foot := "q quit  tab list  s sort  r reverse  / filter  space pause"
 	switch {
 	case s.filtering:
@@ -253,6 +256,7 @@ func (s *screen) View() tea.View {
 	case s.filter != "":
 		foot = "filter: " + s.filter + "   " + foot
 	}
+
 	lines := strings.Split(strings.TrimSuffix(b.String(), "\n"), "\n")
 	for len(lines) < s.height-1 {
 		lines = append(lines, "")
@@ -261,6 +265,7 @@ func (s *screen) View() tea.View {
 	for i, line := range lines {
 		lines[i] = ansi.Truncate(line, s.width, "")
 	}
+
 	v := tea.NewView(strings.Join(lines, "\n"))
 	v.AltScreen = true
 	return v

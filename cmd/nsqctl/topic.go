@@ -60,29 +60,35 @@ func newTopicListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl topic ls", "nsqctl topic ls --match 'orders.*' -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				v, err := p.view(ctx)
-				if err != nil {
-					return nil, err
-				}
-				v = p.withRegistryOnly(ctx, v)
-				p.console.noteUnread(v)
-				rows := []topicRow{}
-				checked := p.health.checker.Check(v).Topics
-				for i, t := range v.Topics {
-					if match.ok(t.Name) {
-						rows = append(rows, newTopicRow(t, checked[i]))
-					}
-				}
-				if len(rows) == 0 {
-					p.console.note("no topics")
-				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, topicColumns, rows) }, Err: incompleteError(v)}, nil
-			})
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.topicsPage(ctx, &match) })
 		},
 	}
+
 	cmd.Flags().Var(&match, "match", "list only topics whose whole name matches this regular `expression`")
 	return cmd
+}
+
+// topicsPage returns the output of topic ls.
+func (p *program) topicsPage(ctx context.Context, match *pattern) (*render.Page, error) {
+	v, err := p.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v = p.withRegistryOnly(ctx, v)
+	p.console.noteUnread(v)
+
+	rows := []topicRow{}
+	checked := p.health.checker.Check(v).Topics
+	for i, t := range v.Topics {
+		if match.ok(t.Name) {
+			rows = append(rows, newTopicRow(t, checked[i]))
+		}
+	}
+	if len(rows) == 0 {
+		p.console.note("no topics")
+	}
+	text := func(t *render.Writer) { render.Table(t, topicColumns, rows) }
+	return &render.Page{Value: rows, Text: text, Err: incompleteError(v)}, nil
 }
 
 // A topicRow holds a topic's statistics summed over all nsqds. The JSON names match nsqd's
@@ -111,8 +117,10 @@ type topicRow struct {
 
 func newTopicRow(t *clusterinfo.Topic, checked health.Topic) topicRow {
 	r := topicRow{
-		Topic: t.Name, State: pauseState(t.PausedOn, len(t.Nodes)), Depth: t.Depth, MemoryDepth: t.MemoryDepth, BackendDepth: t.BackendDepth,
-		InFlight: t.InFlight, Deferred: t.Deferred, Requeued: t.Requeued, TimedOut: t.TimedOut, Messages: t.MessageCount, Bytes: t.MessageBytes,
+		Topic: t.Name, State: pauseState(t.PausedOn, len(t.Nodes)),
+		Depth: t.Depth, MemoryDepth: t.MemoryDepth, BackendDepth: t.BackendDepth,
+		InFlight: t.InFlight, Deferred: t.Deferred, Requeued: t.Requeued, TimedOut: t.TimedOut,
+		Messages: t.MessageCount, Bytes: t.MessageBytes,
 		Channels: len(t.Channels), Clients: t.Clients, Nodes: len(t.Nodes), StaleNodes: t.StaleNodes, pausedInRegistry: t.PausedInRegistry,
 	}
 	for _, c := range t.Channels {
@@ -229,7 +237,9 @@ type topicNSQDRow struct {
 func newTopicNSQDRow(n *clusterinfo.TopicOnNode) topicNSQDRow {
 	r := topicNSQDRow{Node: n.Node.Address, State: string(n.Node.State), Tombstoned: n.Tombstoned}
 	if s := n.Stats; n.Node.Stats != nil {
-		r.Known, r.Depth, r.BackendDepth, r.Messages, r.Bytes, r.Paused = true, s.Depth, s.BackendDepth, s.MessageCount, s.MessageBytes, s.Paused
+		r.Known, r.Paused = true, s.Paused
+		r.Depth, r.BackendDepth = s.Depth, s.BackendDepth
+		r.Messages, r.Bytes = s.MessageCount, s.MessageBytes
 	}
 	return r
 }
@@ -259,7 +269,9 @@ var topicNSQDColumns = []render.Column[topicNSQDRow]{
 	{Name: "DEPTH", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Depth })},
 	{Name: "ON DISK", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.BackendDepth })},
 	{Name: "MESSAGES", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Messages })},
-	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicNSQDRow) render.Cell { return render.Cell{Text: format.CompactSize(r.Bytes)} }},
+	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicNSQDRow) render.Cell {
+		return render.Cell{Text: format.CompactSize(r.Bytes)}
+	}},
 }
 
 func pausedCell(paused bool) render.Cell {
@@ -294,7 +306,8 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 		value.Channels = append(value.Channels, newChannelRow(c, checked.Channels[i]))
 	}
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
-		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, format.Integer(t.Depth), format.Integer(t.MessageCount), format.CompactSize(t.MessageBytes))
+		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s",
+			t.Name, value.Condition, format.Integer(t.Depth), format.Integer(t.MessageCount), format.CompactSize(t.MessageBytes))
 		writeRegistryPause(out, v, t.PausedInRegistry, t.Paused)
 		writeAppliedPolicy(out, t.Policy)
 		if t.Inactive() {

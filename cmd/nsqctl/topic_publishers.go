@@ -88,20 +88,25 @@ func (p *program) publishersPage(ctx context.Context, topic string) (*render.Pag
 	if err != nil {
 		return nil, err
 	}
+
 	before := p.daemons.sampleClients(ctx, t)
 	if !ctxtime.Sleep(ctx, publishersInterval) {
 		return nil, errInterrupted
 	}
+
 	incomplete := incompleteError(v)
 	var publishers []clusterinfo.Publisher
 	for i, now := range p.daemons.sampleClients(ctx, t) {
 		if now.err != nil {
-			incomplete = cmp.Or(incomplete, error(&failure{exitPartial, fmt.Errorf("the output is incomplete: %w", now.err), "run nsqctl doctor to diagnose this nsqd"}))
+			incomplete = cmp.Or(incomplete, error(&failure{exitPartial, fmt.Errorf("the output is incomplete: %w", now.err),
+				"run nsqctl doctor to diagnose this nsqd"}))
 		} else if now.stats != nil {
-			publishers = append(publishers, clusterinfo.Publishers(t.Nodes[i].Node.Address, topic, before[i].stats, now.stats, now.at.Sub(before[i].at))...)
+			elapsed := now.at.Sub(before[i].at)
+			publishers = append(publishers, clusterinfo.Publishers(t.Nodes[i].Node.Address, topic, before[i].stats, now.stats, elapsed)...)
 		}
 	}
 	clusterinfo.SortPublishers(publishers)
+
 	rows := []publisherRow{}
 	for _, one := range publishers {
 		rows = append(rows, newPublisherRow(one))

@@ -29,7 +29,8 @@ func newVersionCommand(con *console) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return con.show(cmd.Context(), func(context.Context) (*render.Page, error) {
 				b := thisBuild()
-				return &render.Page{Value: b, Rows: []build{b}, Text: func(t *render.Writer) { t.Line(render.Plain, "%s", daemon.Version("nsqctl", b.Version)) }}, nil
+				text := func(t *render.Writer) { t.Line(render.Plain, "%s", daemon.Version("nsqctl", b.Version)) }
+				return &render.Page{Value: b, Rows: []build{b}, Text: text}, nil
 			})
 		},
 	}

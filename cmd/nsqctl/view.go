@@ -102,7 +102,8 @@ func sources(addresses []string, answers []statusResponse) []string {
 
 // addNSQDs adds the --nsqd-http-address flag of status and doctor.
 func addNSQDs(cmd *cobra.Command, nsqds *[]string) {
-	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
+	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address",
+		"`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
 }
 
 // healthView is viewAll for health checks. It gives lagging members time to catch up, because brief
@@ -112,6 +113,7 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 	if err := validAddresses("nsqd", nsqds); err != nil {
 		return nil, err
 	}
+
 	v, err := p.settledView(ctx)
 	if errors.Is(err, errNoLookupd) && p.daemons.assumed && p.daemons.useNoLookupd(ctx, nsqds) {
 		return p.daemons.viewOfNSQDs(ctx, nsqds)
@@ -119,6 +121,7 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 	if err != nil {
 		return nil, err
 	}
+
 	v = p.withRegistryOnly(ctx, v)
 	settled := *v
 	if len(nsqds) > 0 {
@@ -129,6 +132,7 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 		settled.Nodes = slices.Concat(v.Nodes, unlisted)
 		slices.SortFunc(settled.Nodes, func(a, b *clusterinfo.Node) int { return strings.Compare(a.Address, b.Address) })
 	}
+
 	c, from := v.Cluster()
 	if c == nil {
 		return &settled, nil
@@ -227,7 +231,9 @@ func (dc *daemonClient) startPoller(ctx context.Context, o clusterinfo.PollerOpt
 }
 
 // poll calls startPoller for lookupds and their nsqds. It fails if no nsqlookupd responds.
-func (p *program) poll(ctx context.Context, lookupds []string, interval time.Duration) (poller *clusterinfo.Poller, stop func(), err error) {
+func (p *program) poll(
+	ctx context.Context, lookupds []string, interval time.Duration,
+) (poller *clusterinfo.Poller, stop func(), err error) {
 	poller, stop, err = p.daemons.startPoller(ctx, clusterinfo.PollerOptions{Lookupds: lookupds, Interval: interval})
 	if err != nil {
 		return nil, nil, err

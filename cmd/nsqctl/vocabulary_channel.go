@@ -77,6 +77,7 @@ func channelToArgument(cmd *cobra.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	flag := cmd.Flags().Lookup("channel")
 	several := strings.HasSuffix(strings.TrimSuffix(cmd.Use, "]"), "CHANNEL...")
 	switch {
@@ -92,7 +93,8 @@ func channelToArgument(cmd *cobra.Command, args []string) ([]string, error) {
 		for i, arg := range split[2:] { // a bare name could be meant as a topic
 			channel, ok := strings.CutPrefix(arg, split[0]+"/")
 			if !ok || channel == "" {
-				return nil, usageError("write each channel as "+split[0]+"/NAME, and run one command per topic", "%q is not a channel of topic %s", arg, split[0])
+				return nil, usageError("write each channel as "+split[0]+"/NAME, and run one command per topic",
+					"%q is not a channel of topic %s", arg, split[0])
 			}
 			split[2+i] = channel
 		}

@@ -42,7 +42,8 @@ func Create(dir string, lifetime time.Duration) (*Authority, error) {
 	a := &Authority{dir: dir}
 	host, _ := os.Hostname()
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "NSQ authority of " + host}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		Subject: pkix.Name{CommonName: "NSQ authority of " + host},
+		IsCA:    true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -71,7 +72,8 @@ func Open(dir string) (*Authority, error) {
 // name.pem and its key to name.key.
 func (a *Authority) Issue(name string, hosts []string, lifetime time.Duration) (*x509.Certificate, error) {
 	if name == "ca" || strings.ContainsAny(name, `/\`) {
-		return nil, &Error{InvalidArgument, fmt.Errorf("invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)}
+		return nil, &Error{InvalidArgument,
+			fmt.Errorf("invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)}
 	}
 	cert := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},

@@ -57,6 +57,7 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 			complete = slices.Concat(chain, trust.Issuers(chain[len(chain)-1]))
 		}
 	}
+
 	// The chain is valid from the latest start to the earliest expiry.
 	begins := slices.MaxFunc(complete, func(a, b *x509.Certificate) int { return a.NotBefore.Compare(b.NotBefore) })
 	expires := slices.MinFunc(complete, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
@@ -66,36 +67,46 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 		}
 		return "the certificate of the issuer " + tlsconfig.NameOf(link)
 	}
+
 	switch left := expires.NotAfter.Sub(now); {
 	case now.Before(begins.NotBefore):
-		wrong = append(wrong, fmt.Errorf("%s is not valid before %s; check the clock", subject(begins), begins.NotBefore.Format(time.DateTime+" MST")))
+		wrong = append(wrong, fmt.Errorf("%s is not valid before %s; check the clock",
+			subject(begins), begins.NotBefore.Format(time.DateTime+" MST")))
 	case left <= 0:
 		wrong = append(wrong, fmt.Errorf("%s expired %s ago", subject(expires), format.CompactDuration(-left)))
 	case left < expiresSoon:
 		wrong = append(wrong, fmt.Errorf("%s expires in %s", subject(expires), format.CompactDuration(left)))
 	}
+
 	if c.IsCA {
 		return wrong
 	}
 	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
-		wrong = append(wrong, errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
+		wrong = append(wrong,
+			errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
 	}
 	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
 		if !allowsUsage(c, usage) {
-			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
+			wrong = append(wrong,
+				fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
 		}
 	}
+
 	if trust == nil {
 		return wrong
 	}
 	if err := trust.Verify(tls.ConnectionState{PeerCertificates: chain}); err != nil {
 		wrong = append(wrong, err)
 	}
+
 	between := x509.NewCertPool()
 	for _, other := range chain[1:] {
 		between.AddCert(other)
 	}
-	_, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: begins.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err := c.Verify(x509.VerifyOptions{
+		Roots: trust.Pool, Intermediates: between, CurrentTime: begins.NotBefore,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
 	// An expiry was reported above.
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); err != nil && (!ok || invalid.Reason != x509.Expired) {
 		wrong = append(wrong, fmt.Errorf("the certificate is not signed by a CA in %s", authority))

@@ -25,6 +25,7 @@ func (a *Authority) Revoke(file string) (string, error) {
 	if c.IsCA || c.CheckSignatureFrom(a.issuer.Cert) != nil {
 		return "", &Error{OtherIssuer, fmt.Errorf("the CA %s did not issue %s", a.Path("ca.pem"), file)}
 	}
+
 	text, err := tlsconfig.ReadPEM(a.Path("ca.pem"))
 	if err != nil {
 		return "", err
@@ -33,15 +34,20 @@ func (a *Authority) Revoke(file string) (string, error) {
 	list := &x509.RevocationList{Number: big.NewInt(now.UnixNano()), ThisUpdate: now, NextUpdate: a.issuer.Cert.NotAfter}
 	var kept []byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if old, err := x509.ParseRevocationList(block.Bytes); err == nil && block.Type == tlsconfig.RevocationBlock && old.CheckSignatureFrom(a.issuer.Cert) == nil {
+		old, err := x509.ParseRevocationList(block.Bytes)
+		if err == nil && block.Type == tlsconfig.RevocationBlock && old.CheckSignatureFrom(a.issuer.Cert) == nil {
 			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, old.RevokedCertificateEntries...)
 			continue
 		}
 		kept = append(kept, pem.EncodeToMemory(block)...)
 	}
-	if !slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(c.SerialNumber) == 0 }) {
-		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: now})
+
+	isRevoked := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(c.SerialNumber) == 0 }
+	if !slices.ContainsFunc(list.RevokedCertificateEntries, isRevoked) {
+		entry := x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: now}
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
 	}
+
 	der, err := x509.CreateRevocationList(rand.Reader, list, a.issuer.Cert, a.issuer.Key)
 	if err != nil {
 		return "", fmt.Errorf("sign the certificate revocation list: %w", err)

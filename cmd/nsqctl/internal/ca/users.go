@@ -42,7 +42,8 @@ func (a *Authority) Namesakes(cert *x509.Certificate) (found []Namesake, err err
 	}
 	for _, name := range append([]string{cert.Subject.CommonName}, Names(cert)...) {
 		user, role, known := users.ByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: name}})
-		if known && users.Users[user].Certificate != cert.Subject.CommonName && !slices.ContainsFunc(found, func(n Namesake) bool { return n.User == user }) {
+		if known && users.Users[user].Certificate != cert.Subject.CommonName &&
+			!slices.ContainsFunc(found, func(n Namesake) bool { return n.User == user }) {
 			found = append(found, Namesake{name, user, role})
 		}
 	}
@@ -87,7 +88,8 @@ func (a *Authority) PlanGrant(name string, role access.Role, topics access.Topic
 	case known && has != role:
 		return nil, fmt.Errorf("user %s already has role %s in %s; edit that file to change the role to %s", user, has, file, role)
 	case known && topics.Listed() && users.Users[user].Certificate != name:
-		return nil, fmt.Errorf("the name %s matches user %s in %s; to change that user's topics, write the name as %s", name, user, file, users.Users[user].Certificate)
+		return nil, fmt.Errorf("the name %s matches user %s in %s; to change that user's topics, write the name as %s",
+			name, user, file, users.Users[user].Certificate)
 	case known:
 		g.Topics = users.Users[user].Topics
 	case users.Users[name] != nil:

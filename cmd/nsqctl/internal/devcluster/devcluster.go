@@ -48,7 +48,9 @@ func (o Options) config() localcluster.Config {
 		Dir: o.DataDir, Lookupds: o.Lookupds, NSQDs: o.NSQDs, Admin: !o.NoAdmin, BinDir: o.BinDir, FreePorts: o.FreePorts,
 	}
 	if o.NSQDs > 1 { // enable message replication, which wipe demonstrates
-		cfg.Programs = map[string]localcluster.Program{"nsqd": {Args: []string{"--copies=2", "--takeover-after=8s", "--takeover-after-stop=1m"}}}
+		cfg.Programs = map[string]localcluster.Program{
+			"nsqd": {Args: []string{"--copies=2", "--takeover-after=8s", "--takeover-after-stop=1m"}},
+		}
 	}
 	return cfg
 }

@@ -62,7 +62,8 @@ func (s *session) describe(g outage, before *localcluster.Process, survivors []*
 	doomed := g.write == 0 && len(survivors) < s.quorum()
 	switch {
 	case doomed: // a survivor may briefly still report itself as the leader
-		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues", len(survivors), len(s.cluster.Lookupds())))
+		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues",
+			len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
 		parts = append(parts, fmt.Sprintf("no leader within %v", failoverTimeout))
 	case g.leader == before:
@@ -70,12 +71,14 @@ func (s *session) describe(g outage, before *localcluster.Process, survivors []*
 	default:
 		parts = append(parts, fmt.Sprintf("%s is the leader (%s)", g.leader.Name, milliseconds(g.leads)))
 	}
+
 	switch {
 	case g.write > 0:
 		parts = append(parts, "next committed write after "+milliseconds(g.write))
 	case !doomed:
 		parts = append(parts, fmt.Sprintf("no write was committed within %v", failoverTimeout))
 	}
+
 	if len(survivors) > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %s lookups on %s failed", g.failed, humanize.Comma(int64(g.asked)), names(survivors)))
 	}
@@ -87,7 +90,9 @@ func (s *session) describe(g outage, before *localcluster.Process, survivors []*
 
 // measure calls fault, which makes p fail, and measures the effect through survivors. It fails
 // only if fault does.
-func (s *session) measure(ctx context.Context, survivors []*localcluster.Process, p *localcluster.Process, fault func() error) (outage, error) {
+func (s *session) measure(
+	ctx context.Context, survivors []*localcluster.Process, p *localcluster.Process, fault func() error,
+) (outage, error) {
 	if len(survivors) == 0 {
 		return outage{}, fault()
 	}
@@ -119,7 +124,9 @@ func (s *session) measure(ctx context.Context, survivors []*localcluster.Process
 
 // newLeader waits until one of survivors is the leader, and returns it with the time since
 // begun. It returns nil if ctx expires first.
-func (s *session) newLeader(ctx context.Context, begun time.Time, survivors []*localcluster.Process) (*localcluster.Process, time.Duration) {
+func (s *session) newLeader(
+	ctx context.Context, begun time.Time, survivors []*localcluster.Process,
+) (*localcluster.Process, time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range survivors {
 			if status, err := s.cluster.Status(ctx, p); err == nil && status.Leads {
@@ -162,7 +169,9 @@ func (s *session) lookupTarget(ctx context.Context, p *localcluster.Process) (ta
 
 // startLookups queries target on each member repeatedly until stop is called. stop returns the
 // number of lookups, the number that failed or lacked a producer in want, and the first error.
-func (s *session) startLookups(ctx context.Context, members []*localcluster.Process, target string, want map[string]bool) (stop func() (asked, failed int, why string)) {
+func (s *session) startLookups(
+	ctx context.Context, members []*localcluster.Process, target string, want map[string]bool,
+) (stop func() (asked, failed int, why string)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var mu sync.Mutex
 	var asked, failed int
@@ -177,6 +186,7 @@ func (s *session) startLookups(ctx context.Context, members []*localcluster.Proc
 				err = fmt.Errorf("%s does not list %s", p.Name, addr)
 			}
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		asked++
@@ -187,6 +197,7 @@ func (s *session) startLookups(ctx context.Context, members []*localcluster.Proc
 			}
 		}
 	}
+
 	var wg sync.WaitGroup
 	for _, p := range members {
 		wg.Go(func() {
@@ -202,6 +213,7 @@ func (s *session) startLookups(ctx context.Context, members []*localcluster.Proc
 			}
 		})
 	}
+
 	return func() (int, int, string) {
 		cancel()
 		wg.Wait()

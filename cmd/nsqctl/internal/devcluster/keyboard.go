@@ -46,11 +46,13 @@ func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, er
 		k.out = rawWriter{stdout}
 		k.reset = func() { term.Restore(int(f.Fd()), before) } // fails only if the terminal is gone
 	}
+
 	reader := stdin
 	// This fails for a regular file, which needs no cancelling: reading one never blocks.
 	if r, err := cancelreader.NewReader(stdin); err == nil {
 		k.reader, reader = r, r
 	}
+
 	go func() {
 		defer close(k.done)
 		if k.keys {

@@ -43,6 +43,7 @@ func ensureCredentials(dir string) (string, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
 	}
@@ -55,6 +56,7 @@ func ensureCredentials(dir string) (string, error) {
 			return "", err
 		}
 	}
+
 	password := rand.Text()[:passwordLength]
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 	if err != nil {
@@ -65,7 +67,8 @@ func ensureCredentials(dir string) (string, error) {
 		text []byte
 	}{
 		{passwordFile, []byte(password + "\n")},
-		{localcluster.AdminUsersFile, fmt.Appendf(nil, adminUsers, localcluster.OperatorName, hash)}, // written last, to mark the directory as complete
+		// This file is written last, to mark the directory as complete.
+		{localcluster.AdminUsersFile, fmt.Appendf(nil, adminUsers, localcluster.OperatorName, hash)},
 	} {
 		if err := os.WriteFile(filepath.Join(dir, file.name), file.text, 0o600); err != nil {
 			return "", err

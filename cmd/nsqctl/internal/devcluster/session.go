@@ -44,6 +44,7 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	for _, moved := range s.cluster.Moved() {
 		fmt.Fprintln(s.out, "  "+moved)
 	}
+
 	lookupds, nsqds := s.cluster.Lookupds(), s.cluster.NSQDs()
 	fmt.Fprintf(s.out, "  Ready in %.1f s: a write is committed and replicated to every member.\n\n", took.Seconds())
 	if admin := s.cluster.Admin(); admin != nil {
@@ -56,6 +57,7 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 		fmt.Fprintf(s.out, "  %-13s publish at http://%s   consumers connect to %s\n", p.Name, p.HTTP, p.TCP)
 	}
 	fmt.Fprintf(s.out, "  %-13s %s\n\n", "data, logs", dir)
+
 	// List all members, so that nsqctl works whichever member is down.
 	var all []string
 	for _, p := range lookupds {
@@ -71,8 +73,10 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	if len(nsqds) > 0 {
 		fmt.Fprintf(s.out, "        curl -d hello 'http://%s/pub?topic=greetings'\n", nsqds[0].HTTP)
 	}
+
 	if s.keys {
-		fmt.Fprintf(s.out, "\n  Keys  k kill leader   p partition leader   w wipe an nsqd   s stop a process   r restart   l logs   ? help   q quit\n\n")
+		fmt.Fprintf(s.out, "\n  Keys  k kill leader   p partition leader   w wipe an nsqd   "+
+			"s stop a process   r restart   l logs   ? help   q quit\n\n")
 	} else {
 		fmt.Fprintf(s.out, "\n  Commands on stdin: kill, partition, wipe, stop NAME, restart, logs, help, quit\n\n")
 	}
@@ -143,6 +147,7 @@ func (s *session) execute(ctx context.Context, line string) (quit bool) {
 	if len(words) == 0 {
 		return false
 	}
+
 	word := strings.ToLower(words[0])
 	if word == "?" {
 		word = "help"
@@ -152,6 +157,7 @@ func (s *session) execute(ctx context.Context, line string) (quit bool) {
 		s.report("unknown command %q; ? lists the commands", words[0])
 		return false
 	}
+
 	var p *localcluster.Process
 	if len(words) > 1 {
 		p = s.cluster.Process(words[1])
@@ -160,6 +166,7 @@ func (s *session) execute(ctx context.Context, line string) (quit bool) {
 			return false
 		}
 	}
+
 	switch verbs[i] {
 	case "kill":
 		s.kill(ctx, p)
@@ -193,7 +200,9 @@ func (s *session) execute(ctx context.Context, line string) (quit bool) {
 
 // choose asks which process to stop.
 func (s *session) choose() {
-	s.choosing = slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(p *localcluster.Process) bool { return p.State() == localcluster.Down })
+	s.choosing = slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(p *localcluster.Process) bool {
+		return p.State() == localcluster.Down
+	})
 	var menu []string
 	for i, p := range s.choosing {
 		menu = append(menu, fmt.Sprintf("%d %s", i+1, p.Name))
@@ -224,7 +233,8 @@ func (s *session) leader(ctx context.Context) *localcluster.Process {
 		leader, err = s.cluster.Leader(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		s.report("%v: %s of %d members are running and connected, and the quorum is %d; r restarts stopped processes", err, s.reachable(), len(s.cluster.Lookupds()), s.quorum())
+		s.report("%v: %s of %d members are running and connected, and the quorum is %d; r restarts stopped processes",
+			err, s.reachable(), len(s.cluster.Lookupds()), s.quorum())
 	}
 	return leader
 }
@@ -272,6 +282,7 @@ func (s *session) terminate(ctx context.Context, p, leader *localcluster.Process
 			s.report("%v", err)
 			return
 		}
+
 		// Ignore members that are down or partitioned.
 		members := s.survivors(nil)
 		took, err := s.pollUntil(ctx, begun, func() error {
@@ -307,6 +318,7 @@ func (s *session) partition(ctx context.Context, p *localcluster.Process) {
 		s.heal(ctx)
 		return
 	}
+
 	var leader *localcluster.Process
 	if p == nil {
 		leader = s.leader(ctx)
@@ -319,14 +331,17 @@ func (s *session) partition(ctx context.Context, p *localcluster.Process) {
 		s.report("cannot partition %s: only nsqlookupd members can be partitioned", p.Name)
 		return
 	}
+
 	if !s.injectFault(ctx, p, leader, "partitioned", func() error { s.cluster.Isolate(p); return nil }) {
 		return
 	}
+
 	a, err := s.cluster.Ask(ctx, p, "GET", "/nodes")
 	if err != nil {
 		s.report("%s is partitioned from the other members and does not answer lookups: %v", p.Name, err)
 	} else {
-		s.report("%s still answers lookups with status %d, marked %s ms stale; p heals the partition", p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
+		s.report("%s still answers lookups with status %d, marked %s ms stale; p heals the partition",
+			p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
 	}
 }
 
@@ -405,6 +420,7 @@ func (s *session) awaitRecovery(ctx context.Context, begun time.Time, done strin
 			return err
 		}
 	})
+
 	if err != nil {
 		s.report("%s %s -> %v", done, p.Name, err)
 		return

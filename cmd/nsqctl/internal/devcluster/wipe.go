@@ -24,6 +24,7 @@ func (s *session) wipe(ctx context.Context, p *localcluster.Process) {
 		s.report("only a running nsqd can be wiped")
 		return
 	}
+
 	copies := s.replicaOf(ctx, p)
 	begun := time.Now()
 	if err := p.Kill(); err != nil {
@@ -34,10 +35,12 @@ func (s *session) wipe(ctx context.Context, p *localcluster.Process) {
 		s.report("%v", err)
 		return
 	}
+
 	if copies == nil {
 		s.report("wiped %s -> its messages are lost: no other nsqd had a complete replica", p.Name)
 		return
 	}
+
 	took, err := s.pollUntil(ctx, begun, func() error {
 		kept, err := s.replicationStatus(ctx, copies)
 		if err != nil {
@@ -54,7 +57,8 @@ func (s *session) wipe(ctx context.Context, p *localcluster.Process) {
 		s.report("wiped %s -> %v", p.Name, err)
 		return
 	}
-	s.report("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data", p.Name, copies.Name, milliseconds(took))
+	s.report("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data",
+		p.Name, copies.Name, milliseconds(took))
 }
 
 // replicaOf returns the nsqd that holds a complete replica of p, or nil.

@@ -136,6 +136,7 @@ func csvFields(t reflect.Type) []reflect.StructField {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	var fields []reflect.StructField
 	for _, f := range reflect.VisibleFields(t) {
 		if len(f.Index) > 1 && t.FieldByIndex(f.Index[:len(f.Index)-1]).Tag.Get("csv") == "-" {
@@ -154,6 +155,7 @@ func csvFields(t reflect.Type) []reflect.StructField {
 			fields = append(fields, f)
 		}
 	}
+
 	added := func(f reflect.StructField) int {
 		version, _ := strconv.Atoi(f.Tag.Get("csv")) // 0 without the tag
 		return version

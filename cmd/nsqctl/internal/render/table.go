@@ -82,6 +82,7 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 		shown = append(shown, c)
 		lines[0] = append(lines[0], Cell{Text: c.Name, Tone: Heading})
 	}
+
 	for _, row := range rows {
 		line := make([]Cell, len(shown))
 		for i, c := range shown {
@@ -90,12 +91,14 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 		}
 		lines = append(lines, line)
 	}
+
 	widths := make([]int, len(shown))
 	for _, line := range lines {
 		for i, c := range line {
 			widths[i] = max(widths[i], lipgloss.Width(c.Text))
 		}
 	}
+
 	for _, line := range lines {
 		var b strings.Builder
 		for i, c := range line {
