@@ -49,6 +49,7 @@ func (l *evaluation) formation() {
 	if unformed {
 		l.add(Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have not formed a cluster.",
 			Why: strings.Join(reasons, " "),
-			Do:  "Start every member of --initial-cluster, and check that the members can reach each other at the addresses in that flag. Each member's --raft-address must listen there, and a firewall must allow that port."})
+			Do: "Start every member of --initial-cluster, and check that the members can reach each other at the addresses in that flag. " +
+				"Each member's --raft-address must listen there, and a firewall must allow that port."})
 	}
 }
