@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -39,7 +40,7 @@ func TestUpgradeDrill(t *testing.T) {
 
 // runUpgradeDrill runs the drill twice. Each run must start from the version of that commit.
 func runUpgradeDrill(t *testing.T, commit, version string) {
-	out := harness.DrillDir(t)
+	out := nsqtest.DrillDir(t)
 	drill := harness.NewProcess(t, "nsqdrill", harness.NSQRaftBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, commit, "nsqlookupd")), "--times=2", "--out="+out)
 	drill.MustStart()
 	code, err := drill.Wait(5 * time.Minute)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"nsqraft/internal/server/envfile"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
 )
@@ -458,7 +459,7 @@ func (r *sandbox) run(command string) string {
 func (r *sandbox) drill(command string) string {
 	r.t.Helper()
 	out, err := r.try(command)
-	r.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + harness.DrillDir(r.t) + "'; done")
+	r.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + nsqtest.DrillDir(r.t) + "'; done")
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		err = nil
