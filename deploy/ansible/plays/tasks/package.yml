@@ -15,7 +15,7 @@
       environment:
         LC_ALL: C
       register: dpkg
-      until: dpkg.stderr | default('') is not search('lock.* by another process')
+      until: dpkg.stderr | default('') is not search('locked by')
       retries: 120
       delay: 5
       changed_when: true
