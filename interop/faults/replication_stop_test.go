@@ -11,7 +11,8 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// This file has the planned stops of a cluster with the settings of deploy/production. They use only SIGTERM.
+// This file has the planned stops of a cluster with the settings of deploy/production. They use only SIGTERM,
+// except where a crash must not be taken for one.
 
 const (
 	// downtime is how long a host stays down. It exceeds the failover delay after a crash.
@@ -200,4 +201,19 @@ func TestLastNSQDToStopRepeatsNoMessage(t *testing.T) {
 	c.start()
 	s.settle()
 	s.wantExactlyOnce()
+}
+
+// The replica has not heard from the primary since its start, as after a planned stop of the cluster.
+func TestFailoverAfterACrashOfAllHostsDoesNotWaitForTheStopDelay(t *testing.T) {
+	s := newProductionSite(t)
+	lost := s.brokers[0]
+	s.publish(lost, 200)
+	for n, b := range s.brokers {
+		b.Kill()
+		s.registry.Nodes[n].Kill()
+	}
+
+	oneByOne([]int{1, 2}, 0, s.startHost)
+	s.awaitFailover(lost)
+	s.wantNoLoss()
 }

@@ -169,5 +169,5 @@ func (co *Consumer) countLocked(client *stats.Client, started time.Time) {
 	client.MessageCount, client.FinishCount, client.RequeueCount = co.delivered, co.finished, co.requeued
 }
 
-// FollowsCrash reports whether the previous process in the data directory ended without a graceful exit.
-func (b *Broker) FollowsCrash() bool { return b.env.dir.Crashes().Count > 0 }
+// FollowsCrash reports whether the previous process in the data directory ended without a graceful exit. It requires Prepare.
+func (b *Broker) FollowsCrash() bool { return b.env.dir.FollowsCrash() }

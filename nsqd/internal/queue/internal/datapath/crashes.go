@@ -24,6 +24,11 @@ type crashRecord struct {
 	Last   int64 `json:"last"`
 }
 
+func hasCrashFile(fsys datadir.FS, dir string) bool {
+	_, err := fsys.Stat(filepath.Join(dir, crashFile))
+	return err == nil
+}
+
 // recordStart updates crashFile in dir for a start at now, and returns its new content. The record is
 // valid even if it could not be written.
 func recordStart(fsys datadir.FS, dir string, now time.Time) (crashRecord, error) {

@@ -54,6 +54,7 @@ type Directory struct {
 	metadata *Metadata
 	policies *PolicyFile
 	crashes  crashRecord
+	crashed  bool // see FollowsCrash
 	damage   *damageReport
 	restored bool // a redo log has restored the queue files at the start
 	skipTorn bool
@@ -92,6 +93,8 @@ func (d *Directory) Prepare(redoSize int64) error {
 			return err
 		}
 	}
+
+	d.crashed = hasCrashFile(d.fs, d.opts.DataPath)
 	d.policies.load()
 	d.disk.Open()
 	return nil
@@ -182,6 +185,9 @@ func (d *Directory) Metadata() *Metadata { return d.metadata }
 
 // Policies returns the policy file.
 func (d *Directory) Policies() *PolicyFile { return d.policies }
+
+// FollowsCrash reports whether the previous process ended without a graceful exit. It requires Prepare.
+func (d *Directory) FollowsCrash() bool { return d.crashed }
 
 // Crashes returns the recent crashes in the form of /stats.
 func (d *Directory) Crashes() progress.Crashes { return d.crashes.measure(time.Now()) }
