@@ -170,6 +170,13 @@ func (c *client) stoppedReading() error {
 	return nil
 }
 
+// endsFirst reports whether nsqd ends the connection while the client may still be sending commands. reason is the
+// result of serve.
+func (c *client) endsFirst(reason error) bool {
+	_, refused := errors.AsType[*wire.Error](reason)
+	return refused || c.stoppedReading() != nil
+}
+
 // lastAnswer returns when the pipeline last wrote responses, or else when the client connected.
 func (c *client) lastAnswer() time.Time { return c.connected.Add(time.Duration(c.answered.Load())) }
 
@@ -194,8 +201,7 @@ func (c *client) end(reason error) {
 // closeWrite ends the stream of frames, and interrupts a write in deliver. After an error frame or
 // stopReading, it leaves the connection open for reading if possible, and then returns true: see discardInput.
 func (c *client) closeWrite(reason error) (lingers bool) {
-	_, refused := errors.AsType[*wire.Error](reason)
-	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && (refused || c.stoppedReading() != nil) {
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && c.endsFirst(reason) {
 		// The interrupted write calls disconnect, which must not stop the reading.
 		c.disconnecting.CompareAndSwap(nil, &disconnection{reason: reason, until: time.Now()})
 		if half.CloseWrite() == nil {

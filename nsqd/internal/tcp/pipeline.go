@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"bytes"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -85,6 +86,23 @@ func (c *client) awaitResponses() error {
 		return nil
 	}
 	return c.pipeline.window.awaitEmpty()
+}
+
+// awaitLastResponses is awaitResponses after serve has returned reason. If nsqd is ending the connection, it discards
+// the input meanwhile. go-nsq handles no response while its write is blocked, and fails all publishes at a timeout.
+func (c *client) awaitLastResponses(reason error) error {
+	if c.pipeline == nil || c.pipeline.window.isEmpty() || !c.endsFirst(reason) {
+		return c.awaitResponses()
+	}
+
+	c.stopReading(reason) // no later call changes the deadline
+	c.conn.SetReadDeadline(time.Time{})
+	var discarding sync.WaitGroup
+	discarding.Go(func() { io.Copy(io.Discard, c.conn) })
+	defer discarding.Wait()
+	defer c.conn.SetReadDeadline(staleDeadline)
+
+	return c.awaitResponses()
 }
 
 // stopPipeline waits for all pending publishes and ends c.pipeline, if there is one.

@@ -469,6 +469,39 @@ func TestDrainAndShutdownAnswerEveryStoredPublish(t *testing.T) {
 	}
 }
 
+// go-nsq would reach its write timeout, and report the stored publishes as failed.
+func TestClientCanWriteWhileItsLastResponsesArePending(t *testing.T) {
+	for name, stop := range map[string]func(l *testkit.Lab) error{
+		"drain":    func(l *testkit.Lab) error { l.Drain(); return nil },
+		"shutdown": func(l *testkit.Lab) error { return l.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSlowLab(t, nil, func(l *testkit.Lab, disk *slowLog) {
+				thaw := disk.freeze()
+				defer thaw()
+				p := l.Dial(strings.Repeat(testkit.Pub("t", "m"), 10))
+				synctest.Wait()
+				stopped := make(chan error, 1)
+				go func() { stopped <- stop(l) }()
+				synctest.Wait()
+
+				p.Conn.SetWriteDeadline(time.Now().Add(2 * disconnectTimeout))
+				if err := <-flood(p, 1000, 10_000); err != nil {
+					l.T.Errorf("the write failed: %v", err)
+				}
+
+				thaw()
+				if n, _ := countOKs(p); n != 10 {
+					l.T.Errorf("%d publishes were acknowledged, want 10", n)
+				}
+				if err := <-stopped; err != nil {
+					l.T.Error(err)
+				}
+			})
+		})
+	}
+}
+
 // A reset would make a client or a proxy discard the responses that it has not processed yet.
 func TestShutdownDoesNotResetAPipeliningPublisher(t *testing.T) {
 	s := testkit.StartServer(t, func(o *options.Options) { o.SyncEvery = 1 })

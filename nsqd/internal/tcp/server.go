@@ -176,7 +176,7 @@ func (s *Server) serveClient(c *client) (lingers bool) {
 	}()
 
 	err = c.serve()
-	if failure := c.awaitResponses(); failure != nil {
+	if failure := c.awaitLastResponses(err); failure != nil {
 		err = failure // it precedes the command that ended serve
 	}
 	if c.outbox != nil {
