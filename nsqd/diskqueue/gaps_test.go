@@ -79,6 +79,25 @@ func TestPowerFailuresAreNoCorruption(t *testing.T) {
 	}
 }
 
+func TestZeroedSectorThatShortensALengthIsNoCorruption(t *testing.T) {
+	var r reports
+	dir, o := t.TempDir(), checksumOptions(&r)
+	o.Checksums = false
+	o.Skipped = func(n int64) { t.Errorf("%d messages count as corrupt", n) }
+	q := mustOpen(t, dir, o)
+
+	// Only the last byte of the second frame's length is in the second sector.
+	mustPut(t, q, nsqMessage(1e18, 0, 0, strings.Repeat("X", sectorSize-3-prefix-headerSize)), largeMessages(1, 2)[0])
+	dir = crash(t, dir)
+	edit(t, dir, segmentName(0), zero(0, sectorSize))
+
+	drain(t, mustOpen(t, dir, o))
+	all := damages(&r)
+	if len(all) == 0 || slices.ContainsFunc(all, func(d *Damage) bool { return !d.Unsynced }) {
+		t.Errorf("reported %v, want only incomplete writes", all)
+	}
+}
+
 func TestSkippedMessagesAreCountedOnce(t *testing.T) {
 	for name, damage := range map[string]func([]byte) []byte{
 		"one byte":      flip(5500),

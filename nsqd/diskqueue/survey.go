@@ -97,7 +97,8 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 	defer f.Close()
 
 	w := window{format: q.format, file: f, end: part.to}
-	for at := (span{to: part.from}); at.to < part.to; {
+	for at := (span{part.from, part.from}); at.to < part.to; {
+		previous := at
 		at.from = at.to
 		length, framed, err := w.frame(at.from)
 		if err != nil {
@@ -109,7 +110,7 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 			at.to = at.from + prefix + length
 			incomplete, err = w.incompleteMessage(at)
 		} else if at.to, err = w.resume(at.from); err == nil {
-			incomplete, err = w.hasZeroedPart(at)
+			incomplete, err = w.incompleteGap(at, previous)
 		}
 
 		switch {
@@ -140,6 +141,15 @@ func (w *window) incompleteMessage(frame span) (bool, error) {
 	}
 	e, err := r.entries.find(frame.from, frame.to-frame.from, w.end)
 	return e == nil || e.content() != contentChecksum(message), err
+}
+
+// incompleteGap reports whether a zeroed sector explains a gap. The sector may also end within the length of the
+// previous frame, which is empty if there is none. That frame then seems shorter, and the gap is the rest of its body.
+func (w *window) incompleteGap(gap, previous span) (bool, error) {
+	if zeroed, err := w.hasZeroedPart(gap); zeroed || err != nil {
+		return zeroed, err
+	}
+	return w.hasZeroedPart(span{previous.from, min(previous.from+prefix, previous.to)})
 }
 
 // hasZeroedPart reports whether all bytes that the span has in one of its sectors are zero.
