@@ -86,10 +86,10 @@ func TestZeroedSectorThatShortensALengthIsNoCorruption(t *testing.T) {
 	o.Skipped = func(n int64) { t.Errorf("%d messages count as corrupt", n) }
 	q := mustOpen(t, dir, o)
 
-	// Only the last byte of the second frame's length is in the second sector.
-	mustPut(t, q, nsqMessage(1e18, 0, 0, strings.Repeat("X", sectorSize-3-prefix-headerSize)), largeMessages(1, 2)[0])
+	// Only the last byte of the second frame's length is in the third sector.
+	mustPut(t, q, nsqMessage(1e18, 0, 0, strings.Repeat("X", 2*sectorSize-3-prefix-headerSize)), largeMessages(1, 2)[0])
 	dir = crash(t, dir)
-	edit(t, dir, segmentName(0), zero(0, sectorSize))
+	edit(t, dir, segmentName(0), zero(sectorSize, 2*sectorSize))
 
 	drain(t, mustOpen(t, dir, o))
 	all := damages(&r)
