@@ -11,7 +11,8 @@ import (
 // This file checks each OK against the writes and fsyncs of all hosts. An early OK thus fails the run even if no
 // fault follows it.
 
-// A writeLog has the messages that a process has written to each file. The zero value is empty.
+// A writeLog has the messages that a host has written to each file. It outlives a process, because a replica syncs the
+// writes of its killed predecessor and then acknowledges them. The zero value is empty.
 type writeLog struct {
 	mu      sync.Mutex
 	written map[string][]*message // by path, in the order of the writes

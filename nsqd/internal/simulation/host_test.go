@@ -59,6 +59,8 @@ type host struct {
 	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
+
+	writes writeLog
 }
 
 func (h *host) String() string      { return h.name }
@@ -77,7 +79,6 @@ type process struct {
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 
 	followsStop bool // read-only; see host.stopping
-	writes      writeLog
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0

@@ -52,7 +52,7 @@ func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
 
 func (f *watchedFile) noteWritten(data []byte) {
 	h := f.p.host
-	f.p.writes.add(f.Name(), h.w.ledger.noteWritten(h, data))
+	h.writes.add(f.Name(), h.w.ledger.noteWritten(h, data))
 }
 
 func (f *watchedFile) Allocate(offset, n int64) error {
@@ -75,9 +75,11 @@ func (f *watchedFile) Sync() error {
 		}
 	}
 
-	covered, end := f.p.writes.beginSync(f.Name())
-	defer end()
+	covered, end := f.p.host.writes.beginSync(f.Name())
 	err := f.File.Sync()
+	if err == nil || f.p.alive.Err() == nil { // a kill interrupts the fsync, and leaves the writes for the next one
+		end()
+	}
 	if err == nil {
 		f.p.host.w.ledger.noteSynced(f.p.host, covered)
 	}
