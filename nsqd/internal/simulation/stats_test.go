@@ -113,10 +113,12 @@ func (p *process) queueStates() map[channel]queueState {
 }
 
 // auditStats fails the run if the statistics of the process keep contradicting the model. One sample can miss the
-// messages that are being read or moved.
+// messages that are being read or moved. The samples therefore count only after the topics have passed on their
+// backlogs, which takes seconds on a slow disk.
 func (p *process) auditStats(event string) {
 	h := p.host
 	var err error
+	backlog := 0
 	for samples := 0; samples < 4; ctxtime.Sleep(p.alive, 500*time.Millisecond) {
 		if h.serving() != p {
 			return
@@ -128,9 +130,24 @@ func (p *process) auditStats(event string) {
 		if err = p.compareStats(); err == nil || h.serving() != p {
 			return
 		}
-		samples++
+
+		before := backlog
+		backlog = p.topicBacklog()
+		if backlog >= before {
+			samples++
+		}
 	}
 	h.w.fail(fmt.Errorf("stats: after %s on %v, %w", event, h, err))
+}
+
+// topicBacklog returns the number of messages that the topics have not passed to their channels.
+func (p *process) topicBacklog() (n int) {
+	for c, state := range p.queueStates() {
+		if c == (channel{topic: c.topic}) {
+			n += state.Depth
+		}
+	}
+	return n
 }
 
 func (p *process) compareStats() error {
