@@ -11,7 +11,7 @@ import (
 
 func awaitInSync(t *testing.T, primary *harness.NSQD) {
 	t.Helper()
-	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Complete:true"))
+	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Own:{Complete:true"))
 }
 
 func adviceOnSingleCopies(o *harness.Operator) {

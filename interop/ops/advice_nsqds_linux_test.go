@@ -149,7 +149,7 @@ func adviceOnReplication(o *harness.Operator) {
 	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
 	o.Connect(orders, primary)
 	o.AwaitHealthy()
-	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Own:{Complete:true"))
 
 	primary.Publish("later", "x")
 	primary.CreateChannel("later", "c")
@@ -162,7 +162,7 @@ func adviceOnReplication(o *harness.Operator) {
 	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
 	o.AwaitHealthy()
 
-	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Own:{Complete:true"))
 	primary.Publish("last", "x")
 	primary.CreateChannel("last", "c")
 	primary.Kill()
@@ -179,7 +179,7 @@ func adviceOnReplication(o *harness.Operator) {
 	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
 	o.AwaitHealthy()
 
-	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Own:{Complete:true"))
 	primary.Publish("left", "x")
 	primary.CreateChannel("left", "c")
 	primary.MustStop() // after a crash, the replica would fail over automatically

@@ -327,7 +327,7 @@ func allDraining(s *situation) {
 func (s *situation) replicated(flags ...string) (primary, replica *harness.NSQD) {
 	primary, replica = s.nsqd(append(flags, "--copies=2")...), s.nsqd()
 	s.preload(primary, 100)
-	harness.Eventually(s.t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Complete:true"))
+	harness.Eventually(s.t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Own:{Complete:true"))
 	s.expect("100 messages queued", "degraded no-consumer")
 	return primary, replica
 }
