@@ -98,7 +98,9 @@ func (c *client) awaitLastResponses(reason error) error {
 	c.stopReading(reason) // no later call changes the deadline
 	c.conn.SetReadDeadline(time.Time{})
 	var discarding sync.WaitGroup
-	discarding.Go(func() { io.Copy(io.Discard, c.conn) })
+	discarding.Go(func() {
+		io.Copy(io.Discard, c.conn) // ends at EOF or at the deadline
+	})
 	defer discarding.Wait()
 	defer c.conn.SetReadDeadline(staleDeadline)
 
