@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -188,31 +189,54 @@ func (o *options) usesExistingSubdirectory() bool {
 	})
 }
 
-// tryFolders creates a temporary file in each directory, and checks that a file can be linked
-// from --work-dir into --output-dir.
+// probeName is the empty file with which tryFolders tests a directory. The name is fixed, so that each
+// start removes the file of a process that was killed during its test.
+const probeName = ".nsq_to_file-probe"
+
+// tryFolders checks that each directory is writable, and that a file can be linked from --work-dir
+// into --output-dir. Several processes may test the same directories at once.
 func (o *options) tryFolders() error {
-	dirs := []string{o.outputDir}
-	if o.moves() {
-		dirs = append(dirs, o.workDir)
+	inOutput := filepath.Join(o.outputDir, probeName)
+	if _, err := createProbe(inOutput); err != nil {
+		return fmt.Errorf("cannot write to --output-dir: %w", err)
 	}
-	var name string
-	for i, dir := range dirs {
-		f, err := os.CreateTemp(dir, ".nsq_to_file-")
-		if err != nil {
-			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], fsutil.ExplainPermission(err, dir))
-		}
-		name = f.Name()
-		defer os.Remove(name)
-		f.Close()
-	}
+	os.Remove(inOutput)
 	if !o.moves() {
 		return nil
 	}
-	to := filepath.Join(o.outputDir, filepath.Base(name))
-	if err := os.Link(name, to); err != nil {
+
+	inWork := filepath.Join(o.workDir, probeName)
+	created, err := createProbe(inWork)
+	if err != nil {
+		return fmt.Errorf("cannot write to --work-dir: %w", err)
+	}
+	if !created {
+		return nil
+	}
+	defer os.Remove(inWork)
+
+	err = os.Link(inWork, inOutput)
+	concurrent := errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist)
+	if err != nil && !concurrent {
 		return fmt.Errorf("cannot move files from --work-dir to --output-dir; both must be on the same file system: %w", err)
 	}
-	return os.Remove(to)
+	os.Remove(inOutput)
+	return nil
+}
+
+// createProbe replaces the file at path with an empty one. It returns false and no error if the file of
+// another process is in the way.
+func createProbe(path string) (created bool, err error) {
+	os.Remove(path)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, fsutil.ExplainPermission(err, filepath.Dir(path))
+	}
+	f.Close()
+	return true, nil
 }
 
 func sameDir(a, b string) bool {
