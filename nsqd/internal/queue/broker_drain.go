@@ -83,6 +83,6 @@ func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	due := c.backlog.parked.FirstDue() <= c.env.clock()
-	return c.flights.count > 0 ||
-		(len(c.consumers) > 0 && !c.paused && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
+	delivers := len(c.consumers) > 0 && !c.paused && !c.env.gate.quiesced.Load()
+	return c.flights.count > 0 || (delivers && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
 }

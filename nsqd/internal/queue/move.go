@@ -72,6 +72,13 @@ func (q Ref) awaitMoves() {
 	q.moves.resume()
 }
 
+// moving reports whether a move from the queue is active. mu is not held.
+func (q Ref) moving() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.moves.active > 0
+}
+
 // moveUnlocking moves as many as possible of the messages, which the caller has taken from the queue. It
 // calls moved, if not nil, just before it finishes them. The caller must requeue the messages in left;
 // err is not nil if the destination accepted none. mayRemove is true. For queued, see transfer.

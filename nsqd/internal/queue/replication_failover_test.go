@@ -161,6 +161,22 @@ func TestHandOverIncludesCopiesOfAbsentPrimaries(t *testing.T) {
 	})
 }
 
+func TestDeliveryContinuesWhenAHandOverLosesItsReplica(t *testing.T) {
+	t.Parallel()
+	r := newReplicatedPair(t)
+	topic, _ := r.queue(r.primary, "t", "c")
+	r.publish(topic, 0, 100, 0)
+	r.await("the hand-over stops the deliveries", func() bool {
+		r.primary.Node().Primary.HandOver()
+		return r.primary.env.gate.quiesced.Load()
+	})
+
+	r.must(r.replica.Close())
+	r.primary.HandOver()
+	r.await("the deliveries continue", func() bool { return !r.primary.env.gate.closed() })
+	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+}
+
 func TestHandOverNeedsAReplicaOnlyForMessages(t *testing.T) {
 	runTogether(t, map[string]int{"empty": 0, "not empty": 1}, func(t *testing.T, messages int) {
 		r := newReplicationRig(t)

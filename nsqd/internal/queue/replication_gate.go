@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -9,11 +10,14 @@ import (
 // value is open.
 type deliveryGate struct {
 	held     atomic.Bool
+	quiesced atomic.Bool               // for a hand-over
 	until    atomic.Pointer[time.Time] // see replication.Queues.DeliverUntil; nil without a limit
 	consumed atomic.Bool               // a consumer has sent a command since replicationQueues.Consumed
 }
 
-func (g *deliveryGate) closed() bool { return g.held.Load() || hasPassed(g.until.Load()) }
+func (g *deliveryGate) closed() bool {
+	return g.held.Load() || g.quiesced.Load() || hasPassed(g.until.Load())
+}
 
 func hasPassed(deadline *time.Time) bool { return deadline != nil && time.Until(*deadline) <= 0 }
 
@@ -52,6 +56,31 @@ func (q *replicationQueues) AwaitTransfers() {
 		for _, c := range t.sorted() {
 			c.Ref().awaitMoves()
 		}
+	}
+}
+
+// Quiesce implements replication.Queues.
+func (q *replicationQueues) Quiesce() bool {
+	if !q.env.gate.quiesced.Swap(true) {
+		return false // the drain must look for messages in flight again, now that no delivery begins
+	}
+	return !slices.ContainsFunc(q.topics.sorted(), (*Topic).transferring)
+}
+
+// transferring reports whether messages are passing from the topic or its channels to another queue. It wakes a
+// waiting pump, so that the pump finds the gate closed. mu is not held.
+func (t *Topic) transferring() bool {
+	t.wakePump()
+	t.mu.Lock()
+	pumping := t.pumping
+	t.mu.Unlock()
+	return pumping || t.Ref().moving() || slices.ContainsFunc(t.sorted(), func(c *Channel) bool { return c.Ref().moving() })
+}
+
+// EndQuiescence implements replication.Queues.
+func (q *replicationQueues) EndQuiescence() {
+	if q.env.gate.quiesced.Swap(false) {
+		q.wakeAll()
 	}
 }
 

@@ -26,20 +26,40 @@ type handOver struct {
 // HandOver asks an in-sync replica to deliver this nsqd's messages. It reports whether they are in that
 // nsqd's queues, and replicated again unless no nsqd is left for that. It does not block, and is called
 // until it returns true. No more messages may be queued.
+//
+// The replica takes over the messages as they are at the request, so a later delivery or an unfinished transfer
+// would duplicate them. The queues are therefore quiesced first, and continue if the replica is lost.
 func (p *Primary) HandOver() bool {
 	p.mu.Lock()
+	possible := p.handedOver || p.handingOver() || p.handOverLink() != nil
+	p.mu.Unlock()
+	if !possible {
+		p.o.Queues.EndQuiescence()
+		return false
+	}
+	quiescent := p.o.Queues.Quiesce()
+
+	p.mu.Lock()
 	defer p.mu.Unlock()
+	if l := p.handOverLink(); l != nil && quiescent {
+		l.handOver = &handOver{messages: p.ledger.cloneSets()}
+		l.send(requestHandOff, nil)
+	}
+	return p.handedOver
+}
+
+// handOverLink returns the link on which a hand-over can begin, or nil. mu is held.
+func (p *Primary) handOverLink() *Link {
 	l := p.inSync()
 	if l == nil || l.handOver != nil || p.handedOver {
-		return p.handedOver
+		return nil
 	}
 	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
 	recorded := p.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
 	if recorded || l.relayed || p.registryFails() {
-		l.handOver = &handOver{messages: p.ledger.cloneSets()}
-		l.send(requestHandOff, nil)
+		return l
 	}
-	return false
+	return nil
 }
 
 // handingOver reports whether a hand-over is in progress. mu is held.

@@ -109,6 +109,10 @@ type Queues interface {
 	// AwaitTransfers waits until no message is passing from one queue to another. The nsqd must be exiting, so
 	// that no transfer begins afterwards.
 	AwaitTransfers()
+	// Quiesce stops deliveries and transfers between queues until EndQuiescence. It does not wait, and is called
+	// until it reports that the last transfer has ended.
+	Quiesce() bool
+	EndQuiescence()
 	// DeliverUntil also stops delivery from the deadline on, until it is called with a later one.
 	DeliverUntil(deadline time.Time)
 	// Consumed reports whether a consumer has sent a command since the last call.

@@ -254,6 +254,8 @@ func (q *simQueues) Hold()   { q.resumed = false }
 
 func (q *simQueues) DeliverUntil(deadline time.Time) { q.limit = deadline }
 func (q *simQueues) AwaitTransfers()                 {}
+func (q *simQueues) Quiesce() bool                   { return true }
+func (q *simQueues) EndQuiescence()                  {}
 func (q *simQueues) Consumed() bool                  { return !q.host.deserted }
 
 func (q *simQueues) delivers() bool {

@@ -84,9 +84,32 @@ func shuffled[T any](rng *rand.Rand, all []T) []T {
 	return all
 }
 
-// rebootDuring publishes messages to the host, and stops it when begin returns. The host starts again after its
-// failover.
-func (w *world) rebootDuring(h *host, count int, begin func()) error {
+// A departure ends a process as planned, and returns when its replica has taken over the messages.
+type departure func(w *world, h *host, p *process) error
+
+var departures = map[string]departure{
+	"stop": func(w *world, _ *host, p *process) error {
+		p.stop()
+		time.Sleep(3 * shortStopDelay)
+		if !w.hasFailedOver() {
+			return errors.New("availability: the stopped nsqd has not failed over")
+		}
+		return nil
+	},
+	"hand-over": func(w *world, h *host, p *process) error {
+		if err := w.admin.HandOver(p.alive, h.httpAddress()); err != nil {
+			return err
+		}
+		p.awaitExit()
+		if !p.exited.Load() {
+			return errors.New("availability: the hand-over has failed")
+		}
+		return nil
+	},
+}
+
+// departDuring publishes messages to the host, which departs when begin returns. The host then starts again.
+func (w *world) departDuring(h *host, depart departure, count int, begin func()) error {
 	conn, err := w.connect(h.serving())
 	if err != nil {
 		return err
@@ -99,40 +122,64 @@ func (w *world) rebootDuring(h *host, count int, begin func()) error {
 
 	p, release := h.hold()
 	defer release()
-	p.stop()
-	time.Sleep(3 * shortStopDelay)
-	if !w.hasFailedOver() {
-		return errors.New("availability: the stopped nsqd has not failed over")
-	}
-	return nil
+	return depart(w, h, p)
 }
 
-func TestStopDuringAMoveOfDeadLettersRepeatsNone(t *testing.T) {
+func TestDepartureDuringAMoveOfDeadLettersRepeatsNone(t *testing.T) {
 	configure := func(c *config) {
 		c.AfterStop, c.Graceful, c.Latency = shortStopDelay, true, simdisk.Rotating
 		c.MaxAttempts, c.Backlog, c.Abandoned = true, false, true
 	}
-	runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
-		h := pick(rng, w.hosts...)
-		return w.rebootDuring(h, 700, func() {
-			for h.serving().queueStates()[w.deadLetters()].Depth < 10 && ctxtime.Sleep(w.running, 10*time.Millisecond) {
-			}
+	for name, depart := range departures {
+		t.Run(name, func(t *testing.T) {
+			runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
+				h := pick(rng, w.hosts...)
+				return w.departDuring(h, depart, 700, func() {
+					for h.serving().queueStates()[w.deadLetters()].Depth < 10 && ctxtime.Sleep(w.running, 10*time.Millisecond) {
+					}
+				})
+			})
 		})
-	})
+	}
 }
 
-func TestStopWhileATopicPassesOnItsBacklogRepeatsNothing(t *testing.T) {
+func TestDepartureWhileATopicPassesOnItsBacklogRepeatsNothing(t *testing.T) {
+	configure := func(c *config) { c.AfterStop, c.Graceful, c.Latency = shortStopDelay, true, simdisk.Rotating }
+	for name, depart := range departures {
+		t.Run(name, func(t *testing.T) {
+			runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
+				h, topic := pick(rng, w.hosts...), channel{topic: ordersA.topic}
+				to := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}
+				if err := w.setPaused(to, topic, true); err != nil {
+					return err
+				}
+				return w.departDuring(h, depart, 3000, func() {
+					if err := w.setPaused(to, topic, false); err != nil {
+						w.fail(err)
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestHandOverWhileDeferredMessagesBecomeDueRepeatsNone(t *testing.T) {
 	configure := func(c *config) { c.AfterStop, c.Graceful, c.Latency = shortStopDelay, true, simdisk.Rotating }
 	runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
-		h, topic := pick(rng, w.hosts...), channel{topic: ordersA.topic}
-		to := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}
-		if err := w.setPaused(to, topic, true); err != nil {
+		h := pick(rng, w.hosts...)
+		conn, err := w.connect(h.serving())
+		if err != nil {
 			return err
 		}
-		return w.rebootDuring(h, 3000, func() {
-			if err := w.setPaused(to, topic, false); err != nil {
-				w.fail(err)
+		defer conn.Close()
+
+		firstDue := time.Now().Add(20 * time.Second)
+		for i := range 30 {
+			delay := time.Until(firstDue) + time.Duration(i)*200*time.Millisecond
+			if _, err := w.publishTo(conn, ordersA.topic, 1, delay.Truncate(time.Millisecond), func() int { return 10 }); err != nil {
+				return err
 			}
-		})
+		}
+		return w.departDuring(h, departures["hand-over"], 1, func() { time.Sleep(time.Until(firstDue)) })
 	})
 }
