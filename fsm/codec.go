@@ -118,7 +118,8 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 			return fmt.Errorf("%w: a session without a producer", ErrMalformed)
 		}
 		needsWriter = true
-	case *fsmpb.Mutation_SetAside, *fsmpb.Mutation_Withdraw, *fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_EndSession,
+	case *fsmpb.Mutation_SetAside, *fsmpb.Mutation_Withdraw,
+		*fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_EndSession,
 		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive, *fsmpb.Mutation_DeleteChannel:
 		needsWriter = true
 	case *fsmpb.Mutation_SetState:

@@ -205,7 +205,12 @@ func (v *View) UnregisteredChannels() iter.Seq[UnregisteredChannel] {
 		v.topics.Scan(func(topic string, t *Topic) bool {
 			for _, channel := range t.unheld(slices.DeleteFunc(t.channels.Keys(), ephemeral)) {
 				c, _ := t.channels.Get(channel)
-				found := UnregisteredChannel{Topic: topic, Channel: channel, Declared: c.declared > 0, Paused: v.paused.Contains(pairKey(topic, channel))}
+				found := UnregisteredChannel{
+					Topic:    topic,
+					Channel:  channel,
+					Declared: c.declared > 0,
+					Paused:   v.paused.Contains(pairKey(topic, channel)),
+				}
 				if c.usage != nil {
 					found.Absent = len(c.usage.absent)
 				}

@@ -96,7 +96,12 @@ func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
 	if v.lifeCycleSince == 0 {
 		return nil
 	}
-	return &fsmpb.SnapshotLifeCycle{Since: v.lifeCycleSince, Evicted: v.deleted.evicted, Deleted: deletedRecords(v), Abandonment: v.abandonment}
+	return &fsmpb.SnapshotLifeCycle{
+		Since:       v.lifeCycleSince,
+		Evicted:     v.deleted.evicted,
+		Deleted:     deletedRecords(v),
+		Abandonment: v.abandonment,
+	}
 }
 
 func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {

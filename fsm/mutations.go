@@ -29,7 +29,9 @@ func Register(session uint64, topic, channel string) *fsmpb.Mutation {
 // Unregister returns a mutation that removes the registration of a channel, or of the topic and all
 // its channels if channel is empty.
 func Unregister(session uint64, topic, channel string) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Unregister{Unregister: &fsmpb.Unregister{Session: session, Topic: topic, Channel: channel}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Unregister{
+		Unregister: &fsmpb.Unregister{Session: session, Topic: topic, Channel: channel},
+	}}
 }
 
 // Withdraw returns a mutation that acts like Unregister, and also hides the same registrations in the
@@ -101,13 +103,17 @@ func EnableLifeCycle() *fsmpb.Mutation {
 // for a disconnected nsqd with that HolderID. It has no effect if the name may have been deleted at
 // or after the index fence.
 func KeepName(topic, channel, nsqd string, fence uint64) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_KeepName{KeepName: &fsmpb.KeepName{Topic: topic, Channel: channel, Nsqd: nsqd, Fence: fence}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_KeepName{
+		KeepName: &fsmpb.KeepName{Topic: topic, Channel: channel, Nsqd: nsqd, Fence: fence},
+	}}
 }
 
 // ExpireChannel returns a mutation that removes the channel, provided that UnregisteredChannels still
 // reports it as unused since that time.
 func ExpireChannel(topic, channel string, unused time.Time) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ExpireChannel{ExpireChannel: &fsmpb.ExpireChannel{Topic: topic, Channel: channel, Released: unused.UnixNano()}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ExpireChannel{
+		ExpireChannel: &fsmpb.ExpireChannel{Topic: topic, Channel: channel, Released: unused.UnixNano()},
+	}}
 }
 
 // SetPaused returns a mutation that pauses or unpauses a channel, or the topic if channel is empty.
@@ -131,7 +137,9 @@ func RemoveCopy(owner string, after uint64) *fsmpb.Mutation {
 // It applies only if the current record has the epoch before, or if before is 0 and there is no
 // record.
 func SetReplicaSet(primary string, before uint64, next *fsmpb.ReplicaSet) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetReplicaSet{SetReplicaSet: &fsmpb.SetReplicaSet{Primary: primary, Before: before, Next: next}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetReplicaSet{
+		SetReplicaSet: &fsmpb.SetReplicaSet{Primary: primary, Before: before, Next: next},
+	}}
 }
 
 // UpdateIncidents returns a mutation that removes and sets absences and losses. It skips the absence
@@ -191,13 +199,17 @@ func Acknowledge(problem string, notice []byte) *fsmpb.Mutation {
 // StartIdleCheck returns a mutation that replaces the check with the index before, or 0 if there is
 // none. It has no effect unless the policies have the given revision.
 func StartIdleCheck(before, revision uint64, channels []*fsmpb.IdleCheck_Channel) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_StartIdleCheck{StartIdleCheck: &fsmpb.StartIdleCheck{Before: before, Revision: revision, Channels: channels}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_StartIdleCheck{
+		StartIdleCheck: &fsmpb.StartIdleCheck{Before: before, Revision: revision, Channels: channels},
+	}}
 }
 
 // AnswerIdleCheck returns a mutation that records the answer of an nsqd process to the check with that
 // index. waits, in nanoseconds, and messages have one element for each channel of the check.
 func AnswerIdleCheck(check uint64, instance string, waits, messages []int64) *fsmpb.Mutation {
-	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_AnswerIdleCheck{AnswerIdleCheck: &fsmpb.AnswerIdleCheck{Check: check, Instance: instance, Waits: waits, Messages: messages}}}
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_AnswerIdleCheck{
+		AnswerIdleCheck: &fsmpb.AnswerIdleCheck{Check: check, Instance: instance, Waits: waits, Messages: messages},
+	}}
 }
 
 // FinishIdleCheck returns a mutation that ends the check with that index, and removes those of the

@@ -167,7 +167,8 @@ func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, l.applied, b.index)
 	}
 	if l.orphanedAt > b.index || l.orphanedAt > 0 && !l.orphaned {
-		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)", id, l.orphanedAt, b.index, l.orphaned)
+		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)",
+			id, l.orphanedAt, b.index, l.orphaned)
 	}
 
 	n, known := b.nodes.Get(id)

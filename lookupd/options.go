@@ -167,7 +167,8 @@ func (o *Options) validate(w *typed.Warnings) error {
 func (o *Options) member() *replica.Options {
 	return &replica.Options{
 		DataPath: o.DataPath, NodeID: o.NodeID, InitialCluster: o.InitialCluster, Join: o.Join, RaftAdvertise: o.RaftAdvertise,
-		RaftTiming: o.RaftTiming, HeartbeatTimeout: o.HeartbeatTimeout, ElectionTimeout: o.ElectionTimeout, LeaderLeaseTimeout: o.LeaderLeaseTimeout,
+		RaftTiming: o.RaftTiming, HeartbeatTimeout: o.HeartbeatTimeout,
+		ElectionTimeout: o.ElectionTimeout, LeaderLeaseTimeout: o.LeaderLeaseTimeout,
 		SessionGrace: o.SessionGrace, ServeStaleAfter: o.ServeStaleAfter, TombstoneLifetime: o.TombstoneLifetime,
 	}
 }

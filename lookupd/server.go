@@ -159,7 +159,9 @@ func (s *Server) openStorage() (err error) {
 		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil
 	}
-	s.env.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.Raft().Fsync, s.log)
+	s.env.Store, err = replica.OpenStorageWith(
+		replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.Raft().Fsync, s.log,
+	)
 	if err != nil {
 		return err
 	}
@@ -251,7 +253,12 @@ func (s *Server) serveSessions() error {
 		s.metrics.WatchOverlay(o.Len)
 		s.wg.Go(func() { o.Run(s.requests) })
 	}
-	s.tcp = wire.NewServer(wire.ServerOptions{Handler: security.ForNSQDs(s.nsqds.Handle), Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
+	s.tcp = wire.NewServer(wire.ServerOptions{
+		Handler:  security.ForNSQDs(s.nsqds.Handle),
+		Logger:   s.log,
+		MaxConns: s.opts.MaxConnections,
+		Admit:    s.admit,
+	})
 	s.metrics.WatchConnections(s.tcp.Full)
 	s.log.Info("TCP: listening on " + s.TCPAddr().String())
 	s.wg.Go(func() { s.nsqds.Run(s.requests, maintenance.NewWorker(s.member, s.log).Step) })
@@ -299,7 +306,8 @@ func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {
 	server.ConnContext = security.WithConn
 	s.log.Info("HTTP: listening on " + ln.Addr().String())
 	s.wg.Go(func() {
-		if err := server.Serve(s.secured(httpapi.Listener(ln, maxHTTPConns), false, s.logTLSRejection)); !errors.Is(err, http.ErrServerClosed) {
+		listener := s.secured(httpapi.Listener(ln, maxHTTPConns), false, s.logTLSRejection)
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			s.fail(fmt.Errorf("serve HTTP: %w", err))
 		}
 	})

@@ -19,7 +19,10 @@ func (s *Server) loadSecurity() (err error) {
 	o := s.opts
 	s.files = filewatch.New(&s.reloads, o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
 	if o.ClientTLSCert != "" {
-		if s.certificates, err = security.LoadCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.BroadcastAddress, s.operatorHost()); err != nil {
+		s.certificates, err = security.LoadCertificates(
+			o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.BroadcastAddress, s.operatorHost(),
+		)
+		if err != nil {
 			return err
 		}
 	}
@@ -126,9 +129,11 @@ func (s *Server) warnOfSecurity() {
 	}
 	switch s.raftPort().Authentication {
 	case access.Unauthenticated:
-		s.log.Warn("the Raft port is unauthenticated, so any host that reaches it can bypass --auth-file; set --raft-tls-cert, without --raft-allow-plaintext")
+		s.log.Warn("the Raft port is unauthenticated, so any host that reaches it can bypass --auth-file; " +
+			"set --raft-tls-cert, without --raft-allow-plaintext")
 	case access.ByCA:
-		s.log.Warn("any client certificate can join the Raft cluster and bypass its role; give each member's certificate the role member in --auth-file")
+		s.log.Warn("any client certificate can join the Raft cluster and bypass its role; " +
+			"give each member's certificate the role member in --auth-file")
 	}
 }
 

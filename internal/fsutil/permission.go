@@ -64,7 +64,8 @@ func (id identity) explain(err error, dir string) error {
 		advice += "; give that user access to " + path + " and its parent directories"
 	}
 	if id.uid == containerUID {
-		advice += fmt.Sprintf("; in a container, you can instead use the image nsqraft:compat, which runs as root, or set fsGroup: %d in Kubernetes", id.gid)
+		advice += fmt.Sprintf("; in a container, you can instead use the image nsqraft:compat, which runs as root, "+
+			"or set fsGroup: %d in Kubernetes", id.gid)
 	}
 	return &explainedError{err, advice}
 }

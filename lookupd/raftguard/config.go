@@ -9,7 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errConfigField = errors.New("set the leader lease timeout: this version of hashicorp/raft has no atomic field Raft.conf with its configuration")
+var errConfigField = errors.New("set the leader lease timeout: " +
+	"this version of hashicorp/raft has no atomic field Raft.conf with its configuration")
 
 // SetTimeouts changes the timeouts of a running Raft. It does not validate them or restart a running
 // timer, and must not run concurrently with itself or with r.ReloadConfig.

@@ -75,7 +75,8 @@ func Verify(l *raft.Log) error {
 	got := binary.BigEndian.AppendUint32(nil, checksum(l))
 	switch matches := bytes.Equal(sum, got); {
 	case version > sealVersion && !matches: // if the sum matches, the version byte is damaged
-		return fmt.Errorf("%w: the checksum of log entry %d has format %d; this version supports up to %d", ErrLaterVersion, l.Index, version, sealVersion)
+		return fmt.Errorf("%w: the checksum of log entry %d has format %d; this version supports up to %d",
+			ErrLaterVersion, l.Index, version, sealVersion)
 	case version != sealVersion || len(sum) != len(got):
 		return refuse("its checksum is in an unknown format (% x)", l.Extensions)
 	case !matches:

@@ -57,7 +57,8 @@ func (s *termStore) SetUint64(key []byte, term uint64) error {
 			return nil
 		}
 		if first && s.failure() == nil {
-			s.log.Error("cannot save the Raft term: the disk is full; this member cannot vote or replicate until you free space in --data-path", "term", term, "err", err)
+			s.log.Error("cannot save the Raft term: the disk is full; "+
+				"this member cannot vote or replicate until you free space in --data-path", "term", term, "err", err)
 		}
 		select {
 		case <-time.After(termRetry):

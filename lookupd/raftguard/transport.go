@@ -80,7 +80,10 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 
 		latencies: latencies{peers: make(map[raft.ServerID]peerLatency)},
 		lease:     leaseExtension{pending: make(map[raft.ServerID]*heartbeatCall)},
-		addresses: addressChanges{changing: make(map[raft.ServerID]raft.ServerAddress), succeeded: make(map[raft.ServerID]raft.ServerAddress)},
+		addresses: addressChanges{
+			changing:  make(map[raft.ServerID]raft.ServerAddress),
+			succeeded: make(map[raft.ServerID]raft.ServerAddress),
+		},
 
 		requests:      make(chan raft.RPC), // unbuffered, as Campaign promises
 		done:          make(chan struct{}),
@@ -144,7 +147,9 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // AppendEntries sends one request and records the response. If a request other than a heartbeat
 // fails, it returns only when the peer responds again; see waitForPeer. A request that the peer has
 // just acknowledged is not sent again; see ackCache.
-func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}
 	err := t.gate.check()
@@ -170,7 +175,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 }
 
 // send performs one AppendEntries RPC and records its outcome.
-func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) send(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	by, sent := t.NetworkTransport, time.Now()
 	if t.sizeLimits.limit(id, req) {
 		by = t.bulk
@@ -193,7 +200,9 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 
 // InstallSnapshot sends a snapshot. Like AppendEntries, it fails while the local disk is stalled,
 // and calls waitForPeer after a failure.
-func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	err := t.gate.check()
 	if err == nil {
 		if err = t.bulk.InstallSnapshot(id, addressOf(id, target), req, resp, snapshotReader{data, &t.progress, id}); err == nil {
@@ -207,13 +216,16 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 // RequestVote asks peer id for its vote, which needs two writes to the peer's disk. After a
 // timeout it retries once with a longer timeout. That is safe, because a peer repeats a vote that
 // it has granted.
-func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *Transport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if req.LeadershipTransfer && t.nominated.Load() {
 		t.transferTerm.Store(req.Term)
 	}
 	began := time.Now()
 	err := t.NetworkTransport.RequestVote(id, addressOf(id, target), req, resp)
-	if r := t.raft.Load(); err != nil && time.Since(began) >= rpcTimeout && r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term {
+	if r := t.raft.Load(); err != nil && time.Since(began) >= rpcTimeout &&
+		r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term {
 		err = t.bulk.RequestVote(id, addressOf(id, target), req, resp)
 	}
 	if err == nil {
@@ -223,7 +235,9 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 }
 
 // TimeoutNow implements raft.Transport. It only adds the server ID to the address; see addressOf.
-func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *Transport) TimeoutNow(
+	id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	return t.NetworkTransport.TimeoutNow(id, addressOf(id, target), req, resp)
 }
 

@@ -26,7 +26,9 @@ func (t *Transport) Abstain(abstain bool) { t.abstains.Store(abstain) }
 // RequestPreVote asks the peer id for a pre-vote. A follower refuses until it has noticed the
 // loss of its leader, and Raft asks again only after an election timeout. While a slow disk
 // extends that timeout, the request is repeated here: a pre-vote needs no write.
-func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	t.preVote.Store(req)
 	for {
 		err := t.requestPreVote(id, target, req, resp)
@@ -68,7 +70,9 @@ func (t *Transport) rejectPreVote(rpc raft.RPC) bool {
 
 // requestPreVote sends one pre-vote request to peer id. During HoldBack or Abstain it sends nothing
 // and returns a refusal. It does not return an error then, because Raft would log a peer failure.
-func (t *Transport) requestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) requestPreVote(
+	id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if until := t.holdBackUntil.Load(); t.abstains.Load() || until != nil && time.Now().Before(*until) {
 		*resp = raft.RequestPreVoteResponse{Term: req.Term} // Raft would take a later term for a leader's
 		return nil

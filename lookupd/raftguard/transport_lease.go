@@ -63,7 +63,9 @@ func (t *Transport) extendsLease(id raft.ServerID) bool {
 }
 
 // heartbeat sends req, or resumes waiting for the previous heartbeat to the same peer.
-func (t *Transport) heartbeat(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) heartbeat(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	call := t.lease.take(id, req.Term)
 	if call == nil {
 		if !t.extendsLease(id) {

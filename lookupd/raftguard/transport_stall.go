@@ -67,7 +67,8 @@ func (g *stallGate) check() error {
 		}
 		g.stalled, g.closed = began, now
 		g.repeats++
-		g.log.Error("a raft log write is stalled; suspending heartbeats so that another member becomes the leader", "for", now.Sub(began).Round(time.Millisecond))
+		g.log.Error("a raft log write is stalled; suspending heartbeats so that another member becomes the leader",
+			"for", now.Sub(began).Round(time.Millisecond))
 	}
 	return fmt.Errorf("a raft log write has been stalled for %v", now.Sub(began).Round(time.Millisecond))
 }

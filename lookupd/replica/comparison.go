@@ -67,7 +67,8 @@ func (c *comparison) run(ctx context.Context) {
 		}
 		poll := c.poll(ctx)
 		if index, outvoted := poll.outvoted(c.quorum.self); outvoted {
-			c.fatal(fmt.Errorf("this member's registry differs from that of a majority of the members at log index %d: its data is corrupt, or %s; %s", index, oldCopyCause, divergedAdvice))
+			c.fatal(fmt.Errorf("this member's registry differs from that of a majority of the members at log index %d: "+
+				"its data is corrupt, or %s; %s", index, oldCopyCause, divergedAdvice))
 			return
 		}
 		c.conclude(poll)
@@ -134,7 +135,9 @@ func (c *comparison) compare(id raft.ServerID, theirs registryHashes) mismatch {
 		}
 		state, isNew := c.record(id, own != theirs[index])
 		if isNew {
-			c.log.Error("this member and another member have different registries at the same log index; the member that a quorum contradicts will exit; if none exits, start the stopped members with their existing data",
+			c.log.Error("this member and another member have different registries at the same log index; "+
+				"the member that a quorum contradicts will exit; "+
+				"if none exits, start the stopped members with their existing data",
 				"member", nodeOf(id), "index", index)
 			c.request()
 		}

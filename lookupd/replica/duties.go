@@ -219,7 +219,8 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 		// An incarnation that may still be running first gets one lease period to contact this leader.
 		case waited > d.opts.SessionGrace && (silent > leaseTTL || !newest):
 			if t.leases.markExpiring(id) {
-				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "member", l.Node, "sessions", l.Sessions)
+				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member",
+					"member", l.Node, "sessions", l.Sessions)
 			}
 			more = more || l.Sessions > endChunk
 			decisions = append(decisions, fsm.EndNode(l.Node, l.Epoch, t.number, endChunk))
@@ -246,7 +247,8 @@ func (d *duties) logDecisions(t *term, now time.Time) {
 		verdict, silent := t.leases.committed(incarnation{l.Node, l.Epoch}, l.Orphaned, now)
 		switch verdict {
 		case decidedOrphan:
-			d.log.Warn("member stopped renewing its lease; its nsqd sessions are orphaned and stay listed for the grace period", "member", l.Node, "since_renewal", silent.Round(time.Millisecond), "sessions", l.Sessions, "grace", d.opts.SessionGrace)
+			d.log.Warn("member stopped renewing its lease; its nsqd sessions are orphaned and stay listed for the grace period",
+				"member", l.Node, "since_renewal", silent.Round(time.Millisecond), "sessions", l.Sessions, "grace", d.opts.SessionGrace)
 		case decidedReclaim:
 			d.log.Info("member renewed its lease again; its nsqd sessions are no longer orphaned", "member", l.Node, "sessions", l.Sessions)
 		}

@@ -57,7 +57,12 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	set, sets := d.commandSets.snapshot(d.quorum.self)
 	resp, err := client.Renew(ctx, &peerpb.RenewRequest{
 		Server: string(d.quorum.self), CommandSet: set, CommandSets: sets,
-		Node: d.quorum.node, Epoch: d.proposer.epoch(), Applied: v.Index(), Hash: v.Hash(), Waits: d.graceTimers.snapshot(asked), LogWrite: int64(write),
+		Node:        d.quorum.node,
+		Epoch:       d.proposer.epoch(),
+		Applied:     v.Index(),
+		Hash:        v.Hash(),
+		Waits:       d.graceTimers.snapshot(asked),
+		LogWrite:    int64(write),
 		Uncommitted: d.uncommitted(),
 	})
 	switch {
@@ -126,7 +131,8 @@ func (d *duties) verifyDivergence(ctx context.Context, applied uint64) {
 	d.comparison.request()
 	committed, err := d.reads.readIndexOnce(ctx)
 	if err == nil && applied > committed {
-		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", applied, oldCopyCause, divergedAdvice))
+		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s",
+			applied, oldCopyCause, divergedAdvice))
 	}
 }
 

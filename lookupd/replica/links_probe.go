@@ -130,7 +130,8 @@ func (p *linkProber) observe(t *probeTarget) (changed bool) {
 	case now.outbound == peerpb.LinkState_LINK_UNREACHABLE:
 		p.log.Warn("cannot reach the raft port of another member", "member", node, "address", t.server.Address)
 	case now.outbound == peerpb.LinkState_LINK_STALLED:
-		p.log.Warn("small requests reach another member but large ones do not; check the MTU of the network path", "member", node, "address", t.server.Address)
+		p.log.Warn("small requests reach another member but large ones do not; check the MTU of the network path",
+			"member", node, "address", t.server.Address)
 	case isBroken(before.outbound):
 		p.log.Info("the link to another member works again", "member", node)
 	}

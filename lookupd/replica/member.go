@@ -124,9 +124,21 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	}
 
 	started := time.Now()
-	m := &Member{opts: opts, log: log, store: env.Store.store, closeStore: env.Store.Close, local: newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal)}
+	m := &Member{
+		opts:       opts,
+		log:        log,
+		store:      env.Store.store,
+		closeStore: env.Store.Close,
+		local:      newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal),
+	}
 	who := m.store.Identity()
-	m.quorum = &quorum{node: who.Node, instance: who.Instance, self: serverID(who.Node, who.Instance), heartbeat: opts.HeartbeatTimeout, log: log}
+	m.quorum = &quorum{
+		node:      who.Node,
+		instance:  who.Instance,
+		self:      serverID(who.Node, who.Instance),
+		heartbeat: opts.HeartbeatTimeout,
+		log:       log,
+	}
 
 	// A forced recovery rewrites the stored state, so it precedes the restore.
 	if err := forceNewCluster(m.store, m.raftConfig(), opts.address()); err != nil {
@@ -189,15 +201,26 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
 	m.proposer.applyDuration, m.proposer.fatal = env.Metrics.Apply, env.Fatal
 
-	m.reads = &reads{quorum: q, local: m.local, store: m.store, acked: m.proposer.writer.acked.Load, serveStaleAfter: m.opts.ServeStaleAfter, started: started, log: m.log}
+	m.reads = &reads{
+		quorum:          q,
+		local:           m.local,
+		store:           m.store,
+		acked:           m.proposer.writer.acked.Load,
+		serveStaleAfter: m.opts.ServeStaleAfter,
+		started:         started,
+		log:             m.log,
+	}
 
 	m.succession = &succession{
 		quorum: q, opts: m.opts, inflight: &m.inflight, transferTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
 		lost: m.lost, dial: env.Dial, status: m.peers.Status, writeLatency: m.store.Log.Took, log: m.log,
 	}
 	m.membership = &membership{
-		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
-		peers: m.peers, handshake: m.peers.Handshake, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
+		quorum: q, configuration: guardedConfiguration{m.raft, m.transport},
+		succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
+		peers: m.peers, handshake: m.peers.Handshake,
+		store: m.store, opts: m.opts, initial: initial, lineage: m.lineage,
+		fatal: env.Fatal, log: m.log,
 	}
 	m.comparison = &comparison{
 		quorum: q, local: m.local, transfer: m.succession.transfer, fatal: env.Fatal, log: m.log,
@@ -213,7 +236,9 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
 	m.report = &report{
 		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
-		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, unapplied: env.UnappliedFiles, ignored: env.IgnoredFlags, started: started,
+		store: m.store, opts: m.opts, metrics: env.Metrics,
+		http: env.HTTP, tcp: env.TCP,
+		expiry: env.Expiry, unapplied: env.UnappliedFiles, ignored: env.IgnoredFlags, started: started,
 		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 
@@ -239,7 +264,15 @@ func (m *Member) workFailed(id raft.ServerID) time.Time {
 // start starts the member's goroutines. Close stops them and waits.
 func (m *Member) start() {
 	m.port.Serve(
-		&peerService{proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report, prober: m.prober},
+		&peerService{
+			proposer:   m.proposer,
+			reads:      m.reads,
+			duties:     m.duties,
+			succession: m.succession,
+			membership: m.membership,
+			report:     m.report,
+			prober:     m.prober,
+		},
 		&introductionService{membership: m.membership, report: m.report},
 	)
 

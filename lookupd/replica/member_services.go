@@ -38,7 +38,13 @@ func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (
 	for i, r := range outcome.Results {
 		results[i] = byte(r)
 	}
-	return &peerpb.ProposeResponse{Status: uint32(outcome.Status), Index: outcome.Index, Results: results, Epoch: outcome.Epoch, Sequence: outcome.Sequence}, nil
+	return &peerpb.ProposeResponse{
+		Status:   uint32(outcome.Status),
+		Index:    outcome.Index,
+		Results:  results,
+		Epoch:    outcome.Epoch,
+		Sequence: outcome.Sequence,
+	}, nil
 }
 
 func (s *peerService) ReadIndex(ctx context.Context, _ *peerpb.ReadIndexRequest) (*peerpb.ReadIndexResponse, error) {

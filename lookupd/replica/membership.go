@@ -136,7 +136,8 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 // vacate frees the address of a lost instance. A voter becomes a placeholder, and a non-voter is
 // removed.
 func (m *membership) vacate(ctx context.Context, s raft.Server) error {
-	m.log.Warn("member lost its data and is rejoining as a new instance", "member", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
+	m.log.Warn("member lost its data and is rejoining as a new instance",
+		"member", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
 	if s.Suffrage != raft.Voter {
 		if err := await(ctx, m.configuration.RemoveServer(s.ID, 0, joinTimeout)); err != nil {
 			return fmt.Errorf("remove %s: %w", s.ID, err)
@@ -166,7 +167,9 @@ func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by str
 	case string(s.Address) == by, errors.Is(err, peernet.ErrRefused), errors.Is(err, syscall.ECONNREFUSED):
 		return nil
 	default:
-		return fmt.Errorf("member %s at %s does not respond (%w) but may still be running; if it is permanently lost, remove it first: POST /cluster/remove?node=%s", nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
+		return fmt.Errorf("member %s at %s does not respond (%w) but may still be running; "+
+			"if it is permanently lost, remove it first: POST /cluster/remove?node=%s",
+			nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
 	}
 	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 }
@@ -229,7 +232,8 @@ func (m *membership) canApply(s raft.Server) bool {
 	its, needed := m.commandSets(s.ID)
 	if its > 0 && its < needed && m.tooOld != s.ID {
 		m.tooOld = s.ID
-		m.log.Warn("cannot promote a member to voter: it runs an older version than all voters; upgrade or remove it", "member", nodeOf(s.ID))
+		m.log.Warn("cannot promote a member to voter: it runs an older version than all voters; upgrade or remove it",
+			"member", nodeOf(s.ID))
 	}
 	return its >= needed
 }
@@ -273,7 +277,8 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	case m.quorum.leads() && live < voters/2+1:
 		// The remaining voters must commit the removal. Until enough of them return, neither they
 		// nor the removed member could become the leader.
-		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable", id, voters, live))
+		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable",
+			id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():
 		next, err := m.succession.transferAndWait(ctx, "")
 		if err != nil {

@@ -37,7 +37,8 @@ func (m *membership) departed() string {
 // receives updates. The cluster keeps this member's nsqds listed for the grace period, as it does
 // for a failed member.
 func (m *membership) depart(why string) {
-	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
+	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; "+
+		"stop it, or restart it with an empty --data-path to rejoin",
 		"cluster", m.store.ClusterID(), "reason", why)
 	m.departure.Store(&why)
 	m.reads.close()
@@ -96,7 +97,8 @@ func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
 		return false
 	}
 	if m.recoveredBy.Swap(&successor{st.Address, time.Now()}) == nil {
-		m.log.Error("the cluster was recovered without this member, which still belongs to the old cluster; restart it with an empty --data-path to join the recovered cluster", "by", st.Address)
+		m.log.Error("the cluster was recovered without this member, which still belongs to the old cluster; "+
+			"restart it with an empty --data-path to join the recovered cluster", "by", st.Address)
 	}
 	return true
 }

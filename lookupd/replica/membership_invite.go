@@ -63,7 +63,8 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	if st.Address != address {
 		// The other members will dial the advertised address.
 		if at, err := m.askWithin(ctx, st.Address); err != nil || at.Instance != st.Instance {
-			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedUnreachable, st.Node, st.Address, err), nil
+			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise",
+				refusedUnreachable, st.Node, st.Address, err), nil
 		}
 	}
 

@@ -100,7 +100,8 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 			}
 			leaderless = id
 		default:
-			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; to join that cluster, use --join instead", id, st.Initial, m.initialKey())
+			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; "+
+				"to join that cluster, use --join instead", id, st.Initial, m.initialKey())
 		}
 	}
 
@@ -108,14 +109,17 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
 	if joined != "" {
-		return fmt.Errorf("%s already belongs to a cluster, and no reachable member can confirm that it was formed with this --initial-cluster; to join that cluster, use --join instead", joined)
+		return fmt.Errorf("%s already belongs to a cluster, "+
+			"and no reachable member can confirm that it was formed with this --initial-cluster; "+
+			"to join that cluster, use --join instead", joined)
 	}
 
 	// A member that does not respond may already belong to a cluster, and a bootstrap would then form a second
 	// one.
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
-			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], peernet.Explain(err))
+			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s",
+				id, m.initial[id], peernet.Explain(err))
 		}
 	}
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
@@ -149,11 +153,13 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			switch {
 			case st.Empty || st.Cluster == own:
 			case m.lineage.replaced(st.Cluster):
-				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; restart it with an empty --data-path to join this cluster", "address", addr)
+				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; "+
+					"restart it with an empty --data-path to join this cluster", "address", addr)
 			case m.leftBehind(st):
 			default:
 				strangers++
-				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster", "address", addr, "other_cluster", st.Cluster, "cluster", own)
+				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster",
+					"address", addr, "other_cluster", st.Cluster, "cluster", own)
 			}
 		}
 		if strangers < need {
@@ -166,7 +172,8 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 		if movedFrom != "" {
 			owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
 		}
-		m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
+		m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; "+
+			"use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
 	}
 }
 

@@ -38,7 +38,9 @@ func (m *Member) detectMove(machine raft.FSM) error {
 	if exists, err := raft.HasExistingState(m.store.Log, m.store.Log, m.store.Snapshots); !exists || err != nil {
 		return err
 	}
-	configuration, err := raft.GetConfiguration(m.raftConfig(), machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.store.Snapshots, m.transport)
+	configuration, err := raft.GetConfiguration(
+		m.raftConfig(), machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.store.Snapshots, m.transport,
+	)
 	if err != nil {
 		return fmt.Errorf("read the Raft configuration: %w", err)
 	}
@@ -54,7 +56,8 @@ func (m *Member) detectMove(machine raft.FSM) error {
 // relocate announces this member's address until a leader has recorded it.
 func (m *membership) relocate(ctx context.Context, from string) {
 	defer m.relocateProblem.Store(nil)
-	summary := fmt.Sprintf("member %s moved from %s to %s, and the cluster has not recorded the new address", m.quorum.node, from, m.opts.address())
+	summary := fmt.Sprintf("member %s moved from %s to %s, and the cluster has not recorded the new address",
+		m.quorum.node, from, m.opts.address())
 	m.relocateProblem.Store(&summary)
 	m.log.Info("announcing this member's new address", "before", from, "now", m.opts.address())
 
@@ -72,7 +75,9 @@ func (m *membership) relocate(ctx context.Context, from string) {
 		if original := found[m.quorum.self]; original == nil {
 			err = m.announce(ctx, found)
 		} else {
-			err = fmt.Errorf("%s is a copy of the data of member %s, which is still running at %s; stop that process first, or use an empty --data-path and another --node-id", m.opts.DataPath, m.quorum.node, original.Address)
+			err = fmt.Errorf("%s is a copy of the data of member %s, which is still running at %s; "+
+				"stop that process first, or use an empty --data-path and another --node-id",
+				m.opts.DataPath, m.quorum.node, original.Address)
 			if time.Since(began) >= duplicateTimeout {
 				m.fatal(err)
 				return
@@ -126,7 +131,8 @@ func (m *membership) findMembers(ctx context.Context) map[raft.ServerID]*peerpb.
 // announce asks the leader to record this member's address. If that fails, it asks each of the
 // found members to accept the address, and returns why the leader has not recorded it.
 func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peerpb.StatusResponse) error {
-	err := errors.New("no leader is known; start a quorum of the members with the new addresses in --initial-cluster, or run `nsqctl cluster recover` if the quorum is permanently lost")
+	err := errors.New("no leader is known; start a quorum of the members with the new addresses in --initial-cluster, " +
+		"or run `nsqctl cluster recover` if the quorum is permanently lost")
 	for _, st := range found {
 		if st.LeaderAddress == "" || st.LeaderAddress == m.opts.address() {
 			continue
@@ -176,7 +182,11 @@ func (m *membership) exchangeAddresses(ctx context.Context, peer raft.ServerID, 
 		return err
 	}
 	return m.peers.Introduce(ctx, address, func(c peerpb.IntroductionClient) error {
-		_, err := c.Relocate(ctx, &peerpb.RelocateRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self), Address: m.opts.address()})
+		_, err := c.Relocate(ctx, &peerpb.RelocateRequest{
+			Cluster: m.store.ClusterID(),
+			Server:  string(m.quorum.self),
+			Address: m.opts.address(),
+		})
 		return fromStatus(err)
 	})
 }

@@ -45,18 +45,22 @@ func (m *membership) recover(ctx context.Context) error {
 
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
-		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; restart this member with an empty --data-path and --join=" + successor + ", without --initial-cluster")
+		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; " +
+			"restart this member with an empty --data-path and --join=" + successor + ", without --initial-cluster")
 	}
 	voters := len(m.quorum.voterIDs())
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
-		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed", 1+len(answers), voters))
+		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed",
+			1+len(answers), voters))
 	}
 
 	// The new cluster keeps only this member's log.
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
 		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not report the term
-			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
+			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); "+
+				"recover from that member instead",
+				st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
 
@@ -69,12 +73,14 @@ func (m *membership) recover(ctx context.Context) error {
 	// The claim precedes its announcement. Of two connected members that recover at once, at least one therefore
 	// sees the claim of the other.
 	if by := m.claim.acquire(); by != "" {
-		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; if it has not done so in a minute, retry on this member")
+		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; " +
+			"if it has not done so in a minute, retry on this member")
 	}
 	self, _ := findServer(m.quorum.servers(), m.quorum.self) // peers may not know a new address
 	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: string(self.Address)}); rival != "" {
 		m.claim.release()
-		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; retry on only one of the two members")
+		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; " +
+			"retry on only one of the two members")
 	}
 
 	// Only the intent is stored here. forceNewCluster carries it out at the restart, while Raft is not running.
@@ -167,7 +173,9 @@ func (c *recoveryClaim) grant(by string) bool {
 // this member holds the claim itself, and otherwise grants it. An empty or unknown address is
 // ignored.
 func (m *membership) handleRecoveryClaim(by string) bool {
-	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool { return string(s.Address) == by })
+	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool {
+		return string(s.Address) == by
+	})
 	return known && !m.claim.grant(by)
 }
 

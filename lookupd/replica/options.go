@@ -102,10 +102,12 @@ func (o *Options) validateTimings() error {
 		}
 	}
 	if o.ElectionTimeout < o.HeartbeatTimeout {
-		return fmt.Errorf("--raft-election-timeout (%v) must not be less than --raft-heartbeat-timeout (%v)", o.ElectionTimeout, o.HeartbeatTimeout)
+		return fmt.Errorf("--raft-election-timeout (%v) must not be less than --raft-heartbeat-timeout (%v)",
+			o.ElectionTimeout, o.HeartbeatTimeout)
 	}
 	if o.LeaderLeaseTimeout > o.HeartbeatTimeout {
-		return fmt.Errorf("--raft-leader-lease-timeout (%v) must not be more than --raft-heartbeat-timeout (%v)", o.LeaderLeaseTimeout, o.HeartbeatTimeout)
+		return fmt.Errorf("--raft-leader-lease-timeout (%v) must not be more than --raft-heartbeat-timeout (%v)",
+			o.LeaderLeaseTimeout, o.HeartbeatTimeout)
 	}
 	return nil
 }
@@ -133,7 +135,8 @@ func (o *Options) validateCluster() error {
 		if o.RaftAdvertise == "" {
 			o.RaftAdvertise = self
 		} else if o.RaftAdvertise != self {
-			return fmt.Errorf("--raft-advertise %s differs from the address of %s in --initial-cluster, %s", o.RaftAdvertise, o.NodeID, self)
+			return fmt.Errorf("--raft-advertise %s differs from the address of %s in --initial-cluster, %s",
+				o.RaftAdvertise, o.NodeID, self)
 		}
 	}
 

@@ -63,7 +63,8 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 		return proposal
 	}
 	if set := fsm.CommandSetOf(m); set > 1 && set > p.commandSet() {
-		proposal.Resolve(0, fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it", ErrUnavailable))
+		proposal.Resolve(0,
+			fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it", ErrUnavailable))
 		return proposal
 	}
 	p.writer.submit(proposal)
@@ -114,7 +115,13 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	for i, r := range resp.Results {
 		results[i] = fsm.Result(r)
 	}
-	return fsm.Outcome{Status: fsm.Status(resp.Status), Index: resp.Index, Results: results, Epoch: resp.Epoch, Sequence: resp.Sequence}, nil
+	return fsm.Outcome{
+		Status:   fsm.Status(resp.Status),
+		Index:    resp.Index,
+		Results:  results,
+		Epoch:    resp.Epoch,
+		Sequence: resp.Sequence,
+	}, nil
 }
 
 // apply commits a batch through the local Raft. It returns ErrNotLeader on a follower.
@@ -131,7 +138,8 @@ func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error)
 	future := p.append(batch, enqueue)
 	err := await(ctx, callbackFuture{future, p.inflight.pending.Done})
 	if ctx.Err() == nil && p.transfers.record(err, term, time.Now()) {
-		p.fatal(fmt.Errorf("a leadership transfer is stuck, so this leader rejects every write (hashicorp/raft#696); restart this member: %w", err))
+		p.fatal(fmt.Errorf("a leadership transfer is stuck, so this leader rejects every write (hashicorp/raft#696); "+
+			"restart this member: %w", err))
 	}
 	if err != nil {
 		return fsm.Outcome{}, raftError(err)
@@ -192,6 +200,7 @@ func (p *proposer) endStrays(ctx context.Context) {
 func (p *proposer) orphan(ctx context.Context) {
 	orphaned := p.submit(ctx, fsm.OrphanNode(p.quorum.node, p.epoch(), 0))
 	if _, err := orphaned.Wait(); err != nil {
-		p.log.Warn("cannot notify the cluster that this member is shutting down; the cluster will notice when the member's lease expires", "err", err)
+		p.log.Warn("cannot notify the cluster that this member is shutting down; "+
+			"the cluster will notice when the member's lease expires", "err", err)
 	}
 }

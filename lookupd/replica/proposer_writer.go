@@ -86,7 +86,14 @@ type writer struct {
 }
 
 func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logger) *writer {
-	w := &writer{node: node, commit: commit, log: log, queue: make(chan *Proposal, maxQueued), settled: make(chan settlement, 1), attemptLimit: attemptTimeout}
+	w := &writer{
+		node:         node,
+		commit:       commit,
+		log:          log,
+		queue:        make(chan *Proposal, maxQueued),
+		settled:      make(chan settlement, 1),
+		attemptLimit: attemptTimeout,
+	}
 	w.unapplied.applied = w.acked.Load
 	w.epoch.Store(firstEpoch)
 	return w
@@ -200,7 +207,8 @@ func (w *writer) begin(ctx context.Context) error {
 			w.acknowledge(outcome.Index)
 			return nil
 		}
-		w.log.Warn("the registry has a later epoch from a previous run of this member; continuing from that epoch", "epoch", w.epoch.Load(), "registry_epoch", outcome.Epoch)
+		w.log.Warn("the registry has a later epoch from a previous run of this member; continuing from that epoch",
+			"epoch", w.epoch.Load(), "registry_epoch", outcome.Epoch)
 		w.epoch.Store(outcome.Epoch + 1)
 		w.onFenced() // sessions opened so far have IDs with the rejected epoch
 	}
@@ -343,7 +351,8 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	}
 	// The registry has a later incarnation of this member, or has lost its record of this one. In both
 	// cases it lacks the open sessions.
-	w.log.Error("the cluster does not recognize this member's epoch or batch sequence; closing all nsqd connections so that the nsqds register again",
+	w.log.Error("the cluster does not recognize this member's epoch or batch sequence; "+
+		"closing all nsqd connections so that the nsqds register again",
 		"epoch", w.epoch.Load(), "sequence", w.sequence, "registry_epoch", outcome.Epoch, "registry_sequence", outcome.Sequence)
 	w.resolveHeld(ErrUnknown)
 	w.epoch.Store(max(outcome.Epoch, w.epoch.Load()) + 1)

@@ -146,7 +146,9 @@ func (q *quorum) awaitElection(ctx context.Context) {
 
 // atLeader runs a leader-only operation within changeTimeout. It calls here if this member is the
 // leader, and otherwise calls there with a client for the leader.
-func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error, there func(context.Context, peerpb.PeerClient) error) error {
+func (q *quorum) atLeader(
+	ctx context.Context, here func(context.Context) error, there func(context.Context, peerpb.PeerClient) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	q.awaitElection(ctx)

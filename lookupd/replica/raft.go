@@ -42,7 +42,13 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if err != nil {
 		return err
 	}
-	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.local.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.Snapshots}
+	m.logs = &raftLog{
+		LogCache:  cache,
+		applied:   func() uint64 { return m.local.view().Index() },
+		fatal:     env.Fatal,
+		path:      m.opts.DataPath,
+		snapshots: m.store.Snapshots,
+	}
 	if m.opts.Clustered() { // a standalone member has no followers to catch up
 		m.logs.trailing.Store(trailingLogs)
 	}

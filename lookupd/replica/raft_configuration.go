@@ -20,7 +20,9 @@ func (c guardedConfiguration) AddVoter(id raft.ServerID, address raft.ServerAddr
 	return callbackFuture{c.Raft.AddVoter(id, address, previous, timeout), done}
 }
 
-func (c guardedConfiguration) AddNonvoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.Future {
+func (c guardedConfiguration) AddNonvoter(
+	id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration,
+) raft.Future {
 	done := c.transport.ChangingAddress(id, address)
 	return callbackFuture{c.Raft.AddNonvoter(id, address, previous, timeout), done}
 }

@@ -22,7 +22,9 @@ const (
 	// oldCopyCause is the cause given in the error messages.
 	oldCopyCause = "an old copy of a data directory was restored on this member or on the others"
 	// divergedAdvice is the remedy. A majority must keep its data, or no leader could be elected.
-	divergedAdvice = storage.StartEmptyAdvice + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
+	divergedAdvice = storage.StartEmptyAdvice + "; however, if a majority of the members exit with this error, keep their data: " +
+		"stop the members that are still running, restart the majority, " +
+		"then start the stopped members with empty data directories"
 )
 
 // A raftLog is the log store passed to Raft. Instead of truncating applied entries, it reports a
@@ -63,7 +65,8 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 // contradicted reports and returns the fatal error that the cluster's log conflicts at index with
 // the entries that this member has applied.
 func (l *raftLog) contradicted(index, applied uint64) error {
-	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopyCause, divergedAdvice)
+	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s",
+		l.path, index, applied, oldCopyCause, divergedAdvice)
 	l.fatal(err)
 	return err
 }
@@ -111,7 +114,8 @@ func (l *raftLog) installed() error {
 	if last > snapshot.LastLogIndex {
 		// Raft still treats the deleted entry as its last one, and would reject all further
 		// entries.
-		err := fmt.Errorf("a snapshot replaced uncommitted log entries up to index %d, and Raft cannot continue from it without a restart (hashicorp/raft#697); restart this member", last)
+		err := fmt.Errorf("a snapshot replaced uncommitted log entries up to index %d, "+
+			"and Raft cannot continue from it without a restart (hashicorp/raft#697); restart this member", last)
 		l.fatal(err)
 		return err
 	}

@@ -71,7 +71,8 @@ func (t *tuner) backOff(floor time.Duration) error {
 	}
 	t.floor = floor
 	if floor > 0 {
-		t.log.Warn("leadership is unstable and this process is delayed repeatedly; extending the Raft timeouts; check its CPU limit and the load of its host", "timeout", floor.Round(time.Millisecond))
+		t.log.Warn("leadership is unstable and this process is delayed repeatedly; extending the Raft timeouts; "+
+			"check its CPU limit and the load of its host", "timeout", floor.Round(time.Millisecond))
 	} else {
 		t.log.Info("this process is no longer delayed; restoring the Raft timeouts")
 	}

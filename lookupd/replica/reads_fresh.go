@@ -112,10 +112,12 @@ func (r *reads) becomeReady(ctx context.Context) {
 			case !r.quorum.hasConfiguration(): // joinOrBootstrap logs the reason
 				r.stranded.Store(true)
 			case !r.store.Identity().WasReady:
-				r.log.Warn("no leader yet, and this member has never caught up with the cluster; it serves lookups only while nsqds are connected to it")
+				r.log.Warn("no leader yet, and this member has never caught up with the cluster; " +
+					"it serves lookups only while nsqds are connected to it")
 				r.stranded.Store(true)
 			default:
-				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.local.view().Index())
+				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale",
+					"index", r.local.view().Index())
 				r.open()
 				return
 			}

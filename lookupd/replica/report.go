@@ -46,7 +46,8 @@ func (r *report) status() *peerpb.StatusResponse {
 	st := &peerpb.StatusResponse{
 		Cluster: r.store.ClusterID(), Former: r.store.Identity().Former, Node: r.quorum.node, Instance: r.quorum.instance,
 		Address: r.opts.address(), HttpAddress: r.http, TcpAddress: r.tcp, Version: version.Version,
-		Empty: r.quorum.raft.LastIndex() == 0, Initial: r.membership.initialKey(), Waiting: r.membership.waiting(), Out: r.membership.departed(),
+		Empty:   r.quorum.raft.LastIndex() == 0,
+		Initial: r.membership.initialKey(), Waiting: r.membership.waiting(), Out: r.membership.departed(),
 		Leader: string(leader), LeaderAddress: string(addr),
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
 		AppliedIndex: v.Index(), LastLogIndex: r.quorum.raft.LastIndex(), LastLogTerm: r.quorum.lastTerm(), Hash: v.Hash(),
@@ -65,7 +66,12 @@ func (r *report) status() *peerpb.StatusResponse {
 	}
 	if r.unapplied != nil {
 		for _, f := range r.unapplied() {
-			st.UnappliedFiles = append(st.UnappliedFiles, &peerpb.UnappliedFile{File: f.File, Reason: string(f.Reason), Cause: f.Cause, Since: f.Since})
+			st.UnappliedFiles = append(st.UnappliedFiles, &peerpb.UnappliedFile{
+				File:   f.File,
+				Reason: string(f.Reason),
+				Cause:  f.Cause,
+				Since:  f.Since,
+			})
 		}
 	}
 	if d := r.duties.term.Load(); d != nil {

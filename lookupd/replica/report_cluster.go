@@ -139,7 +139,12 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
 	m.IgnoredFlags, m.DataPathLost = st.IgnoredFlags, st.DataPathLost
 	for _, f := range st.UnappliedFiles {
-		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{File: f.File, Reason: cluster.UnappliedReason(f.Reason), Cause: f.Cause, Since: f.Since})
+		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{
+			File:   f.File,
+			Reason: cluster.UnappliedReason(f.Reason),
+			Cause:  f.Cause,
+			Since:  f.Since,
+		})
 	}
 	return m
 }
@@ -193,7 +198,8 @@ func orphans(v *fsm.View) (addresses []string) {
 // presence.AbsenceRetention before now. It omits an address that another nsqd now uses.
 func strays(v *fsm.View, now time.Time) (addresses []string) {
 	for _, s := range v.Strays() {
-		if now.Sub(s.Since) < presence.AbsenceRetention && !presence.Simulated(s.Producer) && v.Producer(fsm.ProducerID(s.Producer)) == nil {
+		if now.Sub(s.Since) < presence.AbsenceRetention && !presence.Simulated(s.Producer) &&
+			v.Producer(fsm.ProducerID(s.Producer)) == nil {
 			addresses = append(addresses, Announced(s.Producer))
 		}
 	}

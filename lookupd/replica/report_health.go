@@ -43,7 +43,8 @@ func (r *report) health() []Check {
 		{"running", failing(r.quorum.stopping.Load(), "this member is stopping")},
 		{"member", member},
 		{"leader", leader},
-		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale, "the registry has not caught up with the leader")},
+		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale,
+			"the registry has not caught up with the leader")},
 	}
 }
 
@@ -65,13 +66,14 @@ type Stats struct {
 	HasLeader, IsLeader                           bool
 	Term, CommitIndex, AppliedIndex, LastLogIndex uint64
 	Voters, FailureTolerance                      int
-	FollowerLag                                   map[string]uint64           // by member id, on the leader only: entries not yet replicated
-	Links                                         map[string]cluster.LinkKind // by member id: how the link to it is broken; empty if it is not
-	RegistryMismatches                            []string                    // ids of the members whose registry differed at the last comparison
-	LastContact                                   time.Duration               // negative: never
-	LeaderChanges                                 uint64                      // seen by this process
-	UnplannedElections                            int                         // see cluster.Status
-	DataBytes, DiskFreeBytes                      int64                       // of the data path; 0: not known
+
+	FollowerLag              map[string]uint64           // by member id, on the leader only: entries not yet replicated
+	Links                    map[string]cluster.LinkKind // by member id: how the link to it is broken; empty if it is not
+	RegistryMismatches       []string                    // ids of the members whose registry differed at the last comparison
+	LastContact              time.Duration               // negative: never
+	LeaderChanges            uint64                      // seen by this process
+	UnplannedElections       int                         // see cluster.Status
+	DataBytes, DiskFreeBytes int64                       // of the data path; 0: not known
 }
 
 // stats returns the Raft statistics for one metrics scrape. See Member.Stats.
@@ -79,7 +81,8 @@ func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{
 		HasLeader: f.LeaderKnown && r.leaderUsable(), IsLeader: r.quorum.leads(),
-		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
+		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
+		AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
 		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(), RegistryMismatches: r.duties.comparison.differing(),
 		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
 		UnplannedElections: len(r.duties.elections.ages()),

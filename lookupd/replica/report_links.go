@@ -24,7 +24,12 @@ func linkKind(state peerpb.LinkState) cluster.LinkKind {
 // brokenLinks returns the broken links in a member's status.
 func brokenLinks(st *peerpb.StatusResponse) (broken []cluster.BrokenLink) {
 	for _, l := range st.BrokenLinks {
-		broken = append(broken, cluster.BrokenLink{From: st.Node, To: l.To, Kind: linkKind(l.State), DurationMS: time.Duration(l.Duration).Milliseconds()})
+		broken = append(broken, cluster.BrokenLink{
+			From:       st.Node,
+			To:         l.To,
+			Kind:       linkKind(l.State),
+			DurationMS: time.Duration(l.Duration).Milliseconds(),
+		})
 	}
 	return broken
 }

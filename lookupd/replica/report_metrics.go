@@ -110,7 +110,10 @@ type Metrics struct {
 
 func NewMetrics() *Metrics {
 	return &Metrics{
-		Apply:    timing{newRaftHistogram("apply", "Time to commit and apply one batch of registry changes, measured on the leader."), newRecentHistogram()},
+		Apply: timing{
+			newRaftHistogram("apply", "Time to commit and apply one batch of registry changes, measured on the leader."),
+			newRecentHistogram(),
+		},
 		Fsync:    timing{newRaftHistogram("fsync", "Time to append to the Raft log on disk, including fsync."), newRecentHistogram()},
 		Snapshot: newRaftHistogram("snapshot", "Time to write one snapshot."),
 	}

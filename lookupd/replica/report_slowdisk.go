@@ -41,7 +41,8 @@ func (d *diskMonitor) run(ctx context.Context) {
 		switch write := d.slowWrite(); {
 		case write > 0:
 			if lastSlow.IsZero() {
-				d.log.Warn("the disk of --data-path is slow: Raft timeouts are extended, and commits and failover take longer", "write", write.Round(time.Millisecond))
+				d.log.Warn("the disk of --data-path is slow: Raft timeouts are extended, and commits and failover take longer",
+					"write", write.Round(time.Millisecond))
 			}
 			lastSlow = time.Now()
 		case !lastSlow.IsZero() && time.Since(lastSlow) >= diskRecovery:

@@ -33,7 +33,8 @@ func (s *succession) holdBack(term uint64) {
 		return
 	}
 	s.quorum.transport.HoldBack(pause)
-	s.log.Warn("this leader lost contact with the quorum; delaying its candidacy so that another member is elected", "term", term, "for", pause)
+	s.log.Warn("this leader lost contact with the quorum; delaying its candidacy so that another member is elected",
+		"term", term, "for", pause)
 }
 
 // holdBackPause returns how long the others may need to elect a leader. A follower notices the

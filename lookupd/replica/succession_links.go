@@ -63,7 +63,8 @@ func chooseMove(voters int, own connectivity, rivals []rival) (m leaderMove, ok 
 	case len(current) > 0:
 		return leaderMove{to: slices.MaxFunc(current, func(a, b rival) int { return cmp.Or(byLinks(a, b), byLog(a, b)) })}, true
 	case len(better) > 0 && own.possible < needed:
-		return leaderMove{to: slices.MaxFunc(better, func(a, b rival) int { return cmp.Or(byLog(a, b), byLinks(a, b)) }), forced: true}, true
+		successor := slices.MaxFunc(better, func(a, b rival) int { return cmp.Or(byLog(a, b), byLinks(a, b)) })
+		return leaderMove{to: successor, forced: true}, true
 	}
 	return leaderMove{}, false
 }

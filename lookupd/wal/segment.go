@@ -66,16 +66,24 @@ func newSegment(dir, owner string, first uint64) (*segment, error) {
 // openSegment validates the header of the segment f, whose whole content is b.
 func openSegment(f *os.File, b []byte, owner string) (*segment, error) {
 	switch {
-	case len(b) < sector || string(b[:len(magic)]) != magic || crc32.Checksum(b[:sector-4], castagnoli) != binary.BigEndian.Uint32(b[sector-4:]):
+	case len(b) < sector || string(b[:len(magic)]) != magic ||
+		crc32.Checksum(b[:sector-4], castagnoli) != binary.BigEndian.Uint32(b[sector-4:]):
 		return nil, errors.New("the segment header is corrupt")
 	case binary.BigEndian.Uint32(b[8:]) > format:
-		return nil, fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, binary.BigEndian.Uint32(b[8:]), format)
+		return nil, fmt.Errorf("%w: it has format %d; this version supports up to %d",
+			raftguard.ErrLaterVersion, binary.BigEndian.Uint32(b[8:]), format)
 	}
 	name := b[25:]
 	if whose := string(name[:min(int(b[24]), len(name))]); whose != owner {
 		return nil, fmt.Errorf("%w (instance %s)", ErrNotOwn, whose)
 	}
-	return &segment{file: f, salt: binary.BigEndian.Uint32(b[12:]), first: binary.BigEndian.Uint64(b[16:]), end: sector, size: int64(len(b))}, nil
+	return &segment{
+		file:  f,
+		salt:  binary.BigEndian.Uint32(b[12:]),
+		first: binary.BigEndian.Uint64(b[16:]),
+		end:   sector,
+		size:  int64(len(b)),
+	}, nil
 }
 
 // append writes and syncs a frame at the end of the segment, and returns its offset.

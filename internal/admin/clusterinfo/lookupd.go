@@ -19,7 +19,8 @@ import (
 
 // A Producer is an nsqd as nsqlookupds list it.
 type Producer struct {
-	RemoteAddresses  []string        `json:"remote_addresses"` // "lookupd address/remote address", one for each nsqlookupd that lists it, sorted
+	// RemoteAddresses has one "lookupd address/remote address" for each nsqlookupd that lists the nsqd, sorted.
+	RemoteAddresses  []string        `json:"remote_addresses"`
 	Hostname         string          `json:"hostname"`
 	BroadcastAddress string          `json:"broadcast_address"`
 	TCPPort          int             `json:"tcp_port"`

@@ -74,10 +74,11 @@ type TopicStats struct {
 	MessageBytes int64           `json:"message_bytes"`
 	LastPublish  int64           `json:"last_publish_ts,omitempty"` // in Unix seconds; 0 if there was none, or if it is not reported
 	Paused       bool            `json:"paused"`
-	PausedTime   int64           `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none, or if it is not reported
-	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`
-	Progress     *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
-	Policy       *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
+	// PausedTime is the start of the pause in Unix seconds; 0 if there is none, or if it is not reported.
+	PausedTime int64           `json:"paused_ts,omitempty"`
+	E2ELatency *LatencyStats   `json:"e2e_processing_latency"`
+	Progress   *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
+	Policy     *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
 }
 
 // HasOrdinaryChannel reports whether the topic has a channel that is not a copy from the registry.
@@ -89,23 +90,24 @@ func (t *TopicStats) HasOrdinaryChannel() bool {
 // ChannelStats holds the stats of one channel on one nsqd. It differs from stats.Channel as TopicStats does
 // from stats.Topic, and in the meaning of Depth.
 type ChannelStats struct {
-	Name          string            `json:"channel_name"`
-	Depth         int64             `json:"depth"`
-	BackendDepth  int64             `json:"backend_depth"`
-	InFlightCount int64             `json:"in_flight_count"`
-	DeferredCount int64             `json:"deferred_count"`
-	MessageCount  int64             `json:"message_count"`
-	RequeueCount  int64             `json:"requeue_count"`
-	TimeoutCount  int64             `json:"timeout_count"`
-	ClientCount   int64             `json:"client_count"`
-	UnreadyCount  int64             `json:"unready_client_count"`   // nsqraft only
-	FinishCount   *int64            `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
-	Clients       []*ClientStats    `json:"clients"`                // nil unless requested
-	Paused        bool              `json:"paused"`
-	PausedTime    int64             `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none, or if it is not reported
-	E2ELatency    *LatencyStats     `json:"e2e_processing_latency"`
-	Progress      *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
-	Policy        *policy.Status    `json:"policy,omitempty"`   // nil if it never had a policy
+	Name          string         `json:"channel_name"`
+	Depth         int64          `json:"depth"`
+	BackendDepth  int64          `json:"backend_depth"`
+	InFlightCount int64          `json:"in_flight_count"`
+	DeferredCount int64          `json:"deferred_count"`
+	MessageCount  int64          `json:"message_count"`
+	RequeueCount  int64          `json:"requeue_count"`
+	TimeoutCount  int64          `json:"timeout_count"`
+	ClientCount   int64          `json:"client_count"`
+	UnreadyCount  int64          `json:"unready_client_count"`   // nsqraft only
+	FinishCount   *int64         `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
+	Clients       []*ClientStats `json:"clients"`                // nil unless requested
+	Paused        bool           `json:"paused"`
+	// PausedTime is the start of the pause in Unix seconds; 0 if there is none, or if it is not reported.
+	PausedTime int64             `json:"paused_ts,omitempty"`
+	E2ELatency *LatencyStats     `json:"e2e_processing_latency"`
+	Progress   *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
+	Policy     *policy.Status    `json:"policy,omitempty"`   // nil if it never had a policy
 
 	// Copied is set if the nsqd has the channel only because the registry lists it. TopicDepth counts the
 	// messages that the topic keeps for it. Unlike in /stats, Depth excludes them, so that sums are right.

@@ -25,7 +25,8 @@ const (
 
 // stoppedNSQDWarning precedes the deletion of channels that only the registry has. The registry has no record of
 // an nsqd that exited empty, and that nsqd does not register a deleted channel when it returns.
-const stoppedNSQDWarning = "A stopped nsqd may still need an inactive channel, because the registry does not record the channels of an nsqd that exited empty. " +
+const stoppedNSQDWarning = "A stopped nsqd may still need an inactive channel, " +
+	"because the registry does not record the channels of an nsqd that exited empty. " +
 	"After the deletion, the other nsqds store no messages for that channel until a consumer subscribes or you create it again."
 
 // A Verb is what an Action does. The plan of the zero Verb only locates the queue, and must not be applied.

@@ -47,7 +47,9 @@ type PollerOptions struct {
 	Lookupds []string      // nsqlookupd addresses; set either Lookupds or NSQDs
 	NSQDs    []string      // nsqd addresses
 	Interval time.Duration // time between polls of one daemon; default 1 s. A daemon with expensive responses is polled less often.
-	Timeout  time.Duration // timeout for a completely unresponsive daemon, default 2 s; one that responds to /ping gets the Client's RequestTimeout
+	// Timeout applies to a completely unresponsive daemon; the default is 2 s.
+	// A daemon that responds to /ping gets the Client's RequestTimeout.
+	Timeout time.Duration
 }
 
 // A Poller polls all nsqlookupds, and the nsqds that they list, every Interval. It publishes a new

@@ -134,17 +134,20 @@ func (l *Lookupd) Status() *Cluster {
 
 // A Node is one nsqd.
 type Node struct {
-	Producer                                            // includes Topics with tombstones; reported by the nsqlookupds or by the nsqd itself
-	Address                                      string // HTTP address, which identifies the nsqd everywhere
-	State                                        State
-	Err                                          error      // error of the last poll
-	StatsAt                                      time.Time  // when Stats was received; zero: never
-	Stats                                        *NodeStats // last known stats, without clients; nil if it has never responded
-	Late                                         bool       // it responds, but its stats are older than five intervals because they are too expensive to poll more often
-	RoundTrip                                    time.Duration
-	Lookupds                                     []string  // addresses of the nsqlookupds that list it; the last known ones while none responds
-	GoneSince                                    time.Time // since when no nsqlookupd lists it; zero if one does
-	Depth, InFlight, Clients, Messages, Finished int64     // sums over Stats
+	Producer        // includes Topics with tombstones; reported by the nsqlookupds or by the nsqd itself
+	Address  string // HTTP address, which identifies the nsqd everywhere
+	State    State
+	Err      error      // error of the last poll
+	StatsAt  time.Time  // when Stats was received; zero: never
+	Stats    *NodeStats // last known stats, without clients; nil if it has never responded
+	// Late is set if the nsqd responds, but its stats are older than five intervals
+	// because they are too expensive to poll more often.
+	Late      bool
+	RoundTrip time.Duration
+	Lookupds  []string  // addresses of the nsqlookupds that list it; the last known ones while none responds
+	GoneSince time.Time // since when no nsqlookupd lists it; zero if one does
+
+	Depth, InFlight, Clients, Messages, Finished int64 // sums over Stats
 
 	// Read from /metrics and /copies of nsqraft's nsqd every few seconds; -1 or zero if unknown.
 	DiskFreeBytes      int64           // -1: unknown

@@ -124,7 +124,8 @@ func unverifiedAdvice(records []refusedAt) string {
 	var advice []string
 	if slices.ContainsFunc(records, lacksTLS) {
 		advice = append(advice, "Consumers that look up over plain HTTP find no nsqd. "+
-			"Give them the members' addresses with https://. If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; "+
+			"Give them the members' addresses with https://. "+
+			"If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; "+
 			"the roles in --auth-file still apply.")
 	}
 	if slices.ContainsFunc(records, func(r refusedAt) bool { return !lacksTLS(r) }) {

@@ -11,10 +11,11 @@ import (
 // A Status is the cluster as seen by the queried member, including each member's current report about
 // itself.
 type Status struct {
-	ClusterID        string    `json:"cluster_id"`
-	NodeID           string    `json:"node_id"`
-	Instance         string    `json:"instance"`
-	Role             string    `json:"role"`   // leader, follower, candidate or nonvoter; "alone" if standalone; "removed" if removed from the cluster
+	ClusterID string `json:"cluster_id"`
+	NodeID    string `json:"node_id"`
+	Instance  string `json:"instance"`
+	// Role is leader, follower, candidate or nonvoter; "alone" if standalone; "removed" if removed from the cluster.
+	Role             string    `json:"role"`
 	Leader           string    `json:"leader"` // node ID; empty if no leader is known
 	Term             uint64    `json:"term"`
 	Ready            bool      `json:"ready"`
@@ -27,24 +28,39 @@ type Status struct {
 	FailureTolerance int       `json:"failure_tolerance"` // number of voters that can fail without losing the quorum; -1 if it is lost
 	Members          []*Member `json:"members"`           // sorted by id
 
-	Waits        string      `json:"waits,omitempty"`          // why the queried member has not joined a cluster yet
-	Moving       string      `json:"moving,omitempty"`         // why the cluster has not yet accepted the queried member's new Raft address
-	Open         bool        `json:"open,omitempty"`           // any client of the queried member may change the cluster
-	MembersOpen  bool        `json:"members_open,omitempty"`   // any host that reaches the Raft port may join, and then change the cluster
-	RecoveredBy  string      `json:"recovered_by,omitempty"`   // address of a member that forced a new cluster without the queried member
-	LeftBehind   []string    `json:"left_behind,omitempty"`    // sorted IDs of running members of the cluster that the queried member was recovered from, including members that were themselves recovered
-	DataPathLost bool        `json:"data_path_lost,omitempty"` // the queried member's data path was deleted or replaced; its data is lost when it exits
+	Waits       string `json:"waits,omitempty"`        // why the queried member has not joined a cluster yet
+	Moving      string `json:"moving,omitempty"`       // why the cluster has not yet accepted the queried member's new Raft address
+	Open        bool   `json:"open,omitempty"`         // any client of the queried member may change the cluster
+	MembersOpen bool   `json:"members_open,omitempty"` // any host that reaches the Raft port may join, and then change the cluster
+	RecoveredBy string `json:"recovered_by,omitempty"` // address of a member that forced a new cluster without the queried member
+	// LeftBehind has the sorted IDs of running members of the cluster that the queried member was recovered from,
+	// including members that were themselves recovered.
+	LeftBehind []string `json:"left_behind,omitempty"`
+	// DataPathLost is set if the queried member's data path was deleted or replaced; its data is lost when it exits.
+	DataPathLost bool        `json:"data_path_lost,omitempty"`
 	Namesakes    []Namesakes `json:"namesakes,omitempty"`
 	Clones       []Clones    `json:"clones,omitempty"`
-	Orphans      []string    `json:"orphans,omitempty"`           // sorted HTTP addresses of nsqds not connected to any running member; they stay listed until --session-grace expires
-	Absent       []Absence   `json:"absent,omitempty"`            // nsqds that disconnected unexpectedly in the last 30 days and have not returned
-	Lost         []Loss      `json:"lost,omitempty"`              // nsqds that lost messages in a restart during the last day, as observed by nsqadmin
-	Taken        []Copy      `json:"taken,omitempty"`             // nsqds whose messages failed over to a replica during the last day
-	Returned     []Copy      `json:"returned,omitempty"`          // like Taken, for nsqds that have since returned; their messages are not lost
-	Earlier      []Copy      `json:"earlier_failovers,omitempty"` // failovers before the last day that moved messages to an nsqd that is registered
-	Kept         []Copy      `json:"kept,omitempty"`              // Absent nsqds that have a replica but have not failed over yet; the replica may also be down
-	Disconnected []Copy      `json:"disconnected,omitempty"`      // like Kept, for primaries that disconnected unexpectedly and are not Absent yet
-	Strays       []string    `json:"strays,omitempty"`            // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
+
+	// Orphans has the sorted HTTP addresses of nsqds not connected to any running member.
+	// They stay listed until --session-grace expires.
+	Orphans []string `json:"orphans,omitempty"`
+	// Absent lists the nsqds that disconnected unexpectedly in the last 30 days and have not returned.
+	Absent []Absence `json:"absent,omitempty"`
+	// Lost lists the nsqds that lost messages in a restart during the last day, as observed by nsqadmin.
+	Lost []Loss `json:"lost,omitempty"`
+	// Taken lists the nsqds whose messages failed over to a replica during the last day.
+	Taken []Copy `json:"taken,omitempty"`
+	// Returned is like Taken, for nsqds that have since returned; their messages are not lost.
+	Returned []Copy `json:"returned,omitempty"`
+	// Earlier lists the failovers before the last day that moved messages to an nsqd that is registered.
+	Earlier []Copy `json:"earlier_failovers,omitempty"`
+	// Kept lists the Absent nsqds that have a replica but have not failed over yet; the replica may also be down.
+	Kept []Copy `json:"kept,omitempty"`
+	// Disconnected is like Kept, for primaries that disconnected unexpectedly and are not Absent yet.
+	Disconnected []Copy `json:"disconnected,omitempty"`
+	// Strays has the sorted addresses of Orphans that expired in the last 30 days and have not returned.
+	// They may be running but undiscoverable.
+	Strays []string `json:"strays,omitempty"`
 
 	// NSQDIDs has the data directory ID of the latest nsqd at each address in Absent, Taken, Kept and
 	// Disconnected. A record with another ID concerns a predecessor. Versions up to 0.7.0 omit it.
@@ -109,14 +125,16 @@ type Member struct {
 	Lag           uint64 `json:"lag"`             // committed entries that it has not applied
 	LastContactMS int64  `json:"last_contact_ms"` // time since the last contact between it and the leader; -1: unknown
 	RegistryHash  string `json:"registry_hash"`
-	Registry      string `json:"registry"` // compared with the queried member's registry at the same index: same or differs; empty if not comparable
-	Version       string `json:"version"`
+	// Registry is compared with the queried member's registry at the same index: same or differs; empty if not comparable.
+	Registry string `json:"registry"`
+	Version  string `json:"version"`
 
-	UptimeSeconds int64   `json:"uptime_seconds"`
-	SnapshotIndex uint64  `json:"snapshot_index"`
-	DataBytes     int64   `json:"data_bytes"`      // log and snapshots on disk
-	DiskFreeBytes int64   `json:"disk_free_bytes"` // of the data path's file system
-	FsyncP99MS    float64 `json:"fsync_p99_ms"`    // of log appends in the last three minutes; 0 if there were none, or the log is in memory
+	UptimeSeconds int64  `json:"uptime_seconds"`
+	SnapshotIndex uint64 `json:"snapshot_index"`
+	DataBytes     int64  `json:"data_bytes"`      // log and snapshots on disk
+	DiskFreeBytes int64  `json:"disk_free_bytes"` // of the data path's file system
+	// FsyncP99MS covers the log appends in the last three minutes; 0 if there were none, or the log is in memory.
+	FsyncP99MS    float64 `json:"fsync_p99_ms"`
 	CommitP99MS   float64 `json:"commit_p99_ms"`   // from proposing a batch to its result, over the same period; leader only
 	RoundTripMS   float64 `json:"round_trip_ms"`   // of the status request to this member; 0 for the queried member
 	ClockSkewMS   int64   `json:"clock_skew_ms"`   // its clock minus the queried member's, accurate to half the round trip
@@ -126,7 +144,8 @@ type Member struct {
 	Producers     int64   `json:"producers"`
 	TCPAddress    string  `json:"tcp_address"` // where nsqds register; empty: not known
 
-	CertificateExpires int64 `json:"certificate_expires,omitempty"` // earliest expiry of its certificates, in Unix seconds; 0 if it has none
+	// CertificateExpires is the earliest expiry of the member's certificates, in Unix seconds; 0 if it has none.
+	CertificateExpires int64 `json:"certificate_expires,omitempty"`
 
 	UnappliedFiles []UnappliedFile `json:"unapplied_files,omitempty"` // the files that it could not reload
 

@@ -63,7 +63,8 @@ type OwnCopies struct {
 	// SameDomain is set if the replica is in this nsqd's failure domain.
 	SameDomain bool `json:"same_failure_domain,omitempty"`
 
-	Missing   int64    `json:"missing,omitempty"`    // messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have
+	// Missing counts the messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have.
+	Missing   int64    `json:"missing,omitempty"`
 	MissingOn []string `json:"missing_on,omitempty"` // HTTP addresses of those nsqds
 
 	// NoSpace is set if there is no replica, and a candidate has refused for lack of disk space.
@@ -86,8 +87,10 @@ type Kept struct {
 	Connected bool      `json:"connected"`      // the primary is connected and replicates new messages
 	Complete  bool      `json:"complete"`       // the primary has sent its whole backlog; false if unknown
 	Began     time.Time `json:"began,omitzero"` // when the primary began to send its backlog; zero if Complete or unknown
-	Messages  int       `json:"messages"`       // unfinished messages, counted per channel; 0 if the primary has not been in contact since the replica started
-	Heard     time.Time `json:"heard"`          // last contact with the primary, or when the replica began to wait for it
+	// Messages is the number of unfinished messages, counted per channel.
+	// It is 0 if the primary has not been in contact since the replica started.
+	Messages int       `json:"messages"`
+	Heard    time.Time `json:"heard"` // last contact with the primary, or when the replica began to wait for it
 
 	TakeoverAfter time.Duration `json:"takeover_after"`    // failover delay in nanoseconds; 0: no automatic failover
 	Left          bool          `json:"left"`              // the primary stopped gracefully and is expected to return

@@ -25,7 +25,9 @@ type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`
 	Over  bool      `json:"over,omitempty"`
-	ID    string    `json:"nsqd_id,omitempty"` // its data directory; the entry may also hold an Event, which has "id"; empty for version 0.4.0 and earlier
+	// ID identifies the nsqd's data directory; empty for version 0.4.0 and earlier.
+	// The entry may also hold an Event, which has the key "id".
+	ID string `json:"nsqd_id,omitempty"`
 
 	// Messages is the nsqd's message count at its last PING or poll by nsqadmin, or 0 if it is unknown.
 	Messages int64 `json:"messages,omitempty"`

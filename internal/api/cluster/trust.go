@@ -15,4 +15,5 @@ type UntrustedLookupd struct {
 }
 
 // TrustAdvice is the clause that tells how to resolve an UntrustedLookupd.
-const TrustAdvice = "secure all nsqlookupds (see docs/operations/tls-and-access-control.md), or start nsqd with --lookupd-trust-unauthenticated"
+const TrustAdvice = "secure all nsqlookupds (see docs/operations/tls-and-access-control.md), " +
+	"or start nsqd with --lookupd-trust-unauthenticated"

@@ -105,7 +105,7 @@ type Policy struct {
 	MaxBytes        int64    `json:"max_bytes,omitempty"`         // stored size of those messages
 	Overflow        Overflow `json:"overflow,omitempty"`          // see Normalized
 	MaxAge          Duration `json:"max_age,omitempty"`           // since the publish
-	MaxIdle         Duration `json:"max_idle,omitempty"`          // a channel is deleted after this long without a consumer; see Set.MaxIdle
+	MaxIdle         Duration `json:"max_idle,omitempty"`          // deletes a channel after this long without a consumer; see Set.MaxIdle
 
 	// Exempt marks a policy without the settings above. It excludes queues from less specific policies.
 	Exempt bool `json:"exempt,omitempty"`

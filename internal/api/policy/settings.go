@@ -30,7 +30,8 @@ var (
 	deadLetters = &Group{"Dead letters and expiry", "A message moves to the dead-letter topic when its last attempt fails or it expires. " +
 		"Without that topic, expired messages are discarded."}
 	idleChannels = &Group{"Idle channels", "A channel that has had no consumer on any nsqd for this long is deleted with its messages."}
-	healthChecks = &Group{"Health checks", "A channel is degraded if a message has been due for longer, or if a larger share is dead-lettered, expired or dropped. " +
+	healthChecks = &Group{"Health checks", "A channel is degraded if a message has been due for longer, " +
+		"or if a larger share is dead-lettered, expired or dropped. " +
 		"An empty field inherits its limit. A policy with only these limits overrides no other setting."}
 )
 

@@ -41,7 +41,8 @@ func UnknownSettings(document []byte) (unknown map[Selector][]string, err error)
 // that rewrote or copied that policy would remove them.
 func (d *Document) CheckKnown(selector Selector) error {
 	if names := d.Unknown[selector]; names != nil {
-		return invalid("this change would lose the settings %q of policy %s, which are from a newer version; upgrade this program", names, selector)
+		return invalid("this change would lose the settings %q of policy %s, which are from a newer version; upgrade this program",
+			names, selector)
 	}
 	return nil
 }

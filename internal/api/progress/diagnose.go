@@ -97,7 +97,8 @@ func RemovedRecently(s *policy.Status, now int64) bool {
 	recent := func(c policy.Counter) bool {
 		return c.Total > 0 && time.Duration(now-c.Last)*time.Second < RemovalReportedFor
 	}
-	return recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped) || recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now)
+	return recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped) ||
+		recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now)
 }
 
 // BlocksTopic reports whether a topic's own queue refuses all publishes: it is full, and nothing has
@@ -150,7 +151,8 @@ func (s *State) diagnose() (Trouble, float64) {
 		return TimingOut, s.FailingFor
 	case served && s.TimingOutFor > s.UnservedFor, s.HungConsumers > 0: // the messages of a consumer that has exited always time out
 		return TimingOut, s.TimingOutFor
-	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() && (!served || !losing && !s.delayed()): // a restart interrupts no outcome
+	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() &&
+		(!served || !losing && !s.delayed()): // a restart interrupts no outcome
 		return NoConsumer, s.UnattendedFor()
 	case s.Discarding() && s.DiscardsTimedOut:
 		return TimingOut, 0
@@ -213,7 +215,8 @@ func (s *State) unready() bool { return s.Consumers > 0 && s.Depth > 0 && s.InFl
 
 // backingOff reports whether failures keep the consumers at RDY 0. An occasional success does not end that.
 func (s *State) backingOff() bool {
-	if s.Consumers == 0 || s.Depth == 0 || s.ReadyConsumers > 0 || s.LatestRequeues < backoffRequeues || min(s.OldestAge, s.ServedFor) < idleFor {
+	if s.Consumers == 0 || s.Depth == 0 || s.ReadyConsumers > 0 ||
+		s.LatestRequeues < backoffRequeues || min(s.OldestAge, s.ServedFor) < idleFor {
 		return false
 	}
 	return s.InFlight == 0 && (s.stalledFor() >= idleFor || s.LatestRequeues >= 2*backoffRequeues)

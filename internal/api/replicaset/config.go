@@ -87,11 +87,12 @@ type Config struct {
 	Former   []Former   `json:"former,omitempty"`
 	Obsolete []Obsolete `json:"obsolete,omitempty"`
 
-	Backlog  int64     `json:"backlog,omitempty"` // the primary's unfinished messages at its last report while not in sync
-	Failover Failover  `json:"failover,omitzero"`
-	Created  time.Time `json:"created"` // when a new data directory appeared at its address; zero once it has moved or the record was rebuilt
-	Started  time.Time `json:"started"` // when the primary's process took charge
-	Changed  time.Time `json:"changed"`
+	Backlog  int64    `json:"backlog,omitempty"` // the primary's unfinished messages at its last report while not in sync
+	Failover Failover `json:"failover,omitzero"`
+	// Created is when a new data directory appeared at its address; zero once it has moved or the record was rebuilt.
+	Created time.Time `json:"created"`
+	Started time.Time `json:"started"` // when the primary's process took charge
+	Changed time.Time `json:"changed"`
 }
 
 const (

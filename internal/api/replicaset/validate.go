@@ -13,7 +13,8 @@ const maxText = 512
 
 // ValidID reports whether id is a valid ID of a data directory, which is also safe as a file name.
 func ValidID(id string) bool {
-	return len(id) > 0 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return (r < 'A' || r > 'Z') && (r < '0' || r > '9') })
+	forbidden := func(r rune) bool { return (r < 'A' || r > 'Z') && (r < '0' || r > '9') }
+	return len(id) > 0 && len(id) <= 64 && !strings.ContainsFunc(id, forbidden)
 }
 
 func validText(s string) bool {

@@ -169,7 +169,8 @@ func (s *Server) sayFull() {
 	}
 	s.mu.Unlock()
 	if !again {
-		s.opts.Logger.Warn("reached the --max-connections limit; new connections wait until one closes", "connections", s.opts.MaxConns, "allowed_by_open_file_limit", connectionRoom())
+		s.opts.Logger.Warn("reached the --max-connections limit; new connections wait until one closes",
+			"connections", s.opts.MaxConns, "allowed_by_open_file_limit", connectionRoom())
 	}
 }
 

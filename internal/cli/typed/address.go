@@ -54,7 +54,8 @@ func Socket(text string) bool {
 	if strings.HasSuffix(text, "/") { // a directory, or an address with a stray trailing slash
 		return false
 	}
-	return strings.Contains(text, "/") && !strings.Contains(text, "://") || strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
+	return strings.Contains(text, "/") && !strings.Contains(text, "://") ||
+		strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
 }
 
 // Listener is ListenAddress for a flag that also accepts a unix socket. As in upstream nsqd,

@@ -83,7 +83,8 @@ func (g *Guard) validate(users *Users[Role]) error {
 	for name, u := range users.Users {
 		switch {
 		case u.Password != "":
-			return fmt.Errorf("user %s has a password, but %s does not support passwords; set token_sha256 or certificate instead", name, g.config.Daemon)
+			return fmt.Errorf("user %s has a password, but %s does not support passwords; set token_sha256 or certificate instead",
+				name, g.config.Daemon)
 		case *u.Role == Member && u.Certificate == "":
 			return fmt.Errorf("user %s has role member, which requires a certificate", name)
 		}

@@ -14,7 +14,8 @@ func CheckReload[R interface {
 	fmt.Stringer
 }](file string, before, after *Users[R]) error {
 	if after.blank && !before.blank { // the usual result of a failed copy or template
-		return reload.Failed(file, fmt.Errorf("--auth-file %s is empty or has only comments; to reject all clients, write the line [users]", file))
+		return reload.Failed(file,
+			fmt.Errorf("--auth-file %s is empty or has only comments; to reject all clients, write the line [users]", file))
 	}
 	if role := after.Anonymous; role != nil && (before.Anonymous == nil || *role > *before.Anonymous) {
 		return reload.Unsafe(file, "raise the role of anonymous clients to "+(*role).String())

@@ -15,9 +15,16 @@ func (r *Recorder) Collector(daemon string) prometheus.Collector {
 	}
 	return &collector{
 		recorder: r,
-		total:    describe("refusals_total", "Refused certificates, denied topics and lookups without the required TLS, including those of unverified clients.", "reason"),
-		refused:  describe("refused", "1 while a client with a verified name keeps being refused for this reason; 0 afterwards.", "client", "reason"),
-		expiry:   describe("certificate_expiry_timestamp_seconds", "Expiry of a client's certificate, in Unix seconds. The label certificate is in_use (the earliest in use) or newest (the latest accepted in 25 hours).", "client", "certificate"),
+		total: describe("refusals_total",
+			"Refused certificates, denied topics and lookups without the required TLS, including those of unverified clients.",
+			"reason"),
+		refused: describe("refused",
+			"1 while a client with a verified name keeps being refused for this reason; 0 afterwards.",
+			"client", "reason"),
+		expiry: describe("certificate_expiry_timestamp_seconds",
+			"Expiry of a client's certificate, in Unix seconds. "+
+				"The label certificate is in_use (the earliest in use) or newest (the latest accepted in 25 hours).",
+			"client", "certificate"),
 	}
 }
 

@@ -88,7 +88,8 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 		return remarks, err
 	}
 	if slices.ContainsFunc(ignored, controlsAccess) || c.Strict && slices.ContainsFunc(ignored, dashed) {
-		return remarks, usageError(stderr, fmt.Errorf("%q is not a flag, so these arguments would be ignored: %q; write flags as --name=value", ignored[0], ignored))
+		return remarks, usageError(stderr,
+			fmt.Errorf("%q is not a flag, so these arguments would be ignored: %q; write flags as --name=value", ignored[0], ignored))
 	}
 
 	// An empty argument comes from an unset shell variable.
@@ -104,7 +105,8 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	}
 
 	if len(ignored) > 0 {
-		remarks.Warnings = append(remarks.Warnings, fmt.Sprintf("flag parsing stops at the first argument that is not a flag; ignored: %q", ignored))
+		remarks.Warnings = append(remarks.Warnings,
+			fmt.Sprintf("flag parsing stops at the first argument that is not a flag; ignored: %q", ignored))
 	}
 	swallowed, warnings := variables.swallowed()
 	remarks.Warnings = append(remarks.Warnings, warnings...)

@@ -37,7 +37,9 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 }
 
 // describe implements Describe for the options of opts, which may have values from flags.
-func describe(opts any, options []*option, file string, env func(string) (string, bool)) (settings []Setting, warnings []string, err error) {
+func describe(
+	opts any, options []*option, file string, env func(string) (string, bool),
+) (settings []Setting, warnings []string, err error) {
 	var keys map[string]any
 	if file != "" {
 		if keys, err = readFile(file); err != nil {

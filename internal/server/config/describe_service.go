@@ -26,7 +26,9 @@ func DescribeService(app string, opts any, unitArgs []string, file *envfile.File
 	case err != nil:
 		problems = append(problems, fmt.Sprintf("%sARGS: %v", a.prefix, err))
 	case len(flags) > 0:
-		problems = append(problems, fmt.Sprintf("%sARGS has an argument that is not a flag, so the later flags are ignored: --%s; write one variable per line instead", a.prefix, strings.Join(flags, ", --")))
+		problems = append(problems, fmt.Sprintf(
+			"%sARGS has an argument that is not a flag, so the later flags are ignored: --%s; write one variable per line instead",
+			a.prefix, strings.Join(flags, ", --")))
 	case len(ignored) > 0:
 		problems = append(problems, a.prefix+"ARGS has an argument that is not a flag; write flags as --name=value")
 	}
@@ -58,7 +60,10 @@ func (a audit) lineProblems(file *envfile.File) (problems []string, faulty map[s
 		next := slices.IndexFunc(later, func(other envfile.Variable) bool { return other.Name == v.Name })
 		if next >= 0 {
 			if a.isList(v.Name) {
-				mistakes = append(mistakes, envfile.Mistake{Line: v.Line, Text: fmt.Sprintf("line %d replaces this value of %s; write the whole list on one line", later[next].Line, v.Name)})
+				mistakes = append(mistakes, envfile.Mistake{
+					Line: v.Line,
+					Text: fmt.Sprintf("line %d replaces this value of %s; write the whole list on one line", later[next].Line, v.Name),
+				})
 			}
 			continue
 		}

@@ -54,5 +54,6 @@ func (o *option) unitWarning(file string, env func(string) (string, bool)) strin
 	if !bare || d == 0 || inFile && (d < 0 || d >= o.typical/implausibleRatio) {
 		return ""
 	}
-	return fmt.Sprintf(`%s: %d has no unit, so it means %[2]d milliseconds; write "%[2]ds" for seconds or "%[2]dms" for milliseconds`, origin, d.Milliseconds())
+	return fmt.Sprintf(`%s: %d has no unit, so it means %[2]d milliseconds; write "%[2]ds" for seconds or "%[2]dms" for milliseconds`,
+		origin, d.Milliseconds())
 }

@@ -48,7 +48,8 @@ func misspelledVariables(app string, options []*option, env environment) (warnin
 		})
 		switch {
 		case i >= 0 && options[i].source == FromDefault && !options[i].flagged.IsValid():
-			return nil, fmt.Errorf("unknown environment variable %s looks like the security setting %s, which would be ignored; rename or unset the variable", name, options[i].env)
+			return nil, fmt.Errorf("unknown environment variable %s looks like the security setting %s, which would be ignored; "+
+				"rename or unset the variable", name, options[i].env)
 		case i >= 0 || controlsAccess(flag):
 			warnings = append(warnings, fmt.Sprintf("ignoring unknown environment variable %s, which looks like a security setting", name))
 		}

@@ -201,7 +201,8 @@ func misspelledAccessKey(keys map[string]any, path []string, name string, option
 			if o == nil || !controlsAccess("-"+o.flag) || o.source == FromFile || o.flagged.IsValid() || len(path) == 0 && o.key == key {
 				continue
 			}
-			return fmt.Errorf("unknown key %q in %s looks like the security setting %s, which would be ignored; write %[3]s at the top level of the file, or remove the key", strings.Join(full, "."), name, o.key)
+			return fmt.Errorf("unknown key %q in %s looks like the security setting %s, which would be ignored; "+
+				"write %[3]s at the top level of the file, or remove the key", strings.Join(full, "."), name, o.key)
 		}
 	}
 	return nil

@@ -107,7 +107,9 @@ func splitUsers(text string) []string {
 // TLS, authentication or authorization.
 func controlsAccess(arg string) bool {
 	name := strings.TrimLeft(arg, "-–—")
-	for _, prefix := range []string{"tls-", "raft-tls-", "lookupd-tls", "auth-", "acl-", "admin-user", "allow-config-", "operator-", "disable-message-view"} {
+	for _, prefix := range []string{
+		"tls-", "raft-tls-", "lookupd-tls", "auth-", "acl-", "admin-user", "allow-config-", "operator-", "disable-message-view",
+	} {
 		if dashed(arg) && strings.HasPrefix(name, prefix) {
 			return true
 		}

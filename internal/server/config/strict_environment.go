@@ -99,7 +99,8 @@ func (a audit) mistake(name string) string {
 	case text == "":
 		return ""
 	case len(lost) > 0:
-		return fmt.Sprintf("the value of environment variable %s includes the assignment of %s, which is therefore ignored; close the quote or remove the backslash, and write one variable per line", name, lost[0].env)
+		return fmt.Sprintf("the value of environment variable %s includes the assignment of %s, which is therefore ignored; "+
+			"close the quote or remove the backslash, and write one variable per line", name, lost[0].env)
 	case o == nil:
 		return a.unknown(name)
 	case strings.Contains(text, "\n"):
@@ -109,7 +110,8 @@ func (a audit) mistake(name string) string {
 	case o.field.Kind() == reflect.Slice && strings.HasSuffix(o.flag, "-address") && spacedWords.MatchString(text):
 		return fmt.Sprintf("the value of environment variable %s has a space within an address; separate addresses with commas", name)
 	case o.flagOverrides(text):
-		return fmt.Sprintf("environment variable %s is ignored, because the flag --%s has another value; remove one of them, or override a flag of the systemd unit in %sARGS", name, o.flag, a.prefix)
+		return fmt.Sprintf("environment variable %s is ignored, because the flag --%s has another value; "+
+			"remove one of them, or override a flag of the systemd unit in %sARGS", name, o.flag, a.prefix)
 	}
 	return ""
 }

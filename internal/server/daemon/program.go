@@ -129,7 +129,9 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(explain(err))) } // upstream NSQ's wording
+	failed := func(err error) {
+		log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(explain(err))) // upstream NSQ's wording
+	}
 	reloader := &configReloader{
 		load: func() (Options, config.Remarks, error) { return p.load(args, env, stderr) },
 		file: remarks.File, running: config.ValuesOf(opts), log: log,

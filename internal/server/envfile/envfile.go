@@ -118,7 +118,8 @@ func (p *parser) comment() {
 		}
 		p.skip(blanks)
 		if p.rest != "" && !p.at("#;"+lineEnds) {
-			p.mistake(p.line-1, "the comment ends with a backslash, so systemd before version 254 also ignores the next line; remove the backslash")
+			p.mistake(p.line-1,
+				"the comment ends with a backslash, so systemd before version 254 also ignores the next line; remove the backslash")
 		}
 	}
 }

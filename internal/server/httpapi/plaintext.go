@@ -18,7 +18,13 @@ const firstByteTimeout = 10 * time.Second
 // their requests by a nil Request.TLS. ln must limit its connections, because each one occupies a
 // goroutine until its first byte arrives.
 func OptionalTLS(ln net.Listener, config *tls.Config) net.Listener {
-	l := &optionalTLS{Listener: ln, config: config, ready: make(chan accepted), closed: make(chan struct{}), silent: make(map[net.Conn]struct{})}
+	l := &optionalTLS{
+		Listener: ln,
+		config:   config,
+		ready:    make(chan accepted),
+		closed:   make(chan struct{}),
+		silent:   make(map[net.Conn]struct{}),
+	}
 	l.wg.Go(l.accept)
 	return l
 }

@@ -17,7 +17,8 @@ import (
 )
 
 // MetricHelp describes the gauge with one series for each result of Status.Unapplied.
-const MetricHelp = "1 for each configuration, auth, certificate, key or CA file whose current content is not in use. The reason is unreadable, invalid, unsafe or restart."
+const MetricHelp = "1 for each configuration, auth, certificate, key or CA file whose current content is not in use. " +
+	"The reason is unreadable, invalid, unsafe or restart."
 
 // maxCause limits the length of a reported cause, in bytes.
 const maxCause = 1000

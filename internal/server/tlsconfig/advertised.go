@@ -11,7 +11,8 @@ import (
 func (o *Options) checkAdvertised(before, after *Configs) error {
 	for _, host := range o.Advertised {
 		if before.covers(host) && !after.covers(host) {
-			return reload.Failed(o.Cert, fmt.Errorf("%s does not include %s, at which peers connect to this daemon; issue a certificate that includes this host", o.Cert, host))
+			return reload.Failed(o.Cert, fmt.Errorf("%s does not include %s, at which peers connect to this daemon; "+
+				"issue a certificate that includes this host", o.Cert, host))
 		}
 	}
 	return nil

@@ -49,7 +49,9 @@ func (t *Trust) reinstates(before *Trust) bool {
 // dropsIssuer reports whether t lacks the previous Trust's CA whose subject is issuer. Without such a
 // CA, the issuer is an intermediate that any of its CAs may have signed.
 func (t *Trust) dropsIssuer(before *Trust, issuer string) bool {
-	candidates := slices.DeleteFunc(slices.Clone(before.authorities), func(ca *x509.Certificate) bool { return string(ca.RawSubject) != issuer })
+	candidates := slices.DeleteFunc(slices.Clone(before.authorities), func(ca *x509.Certificate) bool {
+		return string(ca.RawSubject) != issuer
+	})
 	if len(candidates) == 0 {
 		candidates = before.authorities
 	}

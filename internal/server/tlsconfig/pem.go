@@ -38,7 +38,8 @@ func keyPair(certificate, key string) (pair tls.Certificate, malformed int, err 
 		return pair, countMalformed(certificates), nil
 	}
 	if bytes.Contains(private, []byte("ENCRYPTED")) {
-		return pair, 0, reload.Failed(key, fmt.Errorf("the private key in %s has a passphrase, which is not supported; write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key))
+		return pair, 0, reload.Failed(key, fmt.Errorf("the private key in %s has a passphrase, which is not supported; "+
+			"write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key))
 	}
 	faulty := certificate
 	if block, _ := pem.Decode(private); block == nil {
@@ -83,7 +84,11 @@ func (t *Trust) Reverify(state tls.ConnectionState) error {
 		intermediates.AddCert(c)
 	}
 	var err error
-	state.VerifiedChains, err = leaf.Verify(x509.VerifyOptions{Roots: t.Pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	state.VerifiedChains, err = leaf.Verify(x509.VerifyOptions{
+		Roots:         t.Pool,
+		Intermediates: intermediates,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
 	if err != nil {
 		return fmt.Errorf("the certificate of %s: %w", NameOf(leaf), err)
 	}
@@ -157,7 +162,8 @@ func NoCertificateError(name string, text []byte) error {
 	case len(bytes.TrimSpace(text)) == 0:
 		return fmt.Errorf("%s contains no valid certificate: the file is empty", name)
 	case text[0] == sequence && !utf8.Valid(text):
-		return fmt.Errorf("%s contains no valid certificate: it looks like DER; convert it to PEM with: openssl x509 -inform DER -in %[1]s -out FILE", name)
+		return fmt.Errorf("%s contains no valid certificate: it looks like DER; "+
+			"convert it to PEM with: openssl x509 -inform DER -in %[1]s -out FILE", name)
 	}
 	return fmt.Errorf("%s contains no valid certificate", name)
 }
@@ -171,7 +177,8 @@ func ReadPEM(name string) ([]byte, error) {
 		return nil, err
 	}
 	if bytes.HasPrefix(text, []byte("$ANSIBLE_VAULT;")) {
-		return nil, fmt.Errorf("%s is encrypted with Ansible Vault, which is not supported; decrypt it with: ansible-vault decrypt %[1]s", name)
+		return nil, fmt.Errorf("%s is encrypted with Ansible Vault, which is not supported; "+
+			"decrypt it with: ansible-vault decrypt %[1]s", name)
 	}
 
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))

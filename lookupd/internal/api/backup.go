@@ -63,7 +63,8 @@ func (a *Server) restore(r *http.Request) (any, error) {
 		return nil, errNodeNotReady
 	}
 	if about.ClusterID != own && params.Get("other_cluster") != "true" {
-		return nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: the backup is from cluster %s, but this is cluster %s", about.ClusterID, own))
+		return nil, httpapi.NewError(http.StatusConflict,
+			fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: the backup is from cluster %s, but this is cluster %s", about.ClusterID, own))
 	}
 
 	// The plan lists what the registry lacks, so it needs a view with every committed change.

@@ -32,7 +32,8 @@ func (l *restorePlan) restoreIncidents(now, then *fsm.View, elsewhere bool, comm
 	roster := presence.RosterOf(now)
 	for _, i := range then.Incidents() {
 		nsqd := func(other *fsmpb.Incident) bool {
-			return other.Kind == i.Kind && (i.DataId != "" && other.DataId == i.DataId || (i.DataId == "" || other.DataId == "") && other.Address == i.Address)
+			return other.Kind == i.Kind &&
+				(i.DataId != "" && other.DataId == i.DataId || (i.DataId == "" || other.DataId == "") && other.Address == i.Address)
 		}
 		switch {
 		case slices.ContainsFunc(now.Incidents(), nsqd), i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address):

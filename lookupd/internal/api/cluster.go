@@ -71,7 +71,8 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		id, refusal, err := a.member.Add(req.Context(), q.Get("address"))
 		if err != nil {
-			return nil, memberError(err, replica.RefusedByNode+": the leader's version does not support /cluster/add; start the new nsqlookupd with --join=HOST:PORT instead")
+			return nil, memberError(err, replica.RefusedByNode+": the leader's version does not support /cluster/add; "+
+				"start the new nsqlookupd with --join=HOST:PORT instead")
 		}
 		if refusal != "" {
 			return nil, refusalError(refusal)

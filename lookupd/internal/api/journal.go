@@ -18,12 +18,17 @@ import (
 )
 
 var (
-	errMissingID    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_ID")
-	errInvalidID    = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(fsm.MaxNoteID)+" bytes of UTF-8")
+	errMissingID = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_ID")
+	errInvalidID = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(fsm.MaxNoteID)+" bytes of UTF-8")
 	errInvalidAfter = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_AFTER")
 	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be a JSON object")
 	errNoteEncoding = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be valid UTF-8")
-	errOlderMember  = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members", Header: retrySoon}
+	errOlderMember  = &httpapi.Error{
+		Status: http.StatusServiceUnavailable,
+		Text:   "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members",
+		Header: retrySoon,
+	}
 )
 
 // journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
@@ -172,7 +177,8 @@ func noteArgs(r *http.Request, most int) (id string, text []byte, err error) {
 		return "", nil, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
 	}
 	if len(body) > most {
-		return "", nil, httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(most)+" bytes")
+		return "", nil, httpapi.NewError(http.StatusRequestEntityTooLarge,
+			"BODY_TOO_BIG: the body must be at most "+strconv.Itoa(most)+" bytes")
 	}
 	if !utf8.Valid(body) {
 		return "", nil, errNoteEncoding

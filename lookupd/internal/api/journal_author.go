@@ -88,7 +88,8 @@ func (au author) sign(body []byte, most int, prose string, addUser func(note)) (
 			return signed, nil
 		case n.dropResult() || n.shorten(prose):
 		case au.checked:
-			return nil, httpapi.NewError(http.StatusRequestEntityTooLarge, fmt.Sprintf("BODY_TOO_BIG: the body must be at most %d bytes, including the user and address that the member adds", most))
+			return nil, httpapi.NewError(http.StatusRequestEntityTooLarge,
+				fmt.Sprintf("BODY_TOO_BIG: the body must be at most %d bytes, including the user and address that the member adds", most))
 		default:
 			return body, nil // there is no verified name to record
 		}

@@ -36,11 +36,18 @@ const (
 )
 
 var (
-	errPolicyTooBig      = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxPolicyBody)+" bytes")
+	errPolicyTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge,
+		"BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxPolicyBody)+" bytes")
 	errInvalidDryRun     = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_DRY_RUN: the value must be true or false")
-	errInvalidIfRevision = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_IF_REVISION: the value must be a revision from GET /policies")
-	errInvalidUser       = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_USER: the name must be at most "+strconv.Itoa(maxUser)+" bytes of UTF-8 without control characters")
-	errPoliciesBusy      = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "POLICIES_BUSY: too many concurrent policy changes; this one was not applied, retry it", Header: retrySoon}
+	errInvalidIfRevision = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_ARG_IF_REVISION: the value must be a revision from GET /policies")
+	errInvalidUser = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_ARG_USER: the name must be at most "+strconv.Itoa(maxUser)+" bytes of UTF-8 without control characters")
+	errPoliciesBusy = &httpapi.Error{
+		Status: http.StatusServiceUnavailable,
+		Text:   "POLICIES_BUSY: too many concurrent policy changes; this one was not applied, retry it",
+		Header: retrySoon,
+	}
 )
 
 func (a *Server) policyRoutes(rt *httpapi.Router) {
@@ -151,7 +158,8 @@ func readPolicy(body io.Reader) (p policy.Policy, err error) {
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(&p)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return p, fmt.Errorf("%w: %s must be %s, not the JSON %s", policy.ErrInvalid, strings.TrimPrefix(wrong.Field, "Selector."), jsonForm(wrong.Type), wrong.Value)
+		return p, fmt.Errorf("%w: %s must be %s, not the JSON %s",
+			policy.ErrInvalid, strings.TrimPrefix(wrong.Field, "Selector."), jsonForm(wrong.Type), wrong.Value)
 	} else if errors.Is(err, policy.ErrInvalid) {
 		return p, err
 	} else if err != nil {
@@ -203,7 +211,12 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return policy.Document{Cluster: a.member.ClusterID(), Revision: view.PolicyRevision(), Changed: view.PoliciesChanged(), Policies: after.All()}, nil
+		return policy.Document{
+			Cluster:  a.member.ClusterID(),
+			Revision: view.PolicyRevision(),
+			Changed:  view.PoliciesChanged(),
+			Policies: after.All(),
+		}, nil
 	}
 
 	// Without a quorum, all waiting requests must fail together instead of one per turn.
@@ -242,7 +255,9 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 
 // planPolicyChange returns the current state, the policy that c replaces or nil, and the policies
 // that result from c. Its errors are *httpapi.Error.
-func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fsm.View, previous *policy.Policy, after *policy.Set, err error) {
+func (a *Server) planPolicyChange(
+	ctx context.Context, c policyChange,
+) (view *fsm.View, previous *policy.Policy, after *policy.Set, err error) {
 	if err := a.awaitConsistent(ctx); err != nil {
 		return nil, nil, nil, err
 	}
@@ -251,7 +266,9 @@ func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fs
 	}
 	view = a.reg.View()
 	if c.ifRevision != nil && *c.ifRevision != view.PolicyRevision() {
-		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("POLICY_CONFLICT: the policies are at revision %d, not %d; read them again", view.PolicyRevision(), *c.ifRevision))
+		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf(
+			"POLICY_CONFLICT: the policies are at revision %d, not %d; read them again",
+			view.PolicyRevision(), *c.ifRevision))
 	}
 	all := policies.Of(view)
 	if i := slices.IndexFunc(all, func(p policy.Policy) bool { return p.Selector == c.selector }); i >= 0 {

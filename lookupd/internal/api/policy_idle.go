@@ -18,7 +18,8 @@ import (
 const maxIdleAnswer = 32 << 10
 
 var (
-	errInvalidIdleAnswer = httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST: the answer needs an instance, and as many waits as message counts")
+	errInvalidIdleAnswer = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_REQUEST: the answer needs an instance, and as many waits as message counts")
 	// The status makes the nsqd ask its next nsqlookupd.
 	errOtherCluster = httpapi.NewError(http.StatusServiceUnavailable, "OTHER_CLUSTER: the nsqd enforces the policies of another cluster")
 )
@@ -81,7 +82,12 @@ func idleCheckFor(v *fsm.View, answer policy.IdleAnswer) policy.IdleCheck {
 	for _, ch := range c.GetChannels() {
 		t := v.Topic(ch.Topic)
 		revived := ch.Expired && t != nil && slices.Contains(t.Channels(), ch.Channel)
-		check.Channels = append(check.Channels, policy.IdleChannel{Topic: ch.Topic, Channel: ch.Channel, Expired: ch.Expired, Revived: revived})
+		check.Channels = append(check.Channels, policy.IdleChannel{
+			Topic:   ch.Topic,
+			Channel: ch.Channel,
+			Expired: ch.Expired,
+			Revived: revived,
+		})
 	}
 	return check
 }

@@ -32,9 +32,12 @@ const (
 
 var (
 	errInvalidDataID  = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to 64 upper-case letters and digits")
-	errProposalTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxProposal)+" bytes")
-	errUnsupported    = httpapi.NewError(http.StatusNotImplemented, "UNSUPPORTED: not all members have confirmed support for replication records; upgrade the older members")
-	errTooManyRecords = httpapi.NewError(http.StatusInsufficientStorage, "TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
+	errProposalTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge,
+		"BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxProposal)+" bytes")
+	errUnsupported = httpapi.NewError(http.StatusNotImplemented,
+		"UNSUPPORTED: not all members have confirmed support for replication records; upgrade the older members")
+	errTooManyRecords = httpapi.NewError(http.StatusInsufficientStorage,
+		"TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
 )
 
 func (a *Server) replicationRoutes(rt *httpapi.Router) {
@@ -84,8 +87,13 @@ func (a *Server) listReplicationNodes(r *http.Request) (any, error) {
 	for p := range view.Producers() {
 		if info := p.Info; p.Active && presence.IsNsqraft(info) {
 			nodes = append(nodes, replicaset.Node{
-				ID: info.DataId, TCP: net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(int(info.TcpPort))), HTTP: presence.Address(info),
-				Hostname: info.Hostname, Domain: info.FailureDomain, Zone: info.TopologyZone, State: p.State,
+				ID:       info.DataId,
+				TCP:      net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(int(info.TcpPort))),
+				HTTP:     presence.Address(info),
+				Hostname: info.Hostname,
+				Domain:   info.FailureDomain,
+				Zone:     info.TopologyZone,
+				State:    p.State,
 			})
 		}
 	}
@@ -142,7 +150,8 @@ func (a *Server) endResolvedAbsence(r *http.Request, view *fsm.View, id string) 
 		return
 	}
 	if _, err := a.commit(r, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: view.Incidents()[i : i+1]})); err != nil {
-		a.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires", "id", id, "err", err)
+		a.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires",
+			"id", id, "err", err)
 	}
 }
 

@@ -28,14 +28,17 @@ import (
 const maxCopyID = 64
 
 var (
-	errInvalidCopyID   = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(maxCopyID)+" bytes of UTF-8 without a slash")
-	errMissingReplica  = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
-	errMissingNSQD     = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
-	errNoCopies        = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
-	errNotReplica      = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
-	errCopyChanged     = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
+	errInvalidCopyID = httpapi.NewError(http.StatusBadRequest,
+		"INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(maxCopyID)+" bytes of UTF-8 without a slash")
+	errMissingReplica = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
+	errMissingNSQD    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
+	errNoCopies       = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
+	errNotReplica     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
+	errCopyChanged    = httpapi.NewError(http.StatusServiceUnavailable,
+		"COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
 	errPrimaryUnlisted = httpapi.NewError(http.StatusConflict, "NOT_REGISTERED: no nsqd with this ID is registered at that address")
-	errPrimaryListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
+	errPrimaryListed   = httpapi.NewError(http.StatusConflict,
+		"OWNER_REGISTERED: the primary is still registered and delivers its own messages")
 )
 
 func (a *Server) legacyCopyRoutes(rt *httpapi.Router) {
@@ -88,7 +91,8 @@ func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 	return func(yield func(cluster.Copy, uint64) bool) {
 		for _, n := range v.Journal() {
 			c := cluster.Copy{}
-			if strings.HasPrefix(n.ID, cluster.CopyPrefix) && !strings.Contains(n.ID, cluster.Renewed) && json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
+			if strings.HasPrefix(n.ID, cluster.CopyPrefix) && !strings.Contains(n.ID, cluster.Renewed) &&
+				json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
 				return
 			}
 		}
@@ -155,7 +159,8 @@ func (a *Server) recordReplica(r *http.Request) (any, error) {
 		return nil, errPrimaryUnlisted
 	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.runsAtAddress(view, last, index):
 		// The first nsqd's replica would consider its messages outdated.
-		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
+		return nil, httpapi.NewError(http.StatusConflict,
+			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
 		return last, nil // primaries repeat this request
 	}
@@ -215,7 +220,8 @@ func (a *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool
 // presence.Responsive.
 func (a *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	for p := range v.Producers() {
-		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) && presence.Running(p, a.sessions, time.Now()) {
+		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) &&
+			presence.Running(p, a.sessions, time.Now()) {
 			return !replaced(v, c, index)
 		}
 	}
@@ -253,7 +259,8 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 // setCopy commits c, provided that the record in view is still current. If not all members
 // support SetCopy, it writes an audit log entry instead, with entry as the suffix of its ID.
 func (a *Server) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
-	m := fsm.SetCopy(&fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}, view.Copy(c.ID).Index)
+	assignment := &fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}
+	m := fsm.SetCopy(assignment, view.Copy(c.ID).Index)
 	if a.reg.CommandSet() < fsm.CommandSetOf(m) {
 		return a.recordCopy(r, c, entry)
 	}
@@ -293,5 +300,6 @@ func copyArgs(r *http.Request) (params url.Values, id string, err error) {
 // errLongAddress rejects the address in the parameter name. Clients know it by the code of an
 // invalid ID.
 func errLongAddress(name string) error {
-	return httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the address in the parameter "+name+" must be at most "+strconv.Itoa(presence.MaxField)+" bytes")
+	return httpapi.NewError(http.StatusBadRequest,
+		"INVALID_ARG_ID: the address in the parameter "+name+" must be at most "+strconv.Itoa(presence.MaxField)+" bytes")
 }

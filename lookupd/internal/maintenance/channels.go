@@ -47,7 +47,8 @@ func (w *Worker) expireChannels(ctx context.Context, view *fsm.View, now time.Ti
 	}
 	var removals []*fsmpb.Mutation
 	for _, c := range w.channels.sweep(view, now) {
-		w.logger.Info("removing an expired channel from the registry; the last nsqd that had it has deleted it", "topic", c.Topic, "channel", c.Channel, "unused_since", c.Unused)
+		w.logger.Info("removing an expired channel from the registry; the last nsqd that had it has deleted it",
+			"topic", c.Topic, "channel", c.Channel, "unused_since", c.Unused)
 		removals = append(removals, fsm.ExpireChannel(c.Topic, c.Channel, c.Unused))
 	}
 	w.commit(ctx, removals)

@@ -108,7 +108,8 @@ func (w *Worker) logExpired(ctx context.Context) {
 	}
 	for _, c := range view.IdleCheck().Channels {
 		if c.Expired {
-			w.logger.Warn("deleting a channel that has had no consumer for its max-idle", "topic", c.Topic, "channel", c.Channel, "messages", c.Messages)
+			w.logger.Warn("deleting a channel that has had no consumer for its max-idle",
+				"topic", c.Topic, "channel", c.Channel, "messages", c.Messages)
 		}
 	}
 }
@@ -292,7 +293,10 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
 		case p == nil || t.proposed.Sub(p.since) < p.maxIdle || ch.Wait > 0 || age > 2*idleCheckTimeout:
 		case t.view.IdleCheckAnswered(ch.Topic):
-			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{Channel: uint32(i), Audit: expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now)})
+			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
+				Channel: uint32(i),
+				Audit:   expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now),
+			})
 		case age < idleCheckTimeout:
 			return nil
 		}
@@ -304,7 +308,8 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 func expiryEntry(c *fsmpb.IdleCheck_Channel, p *policy.Policy, now time.Time) *fsmpb.Record {
 	entry, _ := json.Marshal(cluster.Event{ // plain data
 		ID: uint64(now.UnixMilli()), At: now.UTC(), Kind: "registry", Action: "expire_channel", Topic: c.Topic, Channel: c.Channel,
-		Text: fmt.Sprintf("policy %s deleted channel %s/%s after %s without a consumer; messages deleted: %d", p.Selector, c.Topic, c.Channel, p.MaxIdle, c.Messages),
+		Text: fmt.Sprintf("policy %s deleted channel %s/%s after %s without a consumer; messages deleted: %d",
+			p.Selector, c.Topic, c.Channel, p.MaxIdle, c.Messages),
 	})
 	return &fsmpb.Record{Id: "idle/" + rand.Text(), Entry: entry}
 }

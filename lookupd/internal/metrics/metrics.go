@@ -96,13 +96,19 @@ func (m *Metrics) gauge(name, help string, value func() float64) {
 
 // WatchStorage registers the gauges for the state of the data directory.
 func (m *Metrics) WatchStorage(n *replica.Member) {
-	m.state("data_path_lost", "1 if the data directory was deleted or replaced while this member was running. The member loses its data when it exits.", n.DataPathLost)
-	m.state("snapshot_has_no_room", "1 if the last snapshot failed for lack of disk space. The Raft log grows until a snapshot succeeds.", n.SnapshotWithoutRoom)
+	m.state("data_path_lost",
+		"1 if the data directory was deleted or replaced while this member was running. The member loses its data when it exits.",
+		n.DataPathLost)
+	m.state("snapshot_has_no_room",
+		"1 if the last snapshot failed for lack of disk space. The Raft log grows until a snapshot succeeds.",
+		n.SnapshotWithoutRoom)
 }
 
 // WatchCertificates registers the gauge for the earliest certificate expiry, in Unix seconds.
 func (m *Metrics) WatchCertificates(expiry func() int64) {
-	m.gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.", func() float64 { return float64(expiry()) })
+	m.gauge("certificate_expiry_timestamp_seconds",
+		"Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.",
+		func() float64 { return float64(expiry()) })
 }
 
 // WatchClients registers the metrics of refused clients and of client certificates.
@@ -131,7 +137,9 @@ func (u unappliedFiles) Collect(ch chan<- prometheus.Metric) {
 
 // WatchOverlay registers the gauge for the number of entries in the overlay.
 func (m *Metrics) WatchOverlay(entries func() int) {
-	m.gauge("uncommitted_entries", "Sessions, registrations and disconnects that this member serves from memory because it cannot commit them.", func() float64 { return float64(entries()) })
+	m.gauge("uncommitted_entries",
+		"Sessions, registrations and disconnects that this member serves from memory because it cannot commit them.",
+		func() float64 { return float64(entries()) })
 }
 
 // WatchConnections registers the gauge that shows whether --max-connections is reached.

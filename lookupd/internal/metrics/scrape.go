@@ -28,7 +28,11 @@ var (
 	descTombstones  = describe("tombstones", "Tombstones in the registry.")
 	descConnections = describe("sessions", "nsqd connections to this member that have sent IDENTIFY.")
 
-	descNSQDState      = describe("nsqd_state", "1 for each registered or absent nsqd, by its advertised HTTP address. The state is registered or replicated, or for an absent nsqd disconnected, stranded, awaiting_failover, failed_over or written_off.", "address", "state")
+	descNSQDState = describe("nsqd_state",
+		"1 for each registered or absent nsqd, by its advertised HTTP address. "+
+			"The state is registered or replicated, "+
+			"or for an absent nsqd disconnected, stranded, awaiting_failover, failed_over or written_off.",
+		"address", "state")
 	descAbsent         = describe("absent_nsqds", "nsqds that crashed or exited with messages, and have not returned.")
 	descAbsentMessages = describe("absent_nsqd_messages", "Messages on an absent nsqd, as last reported; 0 if unknown.", "address")
 
@@ -38,21 +42,32 @@ var (
 	descDataBytes = describe("data_path_bytes", "Size of this member's data directory in bytes.")
 	descDiskFree  = describe("disk_free_bytes", "Free bytes on the file system of the data directory.")
 
-	descHasLeader        = describe("raft_has_leader", "1 if this member knows a leader. A leader that is unusable because of broken links does not count.")
+	descHasLeader = describe("raft_has_leader",
+		"1 if this member knows a leader. A leader that is unusable because of broken links does not count.")
 	descIsLeader         = describe("raft_is_leader", "1 if this member is the leader.")
 	descTerm             = describe("raft_term", "Current Raft term.")
 	descCommitIndex      = describe("raft_commit_index", "Highest log index known to be committed.")
 	descAppliedIndex     = describe("raft_applied_index", "Highest log index applied to the registry.")
 	descLastLogIndex     = describe("raft_last_log_index", "Highest log index on disk.")
 	descVoters           = describe("raft_voters", "Voting members of the cluster.")
-	descFailureTolerance = describe("raft_failure_tolerance", "Number of additional voters that can fail without quorum loss; -1 without a quorum.")
-	descFollowerLag      = describe("raft_follower_lag_entries", "Log entries not yet replicated to a follower. Only the leader reports this metric.", "peer")
-	descLastContact      = describe("raft_last_contact_seconds", "Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
-	descLeaderChanges    = describe("raft_leader_changes_total", "Leader changes observed by this process.")
-	descElections        = describe("raft_unplanned_elections", "Leaders elected in the last 10 minutes without a leadership transfer, up to 20. A leader that stops gracefully transfers its leadership.")
+	descFailureTolerance = describe("raft_failure_tolerance",
+		"Number of additional voters that can fail without quorum loss; -1 without a quorum.")
+	descFollowerLag = describe("raft_follower_lag_entries",
+		"Log entries not yet replicated to a follower. Only the leader reports this metric.", "peer")
+	descLastContact = describe("raft_last_contact_seconds",
+		"Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
+	descLeaderChanges = describe("raft_leader_changes_total", "Leader changes observed by this process.")
+	descElections     = describe("raft_unplanned_elections",
+		"Leaders elected in the last 10 minutes without a leadership transfer, up to 20. "+
+			"A leader that stops gracefully transfers its leadership.")
 
-	descMismatches = describe("registry_mismatches", "Other members whose registry differed from this member's at the same log index. A diverged member that has exited counts until it is replaced.")
-	descLinkBroken = describe("peer_link_broken", "1 if this member's connections to another member's Raft port are broken. The kind is unreachable (no response) or stalled (only small requests get a response).", "peer", "kind")
+	descMismatches = describe("registry_mismatches",
+		"Other members whose registry differed from this member's at the same log index. "+
+			"A diverged member that has exited counts until it is replaced.")
+	descLinkBroken = describe("peer_link_broken",
+		"1 if this member's connections to another member's Raft port are broken. "+
+			"The kind is unreachable (no response) or stalled (only small requests get a response).",
+		"peer", "kind")
 )
 
 // Describe implements prometheus.Collector.
@@ -61,7 +76,8 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
 		descPolicies, descPolicyRevision, descNSQDState, descAbsent, descAbsentMessages,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
-		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descElections, descLinkBroken, descMismatches,
+		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descElections,
+		descLinkBroken, descMismatches,
 	} {
 		ch <- d
 	}

@@ -159,7 +159,8 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 		p.addRemovals(o, view, commandSet)
 	}
 
-	p.enable = commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled() && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
+	p.enable = commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled() &&
+		(len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
 	o.replay(o.member.Unapplied())
 	return p
 }

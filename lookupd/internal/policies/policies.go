@@ -30,9 +30,17 @@ func Of(v *fsm.View) []policy.Policy {
 	all := make([]policy.Policy, len(v.Policies()))
 	for i, p := range v.Policies() {
 		all[i] = policy.Policy{
-			Selector: policy.Selector{Topic: p.Topic, Channel: p.Channel}, MaxAttempts: int(p.MaxAttempts), DeadLetterTopic: p.DeadLetterTopic,
-			MaxDepth: p.MaxDepth, MaxBytes: p.MaxBytes, Overflow: policy.Overflow(p.Overflow), MaxAge: policy.Duration(p.MaxAge), Exempt: p.Exempt,
-			MaxIdle: policy.Duration(p.MaxIdle), DelayLimit: policy.Duration(p.DelayLimit), LossLimit: int(int32(p.LossLimit)), // restores policy.NoLoss
+			Selector:        policy.Selector{Topic: p.Topic, Channel: p.Channel},
+			MaxAttempts:     int(p.MaxAttempts),
+			DeadLetterTopic: p.DeadLetterTopic,
+			MaxDepth:        p.MaxDepth,
+			MaxBytes:        p.MaxBytes,
+			Overflow:        policy.Overflow(p.Overflow),
+			MaxAge:          policy.Duration(p.MaxAge),
+			Exempt:          p.Exempt,
+			MaxIdle:         policy.Duration(p.MaxIdle),
+			DelayLimit:      policy.Duration(p.DelayLimit),
+			LossLimit:       int(int32(p.LossLimit)), // restores policy.NoLoss
 		}
 	}
 	return all

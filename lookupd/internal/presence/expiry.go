@@ -38,7 +38,8 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 	roster, missing := RosterOf(v), Missing(v, now)
 	// An absent nsqd was registered within the retention period.
 	recent := func(id, address string) bool {
-		return roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
+		return roster.Has(id, address) ||
+			slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
 	}
 
 	for set := range v.ReplicaSets() {
@@ -55,7 +56,8 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 
 	for _, i := range v.Incidents() {
 		if expired(i, now) {
-			consider(fmt.Sprint("incident ", i.Kind, " ", i.DataId, " ", i.Address, " ", i.Since), fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: []*fsmpb.Incident{i}}))
+			consider(fmt.Sprint("incident ", i.Kind, " ", i.DataId, " ", i.Address, " ", i.Since),
+				fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: []*fsmpb.Incident{i}}))
 		}
 	}
 	return removals

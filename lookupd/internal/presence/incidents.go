@@ -60,7 +60,8 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 	absent := Absences(v, now)
 	for _, s := range v.Strays() {
 		stray := cluster.Absence{NSQD: Address(s.Producer), ID: s.Producer.GetDataId(), Since: s.Since.UTC()}
-		if now.Sub(s.Since) < AbsenceRetention && !Simulated(s.Producer) && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return cluster.About(a, stray.ID, stray.NSQD) }) {
+		aboutStray := func(a cluster.Absence) bool { return cluster.About(a, stray.ID, stray.NSQD) }
+		if now.Sub(s.Since) < AbsenceRetention && !Simulated(s.Producer) && !slices.ContainsFunc(absent, aboutStray) {
 			absent = append(absent, stray)
 		}
 	}

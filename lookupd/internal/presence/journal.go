@@ -97,9 +97,15 @@ func Renewals(v *fsm.View, now time.Time) []*fsmpb.Mutation {
 	absent := slices.DeleteFunc(newAbsenceEntries(v), func(m journalRecord[cluster.Absence]) bool {
 		return m.what.Over || now.Sub(m.what.Since) >= AbsenceRetention || roster.Has("", m.nsqd)
 	})
-	taken := slices.DeleteFunc(failoverEntries(v, now), func(m journalRecord[cluster.Copy]) bool { return roster.Has(m.what.ID, m.what.NSQD) })
+	taken := slices.DeleteFunc(failoverEntries(v, now), func(m journalRecord[cluster.Copy]) bool {
+		return roster.Has(m.what.ID, m.what.NSQD)
+	})
 	lost := slices.DeleteFunc(newLossEntries(v), func(m journalRecord[cluster.Loss]) bool { return now.Sub(m.what.Since) >= lossRetention })
-	return slices.Concat(renewals(nearEviction(absent, fading)), renewals(nearEviction(taken, fading)), renewals(nearEviction(lost, fading)))
+	return slices.Concat(
+		renewals(nearEviction(absent, fading)),
+		renewals(nearEviction(taken, fading)),
+		renewals(nearEviction(lost, fading)),
+	)
 }
 
 // nearEviction returns those of the newest maxRenewed records that were recorded at or before

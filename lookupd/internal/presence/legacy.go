@@ -31,11 +31,15 @@ func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all
 	recorded := Absences(v, now)
 	for _, c := range entries {
 		last := v.Copy(c.ID)
-		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool { return cluster.About(a, c.ID, c.NSQD) && a.Since.After(c.Since) })
+		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool {
+			return cluster.About(a, c.ID, c.NSQD) && a.Since.After(c.Since)
+		})
 		all = append(all, failover{
-			Copy:        c,
-			returned:    absentAgain || last.Index > 0 && !last.Taken || stored.Load(v, c.ID).Started.After(c.Since),
-			interrupted: slices.ContainsFunc(missing, func(a cluster.Absence) bool { return a.NSQD == c.Keeper && a.Since.Sub(c.Since) < takeoverTime }),
+			Copy:     c,
+			returned: absentAgain || last.Index > 0 && !last.Taken || stored.Load(v, c.ID).Started.After(c.Since),
+			interrupted: slices.ContainsFunc(missing, func(a cluster.Absence) bool {
+				return a.NSQD == c.Keeper && a.Since.Sub(c.Since) < takeoverTime
+			}),
 		})
 	}
 	return all
@@ -59,5 +63,7 @@ func legacyReplicaOf(v *fsm.View, a cluster.Absence) (_ cluster.Copy, found bool
 // failoverEntries returns the failovers of older nsqds within AbsenceRetention before now. It omits
 // a failover if the audit log has a later replica assignment of the same primary.
 func failoverEntries(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
-	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < AbsenceRetention })
+	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) {
+		return c.ID, c.Taken && now.Sub(c.Since) < AbsenceRetention
+	})
 }

@@ -82,7 +82,8 @@ func failoverOf(a cluster.Absence, all []failover) (latest *failover) {
 func disconnected(v *fsm.View, roster Roster, missing []cluster.Absence) (all []cluster.Copy) {
 	for s := range v.ReplicaSets() {
 		id, address := s.Primary.Id, s.Primary.Address
-		if s.Stopped || roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) }) {
+		aboutPrimary := func(a cluster.Absence) bool { return cluster.About(a, id, address) }
+		if s.Stopped || roster.Has(id, address) || slices.ContainsFunc(missing, aboutPrimary) {
 			continue
 		}
 		if c, ok := replicaOf(v, roster, cluster.Absence{ID: id, NSQD: address}); ok {
@@ -112,8 +113,10 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 		c := stored.Load(v, s.Primary.Id)
 		f := failover{Copy: describe(c, c.Failover.By, roster), returned: c.State != replicaset.FailedOver}
 		f.Taken, f.Since, f.Completeness = true, c.Failover.At, string(c.Failover.Completeness)
-		f.Messages, f.Imported, f.Replicated, f.HandedOver = c.Failover.Messages, c.Failover.Imported, c.Failover.Replicated, c.Failover.HandedOver
-		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, f.KeeperID, f.Keeper) })
+		f.Messages, f.Imported = c.Failover.Messages, c.Failover.Imported
+		f.Replicated, f.HandedOver = c.Failover.Replicated, c.Failover.HandedOver
+		aboutReplica := func(a cluster.Absence) bool { return cluster.About(a, f.KeeperID, f.Keeper) }
+		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, aboutReplica)
 		all = append(slices.DeleteFunc(all, func(legacy failover) bool { return legacy.ID == f.ID }), f)
 	}
 	slices.SortStableFunc(all, func(a, b failover) int { return a.Since.Compare(b.Since) })

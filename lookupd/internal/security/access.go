@@ -186,7 +186,11 @@ func (r *Rules) RequireTLS(next http.Handler, port int) http.Handler {
 			return
 		}
 		if route := r.router.RouteOf(req); route == "GET /lookup" || route == "GET /nodes" {
-			conn.certificates.Clients.Refuse(clientwatch.Refusal{Reason: cluster.TLSRequired, Address: req.RemoteAddr, Topic: req.URL.Query().Get("topic")})
+			conn.certificates.Clients.Refuse(clientwatch.Refusal{
+				Reason:  cluster.TLSRequired,
+				Address: req.RemoteAddr,
+				Topic:   req.URL.Query().Get("topic"),
+			})
 		}
 		forbid(w, fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, port))
 	})

@@ -14,7 +14,11 @@ import (
 // the settings: a change that a reload has admitted then never arrives as authenticated.
 
 // settingsRole is the lowest role that can change a policy or a pause.
-var settingsRole = min(routeRoles.Required("POST /policy/set"), routeRoles.Required("POST /topic/pause"), routeRoles.Required("POST /channel/pause"))
+var settingsRole = min(
+	routeRoles.Required("POST /policy/set"),
+	routeRoles.Required("POST /topic/pause"),
+	routeRoles.Required("POST /channel/pause"),
+)
 
 // Protection returns what anonymous clients can change through this member.
 func (r *Rules) Protection() wire.Protection {

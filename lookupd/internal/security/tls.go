@@ -73,7 +73,13 @@ func (l *securedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &securedConn{Conn: conn, certificates: l.certificates, config: l.certificates.Current().Server, required: l.required, refused: l.refused}, nil
+	return &securedConn{
+		Conn:         conn,
+		certificates: l.certificates,
+		config:       l.certificates.Current().Server,
+		required:     l.required,
+		refused:      l.refused,
+	}, nil
 }
 
 // RawConn returns conn without its TLS detection layer, if it has one.

@@ -64,7 +64,12 @@ func lazyRoster(view *fsm.View) func() presence.Roster {
 // factsLocked returns the facts that a and view have about m.
 func (a *absenceTracker) factsLocked(m pendingAbsence, view *fsm.View) liveness.Facts {
 	_, sentBye := a.byes[m.info.Instance]
-	return liveness.Facts{Stage: liveness.Missing, Elapsed: time.Since(m.Since), SentBye: sentBye || view.Exited(m.info.Instance), Moved: m.moved}
+	return liveness.Facts{
+		Stage:   liveness.Missing,
+		Elapsed: time.Since(m.Since),
+		SentBye: sentBye || view.Exited(m.info.Instance),
+		Moved:   m.moved,
+	}
 }
 
 func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer, messages int64) {
@@ -74,7 +79,12 @@ func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer, messages int64) 
 		a.missed = make(map[string]pendingAbsence)
 	}
 	if len(a.missed) < maxAbsent {
-		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: presence.Address(info), ID: info.DataId, Since: time.Now().UTC(), Messages: messages}}
+		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{
+			NSQD:     presence.Address(info),
+			ID:       info.DataId,
+			Since:    time.Now().UTC(),
+			Messages: messages,
+		}}
 	}
 }
 
@@ -200,7 +210,10 @@ func (s *session) bye(args []string) (response, error) {
 	if len(args) == 3 {
 		token, args = args[2], args[:2]
 	}
-	if len(args) != 2 || len(args[0]) > presence.MaxField+len(":65535") || args[1] == "" || len(args[1]) > presence.MaxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) || !utf8.ValidString(args[1]) {
+	if len(args) != 2 ||
+		len(args[0]) > presence.MaxField+len(":65535") ||
+		args[1] == "" || len(args[1]) > presence.MaxField ||
+		strings.ContainsFunc(args[0]+args[1], unicode.IsControl) || !utf8.ValidString(args[1]) {
 		return response{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
 	}
 	if err := s.mayRegister(token); err != nil {
@@ -285,7 +298,12 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
 		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
 		proposal = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
-			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(), Messages: m.Messages,
+			Kind:     fsmpb.Incident_ABSENCE,
+			DataId:   m.ID,
+			Address:  m.NSQD,
+			Instance: instance,
+			Since:    m.Since.UnixNano(),
+			Messages: m.Messages,
 		}}}))
 	case !hasLegacyAbsence(view, m.NSQD, instance):
 		proposal = v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})

@@ -62,7 +62,12 @@ func (t *interruptions) releaseExpired(connected func(producer string) bool) (ex
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for producer, i := range t.byProducer {
-		facts := liveness.Facts{Stage: liveness.Interrupted, Elapsed: time.Since(i.since), KeepFor: i.keepFor, Reconnected: connected(producer)}
+		facts := liveness.Facts{
+			Stage:       liveness.Interrupted,
+			Elapsed:     time.Since(i.since),
+			KeepFor:     i.keepFor,
+			Reconnected: connected(producer),
+		}
 		if liveness.Decide(facts).Action == liveness.End {
 			expired = append(expired, t.releaseLocked(producer)...)
 		}

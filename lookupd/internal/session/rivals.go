@@ -64,13 +64,15 @@ func (s *session) recordActivity() {
 		s.tracked.Confirm()
 	}
 	r := s.rival.Load()
-	if r == nil || liveness.Decide(liveness.Facts{Stage: liveness.ActiveAgain, Elapsed: time.Since(r.since)}).Action != liveness.Reactivate {
+	if r == nil ||
+		liveness.Decide(liveness.Facts{Stage: liveness.ActiveAgain, Elapsed: time.Since(r.since)}).Action != liveness.Reactivate {
 		return
 	}
 	s.rival.Store(nil)
 	s.setActive(true)
 	if !s.activeSinceRival.Swap(true) && !fsm.SameProcess(s.info, r.info) {
-		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; give each nsqd its own --broadcast-address or ports",
+		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; "+
+			"give each nsqd its own --broadcast-address or ports",
 			"address", fsm.ProducerID(s.info), "one", fsm.Whereabouts(s.info), "other", fsm.Whereabouts(r.info))
 	}
 }

@@ -127,7 +127,8 @@ func (t *Table) CloseRefused() {
 	t.mu.Unlock()
 	for _, s := range live {
 		if err := s.mayRegister(s.token); err != nil {
-			s.logger.Warn("closing the connection of an nsqd that is no longer authorized to register", "nsqd", fsm.ProducerID(s.info), "remote", s.remote, "reason", err)
+			s.logger.Warn("closing the connection of an nsqd that is no longer authorized to register",
+				"nsqd", fsm.ProducerID(s.info), "remote", s.remote, "reason", err)
 			s.conn.Close()
 		}
 	}

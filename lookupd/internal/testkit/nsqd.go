@@ -155,5 +155,7 @@ func IdentifyAs(i int) string {
 
 // IdentifyWithID returns the IDENTIFY command of an nsqraft nsqd with the data directory ID id.
 func IdentifyWithID(id, host, instance string) string {
-	return Identify(fmt.Sprintf(`{"broadcast_address":%q,"tcp_port":4150,"http_port":4151,"version":%q,"instance":%q,"data_id":%q,"failure_domain":"rack","farewell":true,"accepts_pending":true}`, host, version.Version, instance, id))
+	return Identify(fmt.Sprintf(`{"broadcast_address":%q,"tcp_port":4150,"http_port":4151,"version":%q,`+
+		`"instance":%q,"data_id":%q,"failure_domain":"rack","farewell":true,"accepts_pending":true}`,
+		host, version.Version, instance, id))
 }

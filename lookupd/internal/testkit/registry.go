@@ -148,7 +148,13 @@ func (f *Registry) applyLocked(p heldProposal) {
 	if !p.sent && !p.Take() {
 		return
 	}
-	b := &fsmpb.Batch{Writer: "n1", Epoch: 1, Sequence: f.sequence + 1, Time: time.Now().UnixNano(), Mutations: []*fsmpb.Mutation{p.mutation}}
+	b := &fsmpb.Batch{
+		Writer:    "n1",
+		Epoch:     1,
+		Sequence:  f.sequence + 1,
+		Time:      time.Now().UnixNano(),
+		Mutations: []*fsmpb.Mutation{p.mutation},
+	}
 	data, err := fsm.Encode(b)
 	if err == nil {
 		b, err = fsm.Decode(data)

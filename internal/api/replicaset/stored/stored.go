@@ -12,7 +12,9 @@ import (
 
 // The position of a value in these tables is its number in command.proto.
 var (
-	states         = []replicaset.State{"", replicaset.InSync, replicaset.Degraded, replicaset.FailedOver, replicaset.Resuming, replicaset.Single}
+	states = []replicaset.State{
+		"", replicaset.InSync, replicaset.Degraded, replicaset.FailedOver, replicaset.Resuming, replicaset.Single,
+	}
 	completenesses = []replicaset.Completeness{"", replicaset.Complete, replicaset.Incomplete, replicaset.Unknown}
 )
 

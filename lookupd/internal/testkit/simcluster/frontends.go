@@ -35,7 +35,8 @@ const (
 
 // Handshake returns the magic and the IDENTIFY command of an nsqd of the given kind.
 func Handshake(host, kind string) string {
-	return "  V1" + testkit.Identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%[1]q,"tcp_port":4150,"http_port":4151,%s}`, host, kind))
+	body := fmt.Sprintf(`{"broadcast_address":%q,"hostname":%[1]q,"tcp_port":4150,"http_port":4151,%s}`, host, kind)
+	return "  V1" + testkit.Identify(body)
 }
 
 // FrontEnds are the components of an nsqlookupd above its registry.

@@ -51,7 +51,8 @@ func Explain(err error) string {
 	case errors.As(err, &network) && network.Op == "dial":
 		return "cannot connect: " + network.Err.Error()
 	case errors.As(err, new(*handshakeError)):
-		return "the Raft handshake failed: check that the address has the member's --raft-address port, and that --raft-tls-cert is set on all members or on none"
+		return "the Raft handshake failed: check that the address has the member's --raft-address port, " +
+			"and that --raft-tls-cert is set on all members or on none"
 	}
 	return err.Error()
 }

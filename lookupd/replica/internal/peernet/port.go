@@ -218,7 +218,9 @@ func (p *Port) connectWithin(ctx context.Context, timeout time.Duration, kind by
 }
 
 // connectOnce is connectWithin over TLS if secure is set, and otherwise in plaintext.
-func (p *Port) connectOnce(ctx context.Context, timeout time.Duration, kind byte, addr, to string, secure bool) (net.Conn, *peerpb.HelloReply, error) {
+func (p *Port) connectOnce(
+	ctx context.Context, timeout time.Duration, kind byte, addr, to string, secure bool,
+) (net.Conn, *peerpb.HelloReply, error) {
 	if strings.HasPrefix(addr, vacatedPrefix) {
 		return nil, nil, ErrVacated
 	}

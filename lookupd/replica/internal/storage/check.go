@@ -79,10 +79,12 @@ func (s *Store) CheckComplete(path string, snapshots []*raft.SnapshotMeta, mark,
 		}
 	}
 	if gap {
-		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.contiguousFrom, StartEmptyAdvice)
+		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s",
+			path, s.contiguousFrom, StartEmptyAdvice)
 	}
 	if short {
-		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, StartEmptyAdvice)
+		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s",
+			path, max(snapshot, last), mark, StartEmptyAdvice)
 	}
 	return nil
 }

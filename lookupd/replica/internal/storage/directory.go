@@ -90,7 +90,9 @@ func (d *diskDirectory) Usage() (Usage, error) {
 	err := d.files.Check()
 	lost := errors.Is(err, fsutil.ErrLost)
 	if was := d.lost.Swap(lost); lost && !was {
-		d.log.Error("this member keeps running without its data directory and will lose its data when it exits; restart it with an empty --data-path while the other members are running, so that it catches up from them; without other members, only the registrations that nsqds send again are recovered", "err", err)
+		d.log.Error("this member keeps running without its data directory and will lose its data when it exits; "+
+			"restart it with an empty --data-path while the other members are running, so that it catches up from them; "+
+			"without other members, only the registrations that nsqds send again are recovered", "err", err)
 	} else if was && !lost && err == nil {
 		d.log.Info("the data directory is available again", "path", d.dir)
 	}

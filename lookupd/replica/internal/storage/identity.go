@@ -119,7 +119,8 @@ func loadIdentity(dir, node string) (id Identity, fresh bool, err error) {
 	if errors.Is(err, os.ErrNotExist) {
 		for _, name := range []string{logFile, logDir} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-				return id, false, fmt.Errorf("%s contains a raft log but no %s, so the log's member is unknown; move the data directory away and start this member with an empty one", dir, identityFile)
+				return id, false, fmt.Errorf("%s contains a raft log but no %s, so the log's member is unknown; "+
+					"move the data directory away and start this member with an empty one", dir, identityFile)
 			}
 		}
 		id = newIdentity(node)
@@ -132,7 +133,8 @@ func loadIdentity(dir, node string) (id Identity, fresh bool, err error) {
 }
 
 func otherMemberError(dir string, id Identity, node string) error {
-	return fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s; start with --node-id=%[2]s, or with an empty --data-path", dir, id.Node, node)
+	return fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s; "+
+		"start with --node-id=%[2]s, or with an empty --data-path", dir, id.Node, node)
 }
 
 // rename gives the identity another member ID, so that a first start with a wrong one leaves nothing
@@ -162,7 +164,8 @@ func ReadIdentity(dir string) (id Identity, err error) {
 	}
 	var later struct{ Format int } // a later format may have changed the other fields
 	if json.Unmarshal(data, &later) == nil && later.Format > dataFormat {
-		return id, Unusable("data directory "+dir, fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
+		return id, Unusable("data directory "+dir,
+			fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
 	}
 	if err := json.Unmarshal(data, &id); err != nil || id.Node == "" || id.Instance == "" {
 		return id, fmt.Errorf("%s is damaged; move the data directory away and start this member with an empty one", path)
@@ -206,5 +209,7 @@ func bindIdentity(values raftguard.Backend, id Identity, dir string, fresh bool)
 // mismatchError returns the error for an identity file in dir that does not match the log called
 // name.
 func mismatchError(dir, name string) error {
-	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the data directory away and start this member with an empty one: it will catch up from the other members", identityFile, name, dir)
+	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); "+
+		"move the data directory away and start this member with an empty one: it will catch up from the other members",
+		identityFile, name, dir)
 }

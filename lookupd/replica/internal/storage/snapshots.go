@@ -261,7 +261,8 @@ func (s *snapshotStore) checkSpace(size int64) error {
 	case err != nil:
 		return fmt.Errorf("check free disk space for a snapshot: %w", err)
 	case !ok:
-		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", ErrNoSpace, size, free, s.dir, logReserve)
+		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log",
+			ErrNoSpace, size, free, s.dir, logReserve)
 	}
 	return nil
 }
@@ -297,7 +298,9 @@ func (s *snapshotStore) reap(retain int) {
 
 // Create implements raft.SnapshotStore. Nothing is on disk before the first byte is
 // written.
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(
+	version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("create snapshot: unsupported version %d", version)
 	}
