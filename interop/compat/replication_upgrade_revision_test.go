@@ -18,11 +18,17 @@ const lastWithRevision0 = "715d582"
 // consumes the channel "live" until the test ends.
 func (c *mixedCluster) startLoad() (stop func()) {
 	c.t.Helper()
+	return c.startLoadOf(func(d *mixedNSQD, round int) { c.publish(d, fmt.Sprint(round), 10) })
+}
+
+// startLoadOf is startLoad with the given publisher, whose bodies must start with the nsqd's HTTP address.
+func (c *mixedCluster) startLoadOf(publish func(d *mixedNSQD, round int)) (stop func()) {
+	c.t.Helper()
 	for _, d := range c.nsqds {
 		c.mustPublish(d, "first", 2000)
 	}
 	c.consume("live")
-	stop = c.repeat(func(d *mixedNSQD, round int) { c.publish(d, fmt.Sprint(round), 10) })
+	stop = c.repeat(publish)
 	c.awaitLoad()
 	return stop
 }

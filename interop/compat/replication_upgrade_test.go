@@ -72,10 +72,13 @@ func startMixedAt(t *testing.T, commit string, flags ...[]string) *mixedCluster 
 	return c
 }
 
-func (c *mixedCluster) upgradeLookupds() {
+func (c *mixedCluster) upgradeLookupds() { c.replaceLookupds(harness.NSQRaftBin("nsqlookupd")) }
+
+// replaceLookupds restarts one member at a time with the given executable.
+func (c *mixedCluster) replaceLookupds(bin string) {
 	for _, n := range c.lookupds.Nodes {
 		n.MustStop()
-		n.Bin = harness.NSQRaftBin("nsqlookupd")
+		n.Bin = bin
 		n.MustStart()
 		c.lookupds.WaitHealthy()
 	}

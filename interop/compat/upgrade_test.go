@@ -24,6 +24,8 @@ const (
 	lastWithAbsentHolders = "27bbbce9"
 	// lastWithRedoFormat1 is the commit of 0.7.0.
 	lastWithRedoFormat1 = "772f3dad"
+	// lastWithoutPipelining is the commit of 0.8.0.
+	lastWithoutPipelining = "dee2c1e1"
 )
 
 // TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from three older versions.
