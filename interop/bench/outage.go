@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"nsqraft/interop/outage"
 )
@@ -50,14 +51,14 @@ func (b *bench) hostFailures(scenarios []outage.Scenario) error {
 	return nil
 }
 
-// hostFailure measures one scenario and adds its row.
+// hostFailure measures one scenario and adds a row with the worst result of each figure.
 func (b *bench) hostFailure(s outage.Scenario) {
 	name := s.String()
 	if s.Backlog > 0 {
 		name += fmt.Sprintf(", %d GB queued", s.Backlog/1e9)
 	}
 	o, ok := b.try(trial{
-		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, slow: true,
+		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, rounds: usualRounds, slow: s.Defaults,
 		figures: []figure{cost(name+": publish pause", seconds), cost(name+": delivery delay", seconds), cost(name+": duplicates", whole)},
 		measure: func(version side) ([]float64, error) {
 			s.NSQD, s.NSQLookupd, s.Dir = version.bin, b.binary, b.path("outage")
@@ -74,8 +75,8 @@ func (b *bench) hostFailure(s outage.Scenario) {
 	if !ok {
 		return
 	}
-	pause, delay := o.ours[0].median(), o.ours[1].median()
-	r := row{Group: b.group, What: name, Ours: fmt.Sprintf("pause %.1f s, delay %.1f s, %s", pause, delay, counted(int(o.ours[2].median()), "duplicate"))}
+	pause, delay := slices.Max(o.ours[0]), slices.Max(o.ours[1])
+	r := row{Group: b.group, What: name, Ours: fmt.Sprintf("pause %.1f s, delay %.1f s, %s", pause, delay, counted(int(slices.Max(o.ours[2])), "duplicate"))}
 	r.PublishPause, r.DeliveryDelay = pause, delay
 	switch {
 	case s.Defaults:
