@@ -121,11 +121,12 @@ interop: ## test real processes with and against upstream NSQ
 	$(call interop-tests)
 
 LONG_FAULTS = $$(sed -n 's/^func \(Test[A-Za-z]*\).*/\1/p' interop/faults/replication_long_linux_test.go | paste -sd '|' -)
-interop-long: ## run the health situations, slow replication faults, the upgrades of replication and policies, and a short soak test
+interop-long: ## run the health situations, slow replication faults, the upgrades of replication and policies, a short soak test and the benchmark's unit tests
 	$(INTEROP) -tags long -parallel 9 -run '^Test(Situations|Procedures|Workloads)$$' ./ops
 	$(INTEROP) -tags long -parallel 4 -run "^($(LONG_FAULTS))$$" ./faults
 	$(INTEROP) -tags long -parallel 4 -run '^Test(Replication|Policy)Upgrade' ./compat
 	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m
+	$(INTEROP) ./bench
 
 interop-compare: SEEDS ?= 300
 interop-compare: LOADS ?= 40
