@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -97,11 +98,25 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	case c.Voters < members:
 		return fmt.Sprintf("%d of %d voters", c.Voters, members)
 	case state == "healthy" && mood == render.Warning:
-		return verdict
+		return verdict + unhealthyVoters(c)
 	case c.Leader == "" && c.Role != "alone":
 		return "no leader"
 	case state == "healthy" && c.Role != "alone" && registrySummary(c).Tone != render.Good:
 		return "cannot confirm that all registries match: " + registrySummary(c).Text
 	}
 	return ""
+}
+
+// unhealthyVoters returns a sentence with a leading space that names the unhealthy voters, or "" if there are none.
+func unhealthyVoters(c *clusterinfo.Cluster) string {
+	var names []string
+	for _, m := range c.Members {
+		if m.Voter && !m.Healthy {
+			names = append(names, m.ID+" at "+m.Address)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " Unhealthy: " + strings.Join(names, ", ") + "."
 }

@@ -192,6 +192,14 @@ func TestClusterWaitConditions(t *testing.T) {
 	}
 }
 
+func TestClusterWaitNamesAnUnreachableVoter(t *testing.T) {
+	c := members("n1 leader up", "n2 follower up", "n3 unreachable")
+	c.Members[2].Address = "nsq3:4162"
+	if got, want := waitingFor(c, "healthy", 3), " Unhealthy: n3 at nsq3:4162."; !strings.HasSuffix(got, want) {
+		t.Errorf("waiting for %q, want the suffix %q", got, want)
+	}
+}
+
 func TestBestResponseAndSources(t *testing.T) {
 	follower := statusResponse{"f:4161", members("n1 leader up", "n2 follower up"), nil}
 	follower.cluster.Role, follower.cluster.NodeID, follower.cluster.Term = "follower", "n2", 9
