@@ -26,8 +26,8 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # Ansible has no type inf
         with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
             for line in process.stderr or []:
                 lines.append(line.rstrip())
-                Display().display(lines[-1])
+                Display().display(lines[-1], stderr=True)  # Ansible does not flush its standard output to a pipe
 
         if process.returncode != 0:
-            return {"failed": True, "rc": process.returncode, "msg": "; ".join(lines[-FINAL_LINES:])}
+            return {"failed": True, "rc": process.returncode, "msg": "\n".join(lines[-FINAL_LINES:])}
         return {"changed": False}
