@@ -14,6 +14,7 @@ from __future__ import annotations
 import datetime
 import hashlib
 import re
+import shlex
 import tempfile
 from pathlib import Path
 
@@ -86,13 +87,19 @@ class Authority:
 
     def require_plain_files(self) -> None:
         """Refuses encrypted files, which neither nsqctl nor the daemons can read."""
+        vaulted = []
         for path in sorted(filter(Path.is_file, [*self.directory.glob("*"), *self.directory.glob("previous/*")])):
             content = path.read_bytes() if path.suffix in (".key", ".pem", ".toml") else b""
             name = Path("tls", path.relative_to(self.directory))
             if content.startswith(b"$ANSIBLE_VAULT"):
-                raise Refusal(f"{name} is encrypted with Ansible Vault, which the playbook does not support; run: ansible-vault decrypt {name}")
+                vaulted.append(str(name))
             if re.search(b"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED", content):
-                raise Refusal(f"{name} is encrypted with a passphrase, which the playbook does not support; decrypt it with openssl pkey")
+                raise Refusal(f"{name} is encrypted with a passphrase, which the playbook does not support; "
+                              f"run: openssl pkey -in {name} -out {name}.plain && mv {name}.plain {name}")
+
+        if vaulted:
+            raise Refusal("tls/ has files that are encrypted with Ansible Vault, which the playbook does not support; "
+                          f"run: ansible-vault decrypt {shlex.join(vaulted)}")
 
     def has_had(self, sha256: str) -> bool:
         """Reports whether ca.pem or users.toml has, or has had, the content with that digest."""
@@ -162,6 +169,15 @@ class Authority:
         for path in sorted(self.directory.glob("*.pem")):
             if any(self.directory.glob(f"previous/{path.stem}.*.pem")) and self._is_revoked(path):
                 self._revoke_all(path.stem)
+
+    def has_revoked(self, text: str) -> bool:
+        """Reports whether text is a certificate that this directory has revoked."""
+        try:
+            certificate = x509.load_pem_x509_certificate(text.encode())
+        except ValueError:
+            return False
+        bundle = self.bundle()
+        return certificate.serial_number in bundle.revoked(bundle.cas)
 
     def provide(self, name: str, addresses: list[str], flags: list[str]) -> None:
         """Ensures that name has a valid certificate, and the role and topics in flags. A renewal keeps further addresses."""

@@ -153,8 +153,11 @@ def _plan_clients(cluster: Cluster, staging: Staging, host: Host, plan: HostPlan
     for name in host.runs:
         copies = staging.copies(state, _key_pair(cluster, name, cluster.inventory.applications[name].owner))
         plan.clients += copies
-        if copies and f"/etc/nsq/{name}.pem" in state.files:
+        present = state.files.get(f"/etc/nsq/{name}.pem")
+        if copies and present:
             plan.warnings.append(f"the certificate of {name} changes in this run; then restart that application unless it reloads its certificate")
+        if present and cluster.authority.has_revoked(present.text):
+            plan.warnings.append(f"the certificate that {name} uses is revoked; that application cannot connect until it has loaded the new one")
 
     for service in services.of(cluster, host):
         unit = state.units[service.name]

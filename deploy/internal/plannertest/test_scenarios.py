@@ -121,6 +121,12 @@ class InstallationTest(Scenario):
                 (site.tls / name).write_text(text)
                 self.assert_refused(site, cause)
 
+    def test_one_command_decrypts_all_keys(self):
+        site = installed()
+        for name in ["ca.key", "shop.key"]:
+            (site.tls / name).write_text("$ANSIBLE_VAULT;1.1;AES256\n3030\n")
+        self.assert_refused(site, "ansible-vault decrypt tls/ca.key tls/shop.key")
+
     def test_an_error_names_the_real_directory(self):
         site = installed()
         (site.tls / "ca.key").write_text("damaged")
@@ -294,6 +300,20 @@ class AccessTest(Scenario):
         outdated.nsqctl("tls", "revoke", "tls/web.pem", "--dir=tls")
         outdated.converge()
         self.assertEqual(revoked(site, "nsq1.test"), {first, second})
+
+    def test_a_run_warns_when_it_revokes_a_certificate_in_use(self):
+        site = installed()
+        outdated = site.second_operator()
+        site.nsqctl("tls", "revoke", "tls/shop.pem", "--dir=tls")
+        site.converge()
+
+        self.copy_from_host(outdated, "ca.pem")
+        self.assertIn("the certificate that shop uses is revoked", warnings(outdated.converge(), "app.test"))
+
+    def test_a_renewal_does_not_call_the_certificate_in_use_revoked(self):
+        site = installed()
+        (site.tls / "shop.pem").unlink()
+        self.assertRegex(warnings(site.plan(), "app.test"), "^the certificate of shop changes[^\n]*$")
 
     def test_a_revocation_covers_the_predecessors_of_a_removed_application(self):
         site = installed()
