@@ -58,7 +58,7 @@ var documented = map[limit]string{
 	repeated:       "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
 	inFlight:       "A graceful restart repeats only the messages that were in flight",
 	lostDeadline:   "Without `--sync-every=1`, a power failure can end the delay early",
-	recentChange:   "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
+	recentChange:   "After a process crash, nsqd has forgotten the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
 	uncommitted:    "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
 	outdatedCopy:   "A failover also undoes the changes since replication was last in sync",
 	lostState:      "A full, failing or corrupt disk can undo changes of any age",
