@@ -37,7 +37,9 @@ func alertsOnReboot(d *alertTest) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	c := harness.StartMemoryCluster(d.t)
+	// With one member down, a stall of either survivor costs the quorum. The seconds until the next election are
+	// minutes on Prometheus' clock, and a failover that is blocked for minutes must page.
+	c := harness.StartMemoryCluster(d.t, "--raft-heartbeat-timeout=5s", "--raft-election-timeout=5s", "--raft-leader-lease-timeout=5s")
 	d.addTargets("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
 	var nsqds []*harness.NSQD
 	for n := range c.Nodes {
