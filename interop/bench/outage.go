@@ -58,7 +58,7 @@ func (b *bench) hostFailure(s outage.Scenario) {
 		name += fmt.Sprintf(", %d GB queued", s.Backlog/1e9)
 	}
 	o, ok := b.try(trial{
-		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, rounds: usualRounds, slow: s.Defaults,
+		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, rounds: usualRounds,
 		figures: []figure{cost(name+": publish pause", seconds), cost(name+": delivery delay", seconds), cost(name+": duplicates", whole)},
 		measure: func(version side) ([]float64, error) {
 			s.NSQD, s.NSQLookupd, s.Dir = version.bin, b.binary, b.path("outage")

@@ -30,7 +30,7 @@ func (b *bench) takeoverGrowth() {
 		{"Hand-over", 0, (*daemon).handOver},
 	} {
 		what := fmt.Sprintf("%s of 40 MB in %s topics, --sync-every=1", r.what, count(many))
-		o, ok := b.try(trial{figures: []figure{duration(what)}, ours: sides[0], peers: sides[1:], slow: true, measure: func(s side) ([]float64, error) {
+		o, ok := b.try(trial{figures: []figure{duration(what)}, ours: sides[0], peers: sides[1:], rounds: usualRounds, measure: func(s side) ([]float64, error) {
 			topics := many
 			if s == sides[1] {
 				topics = 1
