@@ -2,7 +2,6 @@
 package keymap
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"sort"
@@ -13,6 +12,7 @@ import (
 type Map struct {
 	blocks [][]keyEntry // not empty, and sorted by key within and across blocks
 	count  int
+	recent int // the block that Set last found; only a hint, because blocks move
 }
 
 type keyEntry struct {
@@ -25,14 +25,26 @@ const keyBlock = 256
 
 // find returns where the key is or belongs. There must be a block.
 func (m *Map) find(key uint64) (block, at int, found bool) {
-	block = max(0, sort.Search(len(m.blocks), func(i int) bool { return m.blocks[i][0].key > key })-1)
-	at, found = slices.BinarySearchFunc(m.blocks[block], key, func(e keyEntry, key uint64) int { return cmp.Compare(e.key, key) })
-	return block, at, found
+	block = m.blockOf(key)
+	entries := m.blocks[block]
+	at = sort.Search(len(entries), func(i int) bool { return entries[i].key >= key })
+	return block, at, at < len(entries) && entries[at].key == key
+}
+
+// blockOf returns the last block that starts at or before the key, or else the first block.
+func (m *Map) blockOf(key uint64) int {
+	startsAfter := func(i int) bool { return i >= len(m.blocks) || m.blocks[i][0].key > key }
+
+	// A queue is read in about the order of its IDs, so consecutive keys mostly share a block.
+	if !startsAfter(m.recent) && startsAfter(m.recent+1) {
+		return m.recent
+	}
+	return max(0, sort.Search(len(m.blocks), startsAfter)-1)
 }
 
 // Get returns the value of the key, or 0.
 func (m *Map) Get(key uint64) int64 {
-	if m.count > 0 {
+	if m.count > 0 && key <= m.LastKey() {
 		if block, at, found := m.find(key); found {
 			return m.blocks[block][at].value
 		}
@@ -58,7 +70,10 @@ func (m *Map) Set(key uint64, value int64) {
 		m.push(keyEntry{key, value})
 		return
 	}
-	switch block, at, found := m.find(key); {
+
+	block, at, found := m.find(key)
+	m.recent = block
+	switch {
 	case found && value != 0:
 		m.blocks[block][at].value = value
 	case found:
