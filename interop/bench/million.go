@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -261,8 +262,8 @@ func (l *largeRegistries) restarts() {
 // crashAndRecover kills and restarts the nodes, and returns the time until all of them return the
 // same lookup result as before.
 func crashAndRecover(nodes cluster) (time.Duration, error) {
-	want, err := get(nodes[len(nodes)-1].http, lookupTarget)
-	if err := wantOK(want, err); err != nil {
+	want, err := sortedLookup(nodes[len(nodes)-1].http)
+	if err != nil {
 		return 0, err
 	}
 	for _, n := range nodes {
@@ -279,12 +280,12 @@ func crashAndRecover(nodes cluster) (time.Duration, error) {
 			if err := n.Alive(); err != nil {
 				return err
 			}
-			a, err := get(n.http, lookupTarget)
-			if err := wantOK(a, err); err != nil {
+			got, err := sortedLookup(n.http)
+			if err != nil {
 				return err
 			}
-			if !bytes.Equal(a.body, want.body) {
-				return fmt.Errorf("%s returned %s", n.id, a.body)
+			if got != want {
+				return fmt.Errorf("%s returned %s; want %s", n.id, got, want)
 			}
 			return nil
 		})
@@ -293,6 +294,22 @@ func crashAndRecover(nodes cluster) (time.Duration, error) {
 		}
 	}
 	return time.Since(begun), nil
+}
+
+// sortedLookup returns the response to lookupTarget with its nsqds sorted. Their order changes over time, because
+// the simulated nsqds send no PING, and a member lists silent nsqds last ("Order of nsqds" in the manual).
+func sortedLookup(addr string) (string, error) {
+	var result struct {
+		Channels  []string          `json:"channels"`
+		Producers []json.RawMessage `json:"producers"`
+	}
+	if err := getJSON(addr, lookupTarget, &result); err != nil {
+		return "", err
+	}
+
+	slices.SortFunc(result.Producers, func(a, b json.RawMessage) int { return bytes.Compare(a, b) })
+	text, err := json.Marshal(result)
+	return string(text), err
 }
 
 // diskUse returns the sizes of the log and of the snapshots.
