@@ -58,8 +58,9 @@ type PollerOptions struct {
 //
 // An nsqd that no running nsqlookupd lists stays in the View while it responds and for five more
 // minutes, or 30 days if it held messages. It also stays while the cluster reports it as missing (see
-// Cluster.Absent and Cluster.Strays). While all nsqlookupds are down, the last known nsqds are still
-// polled.
+// Cluster.Absent and Cluster.Strays). If it has never responded, and a cluster with a leader does not
+// report it as missing, it stays for only ten seconds. While all nsqlookupds are down, the last known
+// nsqds are still polled.
 type Poller struct {
 	// Read-only after NewPoller.
 	client *Client

@@ -298,6 +298,42 @@ func TestUnlistedNSQDsStayInTheViewForAWhile(t *testing.T) {
 	})
 }
 
+func TestNSQDThatLeftBeforeItsFirstPollStaysOnlyIfItMayBeMissing(t *testing.T) {
+	const (
+		leader  = `{"node_id":"n1","role":"leader","leader":"n1","members":[{"id":"n1"}]`
+		absence = `,"absent":[{"nsqd":"n1:4151","since":"2000-01-01T00:00:03Z"}]`
+	)
+	tests := []struct {
+		name, cluster string
+		stays         bool
+	}{
+		{"the leader records no absence", leader + `}`, false},
+		{"the leader records an absence", leader + absence + `}`, true},
+		{"the leader records a stray", leader + `,"strays":["n1:4151"]}`, true},
+		{"there is no leader", `{"node_id":"n1","role":"candidate","members":[{"id":"n1"}]}`, true},
+		{"upstream records no absences", `404 {"message":"NOT_FOUND"}`, true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net := newFakeNet()
+				net.lookupd("l:1", "t", "n1:4151 t")
+				net.set("l:1", "/cluster", tt.cluster)
+				p := poll(t, net, PollerOptions{Lookupds: []string{"l:1"}})
+				shownAfter := func(d time.Duration) bool { return after(p, d).Node("n1:4151") != nil }
+				equal(t, "shown while it is listed", shownAfter(3*time.Second), true)
+
+				net.lookupd("l:1", "t")
+				equal(t, "shown before an absence is due", shownAfter(absenceDelay/2), true)
+				equal(t, "shown after an absence is due", shownAfter(absenceDelay), tt.stays)
+
+				net.set("l:1", "/cluster", leader+absence+`}`)
+				equal(t, "shown after a late absence", shownAfter(3*time.Second), true)
+			})
+		})
+	}
+}
+
 // A stray nsqd is shown whether it responds or not. It may have failed with messages, together with the only
 // nsqlookupd that listed it.
 func TestStrayNSQDsAreInTheView(t *testing.T) {

@@ -53,12 +53,14 @@ func (p *Poller) reconcile(now time.Time) {
 	var heard []daemonResponse[[]*Producer]
 	strays := make(map[string]bool)
 	absent := make(map[string]time.Time)
+	recordsAbsences := false
 	for _, l := range p.lookupds {
 		if l.state == Down || l.answeredAt.IsZero() {
 			continue
 		}
 		heard = append(heard, daemonResponse[[]*Producer]{l.address, l.answer.producers})
 		if l.answer.cluster != nil {
+			recordsAbsences = recordsAbsences || l.state == Up && l.answer.cluster.Leader != ""
 			for _, address := range l.answer.cluster.Strays {
 				strays[address] = true
 			}
@@ -96,17 +98,27 @@ func (p *Poller) reconcile(now time.Time) {
 			n.goneSince = now
 		}
 		alive := n.state == Up || n.state == Draining
-		retention := time.Duration(goneFor)
-		delivered := n.failover != nil && n.failover.Completeness == string(replicaset.Complete)
-		if n.stats != nil && n.stats.Left() > 0 && !delivered {
-			retention = goneWithMessagesFor
-		}
+		retention := n.retention(recordsAbsences)
 		if !alive && !strays[address] && absent[address].IsZero() &&
 			now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
 			p.dropLocked(&n.pollState)
 			delete(p.nodes, address)
 		}
 	}
+}
+
+// retention returns how long n stays in the View while it is not listed, responding or reported as missing.
+// recordsAbsences is true if the registry can currently record an unexpected disconnect.
+func (n *nodePoll) retention(recordsAbsences bool) time.Duration {
+	delivered := n.failover != nil && n.failover.Completeness == string(replicaset.Complete)
+	switch {
+	case n.stats == nil && recordsAbsences:
+		// Only the registry knows how n exited. An absence that is recorded late adds n again.
+		return absenceDelay
+	case n.stats != nil && n.stats.Left() > 0 && !delivered:
+		return goneWithMessagesFor
+	}
+	return goneFor
 }
 
 // nodeLocked returns the nsqd with the given address, and starts polling it if it is new. It returns
