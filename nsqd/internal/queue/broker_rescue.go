@@ -67,7 +67,7 @@ func batchOfRescued(q diskspace.RescuedQueue) []chunk {
 // queue if the shutdown could not write nsqd.dat.
 func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, err error) {
 	topic, channel, isChannel := strings.Cut(q.Name, ":")
-	t, err := tt.create(topic, false)
+	t, err := tt.create(topic, initialPauses{})
 	if err != nil {
 		return false, err
 	}

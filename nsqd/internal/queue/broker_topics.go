@@ -123,16 +123,16 @@ func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
 	if tt.env.draining.Load() {
 		return nil, ErrClosing
 	}
-	t, err := tt.create(name, false)
+	t, err := tt.create(name, initialPauses{})
 	if err == nil {
 		t.subscription.AwaitFirstQuery()
 	}
 	return t, err
 }
 
-// create is like getOrCreate, but also works during a drain. paused applies to a new topic.
-func (tt *topicTable) create(name string, paused bool) (*Topic, error) {
-	t, made, err := tt.open(name, paused, false)
+// create is like getOrCreate, but also works during a drain. pauses apply only to a new topic.
+func (tt *topicTable) create(name string, pauses initialPauses) (*Topic, error) {
+	t, made, err := tt.open(name, pauses, false)
 	if !made {
 		return t, err
 	}
@@ -143,7 +143,7 @@ func (tt *topicTable) create(name string, paused bool) (*Topic, error) {
 
 // open is create without the log line and the registration. With loading, the caller must
 // call Topic.subscribe, load the channels and call Topic.start.
-func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bool, err error) {
+func (tt *topicTable) open(name string, pauses initialPauses, loading bool) (t *Topic, made bool, err error) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for tt.isBusy(name) {
@@ -159,7 +159,7 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	// Opening the files must not block other topics, so only the name stays reserved.
 	tt.busy[name] = struct{}{}
 	tt.mu.Unlock()
-	t, err = newTopic(tt, name, paused, loading)
+	t, err = newTopic(tt, name, pauses, loading)
 	tt.mu.Lock()
 	delete(tt.busy, name)
 	tt.busyChanged.Broadcast()
@@ -320,7 +320,7 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 		return nil
 	}
 
-	t, made, err := tt.open(saved.Name, saved.Paused, true)
+	t, made, err := tt.open(saved.Name, initialPauses{topic: saved.Paused}, true)
 	if err != nil {
 		return err
 	}

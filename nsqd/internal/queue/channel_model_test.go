@@ -130,7 +130,7 @@ func (m *model) start() error {
 	if err := m.server.topics.load(); err != nil {
 		return err
 	}
-	topic, _, err := m.server.topics.open("t", false, false)
+	topic, _, err := m.server.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func checkOneConsumerIsWoken(t *testing.T, change func(*options.Options)) {
 	o.DataPath = t.TempDir()
 	change(o)
 	s := newServer(o, testkit.Log(t))
-	topic, _, err := s.topics.open("t", false, false)
+	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

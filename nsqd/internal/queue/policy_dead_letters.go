@@ -219,7 +219,7 @@ func (e *enforcer) movePendingUnlocking() {
 func (e *enforcer) deadLetterTopicUnlocking() *Topic {
 	p := e.policy
 	e.mu.Unlock()
-	to, err := e.topic.table.create(p.DeadLetterTopic, false)
+	to, err := e.topic.table.create(p.DeadLetterTopic, initialPauses{})
 	e.mu.Lock()
 	if e.policy != p || e.suspendedLocked() {
 		return nil

@@ -25,7 +25,7 @@ func TestSyncedPublishSavesMetadataFirst(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := newServer(o, hclog.NewNullLogger()) // not opened, so nothing is saved in the background
-	topic, _, err := s.topics.open("t", false, false)
+	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := newServer(o, hclog.NewNullLogger())
-	topic, _, err := s.topics.open("t", false, false)
+	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func checkUnfinishedMessageRetainsFewOthers(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := newServer(o, hclog.NewNullLogger())
-	topic, _, err := s.topics.open("t", false, false)
+	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestPublishToADeletedChannelIsNoHealthProblem(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.MemQueueSize = t.TempDir(), 0
 	s := newServer(o, hclog.NewNullLogger())
-	topic, _, err := s.topics.open("t", false, false)
+	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +234,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 			if err := s.topics.load(); err != nil {
 				t.Fatal(err)
 			}
-			topic, _, err := s.topics.open("t", false, false)
+			topic, _, err := s.topics.open("t", initialPauses{}, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -455,7 +455,7 @@ func TestEphemeralChannelDropsOnlyBeyondItsCapacity(t *testing.T) {
 // Messages published while a new topic waits for the nsqlookupds also reach its channels.
 func TestStartingEphemeralTopicKeepsItsMessages(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
-		topic, _, err := l.topics.open("t#ephemeral", false, true)
+		topic, _, err := l.topics.open("t#ephemeral", initialPauses{}, true)
 		if err != nil {
 			t.Fatal(err)
 		}

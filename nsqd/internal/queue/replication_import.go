@@ -80,7 +80,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 func (p *importPart) open(q *replicationQueues) (err error) {
 	topic, channel, isChannel := strings.Cut(p.queue, ":")
 	if p.foreign {
-		if p.topic, err = q.topics.create(topic, false); err == nil && isChannel {
+		if p.topic, err = q.topics.create(topic, initialPauses{}); err == nil && isChannel {
 			p.channel, err = p.topic.Channel(channel) // also makes a copy ordinary, so that it is not removed
 		}
 		return err

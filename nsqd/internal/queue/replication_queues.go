@@ -47,8 +47,16 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 			channels[topic] = append(channels[topic], datapath.SavedChannel{Name: channel, Paused: queue.Paused})
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		t, err := q.topics.create(name, topics[name])
+		pauses := initialPauses{topic: topics[name], channels: make(map[string]bool)}
+		for _, c := range channels[name] {
+			if c.Paused {
+				pauses.channels[c.Name] = true
+			}
+		}
+
+		t, err := q.topics.create(name, pauses)
 		if err == nil && len(channels[name]) > 0 {
 			err = t.addChannels(channels[name])
 		}

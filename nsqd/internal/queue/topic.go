@@ -49,6 +49,7 @@ type Topic struct {
 	viewers      []*Channel          // see topic_viewers.go; nil unless destinations is nil and messages may flow
 	busy         map[string]struct{} // channels that are being created or deleted
 	busyChanged  *sync.Cond          // broadcast when busy changes
+	startPaused  map[string]bool     // the initialPauses of the channels that are still to be created
 	paused       bool
 	pausedAt     pauseStart
 	deadLetters  bool // it is a dead-letter topic; see topic_viewers.go
@@ -62,18 +63,26 @@ type Topic struct {
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
 }
 
-func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, error) {
+// initialPauses are the pauses of a new topic. They include those of its future channels, because the
+// registry or a client can create a channel as soon as the topic exists.
+type initialPauses struct {
+	topic    bool
+	channels map[string]bool // the topic takes ownership of the map
+}
+
+func newTopic(table *topicTable, name string, pauses initialPauses, starting bool) (*Topic, error) {
 	env := table.env
 	t := &Topic{
-		name:      name,
-		env:       env,
-		table:     table,
-		ephemeral: wire.Ephemeral(name),
-		channels:  make(map[string]*Channel),
-		busy:      make(map[string]struct{}),
-		paused:    paused,
-		pausedAt:  pauseStart(0).after(paused),
-		pumpWake:  make(chan struct{}, 1),
+		name:        name,
+		env:         env,
+		table:       table,
+		ephemeral:   wire.Ephemeral(name),
+		channels:    make(map[string]*Channel),
+		busy:        make(map[string]struct{}),
+		paused:      pauses.topic,
+		pausedAt:    pauseStart(0).after(pauses.topic),
+		startPaused: pauses.channels,
+		pumpWake:    make(chan struct{}, 1),
 	}
 	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
 	t.followers.changed = sync.NewCond(&t.mu)

@@ -81,6 +81,8 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		}
 	}
 
+	paused = paused || t.startPaused[name]
+
 	// Opening the files must not block publishes, so only the name stays reserved.
 	t.busy[name] = struct{}{}
 	t.mu.Unlock()
@@ -96,6 +98,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		c.listedFrom = version
 	}
 	t.channels[name], c.copied = c, copied
+	delete(t.startPaused, name)
 	if origin == byRequest { // the topic's first answer may have arrived while the files were opened
 		t.subscription.ChannelRequested(name)
 	}
