@@ -2,6 +2,8 @@ package conformance
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -205,9 +207,60 @@ func raw(text string) step {
 	}
 }
 
-// metadata returns nsqd.dat once it has been unchanged for 150 ms, because nsqd writes the file
-// after it responds to a change. It treats null as [], as both implementations do.
+// A queueList is the part that nsqd.dat and /stats have in common. They use different keys for names.
+type queueList struct {
+	Topics []struct {
+		Name      string `json:"name"`
+		StatsName string `json:"topic_name"`
+		Channels  []struct {
+			Name      string `json:"name"`
+			StatsName string `json:"channel_name"`
+		}
+	}
+}
+
+// durable returns the sorted names of the queues that are not ephemeral, as TOPIC or TOPIC:CHANNEL.
+func (l queueList) durable() (names []string) {
+	for _, t := range l.Topics {
+		topic := cmp.Or(t.Name, t.StatsName)
+		names = append(names, topic)
+		for _, c := range t.Channels {
+			names = append(names, topic+":"+cmp.Or(c.Name, c.StatsName))
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "#ephemeral") })
+}
+
+// checkQueuesSaved returns an error unless nsqd.dat and /stats list the same durable queues.
+func checkQueuesSaved(s *harness.Subject) error {
+	var served, saved queueList
+	if err := harness.Get(s.HTTP, "/stats?format=json", &served); err != nil {
+		return err
+	}
+	b, err := os.ReadFile(filepath.Join(s.Data, "nsqd.dat"))
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, &saved); err != nil {
+		return err
+	}
+
+	if got, want := saved.durable(), served.durable(); !slices.Equal(got, want) {
+		return fmt.Errorf("nsqd.dat lists %q, want %q", got, want)
+	}
+	return nil
+}
+
+// metadata returns nsqd.dat once it lists the current queues, because nsqd writes the file after it
+// responds to a change. It treats null as [], as both implementations do.
 func metadata(s *harness.Subject) string {
+	s.T.Helper()
+	if s.Started() {
+		harness.Eventually(s.T, 10*time.Second, s.Name+" saves its queues", func() error { return checkQueuesSaved(s) })
+	}
+
+	// A further wait reveals a wrong write, such as that of an ephemeral queue.
 	var last string
 	for since := time.Now(); time.Since(since) < 150*time.Millisecond; time.Sleep(10 * time.Millisecond) {
 		text := "no file"
