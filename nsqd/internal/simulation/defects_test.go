@@ -48,6 +48,8 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "damage"
 	case defect.AllDeferred, defect.ForgetPause, defect.ImportUnpaused:
 		checks = "stats"
+	case defect.RacySnapshot:
+		checks += "|duplicates" // the primary takes the missed messages for lost, and restores them from a replica
 	case defect.WideRanges:
 		checks += "|deferral"
 	}
