@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# check-scripts.sh checks every Python and shell script of the repository. It requires git, flake8, mypy and shellcheck.
+# check-scripts.sh checks every Python and shell script of the repository.
+# It requires git, flake8, mypy, shellcheck and python3-cryptography.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,9 +13,14 @@ files() { git ls-files --cached --others --exclude-standard -- "$@"; }
 mapfile -t python < <(files '*.py')
 flake8 "${python[@]}"
 
+# Debian's mypy recommends python3-typeshed, whose outdated stubs would override the types of cryptography itself.
+library=$(/usr/bin/python3 -c 'import cryptography; print(cryptography.__path__[0])')
+mkdir -p bin/mypy-path
+ln -sfn "$library" bin/mypy-path/cryptography
+
 # Tests need no type annotations. Ansible and the client libraries have no type information.
 mapfile -t source < <(files '*.py' ':!*/test_*.py' ':!*/testdata/*' ':!deploy/internal/plannertest')
-mypy --strict --ignore-missing-imports --cache-dir=bin/mypy "${source[@]}"
+mypy --config-file=.ci/mypy.ini --strict --ignore-missing-imports --cache-dir=bin/mypy "${source[@]}"
 
 for script in "${older[@]}"; do
     bash -n "$script"
