@@ -31,7 +31,7 @@ func (s *subscribedServer) createFromReplica() {
 	}
 }
 
-func TestFailoverPausesAChannelOfANewTopicWhoeverCreatesIt(t *testing.T) {
+func TestFailoverPausesAConcurrentlyCreatedChannel(t *testing.T) {
 	for name, createFirst := range map[string]func(*subscribedServer){
 		"the failover": func(*subscribedServer) {},
 		"a client":     func(s *subscribedServer) { s.onNSQD("/channel/create", "a") },

@@ -63,7 +63,7 @@ type Topic struct {
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
 }
 
-// initialPauses are the pauses of a new topic. They include those of its future channels, because the
+// initialPauses lists the pauses of a new topic and its future channels. The topic stores them, because the
 // registry or a client can create a channel as soon as the topic exists.
 type initialPauses struct {
 	topic    bool
