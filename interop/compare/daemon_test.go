@@ -52,7 +52,7 @@ func (d *daemon) listen() error {
 	return nil
 }
 
-// start starts the process and waits until it responds to /ping.
+// start starts the process and waits until it responds to /ping and handles signals.
 func (d *daemon) start() error {
 	if err := d.Start(); err != nil {
 		return err
@@ -63,8 +63,10 @@ func (d *daemon) start() error {
 		if exited != nil {
 			return nil
 		}
-		_, err := d.get("/ping")
-		return err
+		if _, err := d.get("/ping"); err != nil {
+			return err
+		}
+		return harness.HandlesSignals(d.Bin, d.http)
 	})
 	return errors.Join(err, exited)
 }

@@ -96,7 +96,7 @@ func (s *system) apply(o operation, bodies []string) (response string, err error
 	case restart:
 		return "", s.restartNSQD(d)
 	case stop:
-		return "", s.stopLookupd()
+		return "", s.daemons[lookupd].Stop()
 	case start:
 		return "", s.startLookupd(cmp.Or(o.First, nsqdA))
 	}
@@ -160,16 +160,6 @@ func (s *system) stopNSQD(d *daemon) error {
 		}
 		return err
 	})
-}
-
-// stopLookupd ignores the exit status, because upstream responds before it handles signals.
-func (s *system) stopLookupd() error {
-	d := s.daemons[lookupd]
-	if err := d.Signal(syscall.SIGTERM); err != nil {
-		return err
-	}
-	_, err := d.Wait(stepTimeout)
-	return err
 }
 
 // startLookupd starts the nsqlookupd and waits until both nsqds have registered. It suspends the

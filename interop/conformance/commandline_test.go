@@ -109,6 +109,21 @@ func TestSignalsStopLookupdGracefully(t *testing.T) {
 	}
 }
 
+// TestDaemonsStopGracefullyImmediatelyAfterStartup sends SIGTERM as soon as a daemon is ready. For
+// upstream's daemons, it checks that the harness waits for their signal handlers.
+func TestDaemonsStopGracefullyImmediatelyAfterStartup(t *testing.T) {
+	t.Parallel()
+	for which := range subjects() {
+		t.Run(which, func(t *testing.T) {
+			for range 5 {
+				harness.StartSubject(t, which).MustStop()
+				harness.StartNSQDOf(t, which).MustStop()
+				harness.StartNSQDSubject(t, which).MustStop()
+			}
+		})
+	}
+}
+
 // TestLogHasUpstreamLines checks the log lines that operators and their tools search for. nsqraft
 // logs HTTP requests at the level debug instead of info.
 func TestLogHasUpstreamLines(t *testing.T) {

@@ -82,19 +82,18 @@ func (c *Cluster) WaitReady(nodes ...*Node) {
 	}
 }
 
-// Ready returns an error unless the node is running and /readyz (/ping with -against=stock)
-// responds with status 200.
+// Ready returns an error unless the node is running and /readyz responds with status 200. With
+// -against=stock, HandlesSignals replaces /readyz.
 func (n *Node) Ready() error {
 	if err := n.Alive(); err != nil {
 		return err
 	}
-	target := "/readyz"
 	if *Against == "stock" {
-		target = "/ping"
+		return HandlesSignals(n.Bin, n.HTTP)
 	}
-	a, err := Request("GET", n.HTTP, target, "")
+	a, err := Request("GET", n.HTTP, "/readyz", "")
 	if err == nil && a.Status != http.StatusOK {
-		err = fmt.Errorf("%s: status %d: %s", target, a.Status, a.Body)
+		err = fmt.Errorf("/readyz: status %d: %s", a.Status, a.Body)
 	}
 	return err
 }

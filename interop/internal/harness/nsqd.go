@@ -184,7 +184,8 @@ func StartNSQAdmin(t testing.TB, lookupds ...string) string {
 	return addr
 }
 
-// AwaitPing waits up to StartTimeout until p responds to /ping at addr with status 200.
+// AwaitPing waits up to StartTimeout until p responds to /ping at addr with status 200, and
+// passes HandlesSignals.
 func AwaitPing(t testing.TB, p *Process, addr string) {
 	t.Helper()
 	Eventually(t, StartTimeout, p.Name+" responds to /ping", func() error {
@@ -192,10 +193,13 @@ func AwaitPing(t testing.TB, p *Process, addr string) {
 			return err
 		}
 		a, err := Request("GET", addr, "/ping", "")
-		if err == nil && a.Status != http.StatusOK {
-			err = fmt.Errorf("status %d: %s", a.Status, a.Body)
+		if err != nil {
+			return err
 		}
-		return err
+		if a.Status != http.StatusOK {
+			return fmt.Errorf("status %d: %s", a.Status, a.Body)
+		}
+		return HandlesSignals(p.Bin, addr)
 	})
 }
 

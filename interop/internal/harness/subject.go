@@ -59,9 +59,6 @@ func StartSubject(t testing.TB, which string, flags ...string) *Subject {
 		"--tcp-address=" + tcp, "--http-address=" + http, "--broadcast-address=subject.example"}, flags...)...)
 	p.MustStart()
 	AwaitPing(t, p, http)
-	if which == "stock" {
-		time.Sleep(200 * time.Millisecond) // upstream responds before it handles signals, and gives no sign when it does
-	}
 	return NewSubject(t, p, tcp, http)
 }
 

@@ -43,8 +43,14 @@ func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
 		if err := p.Alive(); err != nil {
 			return err
 		}
-		_, err := Request("GET", http, "/ping", "") // accept any status, because nsqd may require TLS
-		return err
+		a, err := Request("GET", http, "/ping", "")
+		if err != nil {
+			return err
+		}
+		if a.Status == 403 {
+			return nil // nsqd requires TLS, also for its goroutine profile
+		}
+		return HandlesSignals(p.Bin, http)
 	})
 	s := NewSubject(t, p, tcp, http)
 	s.Data, s.IDs = data, make(map[string]string)
