@@ -14,6 +14,7 @@
 //	outage            HAProxy, and the loss of a host as an application sees it; also used by bench
 //	timing            tests that need an otherwise idle machine
 //	internal/harness  the processes, clusters and clients that these packages share
+//	internal/capped   volumes with limited operations and bytes per second, for outage and bench
 //	internal/goapi    the list of a module's exported Go API, for compat
 //	host              processes and addresses, for the harness and for bench
 //	bench             a program that compares performance with upstream
