@@ -117,6 +117,23 @@ func (a *application) subscribe() error {
 	return nil
 }
 
+// createChannels creates all channels on all nsqds, without consumers.
+func (a *application) createChannels() error {
+	return each(a.topics*len(a.nsqds), 2*len(a.nsqds), func(i int) error {
+		d, topic := a.nsqds[i%len(a.nsqds)], a.topic(i/len(a.nsqds))
+		targets := []string{"/topic/create?topic=" + topic}
+		for n := range a.channels {
+			targets = append(targets, fmt.Sprintf("/channel/create?topic=%s&channel=channel-%d", topic, n))
+		}
+		for _, target := range targets {
+			if err := wantOK(post(d.http, target, "")); err != nil {
+				return fmt.Errorf("POST %s%s: %w", d.http, target, err)
+			}
+		}
+		return nil
+	})
+}
+
 // addWorkers returns n new workers for the consumers of another broker.
 func (a *application) addWorkers(n int) []*worker {
 	for range n {

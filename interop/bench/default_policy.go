@@ -95,7 +95,7 @@ func (b *bench) runWithPolicies(s side, c configuration, policies []shipped.Poli
 	if err := app.subscribe(); err != nil {
 		return r, err
 	}
-	return load(app, processes{[]int{d.PID()}, d.data})
+	return load(app, processes{pids: []int{d.PID()}, dir: d.data})
 }
 
 // setPolicy sets a policy, which is given as JSON.

@@ -159,7 +159,7 @@ func failuresInBurst(d *daemon) (failures float64, err error) {
 
 // fsyncsPerLine pipes loadedLines into a program that publishes them to topic t, and counts the fsyncs of d.
 func (b *bench) fsyncsPerLine(d *daemon, program string, args ...string) (float64, error) {
-	counter, err := processes{[]int{d.PID()}, d.data}.countFsyncs()
+	counter, err := processes{pids: []int{d.PID()}, dir: d.data}.countFsyncs()
 	if err != nil {
 		return 0, err
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"nsqraft/interop/internal/capped"
 )
 
 // lightRate is the publishes per second of an application that is far from saturation.
@@ -13,11 +15,12 @@ var lightLoad = fmt.Sprint(lightRate, " PUB/s")
 
 // processes are daemons whose resources are measured as a sum.
 type processes struct {
-	pids []int
-	dir  string // on the file system of their data
+	pids    []int
+	dir     string         // on the file system of their data
+	volumes capped.Volumes // nil unless the data is on capped volumes
 }
 
-// used returns the CPU time and the peak memory since the processes started.
+// used returns the CPU time, peak memory, threads and device usage since the processes started.
 func (p processes) used() (sum resources, err error) {
 	for _, pid := range p.pids {
 		u, err := usageOfPID(pid)
@@ -26,8 +29,18 @@ func (p processes) used() (sum resources, err error) {
 		}
 		sum.cpu += u.cpu
 		sum.peakMemory += u.peakResident
+		sum.threads = max(sum.threads, u.threads)
 	}
-	return sum, nil
+	sum.device, err = p.volumes.Usage()
+	return sum, err
+}
+
+// usedSince is like used, but counts the CPU time and the device usage from an earlier result.
+func (p processes) usedSince(before resources) (resources, error) {
+	r, err := p.used()
+	r.cpu -= before.cpu
+	r.device = r.device.Since(before.device)
+	return r, err
 }
 
 // countFsyncs returns a running counter, which the caller must close.
@@ -42,8 +55,7 @@ func (p processes) countFsyncs() (*fsyncCounter, error) {
 	return counter, nil
 }
 
-// measure returns the traffic of app, whose publishers must be running, with the CPU time and the
-// peak memory.
+// measure returns the traffic of app, whose publishers must be running, with the resources used.
 func (p processes) measure(app *application, during time.Duration) (r workloadResult, err error) {
 	before, err := p.used()
 	if err != nil {
@@ -55,8 +67,7 @@ func (p processes) measure(app *application, during time.Duration) (r workloadRe
 	if r.deliveries() == 0 || r.publishes == 0 {
 		return r, fmt.Errorf("%d publishes and %d deliveries in %v; try a longer -window", r.publishes, r.deliveries(), during)
 	}
-	r.resources, err = p.used()
-	r.cpu -= before.cpu
+	r.resources, err = p.usedSince(before)
 	return r, err
 }
 

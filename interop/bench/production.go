@@ -81,7 +81,7 @@ func (c productionCase) measure(b *bench) error {
 	o, ok := b.try(trial{
 		name: "Production", figures: productionFigures, ours: side{name: ourProduct, bin: b.nsqdBinary}, peers: peers, rounds: usualRounds,
 		measure: func(s side) ([]float64, error) {
-			result, err := b.runProduction(c, s)
+			result, err := b.runSite(siteRun{Shared: c.shared}, c.fsyncDelay, s)
 			versions[s] = result.Version
 			return result.Figures, err
 		},
@@ -122,8 +122,8 @@ func (b *bench) productionPeers() (peers []side, err error) {
 	return peers, nil
 }
 
-// runProduction measures s once, on new hosts. It keeps the logs and data of a failed run.
-func (b *bench) runProduction(c productionCase, s side) (siteResult, error) {
+// runSite completes run with the programs of s, and executes it on new hosts. It keeps the logs and data of a failed run.
+func (b *bench) runSite(run siteRun, fsyncDelay time.Duration, s side) (siteResult, error) {
 	dir, err := filepath.Abs(b.path(s.name + "-site"))
 	if err != nil {
 		return siteResult{}, err
@@ -131,7 +131,8 @@ func (b *bench) runProduction(c productionCase, s side) (siteResult, error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return siteResult{}, err
 	}
-	run := siteRun{Product: s.name, Server: s.bin, NSQLookupd: b.binary, NSQCtl: b.nsqctl, Dir: dir, Window: b.window, Shared: c.shared}
+	run.Product, run.Dir, run.Window = s.name, dir, b.window
+	run.Server, run.NSQLookupd, run.NSQCtl = s.bin, b.binary, b.nsqctl
 	if s.baseline {
 		run.NSQLookupd = filepath.Join(b.baseline, "nsqlookupd")
 	} else if s.name == ourProduct {
@@ -140,8 +141,8 @@ func (b *bench) runProduction(c productionCase, s side) (siteResult, error) {
 
 	begun := time.Now()
 	var result siteResult
-	err = withSlowFsyncs(c.fsyncDelay, func() (err error) {
-		result, err = isolatedSite.Run(run)
+	err = withSlowFsyncs(fsyncDelay, func() (err error) {
+		result, err = run.execute()
 		return err
 	})
 	if err != nil {
@@ -154,10 +155,15 @@ func (b *bench) runProduction(c productionCase, s side) (siteResult, error) {
 	return result, nil
 }
 
-// rows compares each figure with the peer whose median is the best. The throughput has
-// a verdict only if all peers were measured.
-func (c productionCase) rows(group string, o outcome, peers []side) (rows []row) {
-	for n, f := range productionFigures {
+// rows compares the productionFigures with the peers.
+func (c productionCase) rows(group string, o outcome, peers []side) []row {
+	return peerRows(group, productionFigures, map[string]float64{productionFigures[0].what: c.goal}, o, peers)
+}
+
+// peerRows compares each figure with the peer whose median is the best. goals holds the worst acceptable
+// ratios, by the name of the figure. They yield a verdict only if all peers were measured.
+func peerRows(group string, figures []figure, goals map[string]float64, o outcome, peers []side) (rows []row) {
+	for n, f := range figures {
 		var best rates
 		var results []string
 		for i, s := range peers {
@@ -172,11 +178,19 @@ func (c productionCase) rows(group string, o outcome, peers []side) (rows []row)
 		if best != nil {
 			ratio := o.ours[n].over(best)
 			r.Ratio, r.Worse = ratio.ratioText(), worse(ratio.median(), f.smaller)
-			if n == 0 && len(peers) == len(allPeers) {
-				r.Goal, r.Verdict = fmt.Sprint("≥ ", c.goal), verdict(ratio.median() >= c.goal)
+			if goal, ok := goals[f.what]; ok && len(peers) == len(allPeers) {
+				r.Goal, r.Verdict = f.ratioVerdict(ratio.median(), goal)
 			}
 		}
 		rows = append(rows, r)
 	}
 	return rows
+}
+
+// ratioVerdict returns the Goal and the Verdict of a row.
+func (f figure) ratioVerdict(ratio, goal float64) (string, string) {
+	if f.smaller {
+		return fmt.Sprint("≤ ", goal), verdict(ratio <= goal)
+	}
+	return fmt.Sprint("≥ ", goal), verdict(ratio >= goal)
 }

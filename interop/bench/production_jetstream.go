@@ -97,7 +97,7 @@ func (c natsCluster) startServer(h outage.Host) (*host.Process, error) {
 		routes += fmt.Sprintf("%q\n", "nats://"+other.Name+":6222")
 	}
 	secure := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q, verify: true, timeout: 30", h.Cert, h.Key, c.CA)
-	data := filepath.Join(c.Dir, h.Name)
+	data := filepath.Join(h.Disk, h.Name)
 	if err := os.WriteFile(data+".conf", fmt.Appendf(nil, natsConfig, h.Name, data, secure, routes), 0o600); err != nil {
 		return nil, err
 	}
@@ -172,8 +172,9 @@ func createReplicatedStream(admin jetstream.JetStream, name string, subjects []s
 	return err
 }
 
-// consume creates a consumer, and connects w to its leader. The consumer's state is replicated in
-// memory. On disk, it would need fsyncs for each delivery, which nsqd does not promise either.
+// consume creates a consumer, and connects w to its leader unless the workload is stopped. The
+// consumer's state is replicated in memory. On disk, it would need fsyncs for each delivery, which
+// nsqd does not promise either.
 func (c natsCluster) consume(admin jetstream.JetStream, stream, name, subject string, w *worker) error {
 	leader, err := awaitReplicated(name+" of "+stream, func(ctx context.Context) (*jetstream.ClusterInfo, error) {
 		consumer, err := admin.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{
@@ -185,7 +186,7 @@ func (c natsCluster) consume(admin jetstream.JetStream, stream, name, subject st
 		}
 		return consumer.CachedInfo().Cluster, nil
 	})
-	if err != nil {
+	if err != nil || w.app.stopped {
 		return err
 	}
 

@@ -51,28 +51,24 @@ func (c rabbitCluster) start(app *application) (version string, err error) {
 		return "", err
 	}
 
-	// The node that creates a queue leads it, so each consumer is connected to its queue's leader.
-	for i, w := range app.addWorkers(app.topics * app.channels) {
-		topic := i / app.channels
-		conn, err := c.dial(c.Hosts[topic%len(c.Hosts)])
-		if err != nil {
-			return "", err
-		}
-		version = fmt.Sprint(conn.Properties["version"])
-		deliveries, err := consumeQuorumQueue(conn, app.topic(topic), fmt.Sprint("queue-", i), app.maxInFlight)
-		if err != nil {
-			return "", err
-		}
-		go func() {
-			for d := range deliveries {
-				if w.HandleMessage(&nsq.Message{Body: d.Body}) != nil || d.Ack(false) != nil {
-					return // awaitDeliveries reports the missing messages
-				}
+	versions := make([]string, len(c.Hosts))
+	err = each(len(c.Hosts), len(c.Hosts), func(n int) (err error) {
+		versions[n], err = c.createQueues(app, n)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	if !app.stopped {
+		for i, w := range app.addWorkers(app.topics * app.channels) {
+			leader := c.Hosts[i/app.channels%len(c.Hosts)]
+			if err := c.consume(leader, rabbitQueue(i), w); err != nil {
+				return "", err
 			}
-		}()
+		}
 	}
 	app.connect = c.connectPublisher
-	return version, c.checkQueues(len(app.workers))
+	return versions[0], c.checkQueues(app.topics * app.channels)
 }
 
 // startNode starts the node of h, and waits until it has joined that of the first host.
@@ -81,7 +77,7 @@ func (c rabbitCluster) startNode(h outage.Host) error {
 	if h != c.Hosts[0] {
 		config = fmt.Appendf(config, "cluster_formation.classic_config.nodes.1 = rabbit@%s\n", c.Hosts[0].Name)
 	}
-	dir := filepath.Join(c.Dir, h.Name)
+	dir := filepath.Join(h.Disk, h.Name)
 	err := cmp.Or(os.Mkdir(dir, 0o700),
 		os.WriteFile(dir+"/rabbitmq.conf", config, 0o600),
 		os.WriteFile(dir+"/tls.config", fmt.Appendf(nil, erlangTLSConfig, c.CA, h.Cert, h.Key), 0o600),
@@ -110,7 +106,7 @@ func (c rabbitCluster) startNode(h outage.Host) error {
 
 // command prepares one of RabbitMQ's scripts on h. It ignores the machine's configuration.
 func (c rabbitCluster) command(h outage.Host, script string, args ...string) *host.Process {
-	dir := filepath.Join(c.Dir, h.Name)
+	dir := filepath.Join(h.Disk, h.Name)
 	// A node needs more file descriptors than the usual soft limit.
 	return c.process(h, filepath.Base(script), append([]string{"sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec env -i "$@"`, "sh",
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "LANG=C.UTF-8",
@@ -157,22 +153,64 @@ func (c rabbitCluster) dial(h outage.Host) (*amqp.Connection, error) {
 	return amqp.DialTLS("amqps://"+h.Name, c.Client.Clone()) // the library sets the server's name in it
 }
 
-// consumeQuorumQueue creates a queue that receives all messages of exchange.
-func consumeQuorumQueue(conn *amqp.Connection, exchange, queue string, prefetch int) (<-chan amqp.Delivery, error) {
+func rabbitQueue(i int) string { return fmt.Sprint("queue-", i) }
+
+// createQueues creates the share of host n of the exchanges and queues, and returns the node's version.
+// The node that creates a queue leads it.
+func (c rabbitCluster) createQueues(app *application, n int) (version string, err error) {
+	conn, err := c.dial(c.Hosts[n])
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
 	ch, err := conn.Channel()
 	if err != nil {
-		return nil, err
+		return "", err
 	}
+
 	const durable = true
-	_, err = ch.QueueDeclare(queue, durable, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum})
-	err = cmp.Or(err,
-		ch.ExchangeDeclare(exchange, amqp.ExchangeFanout, durable, false, false, false, nil),
-		ch.QueueBind(queue, "", exchange, false, nil),
-		ch.Qos(prefetch, 0, false))
-	if err != nil {
-		return nil, fmt.Errorf("create %s: %w", queue, err)
+	for topic := n; topic < app.topics; topic += len(c.Hosts) {
+		exchange := app.topic(topic)
+		if err := ch.ExchangeDeclare(exchange, amqp.ExchangeFanout, durable, false, false, false, nil); err != nil {
+			return "", fmt.Errorf("create %s: %w", exchange, err)
+		}
+		for i := range app.channels {
+			queue := rabbitQueue(topic*app.channels + i)
+			_, err := ch.QueueDeclare(queue, durable, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum})
+			if err := cmp.Or(err, ch.QueueBind(queue, "", exchange, false, nil)); err != nil {
+				return "", fmt.Errorf("create %s: %w", queue, err)
+			}
+		}
 	}
-	return ch.Consume(queue, "", false, false, false, false, nil)
+	return fmt.Sprint(conn.Properties["version"]), nil
+}
+
+// consume connects w to a queue through the node of h.
+func (c rabbitCluster) consume(h outage.Host, queue string, w *worker) error {
+	conn, err := c.dial(h)
+	if err != nil {
+		return err
+	}
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	if err := ch.Qos(w.app.maxInFlight, 0, false); err != nil {
+		return err
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return fmt.Errorf("consume %s: %w", queue, err)
+	}
+
+	go func() {
+		for d := range deliveries {
+			if w.HandleMessage(&nsq.Message{Body: d.Body}) != nil || d.Ack(false) != nil {
+				return // awaitDeliveries reports the missing messages
+			}
+		}
+	}()
+	return nil
 }
 
 // connectPublisher spreads the publishers over the nodes. Each waits for the confirm of each message.

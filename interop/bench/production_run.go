@@ -11,11 +11,15 @@ import (
 	"time"
 
 	"nsqraft/interop/host"
+	"nsqraft/interop/internal/capped"
 	"nsqraft/interop/outage"
 )
 
 // productionWindows is the duration of each load, in units of -window.
 const productionWindows = 5
+
+// siteHosts is the number of hosts in an outage.Site.
+const siteHosts = 3
 
 // A siteRun measures one product on three hosts. It has a process of its own, whose exit ends all
 // daemons, connections and consumers.
@@ -26,57 +30,97 @@ type siteRun struct {
 	Profiles                   string // directory for the profiles of the nsqds; empty: none
 	Window                     time.Duration
 	Shared                     bool // the publishers use one connection
+
+	Limits        capped.Limits  // of each host's volume; zero: the hosts share the disk of Dir
+	Volumes       capped.Volumes // set by execute, if there are Limits
+	StoppedTopics int            // with Limits: the number of topics without consumers; 0: the consumers work
 }
 
 type siteResult struct {
 	Version string    // of a peer
-	Figures []float64 // as in productionFigures
+	Figures []float64 // as in the trial's figures
 }
 
 var isolatedSite = host.Isolated[siteRun, siteResult]{Variable: "NSQ_BENCH_SITE", Func: siteRun.measure}
 
+// execute runs measure in its own process. This process serves the volumes.
+func (r siteRun) execute() (result siteResult, err error) {
+	if r.Limits == (capped.Limits{}) {
+		return isolatedSite.Run(r)
+	}
+	err = capped.With(r.Dir, siteHosts, r.Limits, func(volumes capped.Volumes) (err error) {
+		r.Volumes = volumes
+		result, err = isolatedSite.Run(r)
+		return err
+	})
+	return result, err
+}
+
 func (r siteRun) measure() (result siteResult, err error) {
 	app := newApplication(services, "topic-", nil)
 	app.shared = r.Shared
-	if result.Version, err = r.start(app); err != nil {
+	if r.StoppedTopics > 0 {
+		app.topics, app.stopped = r.StoppedTopics, true
+	}
+
+	site, err := r.createSite()
+	if err == nil {
+		result.Version, err = r.start(site, app)
+	}
+	if err != nil {
 		return result, fmt.Errorf("start: %w", err)
 	}
-	daemons, err := childProcesses(r.Dir)
+	daemons, err := childProcesses(site.Hosts[0].Disk)
 	if err != nil {
 		return result, err
 	}
+	daemons.volumes = r.Volumes
 
+	if r.Volumes != nil {
+		result.Figures, err = r.cappedLoads(site, app, daemons)
+	} else {
+		result.Figures, err = r.uncappedLoads(app, daemons)
+	}
+	return result, err
+}
+
+// uncappedLoads returns the productionFigures.
+func (r siteRun) uncappedLoads(app *application, daemons processes) ([]float64, error) {
 	// The light load is first, so that it does not pay for the cleanup after saturation.
 	light, err := daemons.measureLightLoad(app, 2*r.Window, productionWindows*r.Window)
 	if err != nil {
-		return result, fmt.Errorf("at %s: %w", lightLoad, err)
+		return nil, fmt.Errorf("at %s: %w", lightLoad, err)
 	}
 	if err := checkSyncedCopies(app, daemons); err != nil {
-		return result, err
+		return nil, err
 	}
+	saturated, err := r.saturate(app, daemons, productionWindows*r.Window)
+	return slices.Concat(saturated.values(saturatedMetrics), light.values(lightMetrics)), err
+}
 
+// saturate measures app without a rate limit, and returns when all messages are delivered.
+func (r siteRun) saturate(app *application, daemons processes, during time.Duration) (workloadResult, error) {
 	app.rate = 0
 	app.startPublishers()
 	time.Sleep(2 * r.Window)
-	saturated, err := daemons.measure(app, productionWindows*r.Window)
-	if err := errors.Join(err, r.profile(app.nsqds), app.finish()); err != nil {
+	result, err := daemons.measure(app, during)
+	if err := errors.Join(err, r.profile(app.nsqds, "production"), app.finish()); err != nil {
 		return result, fmt.Errorf("at saturation: %w", err)
 	}
-	result.Figures = slices.Concat(saturated.values(saturatedMetrics), light.values(lightMetrics))
 	return result, nil
 }
 
-// start starts the product's cluster, and connects the consumers of app. It returns a peer's version.
-func (r siteRun) start(app *application) (version string, err error) {
-	scenario := outage.Scenario{NSQD: r.Server, NSQLookupd: r.NSQLookupd, NSQCtl: r.NSQCtl, Dir: r.Dir}
-	create := outage.EmptySite
+// createSite creates the hosts. For nsqraft, it also starts the cluster.
+func (r siteRun) createSite() (outage.Site, error) {
+	scenario := outage.Scenario{NSQD: r.Server, NSQLookupd: r.NSQLookupd, NSQCtl: r.NSQCtl, Dir: r.Dir, Volumes: r.Volumes}
 	if r.Product == ourProduct {
-		create = outage.StartSite
+		return outage.StartSite(scenario)
 	}
-	site, err := create(scenario)
-	if err != nil {
-		return "", err
-	}
+	return outage.EmptySite(scenario)
+}
+
+// start starts a peer's cluster, and creates the queues and consumers of app. It returns a peer's version.
+func (r siteRun) start(site outage.Site, app *application) (version string, err error) {
 	client.Transport = &http.Transport{TLSClientConfig: site.Admin}
 
 	switch r.Product {
@@ -89,6 +133,9 @@ func (r siteRun) start(app *application) (version string, err error) {
 	for _, h := range site.Hosts {
 		app.nsqds = append(app.nsqds, &daemon{tcp: h.Name + ":4150", http: "https://" + h.Name + ":4152"})
 	}
+	if app.stopped {
+		return "", app.createChannels()
+	}
 	return "", app.subscribe()
 }
 
@@ -98,8 +145,8 @@ func (r siteRun) process(h outage.Host, name string, command ...string) *host.Pr
 	return &host.Process{Name: name, Bin: "nsenter", Args: append([]string{"--net=" + h.Namespace}, command...), Log: filepath.Join(r.Dir, name+".log")}
 }
 
-// profile saves the profiles of the nsqds, if they were requested.
-func (r siteRun) profile(nsqds []*daemon) error {
+// profile saves the profiles of the nsqds, if they were requested. prefix starts the names of the files.
+func (r siteRun) profile(nsqds []*daemon, prefix string) error {
 	if r.Profiles == "" {
 		return nil
 	}
@@ -107,7 +154,7 @@ func (r siteRun) profile(nsqds []*daemon) error {
 		return err
 	}
 	return each(len(nsqds), len(nsqds), func(i int) error {
-		return saveProfiles(nsqds[i].http, filepath.Join(r.Profiles, fmt.Sprint("production-nsqd", i+1)))
+		return saveProfiles(nsqds[i].http, filepath.Join(r.Profiles, fmt.Sprint(prefix, "-nsqd", i+1)))
 	})
 }
 

@@ -42,3 +42,24 @@ func TestPeersFlagAcceptsOnlyKnownProducts(t *testing.T) {
 		}
 	}
 }
+
+func TestCappedRowsHaveAVerdictForEachGoal(t *testing.T) {
+	var got []string
+	for _, c := range []cappedCase{workingCase(), stoppedCase(stoppedChannels)} {
+		all := func(value float64) []rates { return slices.Repeat([]rates{{value}}, len(c.figures)) }
+		for _, r := range c.rows("production", outcome{all(10), [][]rates{all(20), all(40)}}, []side{{name: rabbitMQ}, {name: jetStream}}) {
+			if r.Goal != "" {
+				got = append(got, r.What+" "+r.Goal+" "+r.Verdict)
+			}
+		}
+	}
+	want := []string{
+		"Saturated: throughput ≥ 5 missed",
+		"450 PUB/s, 1,000 stopped channels: publish latency, p99 ≤ 1 met",
+		"450 PUB/s, 1,000 stopped channels: publish latency, p99 ≤ 100 ms missed",
+		"450 PUB/s, 1,000 stopped channels: most threads of a daemon ≤ 50 met",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

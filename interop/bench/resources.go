@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"nsqraft/interop/internal/capped"
 )
 
 // resources holds what an nsqd and its replica have used together.
@@ -15,6 +17,8 @@ type resources struct {
 	peakMemory int64 // resident bytes, since the start of the processes
 	peakDisk   int64 // allocated bytes
 	fsyncs     int64
+	threads    int64        // of the process that has the most
+	device     capped.Usage // of the capped volumes
 }
 
 // A resourceMeter measures the resources of an nsqd and its replica.

@@ -12,7 +12,8 @@ type usage struct {
 	resident      int64 // bytes of memory
 	peakResident  int64
 	read, written int64 // bytes by system calls: sockets, files, logs
-	stopped       bool  // by SIGSTOP
+	threads       int64
+	stopped       bool // by SIGSTOP
 }
 
 // usageOf returns the resource usage of p so far.

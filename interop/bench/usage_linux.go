@@ -60,6 +60,9 @@ func usageOfPID(pid int) (usage, error) {
 		return u, err
 	}
 	u.peakResident <<= 10
+	if u.threads, err = procValue(proc+"status", "Threads"); err != nil {
+		return u, err
+	}
 	if u.written, err = procValue(proc+"io", "wchar"); err != nil {
 		return u, err
 	}

@@ -26,6 +26,7 @@ type workload struct {
 	// nothing is published. If it is 0, publishers and consumers run concurrently.
 	backlog int
 	restart bool // nsqd restarts gracefully with the backlog
+	stopped bool // the channels have no consumers
 	rate    int  // publishes per second without a backlog; 0: unlimited
 
 	windows int // longest duration of the measurement, in units of -window

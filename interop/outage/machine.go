@@ -32,12 +32,9 @@ type machine struct {
 func newMachine(s Scenario, settings shipped.Settings, n int) (*machine, error) {
 	queue, lookup := fmt.Sprint("queue", n), fmt.Sprint("lookup", n)
 	m := &machine{queue: queue + ".example.com", lookup: lookup + ".example.com", namespace: filepath.Join(s.Dir, fmt.Sprint("net", n))}
-	m.disk = s.Dir
-	if s.Fault == HangDisk { // see createVolumes
-		m.disk = filepath.Join(s.Dir, fmt.Sprint("disk", n))
-		if err := shell(`mount -o loop "$1.img" "$1"`, m.disk); err != nil {
-			return nil, err
-		}
+	var err error
+	if m.disk, err = s.mountDisk(n); err != nil {
+		return nil, err
 	}
 
 	m.member = m.daemon(s, lookup, s.NSQLookupd, settings.NSQLookupd.OnHost(n, s.tlsFile("")), s.MemberFlags)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nsqraft/interop/host"
+	"nsqraft/interop/internal/capped"
 )
 
 // A Scenario is one fault of one host.
@@ -20,6 +21,8 @@ type Scenario struct {
 	// Pipelining adds publishers that send bursts on one connection, partly to a full queue. A response that
 	// does not match the deliveries is an error. It cannot be combined with Defaults.
 	Pipelining bool
+	// Volumes has a volume for the data of each host, or is nil. It cannot be combined with HangDisk.
+	Volumes capped.Volumes
 
 	NSQD, NSQLookupd, NSQCtl string   // paths of the programs
 	MemberFlags              []string // override the settings of deploy/production

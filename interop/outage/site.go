@@ -23,6 +23,7 @@ type Site struct {
 type Host struct {
 	Name      string // in DNS
 	Namespace string // path of its network namespace
+	Disk      string // directory for its data, which the hosts share unless they have volumes
 	Cert, Key string // paths of a certificate for Name, valid for servers and clients
 }
 
@@ -59,7 +60,7 @@ func (c *cluster) site() (Site, error) {
 	s := Site{CA: c.tlsFile("ca.pem"), Client: c.tls, Admin: &tls.Config{Certificates: []tls.Certificate{member}, RootCAs: c.tls.RootCAs}}
 	for i, m := range c.machines {
 		identity := c.tlsFile(fmt.Sprint("queue", i+1))
-		s.Hosts = append(s.Hosts, Host{Name: m.queue, Namespace: m.namespace, Cert: identity + ".pem", Key: identity + ".key"})
+		s.Hosts = append(s.Hosts, Host{Name: m.queue, Namespace: m.namespace, Disk: m.disk, Cert: identity + ".pem", Key: identity + ".key"})
 	}
 	return s, nil
 }

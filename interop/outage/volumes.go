@@ -6,7 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 )
+
+// mountDisk mounts the volume of machine n, if it has one, and returns the directory for its data.
+func (s Scenario) mountDisk(n int) (string, error) {
+	dir := filepath.Join(s.Dir, fmt.Sprint("disk", n))
+	switch {
+	case s.Fault == HangDisk: // see createVolumes
+		return dir, shell(`mount -o loop "$1.img" "$1"`, dir)
+	case s.Volumes != nil:
+		return dir, s.Volumes[n-1].Mount(dir)
+	}
+	return s.Dir, nil
+}
 
 // createVolumes creates the image of an ext4 volume for each machine, which mounts it again.
 //
