@@ -26,6 +26,8 @@ type faultyDisk struct {
 	space int64            // limit on the total size of the files; 0 means none
 	step  func()           // called before each change
 	syncs int
+
+	syncGate chan struct{} // if not nil, the fsync of a file waits until it is closed
 }
 
 func (d *faultyDisk) set(op string, err error) {
@@ -126,6 +128,9 @@ func (f faultyFile) Sync() error {
 	f.d.mu.Lock()
 	f.d.syncs++
 	f.d.mu.Unlock()
+	if f.d.syncGate != nil {
+		<-f.d.syncGate
+	}
 	if err := f.d.fails("sync"); err != nil {
 		return err
 	}
@@ -443,21 +448,28 @@ func TestFailedFsyncStartsTheNextSegment(t *testing.T) {
 	want(t, drain(t, q), []string{"a", "b", "c"})
 }
 
+// All puts that arrive during an fsync share the next one.
 func TestConcurrentPutsShareFsyncs(t *testing.T) {
-	q, d, _ := openFaulty(t, Options{SyncEvery: 1, SyncTimeout: time.Hour})
-	var wg sync.WaitGroup
-	const n = 200
-	for range n {
-		wg.Go(func() {
-			if err := q.Put([]byte("x")); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	wg.Wait()
-	if d.syncs > n/2 {
-		t.Errorf("%d fsyncs for %d messages, want at most %d", d.syncs, n, n/2)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q, d, _ := openFaulty(t, Options{SyncEvery: 1, SyncTimeout: time.Hour})
+		d.syncGate = make(chan struct{})
+		var wg sync.WaitGroup
+		const n = 200
+		for range n {
+			wg.Go(func() {
+				if err := q.Put([]byte("x")); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+
+		close(d.syncGate)
+		wg.Wait()
+		if d.syncs != 2 {
+			t.Errorf("%d fsyncs for %d messages, want 2", d.syncs, n)
+		}
+	})
 }
 
 func TestReadingFreesAFullDisk(t *testing.T) {
