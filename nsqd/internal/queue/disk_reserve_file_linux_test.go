@@ -141,7 +141,7 @@ func TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp(t *testing.T) 
 }
 
 func TestShutdownUsesTheReserve(t *testing.T) {
-	t.Parallel()
+	parallelOnTmpfs(t)
 	for name, tt := range map[string]struct {
 		before int // messages that were acknowledged while the disk had space
 		topics int

@@ -226,7 +226,7 @@ func finishUpTo(limit int, rigs []*deliveryRig, seen map[string]bool) (deliverie
 }
 
 func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
-	t.Parallel()
+	parallelOnTmpfs(t)
 	const n = 3600
 	for name, tt := range map[string]struct {
 		memQueueSize int64
@@ -278,10 +278,60 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 					}
 					r.sleep(3 * diskspace.ProbeInterval)
 					if err, left := l.Health(), l.topics.unfinishedCount(); err != nil || left != 0 {
-						l.T.Errorf("after the backlog was consumed: health %v, %d messages left; want no error and 0", err, left)
+						l.T.Errorf("after the backlog was consumed: health %v, %d messages left; want no error and 0\n%s",
+							err, left, describeVolume(l.opts.DataPath))
 					}
 				})
 			})
 		}
+	}
+}
+
+// A removed file keeps its space while another program, such as a backup, has it open.
+func TestFullDiskRecoversWhenAnotherProgramClosesRemovedSegments(t *testing.T) {
+	const n = 3600
+	for name, tt := range map[string]struct {
+		channels []string
+		restart  bool
+	}{
+		"three channels": {[]string{"a", "b", "c"}, false},
+		"restart":        {[]string{"a"}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			options := onVolume(t, smallVolumeSize, 0)
+			inLab(t, options, func(l *lab) {
+				topic, rigs := l.queueInTopic(n, tt.channels...)
+				r, dir := rigs[0], l.opts.DataPath
+				r.sleep(3 * l.opts.SyncTimeout)
+				segment, err := os.Open(filepath.Join(dir, "t.diskqueue.000000.dat"))
+				r.check(err)
+				defer segment.Close()
+				takeFreeSpace(l.T, dir)
+
+				if tt.restart {
+					l.CloseMayFail = errors.Is(l.Close(), syscall.ENOSPC)
+					l = newLab(l.T, options)
+					topic, rigs = l.queueInTopic(0, tt.channels...)
+				}
+				topic.SetPaused(false) // takes effect even if nsqd.dat cannot be written
+				if got, want := finishUpTo(2*n, rigs, make(map[string]bool)), n*len(rigs); got != want {
+					l.T.Errorf("%d deliveries, want %d", got, want)
+				}
+				r.sleep(3 * diskspace.ProbeInterval)
+				if _, err := os.Stat(segment.Name()); !errors.Is(err, os.ErrNotExist) || !diskspace.IsFull(l.Health()) {
+					l.T.Errorf("while the segment is open: health %v; want a full disk without the segment\n%s", l.Health(), describeVolume(dir))
+				}
+
+				r.check(segment.Close())
+				r.sleep(3 * diskspace.ProbeInterval)
+				if err := l.Health(); err != nil {
+					l.T.Errorf("after the segment was closed: health %v, want no error\n%s", err, describeVolume(dir))
+				}
+				l.Shutdown()
+				if left := newLab(l.T, options).topics.unfinishedCount(); left != 0 {
+					l.T.Errorf("%d messages returned after a restart, want 0", left)
+				}
+			})
+		})
 	}
 }

@@ -15,9 +15,8 @@ import (
 )
 
 // TestXFS repeats disk tests on XFS, which refuses writes while it still reports free space. It omits
-// the tests that set up an exact amount of free space.
+// the tests that set up an exact amount of free space. It runs alone; see runAlone.
 func TestXFS(t *testing.T) {
-	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
 		"FinishedMessagesDoNotFillTheDisk":                         TestFinishedMessagesDoNotFillTheDisk,
 		"QueuesCanBePausedAndEmptiedOnAFullDisk":                   TestQueuesCanBePausedAndEmptiedOnAFullDisk,
@@ -32,6 +31,7 @@ func TestXFS(t *testing.T) {
 		"ShutdownWithoutAReserveSavesTheMessagesThatFit":           TestShutdownWithoutAReserveSavesTheMessagesThatFit,
 		"ReplicationLeavesTheReserveIntact":                        TestReplicationLeavesTheReserveIntact,
 		"TopicBacklogDrainsOnAFullDisk":                            TestTopicBacklogDrainsOnAFullDisk,
+		"FullDiskRecoversWhenAnotherProgramClosesRemovedSegments":  TestFullDiskRecoversWhenAnotherProgramClosesRemovedSegments,
 		"DeadLettersLeaveACompletelyFullDisk":                      TestDeadLettersLeaveACompletelyFullDisk,
 		"RedriveProceedsOnADiskFullOfDeadLetters":                  TestRedriveProceedsOnADiskFullOfDeadLetters,
 		"FirstDeadLetterMovesOnceOnAFullDisk":                      TestFirstDeadLetterMovesOnceOnAFullDisk,
@@ -44,6 +44,22 @@ func TestXFS(t *testing.T) {
 
 func usesXFS(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestXFS/") }
 
+// parallelOnTmpfs is t.Parallel for a test that TestXFS repeats.
+func parallelOnTmpfs(t *testing.T) {
+	if !usesXFS(t) {
+		t.Parallel()
+	}
+}
+
+// runAlone runs a program and returns its output. It panics in a parallel test.
+//
+// Between fork and exec, a child process has the open files of all running tests. The segments that another test
+// removes meanwhile keep their disk space, and that test's simulated clock does not wait for the child.
+func runAlone(t *testing.T, program string, args ...string) ([]byte, error) {
+	t.Setenv("LC_ALL", "C") // Setenv refuses parallel tests
+	return exec.Command(program, args...).CombinedOutput()
+}
+
 // onVolume returns options for a data path on a new file system with size free bytes. That is XFS under
 // TestXFS, and otherwise a tmpfs, for which size 0 means unlimited. The reserve has little headroom, so that
 // messages can fill the volume.
@@ -54,6 +70,11 @@ func onVolume(t *testing.T, size int, memQueueSize int64) func(*options.Options)
 	} else {
 		dir = mountTmpfs(t, size)
 	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the volume after the test:\n%s", describeVolume(dir))
+		}
+	})
 	return func(o *options.Options) { o.DataPath, o.MemQueueSize, o.DiskReserve = dir, memQueueSize, 64<<10 }
 }
 
@@ -75,7 +96,7 @@ func mountXFS(t *testing.T, size int64) string {
 		{"mkfs.xfs", "-q", image},
 		{"mount", "-t", "xfs", "-o", "loop", image, root},
 	} {
-		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+		out, err := runAlone(t, command[0], command[1:]...)
 		if err != nil {
 			t.Skipf("needs XFS: %s: %v: %s", command[0], err, out)
 		}
@@ -110,4 +131,31 @@ func enlargeVolume(t testing.TB, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// describeVolume lists the free space of dir, and the allocated bytes of its files. It includes the removed files
+// that this process still has open.
+func describeVolume(dir string) string {
+	free, _ := datadir.OS.FreeSpace(dir)
+	lines := []string{fmt.Sprintf("%9d bytes are free", free)}
+	add := func(path, name string) {
+		var info syscall.Stat_t
+		if syscall.Stat(path, &info) == nil {
+			lines = append(lines, fmt.Sprintf("%9d %s", info.Blocks*512, name))
+		}
+	}
+
+	names, _ := datadir.Names(datadir.OS, dir)
+	for _, name := range names {
+		add(filepath.Join(dir, name), name)
+	}
+
+	descriptors, _ := filepath.Glob("/proc/self/fd/*")
+	for _, path := range descriptors {
+		target, _ := os.Readlink(path)
+		if filepath.Dir(target) == dir && strings.HasSuffix(target, " (deleted)") {
+			add(path, filepath.Base(target))
+		}
+	}
+	return strings.Join(lines, "\n")
 }
