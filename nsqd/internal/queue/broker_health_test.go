@@ -13,7 +13,7 @@ import (
 func TestWriteFailureShowsInProbesAndStats(t *testing.T) {
 	s := openServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s.Server)
-	s.health.Failed("t", io.ErrShortWrite)
+	s.health.FailedUntilSuccess("t", io.ErrShortWrite)
 	defer s.health.Succeeded("t")
 	for request, want := range map[string]string{
 		"GET /ping":   "500 NOK - short write",

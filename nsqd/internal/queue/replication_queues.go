@@ -141,7 +141,7 @@ func (q *replicationQueues) SetFailure(err error) {
 	if err == nil {
 		q.env.health.Succeeded(replicationName)
 	} else {
-		q.env.health.Failed(replicationName, errors.New(err.Error())) // unwrapped, so that no probe clears it
+		q.env.health.FailedUntilSuccess(replicationName, errors.New(err.Error())) // unwrapped, so that a full disk counts too
 	}
 }
 

@@ -243,7 +243,7 @@ func TestPrimaryLeavesAnUnhealthyReplica(t *testing.T) {
 	r.publish(topic, 0, 10, 0)
 	unhealthy := r.replica
 	r.replica = r.start()
-	unhealthy.health.Failed("own", syscall.EIO) // as after a failed background sync
+	unhealthy.health.FailedUntilSuccess("own", syscall.EIO) // the disk works, so a test write would succeed
 	r.awaitSync()
 	r.failOver(10)
 }

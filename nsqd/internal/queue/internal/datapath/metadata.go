@@ -181,7 +181,7 @@ func (f *Metadata) Save() error {
 	}
 	// The health changes under the lock. Nothing would clear a failure that is recorded after a later success.
 	if err := f.write(); err != nil {
-		f.health.Failed(diskspace.MetadataName, err)
+		f.health.FailedUntilSuccess(diskspace.MetadataName, err)
 		return err
 	}
 	f.health.Succeeded(diskspace.MetadataName)

@@ -121,7 +121,7 @@ func (f *PolicyFile) save() bool {
 		return true
 	}
 	if err := writePolicyFile(f.fs, f.path(), applied.encoded); err != nil {
-		f.health.Failed(policyFileName,
+		f.health.FailedUntilSuccess(policyFileName,
 			fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
 		return false
 	}

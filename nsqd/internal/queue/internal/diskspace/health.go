@@ -15,9 +15,8 @@ import (
 )
 
 // Health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
-// directory. A queue's failure is cleared by a successful write to the same queue. A lack of disk
-// space or file descriptors and an I/O error are also cleared by watchHealth, and a lost data directory by
-// watchDisk.
+// directory. A queue's failure is cleared by a successful write to the same queue, or by a test write; see
+// Monitor.watchHealth. Only watchDisk clears the loss of the data directory.
 type Health struct {
 	// Storing has the steps of publishes that need the disk, including their waits for locks. See Monitor.Stall.
 	Storing datadir.Calls
@@ -32,11 +31,18 @@ type Health struct {
 	survivesFullDisk func(name string) bool
 
 	mu       sync.Mutex
-	failures map[string]error
+	failures map[string]*failure
 	count    atomic.Int32 // len(failures), so that the hot path needs no lock
 }
 
-// MetadataName is the name of nsqd.dat in a Health. No test write clears its failure, because its writer retries.
+// A failure is one occurrence of an error. It is read-only.
+type failure struct {
+	name     string
+	err      error
+	testable bool // a test write can disprove it
+}
+
+// MetadataName is the name of nsqd.dat in a Health.
 const MetadataName = "nsqd.dat"
 
 // OnDamage sets the function that Damaged calls. It must precede the opening of any queue.
@@ -52,8 +58,17 @@ func (h *Health) Damaged() {
 // Failing reports whether there is a failure. It takes no lock.
 func (h *Health) Failing() bool { return h.count.Load() > 0 }
 
-// Failed records the failure of a queue or another part, until Succeeded is called with the same name.
+// Failed records the failure of a queue or another part, until Succeeded is called with the same name or a test
+// write disproves it.
 func (h *Health) Failed(name string, err error) {
+	h.record(name, err, !errors.Is(err, syscall.EFBIG)) // a test write is too small to meet a file size limit
+}
+
+// FailedUntilSuccess is Failed for a part that repeats the failed operation by itself. No test write clears the
+// failure.
+func (h *Health) FailedUntilSuccess(name string, err error) { h.record(name, err, false) }
+
+func (h *Health) record(name string, err error, testable bool) {
 	if h.survivesFullDisk != nil && IsFull(err) && h.survivesFullDisk(name) {
 		return
 	}
@@ -61,9 +76,9 @@ func (h *Health) Failed(name string, err error) {
 	_, known := h.failures[name]
 	_, lost := h.failures[dataPathName] // explains all later failures, so they are not logged
 	if h.failures == nil {
-		h.failures = make(map[string]error)
+		h.failures = make(map[string]*failure)
 	}
-	h.failures[name] = err
+	h.failures[name] = &failure{name, err, testable}
 	h.count.Store(int32(len(h.failures)))
 	h.mu.Unlock()
 	if !known && !lost && h.log != nil {
@@ -98,15 +113,18 @@ func (h *Health) DataPathError() error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.failures[dataPathName]
+	if f := h.failures[dataPathName]; f != nil {
+		return f.err
+	}
+	return nil
 }
 
 // dataPathRestored clears the loss of the data directory and all failures caused by missing files.
 func (h *Health) dataPathRestored() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.failures, func(name string, err error) bool {
-		return name == dataPathName || errors.Is(err, fs.ErrNotExist)
+	maps.DeleteFunc(h.failures, func(name string, f *failure) bool {
+		return name == dataPathName || errors.Is(f.err, fs.ErrNotExist)
 	})
 	h.count.Store(int32(len(h.failures)))
 }
@@ -118,7 +136,7 @@ func (h *Health) Err() error {
 	if len(h.failures) == 0 {
 		return nil
 	}
-	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))]
+	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))].err
 }
 
 // IsFull reports whether err means that the disk is full or the quota is exceeded.
@@ -137,19 +155,31 @@ func isDeviceFailure(err error) bool {
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
 }
 
-// testable returns the names of the failures that a test write can disprove.
-func (h *Health) testable() []string {
-	return h.matching(func(err error) bool { return isShortage(err) || isDeviceFailure(err) })
-}
-
-// matching returns the names of the selected failures. It omits nsqd.dat.
-func (h *Health) matching(selected func(error) bool) (names []string) {
+// testable returns the failures that a test write can disprove.
+func (h *Health) testable() (failures []*failure) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for name, err := range h.failures {
-		if selected(err) && name != MetadataName {
-			names = append(names, name)
+	for _, f := range h.failures {
+		if f.testable {
+			failures = append(failures, f)
 		}
 	}
-	return names
+	return failures
 }
+
+// disprove clears f after a successful test write, and reports whether it did. If the part has failed again since
+// f, its failure remains, unless it concerns the whole disk: the cause may be one that the test write does not meet.
+func (h *Health) disprove(f *failure) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	latest := h.failures[f.name]
+	if latest == nil || latest != f && !latest.concernsWholeDisk() {
+		return false
+	}
+	delete(h.failures, f.name)
+	h.count.Store(int32(len(h.failures)))
+	return true
+}
+
+// concernsWholeDisk reports whether a write to any other file would probably have failed too.
+func (f *failure) concernsWholeDisk() bool { return isShortage(f.err) || isDeviceFailure(f.err) }

@@ -127,64 +127,6 @@ const (
 	finishedDivisor = 8
 )
 
-// watchHealth clears the failures caused by a shortage or by the device once a test write succeeds.
-// Without it, a failed topic that receives no further publish would keep the server unhealthy forever.
-func (d *Monitor) watchHealth(ctx context.Context) {
-	for {
-		select {
-		case <-d.health.wake:
-		case <-ctx.Done():
-			return
-		}
-
-		for names := d.health.testable(); len(names) > 0; names = d.health.testable() {
-			select {
-			case <-time.After(ProbeInterval):
-			case <-ctx.Done():
-				return
-			}
-
-			if err := d.testWrite(); err != nil {
-				if !isShortage(err) {
-					continue
-				}
-				d.reclaimSpace()
-				d.testDevice()
-				if d.reserve != nil && d.reserve.acceptsAgain() {
-					d.health.Succeeded(reserveName)
-				}
-				continue
-			}
-
-			// Only the failures from before the test write are disproved.
-			for _, name := range names {
-				d.health.Succeeded(name)
-			}
-			d.log.Info("disk writes succeed again")
-		}
-	}
-}
-
-// testDevice clears the failures of the device if one block can be written, as it may on a nearly full disk.
-func (d *Monitor) testDevice() {
-	names := d.health.matching(isDeviceFailure)
-	if len(names) == 0 || probe(d.fs, d.opts.DataPath, BlockSize) != nil {
-		return
-	}
-	for _, name := range names {
-		d.health.Succeeded(name)
-	}
-}
-
-// testWrite writes a probe file without using the disk reserve.
-func (d *Monitor) testWrite() error {
-	if !d.reserve.Claim(probeSize) {
-		return ErrReserved
-	}
-	defer d.reserve.Release(probeSize)
-	return probe(d.fs, d.opts.DataPath, probeSize)
-}
-
 // exhausted reports whether the last measurement found less than probeSize bytes free.
 func (d *Monitor) exhausted() bool {
 	free := d.free.Load()
@@ -224,7 +166,7 @@ func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
 		err := checkDataPath()
 		switch known := d.health.DataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:
-			d.health.Failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
+			d.health.FailedUntilSuccess(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
 			d.health.Damaged()
 		case err == nil && known:
 			d.health.dataPathRestored()
@@ -275,14 +217,3 @@ func (d *Monitor) noteMoveReserve(err error) {
 }
 
 const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"
-
-// probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
-func probe(fsys datadir.FS, dir string, size int) error {
-	f, err := datadir.CreateTemp(fsys, filepath.Clean(dir), "nsqd.probe.*.tmp")
-	if err != nil {
-		return err
-	}
-	defer fsys.Remove(f.Name())
-	_, err = f.Write(make([]byte, size))
-	return errors.Join(err, f.Sync(), f.Close())
-}

@@ -15,8 +15,7 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// An error from a full disk ends when there is space again, even if the queue gets no more writes. Other errors
-// remain.
+// An error from a full disk ends when there is space again, even if the queue gets no more writes.
 func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options.Default()
@@ -36,13 +35,42 @@ func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
 		if err := s.health.Err(); err != nil {
 			t.Errorf("health is %v, want no error", err)
 		}
-		broken := errors.New("input/output error")
-		s.health.Failed("broken", broken)
-		time.Sleep(time.Minute)
-		if s.health.Err() != broken {
-			t.Errorf("health is %v, want %v", s.health.Err(), broken)
-		}
 	})
+}
+
+func TestTestWriteClearsOnlyFailuresThatHaveEnded(t *testing.T) {
+	other := errors.New("any other error")
+	for name, tt := range map[string]struct {
+		err     error
+		recurs  bool
+		cleared bool
+	}{
+		"other error":     {other, false, true},
+		"missing file":    {&os.PathError{Op: "open", Path: "missing", Err: syscall.ENOENT}, false, true},
+		"removed file":    {&os.PathError{Op: "open", Path: "missing", Err: syscall.EACCES}, false, true},
+		"directory":       {&os.PathError{Op: "open", Path: ".", Err: syscall.EACCES}, false, true},
+		"file size limit": {syscall.EFBIG, false, false},
+		"recurring error": {other, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := options.Default()
+				o.DataPath = t.TempDir()
+				s := New(Config{FS: datadir.OS, Options: o, Log: hclog.NewNullLogger()})
+				go s.watchHealth(t.Context())
+
+				s.health.Failed("t", tt.err)
+				time.Sleep(ProbeInterval / 2)
+				if tt.recurs {
+					s.health.Failed("t", tt.err)
+				}
+				time.Sleep(ProbeInterval)
+				if err := s.health.Err(); (err == nil) != tt.cleared {
+					t.Errorf("health is %v, want cleared = %t", err, tt.cleared)
+				}
+			})
+		})
+	}
 }
 
 // For an empty path, os.CreateTemp would use the temporary directory, which may be on another disk.
