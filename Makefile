@@ -145,6 +145,8 @@ soak: ## run replication, policies and a fault every minute, and check for leaks
 interop-production: ## run the manual's procedures and host failures on secured hosts in network namespaces (needs root, HAProxy, Prometheus, Python and OpenSSL)
 	$(INTEROP) ./production
 	$(INTEROP) -parallel 2 -run '^TestHostFailure' ./outage -all-faults
+	$(INTEROP) ./internal/capped
+	$(INTEROP) -tags long -run '^TestCapped' ./outage
 
 interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients of a production cluster (as interop-production; SITUATIONS=REGEXP)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 40m -tags long -v -run '^TestOperatorSituations$$' ./production

@@ -13,8 +13,13 @@ var (
 	backlogMB = flag.Int64("backlog-mb", 6, "megabytes that are queued in another topic on each affected host")
 )
 
+// children holds the RunIfChild of each isolated function. Files with a build tag add theirs.
+var children = []func(){RunIfChild}
+
 func TestMain(m *testing.M) {
-	RunIfChild()
+	for _, runIfChild := range children {
+		runIfChild()
+	}
 	harness.Main(m)
 }
 
