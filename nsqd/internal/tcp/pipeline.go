@@ -23,7 +23,7 @@ import (
 //
 // The responses of other commands and the refusals of publishes queue up behind the pending publishes, which keeps
 // all responses in order. Heartbeats bypass the queue. The last stage sends them, because the others can block on the
-// disk for any time.
+// disk for any time. They stop for a publisher that waits for a hung disk; see beat.
 //
 // A publish that fails after it was stored ends the connection, and its error is the last frame. The later publishes
 // get no response, because pynsq would match an OK to the wrong publish.
@@ -259,9 +259,17 @@ func (p *pipeline) write() {
 }
 
 // beat sends a heartbeat, and schedules the next one.
+//
+// It omits the heartbeat of a publisher that waits for a hung disk. go-nsq's Publish has no timeout, so only the read
+// timeout lets the publisher change to another nsqd. A consumer would lose its messages in flight at that timeout.
 func (p *pipeline) beat() {
-	p.client.writeFrame(protocol.FrameResponse, protocol.Heartbeat)
-	interval := time.Duration(p.client.heartbeat.Load())
+	c := p.client // SUB stops the pipeline before it sets c.consumer
+	publisherWaits := c.consumer == nil && !p.window.isEmpty()
+	if !publisherWaits || !c.srv.queues.DiskStall().Failing {
+		c.writeFrame(protocol.FrameResponse, protocol.Heartbeat)
+	}
+
+	interval := time.Duration(c.heartbeat.Load())
 	p.nextBeat = time.Now().Add(interval)
 	p.heartbeat.Reset(interval)
 }

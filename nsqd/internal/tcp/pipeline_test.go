@@ -305,7 +305,7 @@ func flood(p *testkit.Peer, n, size int) <-chan error {
 	return written
 }
 
-func TestPendingPublishesAreBoundedAndHeartbeatsContinue(t *testing.T) {
+func TestPendingPublishesAreBoundedAndHeartbeatsContinueUntilTheDiskHangs(t *testing.T) {
 	for _, tt := range []struct{ sent, size, pending int }{
 		{sent: 2 * maxPending, size: 1, pending: maxPending},
 		{sent: 100, size: 64<<10 - replyOverhead, pending: maxPendingBytes / (64 << 10)},
@@ -319,10 +319,11 @@ func TestPendingPublishesAreBoundedAndHeartbeatsContinue(t *testing.T) {
 			start := time.Now()
 			written := flood(p, tt.sent, tt.size)
 
-			for i := range 10 { // without any answer
+			for i := range datadir.HangTime / time.Second { // without any answer
 				p.WantHeartbeat()
-				wantElapsed(l.T, start, time.Duration(i+1)*time.Second)
+				wantElapsed(l.T, start, (i+1)*time.Second)
 			}
+			wantSilence(p)
 			if n := stored(l, "t"); n != tt.pending {
 				l.T.Errorf("%d publishes of %d bytes are pending, want %d", n, tt.size, tt.pending)
 			}
@@ -399,8 +400,8 @@ func TestSilentPublisherTimesOutTwoHeartbeatsAfterItsResponse(t *testing.T) {
 			responses = append(responses, string(payload))
 		}
 		wantElapsed(l.T, start, 7500*time.Millisecond)
-		beat := " " + string(protocol.Heartbeat)
-		if got, want := strings.Join(responses, " "), "OK"+strings.Repeat(beat, 5)+" OK"+beat+beat; got != want {
+		beat := " " + string(protocol.Heartbeat) // the disk counts as hung after the second one
+		if got, want := strings.Join(responses, " "), "OK"+beat+beat+" OK"+beat+beat; got != want {
 			l.T.Errorf("got %s, want %s", got, want)
 		}
 	})

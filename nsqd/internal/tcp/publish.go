@@ -100,8 +100,8 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if err := c.authorizeTopic("MPUB", name, ""); err != nil {
 		return nil, err
 	}
-	if _, err := c.srv.queues.Topic(name); err != nil {
-		return nil, publishFailed("MPUB", err)
+	if err := c.createTopic(name); err != nil {
+		return nil, err
 	}
 
 	size, err := protocol.ReadSize(c.in)
@@ -124,6 +124,23 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	return c.put("MPUB", name, many, 0)
+}
+
+// createTopic creates the topic of an MPUB before its body is read, as upstream does. That can wait for the disk, so
+// the MPUB counts as pending meanwhile.
+func (c *client) createTopic(name string) error {
+	if options.WritesPublishes(c.srv.opts) {
+		use, err := c.claimWindow(0)
+		if err != nil {
+			return err
+		}
+		defer c.pipeline.window.release(use)
+	}
+
+	if _, err := c.srv.queues.Topic(name); err != nil {
+		return publishFailed("MPUB", err)
+	}
+	return nil
 }
 
 // put publishes to the named topic. If the publish has to wait for the disk or the replica, put returns no response,
