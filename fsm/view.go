@@ -90,6 +90,17 @@ func (v *View) Holds(id SessionID, topic, channel string) bool {
 	return containsSorted(l.holdings[l.find(&id)].channels, channel)
 }
 
+// HasSetAside reports whether the session has a set-aside registration of the channel, which SetActive
+// would restore. If channel is empty, the topic and each of its channels count.
+func (v *View) HasSetAside(id SessionID, topic, channel string) bool {
+	s := v.session(id)
+	if s == nil {
+		return false
+	}
+	names := s.aside.of(topic)
+	return len(names) > 0 && (channel == "" || containsSorted(names, channel))
+}
+
 // A Topic is a topic at one index. Like a View, it never changes.
 type Topic struct {
 	owner      uint64

@@ -128,7 +128,7 @@ func (s *Session) mayHold(n name) bool {
 	if checkpoint := s.overlay.checkpoint; checkpoint != nil && checkpoint.Holds(s.id, n.topic, n.channel) {
 		return true
 	}
-	if own := view.Session(s.id); own != nil && own.Aside > 0 && !ephemeral(n.channel) && view.Topic(n.topic) != nil {
+	if view.HasSetAside(s.id, n.topic, n.channel) {
 		return true // the session would get the name back at a later PING
 	}
 	p := view.Producer(s.producer)
