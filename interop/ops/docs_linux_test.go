@@ -146,7 +146,7 @@ func TestDocsOnMonitoring(t *testing.T) {
 }
 
 // TestDocsOnGoClients compiles the Go programs of docs/getting-started/clients.md and runs them on the tutorial's
-// cluster.
+// cluster, with messages on three nsqds.
 func TestDocsOnGoClients(t *testing.T) {
 	r := newSandbox(t)
 	r.env = "PATH=$PWD/bin:$PATH"
@@ -159,17 +159,28 @@ func TestDocsOnGoClients(t *testing.T) {
 			t.Fatalf("compile the %s: %v\n%s", name, err, out)
 		}
 	}
-	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
+	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --nsqds=3 --data-dir=data <keys")
 	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
 
 	if out, err := r.try("./publisher"); err != nil {
 		t.Fatalf("the publisher failed: %v\n%s", err, out)
 	}
-	r.wantListed("orders", 4150)
+	for _, port := range []int{4150, 4250, 4350} {
+		r.run(fmt.Sprintf("curl -d hello 'http://127.0.0.1:%d/pub?topic=orders'", port+1))
+		r.wantListed("orders", port)
+	}
+
 	consumer := r.background("consumer", "exec ./consumer")
+	harness.Eventually(t, docsLimit, "the consumer is ready on all nsqds at once", func() error {
+		out := r.run("curl 'http://127.0.0.1:'{4151,4251,4351}'/stats?format=json&topic=orders'")
+		if ready := regexp.MustCompile(`"ready_count":[1-9]`).FindAllString(out, -1); len(ready) != 3 {
+			return fmt.Errorf("it is ready on %d of 3 nsqds: %s", len(ready), out)
+		}
+		return nil
+	})
 	harness.Eventually(t, docsLimit, "the consumer prints the messages", func() error {
-		if out := r.run("cat " + consumer.Log); strings.Count(out, "hello\n") != 10 {
-			return fmt.Errorf("want 10 messages in its output:\n%s", out)
+		if out := r.run("cat " + consumer.Log); strings.Count(out, "hello\n") != 13 {
+			return fmt.Errorf("want 13 messages in its output:\n%s", out)
 		}
 		return nil
 	})

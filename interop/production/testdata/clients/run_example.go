@@ -1,4 +1,5 @@
-// This program publishes and receives one message with the manual's function secured.
+// This program uses the manual's function secured to publish one message. It then waits until it has received that
+// message, and holds messages of all three nsqds at once.
 package main
 
 import (
@@ -16,10 +17,19 @@ func main() {
 
 	consumer, err := nsq.NewConsumer("orders", "billing", secured("billing"))
 	must(err)
-	consumer.ChangeMaxInFlight(10)
+	held, received := make(map[string]*nsq.Message), false // one message of each nsqd
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		if string(m.Body) == body {
+		received = received || string(m.Body) == body
+		if held[m.NSQDAddress] == nil {
+			m.DisableAutoResponse()
+			held[m.NSQDAddress] = m
+		}
+
+		if received && len(held) == 3 {
 			fmt.Println("received", body)
+			for _, m := range held {
+				m.Finish()
+			}
 			consumer.Stop()
 		}
 		return nil
