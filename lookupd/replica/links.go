@@ -94,6 +94,10 @@ func (l *link) brokenEitherWay(now time.Time) bool {
 	return isBroken(l.outbound(now)) || isBroken(l.inbound(now))
 }
 
+func (l *link) steadyBothWays(now time.Time) bool {
+	return l.outbound(now) == peerpb.LinkState_LINK_STEADY && l.inbound(now) == peerpb.LinkState_LINK_STEADY
+}
+
 // currentReport returns the peer's report, or nil if there is none or it has expired.
 func (l *link) currentReport(now time.Time) *peerpb.LinkReport {
 	if now.Sub(l.reported) > reportLifetime+l.timeout {
@@ -186,7 +190,7 @@ func (ls *links) own() connectivity {
 			continue
 		}
 		c.possible++
-		if l.outbound(now) == peerpb.LinkState_LINK_STEADY && l.inbound(now) == peerpb.LinkState_LINK_STEADY {
+		if l.steadyBothWays(now) {
 			c.confirmed++
 		}
 	}
@@ -203,6 +207,29 @@ func (ls *links) reportedBy(id raft.ServerID, voters int) (c connectivity, at ti
 		}
 	})
 	return c, at
+}
+
+// neededForQuorum reports whether other voters have reported recently, and none of them has steady links
+// with a quorum of the given number of voters apart from this member.
+func (ls *links) neededForQuorum(voters int) (needed bool) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := time.Now()
+	for _, l := range ls.peers {
+		if !l.voter || !l.recent(l.reported, now) {
+			continue
+		}
+
+		others := int(l.report.GetConfirmed())
+		if l.steadyBothWays(now) {
+			others--
+		}
+		if others > voters/2 {
+			return false
+		}
+		needed = true
+	}
+	return needed
 }
 
 // A linkSummary is the part of a link whose changes make the prober hurry.

@@ -35,6 +35,8 @@ type succession struct {
 	yielded  time.Time   // time of the last attempt by yieldIfSlow; owned by duties.lead
 	abstains atomic.Bool // this member starts no election; set by watchLinks
 
+	heldBackSince atomic.Pointer[time.Time] // start of the last delay by holdBack; nil once reviewHoldBack has ended it
+
 	mu            sync.Mutex
 	peerLatencies map[string]time.Duration // log write latency by node ID, as reported in this term
 }

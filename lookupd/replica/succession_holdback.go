@@ -6,6 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// maxHoldBackPauses bounds a delay of the candidacy, in units of holdBackPause. The bound applies if the other
+// members are connected and still elect no leader. With the timing "lan", writes then resume within 5 s.
+const maxHoldBackPauses = 4
+
 // holdBack delays this member's candidacy after it has stepped down as the leader of term. It
 // does so only if the member lost contact with the quorum and the others can elect a leader
 // without it.
@@ -18,6 +22,10 @@ import (
 // There is no delay unless the others that responded recently form a quorum. With one of three
 // members down, both remaining members are needed, and this one may be the only one with all
 // entries.
+//
+// This member cannot know how long the others need, because late heartbeats have extended their
+// timeouts. The delay therefore lasts until there is a leader (quorum.recordLeader), or until the others
+// report that they need this member (reviewHoldBack).
 func (s *succession) holdBack(term uint64) {
 	voters, now := s.quorum.voterIDs(), time.Now()
 	silent := now.Sub(s.quorum.transport.MajorityAcked(term, voters))
@@ -32,15 +40,29 @@ func (s *succession) holdBack(term uint64) {
 	if s.respondedSince(now.Add(-2*pause), voters) <= len(voters)/2 {
 		return
 	}
-	s.quorum.transport.HoldBack(pause)
+
+	s.heldBackSince.Store(&now)
+	s.quorum.transport.HoldBack(maxHoldBackPauses * pause)
 	s.log.Warn("this leader lost contact with the quorum; delaying its candidacy so that another member is elected",
-		"term", term, "for", pause)
+		"term", term, "for", maxHoldBackPauses*pause)
 }
 
-// holdBackPause returns how long the others may need to elect a leader. A follower notices the
-// loss within three heartbeat timeouts, because Raft checks at random intervals of one to two. A
-// candidate that starts too early or has a shorter log is rejected, and the next election follows
-// within two election timeouts.
+// reviewHoldBack ends the delay of holdBack if the other voters have had time for an election, and report
+// that they lack a quorum without this member.
+func (s *succession) reviewHoldBack(voters int) {
+	since := s.heldBackSince.Load()
+	if since == nil || time.Since(*since) < s.holdBackPause() || !s.quorum.links.neededForQuorum(voters) {
+		return
+	}
+	if s.heldBackSince.CompareAndSwap(since, nil) {
+		s.quorum.transport.HoldBack(0)
+	}
+}
+
+// holdBackPause returns how long the others may need to elect a leader with the configured timeouts.
+// A follower notices the loss within three heartbeat timeouts, because Raft checks at random intervals
+// of one to two. A candidate that starts too early or has a shorter log is rejected, and the next
+// election follows within two election timeouts.
 func (s *succession) holdBackPause() time.Duration {
 	return 3*s.opts.HeartbeatTimeout + 2*s.opts.ElectionTimeout
 }

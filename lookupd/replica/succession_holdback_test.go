@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,6 +15,7 @@ func (c *testCluster) losesLease(leader *testNode) {
 	c.t.Helper()
 	c.net.Isolate(leader.id)
 	c.eventually(time.Second, "%s steps down", func() bool { return leader.raft.State() != raft.Leader }, leader.id)
+	synctest.Wait() // holdBack must run before the held responses arrive
 	c.net.Heal()
 }
 
@@ -57,6 +59,76 @@ func (c *testCluster) leaseRound(round int) {
 	}
 	// The old leader may be needed if its successor fails now.
 	c.eventually(100*time.Millisecond, "%s stops delaying its candidacy", func() bool { return !old.holdsBack() }, old.id)
+}
+
+// The followers have the timeouts that retransmitted heartbeats cause, and the leader does not know them.
+func TestLeaderThatLostItsLeaseWaitsForFollowersWithExtendedTimeouts(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	c.tweak = func(o *Options) {
+		if o.NodeID != c.ids[0] {
+			o.HeartbeatTimeout, o.ElectionTimeout = 900*time.Millisecond, 900*time.Millisecond
+		}
+	}
+	c.inBubble(func() {
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		for round := 1; round <= 8; round++ {
+			time.Sleep(5 * time.Second)
+			if err := c.leader().Transfer(c.t.Context(), c.ids[0]); err != nil {
+				c.t.Fatal(err)
+			}
+			time.Sleep(5 * time.Second)
+
+			old := c.leader()
+			c.losesLease(old)
+			begun := time.Now()
+			if c.leader() == old {
+				c.t.Errorf("round %d: %s leads again after %v", round, old.id, time.Since(begun))
+			}
+		}
+	})
+}
+
+// wantReelection makes the leader lose its lease, and waits until it leads again. The other members start no
+// election meanwhile, as if their logs could not win.
+func (c *testCluster) wantReelection(old *testNode, within time.Duration, others ...*testNode) {
+	c.t.Helper()
+	restrainOthers := func() {
+		for _, n := range others {
+			n.transport.HoldBack(time.Hour)
+		}
+	}
+
+	deadline := time.Now().Add(within)
+	restrainOthers()
+	c.losesLease(old)
+	c.eventually(time.Until(deadline), "%s leads again", func() bool {
+		restrainOthers() // a late heartbeat ends their delay
+		return old.raft.State() == raft.Leader
+	}, old.id)
+	if got := c.logged.count(heldBack); got != 1 {
+		c.t.Errorf("the delayed candidacy was logged %d times, want once", got)
+	}
+}
+
+func TestDelayedCandidacyEndsWhenTheOthersReportThatTheyLackAQuorum(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(_ *testing.T, c *testCluster) {
+		time.Sleep(5 * time.Second)
+		old, followers := c.leader(), c.followers()
+		c.kill(followers[1].id)
+		c.wantReelection(old, 2500*time.Millisecond, followers[0])
+	})
+}
+
+func TestDelayedCandidacyEndsInTimeIfConnectedMembersElectNoLeader(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(_ *testing.T, c *testCluster) {
+		time.Sleep(5 * time.Second)
+		c.wantReelection(c.leader(), 5*time.Second, c.followers()...)
+	})
 }
 
 // holdsBack reports whether n suppresses its pre-votes. A pre-vote that is sent to a nonexistent

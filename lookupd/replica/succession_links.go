@@ -132,6 +132,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 		unfit := outmatched(voters, own, rivals)
 		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
 		s.quorum.transport.Abstain(s.abstains.Load())
+		s.reviewHoldBack(voters)
 
 		if !s.quorum.leads() || s.quorum.stopping.Load() {
 			pacer.withdraw()

@@ -62,7 +62,7 @@ func TestLeaderThatLostItsLeaseDelaysItsCandidacyIfTheOthersHaveAQuorum(t *testi
 			tt.tweak(f)
 			s := f.succession()
 			s.holdBack(7)
-			if got := f.heldBack == s.holdBackPause(); got != tt.want {
+			if got := f.heldBack == maxHoldBackPauses*s.holdBackPause(); got != tt.want {
 				t.Errorf("%s: the candidacy is delayed for %v, want a delay: %t", tt.name, f.heldBack, tt.want)
 			}
 		})

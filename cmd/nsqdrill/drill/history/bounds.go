@@ -47,7 +47,7 @@ var bounds = map[string]Bound{
 	"slow-link":            {WriteGap: time.Second, LeaderChanges: 0},
 	"thin-link":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"far-node":             {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
-	"lossy-link":           {WriteGap: 3 * time.Second, LeaderChanges: 2, RandomLoss: true},
+	"lossy-link":           {WriteGap: ConnectedWithin, LeaderChanges: 2, RandomLoss: true},
 	"reordering-link":      {WriteGap: time.Second, LeaderChanges: 0},
 	"rolling-restart":      {WriteGap: 150 * time.Millisecond, LeaderChanges: 1},
 	"kill-all":             {Recovery: 2 * time.Second, LeaderChanges: anyNumber},
