@@ -12,10 +12,6 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-// scanAhead is the number of queued bytes at which the scan pauses, so that publishes on the same
-// connection wait little.
-const scanAhead = 1 << 20
-
 // A merge is the progress of a Link through its phases. Only Work and resend change it, with p.mu held.
 type merge struct {
 	remote   summary // as of the greeting
@@ -74,7 +70,7 @@ func (l *Link) nextStep() func() error {
 		return l.distrust
 	case !l.applied && !l.provisional:
 		return l.applyFinishes
-	case l.phase == scanning && l.out.bytes < scanAhead:
+	case l.phase == scanning && l.out.admitsBacklog():
 		return l.scanSome
 	case l.phase == repairing && l.fetching == nil:
 		if l.mayRelease() && !l.diskTested && l.want.count() == 0 {
@@ -306,7 +302,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		b.Frames = selectFrames(b.Frames, keys[i], wanted)
 		if len(b.Frames) > 0 {
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
-			l.out.add(putRecord(b.forRevision(l.remote.Revision)))
+			l.out.addBacklog(putRecord(b.forRevision(l.remote.Revision)))
 			signal(l.urgent)
 		}
 		need.RemoveAll(keys[i])

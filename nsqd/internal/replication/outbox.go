@@ -15,6 +15,10 @@ const (
 	// maxInFlight bounds the requests that await a response.
 	maxInFlight = 8
 
+	// scanAhead and scanShare bound the backlog in an outbox; see admitsBacklog.
+	scanAhead = 1 << 20
+	scanShare = 4
+
 	commandHeader = len(Command) + 4
 )
 
@@ -25,6 +29,7 @@ type request struct {
 	data     []byte // the whole command; nil once its buffer is reused
 	size     int
 	bodies   int   // the part of size in recordPut
+	backlog  int   // the part of bodies from addBacklog
 	position int64 // Primary.position after the last Append in this request or before it
 	sent     time.Time
 	resent   bool // an earlier link has left it unanswered
@@ -72,6 +77,7 @@ type outbox struct {
 	finishes map[string][]idset.Range
 	bytes    int // in all three lists
 	bodies   int // the part of bytes in recordPut
+	backlog  int // the part of bodies from addBacklog
 	number   uint64
 	writing  *request // the last result of next, whose data the connection may still use
 	spare    []byte
@@ -104,6 +110,19 @@ func (o *outbox) add(r record) *request {
 	}
 	return req
 }
+
+// addBacklog is add for messages that a scan has read.
+func (o *outbox) addBacklog(r record) {
+	before := o.bodies
+	req := o.add(r)
+	req.backlog += o.bodies - before
+	o.backlog += o.bodies - before
+}
+
+// admitsBacklog reports whether the scan may continue. The backlog may occupy scanAhead bytes, so that
+// publishes on the same connection wait little, or one in scanShare bytes of a fuller outbox. Requests
+// are sent in order, so the backlog gets that share of the link however much is published.
+func (o *outbox) admitsBacklog() bool { return o.backlog < max(scanAhead, o.bytes/scanShare) }
 
 // finish adds finishes, which are held back so that adjacent ones form ranges. Sending a finish
 // later than other records is always safe.
@@ -185,6 +204,7 @@ func (o *outbox) answered(number uint64) *request {
 	}
 	req := o.sent[0]
 	o.sent, o.bytes, o.bodies = o.sent[1:], o.bytes-req.size, o.bodies-req.bodies
+	o.backlog -= req.backlog
 	if req != o.writing {
 		o.recycle(req)
 	}
@@ -220,7 +240,8 @@ func (o *outbox) takeAppended() (taken []*request) {
 // resend queues a request from takeAppended with some of its records.
 func (o *outbox) resend(req *request, records []record) {
 	empty := o.begin(requestRecords)
-	req.number, req.data, req.size, req.bodies, req.resent = empty.number, empty.data, 0, 0, true
+	req.number, req.data, req.resent = empty.number, empty.data, true
+	req.size, req.bodies, req.backlog = 0, 0, 0
 	o.open = req
 	for _, r := range records { // they have fitted into one request before
 		o.add(r)

@@ -84,7 +84,7 @@ var patches = []patch{
 		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
-	before("nsqd/internal/replication", `l.out.add(putRecord(b.forRevision(l.remote.Revision)))
+	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b.forRevision(l.remote.Revision)))
 			signal(l.urgent)`,
 		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
 
