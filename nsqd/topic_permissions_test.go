@@ -77,10 +77,16 @@ func (s *topicServer) presenting(certificate string) *tls.Config {
 }
 
 // dial returns a TCP client. It uses TLS if it has a certificate.
-func (s *topicServer) dial(certificate string) *testkit.Peer {
+func (s *topicServer) dial(certificate string) *testkit.Peer { return s.dialAs("", certificate) }
+
+// dialAs is dial with a user agent.
+func (s *topicServer) dialAs(agent, certificate string) *testkit.Peer {
 	p := testkit.Dial(s.t, s.Server)
+	if agent != "" || certificate != "" {
+		fields := fmt.Sprintf(`"feature_negotiation":true,"tls_v1":%t,"user_agent":%q`, certificate != "", agent)
+		testkit.Exchange(s.t, p.Conn, testkit.Identify(fields))
+	}
 	if certificate != "" {
-		testkit.Exchange(s.t, p.Conn, testkit.Identify(`"feature_negotiation":true,"tls_v1":true`))
 		p.Conn = tls.Client(p.Conn, s.presenting(certificate))
 		p.Reader = bufio.NewReader(p.Conn)
 		p.Want("OK")
@@ -342,5 +348,65 @@ func TestDenialsByTopicPermissionsAreRecordedOnceByName(t *testing.T) {
 	}
 	if r := stats.Refusals; len(r.Auths)+len(r.Publishes) > 0 {
 		t.Errorf("the denials also count as failures of the nsqd: %+v", r)
+	}
+}
+
+const goNSQ = "go-nsq/1.1.0"
+
+func TestForbiddenTopicDoesNotAffectTheOtherTopicsOfAProducer(t *testing.T) {
+	allowed := testkit.Pub("orders", "m") // also the body of the refused publishes, which must not run as a command
+	refused := map[string]string{
+		"PUB": testkit.Pub("secret", allowed), "DPUB": testkit.DPub("secret", "1", allowed), "MPUB": testkit.MPub("secret", allowed, allowed),
+	}
+	for name, change := range map[string]func(*Options){"default": nil, "pipelined": func(o *Options) { o.SyncEvery = 1 }} {
+		t.Run(name, func(t *testing.T) {
+			s := openTopicServer(t, topicUsers(enforceTopics, shopTopics), change)
+			p := s.dialAs(goNSQ, "shop")
+			defer p.Conn.Close()
+			for command, text := range refused {
+				p.Send(allowed + text + allowed)
+				p.Want("OK", "E_UNAUTHORIZED AUTH failed for "+command+` on "secret" "": user shop may not publish to topic secret`, "OK")
+			}
+
+			stats := s.Stats(StatsFilter{})
+			if len(stats.Topics) != 1 || stats.Topics[0].MessageCount != 6 {
+				t.Errorf("got the topics %+v, want only orders with 6 messages", stats.Topics)
+			}
+			if r := stats.ClientAccess.Refused; len(r) != 1 || r[0].Count != 3 {
+				t.Errorf("recorded %+v, want 3 denials of one user", r)
+			}
+		})
+	}
+}
+
+func TestOtherDenialsCloseTheConnection(t *testing.T) {
+	wantFatal := func(s *topicServer, p *testkit.Peer, command string) {
+		t.Helper()
+		s.want(false, command, testkit.Exchange(t, p.Conn, command))
+		p.WantClosed()
+		p.Conn.Close()
+	}
+	publishes := []string{testkit.Pub("secret", "x"), testkit.DPub("secret", "1", "x"), "MPUB secret\n"} // nsqd reads no batch
+
+	users := topicUsers(enforceTopics, shopTopics)
+	s := openTopicServer(t, users, nil)
+	wantFatal(s, s.dialAs(goNSQ, "shop"), testkit.Sub("secret", "c"))
+	for _, command := range publishes {
+		wantFatal(s, s.dialAs("pynsq/0.9.1", "shop"), command)
+		for _, certificate := range []string{"", "public", "viewer"} {
+			wantFatal(s, s.dialAs(goNSQ, certificate), command)
+		}
+	}
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, testkit.Grants(60, `{"topic":"^orders$","channels":[".*"],"permissions":["publish"]}`))
+	}))
+	defer server.Close()
+	s = openTopicServer(t, users, func(o *Options) { o.AuthHTTPAddresses = []string{server.Listener.Addr().String()} })
+	for _, command := range publishes {
+		p := s.dialAs(goNSQ, "shop")
+		p.Send(testkit.AuthCommand("secret"))
+		p.Want(testkit.Authed)
+		wantFatal(s, p, command)
 	}
 }

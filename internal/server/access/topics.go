@@ -84,6 +84,9 @@ func (g *Guard) EnforcesTopics() bool { return g != nil && g.users.Load().Enforc
 type TopicDenial struct {
 	Reason string // the explanation for the client
 
+	// TopicOnly states that the client is an authenticated user with role publisher, and lacks only this topic.
+	TopicOnly bool
+
 	name  string // of the user, or else of the certificate; "" if the client has neither
 	cause cluster.RefusalReason
 	topic string
@@ -152,6 +155,7 @@ func (c *TopicChecker) denial(action Action, topic string) *TopicDenial {
 		d.Reason = fmt.Sprintf("role publisher is required, but %s has role %s", c.name, c.user.Role)
 	case c.user != nil:
 		d.Reason = fmt.Sprintf("user %s may not %s to topic %s", c.name, action, topic)
+		d.TopicOnly = true
 	case c.presented.Token != "":
 		d.Reason, d.cause = "the token is unknown", cluster.TokenUnknown
 	case certificate != nil:

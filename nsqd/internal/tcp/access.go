@@ -10,7 +10,7 @@ import (
 
 // commandRoles declares the role that each TCP command requires with --auth-file. A TCP client is
 // identified by its certificate. Upstream's commands require no role here: publishes and
-// subscriptions are checked for their topic, by authorizeTopic.
+// subscriptions are checked for their topic, by checkTopic.
 var commandRoles = access.Table{
 	"AUTH":     access.Public,
 	"CLS":      access.Public,

@@ -32,10 +32,10 @@ func isNonFatal(code string) bool {
 	return code == "E_FIN_FAILED" || code == "E_REQ_FAILED" || code == "E_TOUCH_FAILED"
 }
 
-// toleratesFullQueue reports whether the connection stays open after a publish to a full queue.
+// toleratesRefusals reports whether the connection stays open after a topicRefusal.
 // That is only safe for a client that matches each response to one command. pynsq fails all of its
 // outstanding publishes at an error, and would match their responses to later publishes.
-func (c *client) toleratesFullQueue() bool {
+func (c *client) toleratesRefusals() bool {
 	return c.matchesInOrder || c.srv.opts.NonfatalPublishErrors
 }
 
@@ -78,7 +78,7 @@ func (c *client) serve() error {
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.countAuthFailure(refused.Code, err)
 			c.respond(protocol.FrameError, []byte(refused.Error()))
-			if isNonFatal(refused.Code) || isQueueFull(err) && c.toleratesFullQueue() {
+			if isNonFatal(refused.Code) || errors.As(err, new(topicRefusal)) && c.toleratesRefusals() {
 				c.logProtocolError(refused)
 				continue
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"
@@ -70,7 +71,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body", command)
 	}
 
-	if err := c.authorizeTopic(command, name, ""); err != nil {
+	if err := c.authorize(command, name, ""); err != nil {
 		return nil, err
 	}
 	return c.put(command, name, &one, delay)
@@ -97,10 +98,7 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		return nil, protocol.Errorf("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}
 
-	if err := c.authorizeTopic("MPUB", name, ""); err != nil {
-		return nil, err
-	}
-	if err := c.createTopic(name); err != nil {
+	if err := c.admitBatch(name); err != nil {
 		return nil, err
 	}
 
@@ -119,11 +117,23 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	if err := c.checkTopic("MPUB", name, ""); err != nil { // the body may have arrived after a reload
-		return nil, err
-	}
 	return c.put("MPUB", name, many, 0)
+}
+
+// admitBatch returns an error if the body of an MPUB must not be read. It creates the topic if the client may use it.
+func (c *client) admitBatch(name string) error {
+	if err := c.authorize("MPUB", name, ""); err != nil {
+		return err
+	}
+
+	switch denial := c.checkTopic(access.Publish, name); {
+	case denial == nil:
+		return c.createTopic(name)
+	case denial.TopicOnly && c.toleratesRefusals():
+		return nil // put refuses the batch, because the next command follows its body
+	default:
+		return c.denyTopic(denial, "MPUB", name, "")
+	}
 }
 
 // createTopic creates the topic of an MPUB before its body is read, as upstream does. That can wait for the disk, so
@@ -146,6 +156,10 @@ func (c *client) createTopic(name string) error {
 // put publishes to the named topic. If the publish has to wait for the disk or the replica, put returns no response,
 // and the pipeline sends it later.
 func (c *client) put(command, name string, s *queue.Batch, delay time.Duration) (response []byte, err error) {
+	if err := c.permitPublish(command, name); err != nil {
+		return nil, err
+	}
+
 	var use windowUse
 	if options.WritesPublishes(c.srv.opts) {
 		if use, err = c.claimWindow(s.Size()); err != nil {
@@ -156,6 +170,8 @@ func (c *client) put(command, name string, s *queue.Batch, delay time.Duration) 
 
 	publish, err := c.store(name, s, delay)
 	switch {
+	case violatesPolicy(err):
+		return nil, topicRefusal{publishFailed(command, err)}
 	case err != nil:
 		return nil, publishFailed(command, err)
 	case !publish.Waits():

@@ -80,6 +80,29 @@ func TestFullQueueClosesTheConnectionUnlessTheClientMatchesResponsesInOrder(t *t
 	}
 }
 
+func TestDelayBeyondTheMaximumAgeClosesTheConnectionUnlessTheClientMatchesResponsesInOrder(t *testing.T) {
+	for agent, open := range map[string]bool{"go-nsq/1.1.0": true, "pynsq/0.9.1": false} {
+		testkit.InLab(t, nil, func(l *testkit.Lab) {
+			l.Consumer("short", "c", 0)
+			testkit.ReceivePolicies(l.T, l.Server, policy.Policy{Selector: testkit.On("short", ""), MaxAge: policy.Duration(time.Minute)})
+			p := l.Dial(testkit.Identify(`"user_agent":"`+agent+`"`), testkit.DPub("short", "120000", "x")+testkit.Pub("other", "m"))
+			p.Want("OK")
+			if _, got, err := p.Frame(); !strings.HasPrefix(string(got), "E_DPUB_FAILED DPUB failed delay exceeds the maximum age") {
+				l.T.Fatalf("%s: got %q and error %v, want a refusal of the delay", agent, got, err)
+			}
+
+			if open {
+				p.Want("OK")
+			} else {
+				p.WantClosed()
+			}
+			if n := publishedTo(l.Server, "short"); n != 0 {
+				l.T.Errorf("%s: %d refused messages were stored", agent, n)
+			}
+		})
+	}
+}
+
 func TestIdentifyConfirmsNonfatalPublishErrorsOnlyOnRequest(t *testing.T) {
 	testkit.InLab(t, func(o *options.Options) { o.NonfatalPublishErrors = true }, func(l *testkit.Lab) {
 		for fields, want := range map[string]string{

@@ -8,10 +8,15 @@ import (
 	"nsqraft/nsqd/internal/queue"
 )
 
-// isQueueFull reports whether err is the refusal of a publish by a size limit.
-func isQueueFull(err error) bool {
-	marked, ok := errors.AsType[queue.Refusal](err)
-	return ok && marked.Reason == progress.QueueFull
+// A topicRefusal marks a protocol error as the refusal of a publish by a policy or a topic permission. nsqd has read
+// the whole command and stored none of it, so the connection can still serve other topics.
+type topicRefusal struct{ error }
+
+func (r topicRefusal) Unwrap() error { return r.error }
+
+// violatesPolicy reports whether err, an error of package queue, is the refusal of a publish by a policy.
+func violatesPolicy(err error) bool {
+	return errors.Is(err, queue.ErrQueueFull) || errors.Is(err, queue.ErrExceedsLimit) || errors.Is(err, queue.ErrExceedsMaxAge)
 }
 
 // isShutdown reports whether err ends a connection because nsqd is draining or exiting.

@@ -17,25 +17,23 @@ type topicDenial struct{ error }
 
 func (d topicDenial) Unwrap() error { return d.error }
 
-// authorizeTopic returns an error unless both the auth servers and --auth-file allow the publish or
-// subscription. channel is empty for a publish.
-func (c *client) authorizeTopic(command, topic, channel string) error {
-	if err := c.authorize(command, topic, channel); err != nil {
-		return err
-	}
-	return c.checkTopic(command, topic, channel)
+// checkTopic returns nil if --auth-file allows the action on topic. It does not record a denial.
+func (c *client) checkTopic(action access.Action, topic string) *access.TopicDenial {
+	return c.topics.Check(c.srv.security.Guard, c.info.credentials(), action, topic)
 }
 
-// checkTopic is the part of authorizeTopic that checks --auth-file.
-func (c *client) checkTopic(command, topic, channel string) error {
-	action := access.Subscribe
-	if channel == "" {
-		action = access.Publish
+// permitPublish returns an error unless --auth-file allows a publish whose body has been read.
+func (c *client) permitPublish(command, topic string) error {
+	denial := c.checkTopic(access.Publish, topic)
+	if denial == nil {
+		return nil
 	}
-	if denial := c.topics.Check(c.srv.security.Guard, c.info.credentials(), action, topic); denial != nil {
-		return c.denyTopic(denial, command, topic, channel)
+
+	err := c.denyTopic(denial, command, topic, "")
+	if denial.TopicOnly {
+		return topicRefusal{err}
 	}
-	return nil
+	return err
 }
 
 func (i *clientInfo) credentials() access.Credentials {
@@ -48,13 +46,20 @@ func (c *client) denyTopic(denial *access.TopicDenial, command, topic, channel s
 	return topicDenial{protocol.Errorf("E_UNAUTHORIZED", "AUTH failed for %s on %q %q: %s", command, topic, channel, denial.Reason)}
 }
 
-// authorizeSubscription is authorizeTopic for SUB. It records the subscription before the check, so
-// that either the check or DisconnectDenied sees a concurrent reload.
+// authorizeSubscription returns an error unless both the auth servers and --auth-file allow a SUB. It records
+// the subscription before the check, so that either the check or DisconnectDenied sees a concurrent reload.
 func (c *client) authorizeSubscription(topic, channel string) error {
 	c.mu.Lock()
 	c.info.subscription = subscription{topic, channel}
 	c.mu.Unlock()
-	return c.authorizeTopic("SUB", topic, channel)
+
+	if err := c.authorize("SUB", topic, channel); err != nil {
+		return err
+	}
+	if denial := c.checkTopic(access.Subscribe, topic); denial != nil {
+		return c.denyTopic(denial, "SUB", topic, channel)
+	}
+	return nil
 }
 
 // DisconnectDenied disconnects the consumers whose subscriptions --auth-file no longer allows. It must
