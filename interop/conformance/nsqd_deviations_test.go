@@ -152,6 +152,14 @@ func TestNSQDDeviations(t *testing.T) {
 			nsqraft:  `nonfatal_publish_errors\\?":true`,
 		},
 		{
+			name:     "an IDENTIFY with publish_topic",
+			why:      "to_nsq would need one fsync per line, or would outrun the consumers of an ephemeral channel",
+			flags:    []string{"--sync-every=1"},
+			ask:      last("a", harness.Hello(`{"feature_negotiation":true,"publish_topic":"t"}`)),
+			upstream: `auth_required\\?":false,\\?"deflate`,
+			nsqraft:  `batch_publishes\\?":true`,
+		},
+		{
 			name:     "health checks with required TLS",
 			why:      "load balancers and container probes have no client certificate, so they would take a healthy nsqd out of service",
 			flags:    []string{"--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0", "--tls-required"},

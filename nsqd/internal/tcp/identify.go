@@ -45,6 +45,9 @@ type features struct {
 
 	// NonfatalPublishErrors asks nsqd to keep the connection open after a publish to a full queue.
 	NonfatalPublishErrors bool `json:"nonfatal_publish_errors"`
+
+	// PublishTopic asks nsqd whether this topic should be loaded in batches.
+	PublishTopic string `json:"publish_topic"`
 }
 
 // matchesInOrder reports whether the client is known to match each response, including an error, to
@@ -75,6 +78,9 @@ type negotiated struct {
 
 	// NonfatalPublishErrors is only sent to a client that asked for it.
 	NonfatalPublishErrors bool `json:"nonfatal_publish_errors,omitempty"`
+
+	// BatchPublishes answers features.PublishTopic; see client.batchAdvice.
+	BatchPublishes *bool `json:"batch_publishes,omitempty"`
 }
 
 // defaultOutputBuffer is the output_buffer_size of a client that requests none.
@@ -210,6 +216,7 @@ func (c *client) negotiate(f *features) negotiated {
 		TopologyZone:        o.TopologyZone,
 
 		NonfatalPublishErrors: f.NonfatalPublishErrors,
+		BatchPublishes:        c.batchAdvice(f.PublishTopic),
 	}
 }
 
