@@ -43,6 +43,8 @@ func newPubCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
 		Long: "Publishes each line of FILE or stdin as a message, without the line ending.\n" +
 			"Lines that are available together are published in batches.\n" +
+			"Batches can outrun the consumers. An ephemeral channel, such as that of nsq_tail,\n" +
+			"then drops messages; use --rate to prevent that.\n" +
 			"Batches are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
 			"if none has it yet. If an nsqd is unavailable or full, the next one is tried.\n" +
 			"If the queue is full and no nsqd accepts a message, pub waits for space.\n" +

@@ -30,12 +30,12 @@ type publisher struct {
 	progress *pubProgress
 	o        *pubOptions
 	batcher  *load.Batcher
+	pace     *load.Pace
 
 	nsqds  []string
 	next   int             // round-robin position in nsqds
 	defers map[string]bool // by nsqd: whether it can defer a batch; absent until it is asked
 
-	paced time.Time // the start, plus the waits for space, which --rate must not make up for
 	noted time.Time // of the last note about a full queue
 
 	sent     int             // acknowledged messages
@@ -49,9 +49,9 @@ func newPublisher(client *clusterinfo.Client, progress *pubProgress, o *pubOptio
 		progress: progress,
 		o:        o,
 		batcher:  load.NewBatcher(classifyRefusal),
+		pace:     load.NewPace(o.rate),
 		nsqds:    nsqds,
 		defers:   make(map[string]bool),
-		paced:    time.Now(),
 		doubtful: make(map[string]bool),
 	}
 }
@@ -82,30 +82,20 @@ func (b *publisher) spread(ctx context.Context, messages []load.Record) error {
 		if i < remainder {
 			size = share + 1
 		}
-		due := b.awaitRate(ctx, min(size, len(messages)))
+		due := b.pace.Wait(ctx, min(size, len(messages)))
+		if due == 0 {
+			return ctx.Err()
+		}
+
 		n, err := b.sendBatch(ctx, messages[:due])
 		if err != nil {
 			return err
 		}
+		b.pace.Sent(n)
 		b.acknowledge(messages[:n])
 		messages = messages[n:]
 	}
 	return nil
-}
-
-// awaitRate waits until --rate allows a message or ctx is canceled. It returns how many of the
-// available messages may be sent now, and at least 1.
-func (b *publisher) awaitRate(ctx context.Context, available int) int {
-	if !(b.o.rate > 0) { // also for NaN
-		return available
-	}
-	next := b.paced.Add(time.Duration(float64(b.sent) / b.o.rate * float64(time.Second)))
-	ctxtime.Sleep(ctx, time.Until(next))
-
-	if further := time.Since(next).Seconds() * b.o.rate; further < float64(available) {
-		return 1 + int(max(further, 0))
-	}
-	return available
 }
 
 // sendBatch publishes one batch from the start of messages, and returns its length. It waits while the
@@ -122,9 +112,7 @@ func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int,
 			b.noted = time.Now()
 			b.progress.note("waiting for space for message %d: %v; see nsqctl policy show %s", b.sent+1, refusal, b.o.topic)
 		}
-		pause := forward.FullPause(waited)
-		ctxtime.Sleep(ctx, pause)
-		b.paced = b.paced.Add(pause)
+		ctxtime.Sleep(ctx, forward.FullPause(waited))
 	}
 }
 

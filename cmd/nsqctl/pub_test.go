@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/internal/load"
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
@@ -216,20 +217,22 @@ func TestPubReportsTheAcknowledgedLines(t *testing.T) {
 	}
 }
 
-func TestPubRateAllowsOnlyTheMessagesThatAreDue(t *testing.T) {
+func TestPubRateDoesNotMakeUpForLateInput(t *testing.T) {
+	nsqd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close") // the read of an idle connection would stop the fake clock
+		fmt.Fprint(w, "OK")
+	}))
+	defer nsqd.Close()
+
 	synctest.Test(t, func(t *testing.T) {
-		b := newPublisher(nil, nil, &pubOptions{rate: 4}, nil)
+		client := clusterinfo.NewClient(clusterinfo.Options{})
+		b := newPublisher(client, new(pubProgress), &pubOptions{topic: "t", rate: 2, count: 11}, []string{nsqd.Listener.Addr().String()})
+		time.Sleep(time.Minute)
+
 		start := time.Now()
-		for _, step := range []struct {
-			idle, at time.Duration
-			due      int
-		}{{0, 0, 1}, {0, 250 * time.Millisecond, 1}, {time.Second, 1250 * time.Millisecond, 4}} {
-			time.Sleep(step.idle)
-			due := b.awaitRate(t.Context(), 100)
-			if at := time.Since(start); due != step.due || at != step.at {
-				t.Errorf("%d messages are due after %v, want %d after %v", due, at, step.due, step.at)
-			}
-			b.sent += due
+		err := b.send(t.Context(), []load.Record{{Number: 1, Body: []byte("m")}})
+		if took := time.Since(start); err != nil || took != 5*time.Second {
+			t.Errorf("11 messages at 2 per second took %v (%v), want 5s", took, err)
 		}
 	})
 }

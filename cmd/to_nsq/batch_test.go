@@ -28,6 +28,9 @@ func numbered(n int) []string {
 	return records
 }
 
+// syncEach makes an nsqd advise batches.
+func syncEach(o *nsqd.Options) { o.SyncEvery = 1 }
+
 // start runs to_nsq for topic t, with the records as its input.
 func start(t *testing.T, records []string, flags ...string) *commandtest.Command {
 	return commandtest.StartWith(t, run, strings.NewReader(strings.Join(records, "\n")+"\n"), nil, append(flags, "--topic=t")...)
@@ -88,16 +91,21 @@ func filterFrames(t *testing.T, n *nsqdtest.NSQD, keep func(frame string) bool) 
 	return "--nsqd-tcp-address=" + listener.Addr().String()
 }
 
-func TestAvailableRecordsArePublishedTogether(t *testing.T) {
-	n := nsqdtest.Start(t)
-	sink(n)
-	var publishes atomic.Int64
-	address := filterFrames(t, n, func(frame string) bool {
+// countPublishes is like filterFrames, but its proxy counts the acknowledged publishes.
+func countPublishes(t *testing.T, n *nsqdtest.NSQD) (flag string, publishes *atomic.Int64) {
+	publishes = new(atomic.Int64)
+	return filterFrames(t, n, func(frame string) bool {
 		if frame == "OK" {
 			publishes.Add(1)
 		}
 		return true
-	})
+	}), publishes
+}
+
+func TestAvailableRecordsArePublishedTogether(t *testing.T) {
+	n := nsqdtest.StartWith(t, syncEach)
+	sink(n)
+	address, publishes := countPublishes(t, n)
 	records := numbered(3000)
 	if code := start(t, records, address).Wait(); code != 0 || publishes.Load() > 10 {
 		t.Errorf("exit code %d after %d publishes, want 0 after at most 10", code, publishes.Load())
@@ -109,8 +117,13 @@ func TestLoadsAQueueThatIsSmallerThanABatch(t *testing.T) {
 	// nsqd closes the connection after a refusal unless it recognizes go-nsq.
 	for _, agent := range []string{"go-nsq/1.1.0", "custom"} {
 		t.Run(agent, func(t *testing.T) {
-			unlimited := nsqdtest.Start(t)
-			limited := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 7})
+			unlimited := nsqdtest.StartWith(t, syncEach)
+			stored := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 7})
+			stored.Close()
+			limited := nsqdtest.StartWith(t, func(o *nsqd.Options) {
+				syncEach(o)
+				o.DataPath = stored.Data
+			})
 			sink(unlimited)
 			sink(limited)
 			records := numbered(100)
@@ -137,7 +150,10 @@ func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
 		{"message", func(o *nsqd.Options) { o.MaxMsgSize = 2 }, 1, 99},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			n := nsqdtest.StartWith(t, tt.limit)
+			n := nsqdtest.StartWith(t, func(o *nsqd.Options) {
+				syncEach(o)
+				tt.limit(o)
+			})
 			sink(n)
 			var lost atomic.Bool
 			address := filterFrames(t, n, func(frame string) bool { return !strings.HasPrefix(frame, "E_BAD_") || lost.Swap(true) })
@@ -155,7 +171,7 @@ func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
 }
 
 func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
-	first, second := nsqdtest.Start(t), nsqdtest.Start(t)
+	first, second := nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)
 	sink(second)
 	var publishes atomic.Int64
 	address := filterFrames(t, second, func(frame string) bool { return frame != "OK" || publishes.Add(1) != 2 })
@@ -171,7 +187,10 @@ func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
 
 func TestDiscoveredNSQDReceivesSmallerBatchesAfterARefusal(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
-	n := nsqdtest.StartWith(t, func(o *nsqd.Options) { o.LookupdTCPAddresses, o.MaxBodySize = []string{lookupd.TCP}, 600 })
+	n := nsqdtest.StartWith(t, func(o *nsqd.Options) {
+		syncEach(o)
+		o.LookupdTCPAddresses, o.MaxBodySize = []string{lookupd.TCP}, 600
+	})
 	sink(n)
 	lookupd.AwaitProducers("t", 1)
 	records := numbered(300)

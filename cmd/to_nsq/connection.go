@@ -51,26 +51,33 @@ type connection struct {
 	addr     string
 	accepted sizes // the largest that the nsqd has acknowledged
 
-	mu       sync.Mutex
-	producer *nsq.Producer // nil until the next use
-	stopped  bool
+	advice         advice
+	identifiesOnce bool // the server has refused a further IDENTIFY, as a protocol proxy might
+
+	mu      sync.Mutex
+	session *session // nil until the next use
+	stopped bool
 }
 
 // send publishes a batch, and records the outcome in progress. A single record is sent as PUB,
-// to which --max-body-size does not apply.
+// to which --max-body-size does not apply. Several records may be refused with errUnbatched.
 func (c *connection) send(batch []load.Record, progress *load.Progress) error {
-	p, err := c.open()
+	s, err := c.open()
 	switch {
 	case err != nil:
 	case len(batch) == 1:
-		err = p.Publish(c.topic, batch[0].Body)
+		_, err = s.do(nsq.Publish(c.topic, batch[0].Body))
 	default:
-		err = c.sendMany(p, batch)
+		err = c.sendMany(s, batch)
+	}
+	if errors.Is(err, errUnbatched) {
+		return err
 	}
 
 	last := batch[len(batch)-1].Number
 	if err == nil {
 		progress.Acknowledged = last
+		c.advice.records += len(batch)
 		return nil
 	}
 	if mayBeStored(err) {
@@ -85,10 +92,18 @@ func (c *connection) send(batch []load.Record, progress *load.Progress) error {
 	return fmt.Errorf("publish to %s: %w", c.addr, err)
 }
 
-// sendMany publishes a batch as MPUB.
-func (c *connection) sendMany(p *nsq.Producer, batch []load.Record) error {
+// sendMany publishes a batch as MPUB, if the nsqd advises that.
+func (c *connection) sendMany(s *session, batch []load.Record) error {
+	if err := c.checkAdvice(s); err != nil {
+		return err
+	}
+	command, err := nsq.MultiPublish(c.topic, load.Bodies(batch))
+	if err != nil {
+		return err
+	}
+
 	size := sizesOf(batch)
-	err := p.MultiPublish(c.topic, load.Bodies(batch))
+	_, err = s.do(command)
 	if err == nil {
 		c.accepted = sizes{max(c.accepted.body, size.body), max(c.accepted.message, size.message)}
 		return nil
@@ -105,48 +120,57 @@ func (c *connection) sendMany(p *nsq.Producer, batch []load.Record) error {
 // ping connects to the nsqd, waiting at most pingPatience. After a timeout, the connection
 // stays open until go-nsq's read_timeout.
 func (c *connection) ping() error {
-	p, err := c.open()
-	if err != nil {
-		return err
-	}
-
 	answered := make(chan error, 1)
-	go func() { answered <- p.Ping() }()
+	go func() {
+		_, err := c.open()
+		answered <- err
+	}()
 	select {
 	case err := <-answered:
 		return err
 	case <-time.After(pingPatience):
-		go c.stop()
+		c.stop()
 		return fmt.Errorf("no response after %v", pingPatience)
 	}
 }
 
-// open returns the producer, and creates it if necessary.
-func (c *connection) open() (*nsq.Producer, error) {
+// open returns the session. It connects if there is none, or if the nsqd has closed the idle session.
+func (c *connection) open() (*session, error) {
+	c.mu.Lock()
+	s, stopped := c.session, c.stopped
+	c.mu.Unlock()
+	switch {
+	case stopped:
+		return nil, nsq.ErrStopped
+	case s != nil && s.usable():
+		return s, nil
+	}
+
+	c.disconnect()
+	c.log.Printf("connecting to nsqd %s", c.addr)
+	s, err := dial(c.addr, c.config, c.log)
+	if err != nil {
+		return nil, err
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped {
+		s.close()
 		return nil, nsq.ErrStopped
 	}
-	if c.producer == nil {
-		p, err := nsq.NewProducer(c.addr, c.config)
-		if err != nil {
-			return nil, err
-		}
-		p.SetLogger(c.log, nsq.LogLevelInfo)
-		c.producer = p
-	}
-	return c.producer, nil
+	c.session = s
+	return s, nil
 }
 
-// disconnect stops the producer. The next publish connects again.
+// disconnect closes the session. The next publish connects again.
 func (c *connection) disconnect() {
 	c.mu.Lock()
-	p := c.producer
-	c.producer = nil
+	s := c.session
+	c.session = nil
 	c.mu.Unlock()
-	if p != nil {
-		p.Stop()
+	if s != nil {
+		s.close()
 	}
 }
 

@@ -6,7 +6,9 @@
 // nsqd, preferably one that already has the topic. If that nsqd fails, the command switches to
 // another, so a batch whose acknowledgement was lost is published twice.
 //
-// Records that are available together are published as one batch; see package load.
+// Each record is published after the previous one is acknowledged, as in upstream NSQ, so that
+// consumers can keep up. If an nsqd advises batches in its IDENTIFY response, records that are
+// available together are published to it as one batch; see package load.
 // While a policy's size limit rejects a record, the command waits and repeats the publish.
 //
 // Empty records are skipped. The last record does not need a delimiter.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -12,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/nsqtest"
@@ -65,6 +62,8 @@ func TestRecordsArePublishedToEveryNSQD(t *testing.T) {
 		{"\ufeffa\nb", "\n", []string{"a", "b"}},
 		{"\xff\xfea\x00\n\x00b\x00", "\n", []string{"a", "b"}},
 		{"a,b\n,c", ",", []string{"a", "b\n", "c"}},
+		{"one,two,three\n", ",", []string{"one", "two", "three"}},
+		{"a,\n", ",", []string{"a"}},
 		{"a\x00b", "\x00", []string{"a", "b"}},
 		{strings.Repeat("x", 1<<20) + "\ny", "\n", []string{strings.Repeat("x", 1<<20), "y"}},
 	} {
@@ -131,36 +130,6 @@ func TestSignalStopsWhileWaitingForInput(t *testing.T) {
 	if code := c.Stop(); code != 0 {
 		t.Errorf("exit code %d after a signal, want 0", code)
 	}
-}
-
-func TestPaceLimitsTheRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := pace{rate: 10}
-		send := func(n int) time.Duration {
-			begun := time.Now()
-			for n > 0 {
-				due := p.wait(t.Context(), n)
-				if due == 0 {
-					t.Fatal("wait = 0 before cancellation")
-				}
-				p.sent(due)
-				n -= due
-			}
-			return time.Since(begun)
-		}
-		if took := send(21); took != 2*time.Second {
-			t.Errorf("21 messages at 10 per second took %v, want 2s", took)
-		}
-		time.Sleep(time.Hour)
-		if took := send(21); took != time.Second {
-			t.Errorf("21 messages after a pause took %v, want 1s", took)
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if due := p.wait(ctx, 1); due != 0 {
-			t.Errorf("wait = %d after cancellation, want 0", due)
-		}
-	})
 }
 
 // to_nsq prefers an nsqd that has the topic, and switches to another when that nsqd fails. One

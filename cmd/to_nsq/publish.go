@@ -64,22 +64,30 @@ type destination struct {
 }
 
 func (t *toAll) publish(ctx context.Context, records []load.Record) (int, error) {
-	n, err := t.publishTo(ctx, t.nsqds[0], records)
-	if err != nil {
-		return 0, err
+	// The first nsqd that accepts several records decides the length of the batch.
+	sent := make([]int, len(t.nsqds))
+	for i, nsqd := range t.nsqds {
+		var err error
+		if sent[i], err = t.publishTo(ctx, nsqd, records); err != nil {
+			return 0, err
+		}
+		if sent[i] > 1 && slices.Max(sent) == sent[i] {
+			records = records[:sent[i]]
+		}
 	}
 
-	// The other nsqds receive the same records, but their limits may require smaller batches.
-	for _, nsqd := range t.nsqds[1:] {
-		for rest := records[:n]; len(rest) > 0; {
-			sent, err := t.publishTo(ctx, nsqd, rest)
+	// The other nsqds receive the rest of that batch, singly or in smaller batches.
+	length := slices.Max(sent)
+	for i, nsqd := range t.nsqds {
+		for sent[i] < length {
+			n, err := t.publishTo(ctx, nsqd, records[sent[i]:length])
 			if err != nil {
 				return 0, err
 			}
-			rest = rest[sent:]
+			sent[i] += n
 		}
 	}
-	return n, nil
+	return length, nil
 }
 
 // publishTo is publish for one nsqd.
@@ -116,6 +124,7 @@ type toAny struct {
 	// Not used by stop.
 	batcher  *load.Batcher
 	progress load.Progress
+	warned   int // the last record that was reported as a possible duplicate
 
 	mu      sync.Mutex
 	current *connection // nil: none yet, or the last one failed
@@ -130,9 +139,9 @@ func (t *toAny) publish(ctx context.Context, records []load.Record) (int, error)
 		return 0, fmt.Errorf("record %d: %w", records[0].Number, err)
 	}
 
-	if first := records[0].Number; t.progress.Uncertain >= first {
-		last := min(t.progress.Uncertain, t.progress.Acknowledged)
+	if first, last := max(records[0].Number, t.warned+1), t.progress.Uncertain; last >= first {
 		t.log.Printf("WARNING: %s may have been published twice", load.Range("record", first, last))
+		t.warned = last
 	}
 	return n, nil
 }

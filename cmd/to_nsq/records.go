@@ -12,7 +12,6 @@ import (
 
 	"nsqraft/cmd/internal/load"
 	"nsqraft/internal/cli/typed"
-	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -51,7 +50,7 @@ func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logg
 // publishInput passes the records of input to p at the configured rate. Cancellation between two
 // batches is not an error.
 func (o *options) publishInput(ctx context.Context, input *load.Input, p publisher) error {
-	pace := pace{rate: o.rate}
+	pace := load.NewPace(float64(o.rate))
 	for {
 		records, err := input.Next(ctx)
 		switch {
@@ -62,7 +61,7 @@ func (o *options) publishInput(ctx context.Context, input *load.Input, p publish
 		}
 
 		for len(records) > 0 {
-			due := pace.wait(ctx, len(records))
+			due := pace.Wait(ctx, len(records))
 			if due == 0 {
 				return nil
 			}
@@ -70,7 +69,7 @@ func (o *options) publishInput(ctx context.Context, input *load.Input, p publish
 			if err != nil {
 				return err
 			}
-			pace.sent(n)
+			pace.Sent(n)
 			records = records[n:]
 		}
 	}
@@ -85,56 +84,16 @@ func (o *options) readError(err error) error {
 	return err
 }
 
-// splitAt returns a bufio.SplitFunc for records that end with delimiter or the input.
+// splitAt returns a bufio.SplitFunc for records that end with delimiter or the input. A newline
+// at the end of the input, as echo writes it, is not part of the last record.
 func splitAt(delimiter byte) bufio.SplitFunc {
 	return func(data []byte, atEOF bool) (advance int, token []byte, err error) {
 		if i := bytes.IndexByte(data, delimiter); i >= 0 {
 			return i + 1, data[:i], nil
 		}
 		if atEOF && len(data) > 0 {
-			return len(data), data, nil
+			return len(data), bytes.TrimSuffix(data, []byte("\n")), nil
 		}
 		return 0, nil, nil
 	}
-}
-
-// A pace limits the message rate. After an idle period it allows a burst of up to one second's
-// worth of messages, as upstream NSQ does.
-type pace struct {
-	rate int64     // messages per second; 0 means no limit
-	next time.Time // when the next message is due
-}
-
-// wait blocks until a message may be sent, and returns how many of the available messages may be
-// sent now. It returns 0 if ctx is canceled.
-func (p *pace) wait(ctx context.Context, available int) int {
-	if ctx.Err() != nil {
-		return 0
-	}
-	if p.interval() == 0 {
-		return available
-	}
-
-	now := time.Now()
-	switch {
-	case p.next.IsZero():
-		p.next = now
-	case p.next.Before(now.Add(-time.Second)):
-		p.next = now.Add(-time.Second)
-	}
-	if early := p.next.Sub(now); early > 0 && !ctxtime.Sleep(ctx, early) {
-		return 0
-	}
-	return int(min(1+int64(time.Since(p.next)/p.interval()), int64(available)))
-}
-
-// sent counts n messages against the rate.
-func (p *pace) sent(n int) { p.next = p.next.Add(time.Duration(n) * p.interval()) }
-
-// interval returns the time between two messages, or 0 if there is no limit.
-func (p *pace) interval() time.Duration {
-	if p.rate == 0 {
-		return 0
-	}
-	return time.Second / time.Duration(p.rate)
 }

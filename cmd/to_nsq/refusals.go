@@ -31,6 +31,8 @@ func publishFailed(err error) bool {
 // from other failures only by their text.
 func classify(err error) load.Refusal {
 	switch code, text := errorFrame(err); {
+	case errors.Is(err, errUnbatched):
+		return load.Unbatched
 	case forward.QueueFull(err):
 		return load.Full
 	case code == "E_BAD_BODY", code == "E_BAD_MESSAGE":
@@ -41,8 +43,8 @@ func classify(err error) load.Refusal {
 	return load.Other
 }
 
-// mayBeStored reports whether nsqd may have stored messages of a publish that returned err. go-nsq
-// returns ErrNotConnected for a command without a response, and other errors if it cannot connect.
+// mayBeStored reports whether nsqd may have stored messages of a publish that returned err. A session
+// returns ErrNotConnected for a command without a response, and dial returns other errors.
 func mayBeStored(err error) bool {
 	return errors.Is(err, nsq.ErrNotConnected) || publishFailed(err) && classify(err) == load.Other
 }
@@ -79,31 +81,24 @@ func (s sizes) exceeds(other sizes) bool { return s.body > other.body || s.messa
 func (c *connection) sizeRefusal(size sizes) error {
 	config := *c.config
 	config.ReadTimeout = pingPatience
-	response := firstError{frames: make(chan string, 1), closed: make(chan struct{})}
-	conn := nsq.NewConn(c.addr, &config, response)
-	if _, err := conn.Connect(); err != nil {
-		conn.Close()
+	s, err := dial(c.addr, &config, nil)
+	if err != nil {
 		return nil
 	}
-	defer func() {
-		conn.Close()
-		<-response.closed
-	}()
+	defer s.close()
+	defer time.AfterFunc(pingPatience, s.close).Stop()
 
 	start := fmt.Appendf(nil, "MPUB %s\n", c.topic)
 	for _, field := range []uint32{uint32(size.body), 1, math.MaxInt32} { // body size, count, message size
 		start = binary.BigEndian.AppendUint32(start, field)
 	}
-	if _, err := conn.Write(start); err != nil || conn.Flush() != nil {
+	if _, err := s.conn.Write(start); err != nil || s.conn.Flush() != nil {
 		return nil
 	}
 
-	select {
-	case frame := <-response.frames:
-		return refusalOf(size, frame)
-	case <-time.After(pingPatience):
-		return nil
-	}
+	_, err = s.await()
+	frame, _ := errors.AsType[nsq.ErrProtocol](err)
+	return refusalOf(size, frame.Reason)
 }
 
 // refusalOf returns the result of sizeRefusal for the error frame that it has received.
@@ -117,27 +112,3 @@ func refusalOf(size sizes, frame string) error {
 	}
 	return nil
 }
-
-// firstError is an nsq.ConnDelegate that passes on the first error frame of a connection.
-type firstError struct {
-	frames chan string // has a capacity of one
-	closed chan struct{}
-}
-
-func (f firstError) OnError(_ *nsq.Conn, frame []byte) {
-	select {
-	case f.frames <- string(frame):
-	default:
-	}
-}
-
-func (f firstError) OnClose(*nsq.Conn)                       { close(f.closed) }
-func (firstError) OnIOError(*nsq.Conn, error)                {}
-func (firstError) OnResponse(*nsq.Conn, []byte)              {}
-func (firstError) OnHeartbeat(*nsq.Conn)                     {}
-func (firstError) OnMessage(*nsq.Conn, *nsq.Message)         {}
-func (firstError) OnMessageFinished(*nsq.Conn, *nsq.Message) {}
-func (firstError) OnMessageRequeued(*nsq.Conn, *nsq.Message) {}
-func (firstError) OnBackoff(*nsq.Conn)                       {}
-func (firstError) OnContinue(*nsq.Conn)                      {}
-func (firstError) OnResume(*nsq.Conn)                        {}

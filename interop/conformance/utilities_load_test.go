@@ -46,7 +46,7 @@ func TestLoadersRespectSizeLimits(t *testing.T) {
 		for _, which := range []string{"stock", "ours"} {
 			for _, program := range []string{"to_nsq", "nsqctl"} {
 				t.Run(tt.name+"/"+which+"/"+program, func(t *testing.T) {
-					d := harness.StartNSQDWith(t, which, []string{tt.flag})
+					d := harness.StartNSQDWith(t, which, []string{tt.flag, "--sync-every=1"}) // nsqraft then advises batches
 					u := startLoader(t, program, d, tt.lines)
 					if tt.published == len(tt.lines) {
 						u.WantExit(0)

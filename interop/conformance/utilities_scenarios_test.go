@@ -122,6 +122,9 @@ func TestToNSQPublishesMatchUpstream(t *testing.T) {
 		}{
 			{"x\n\ny\r\nz z\n", nil, []string{"x", "y\r", "z z"}, nil},
 			{"x,y\n,", []string{"--delimiter=,"}, []string{"x", "y\n"}, nil},
+			{"one,two,three\n", []string{"--delimiter=,"}, []string{"one", "two", "three"}, nil},
+			{"1\n2\n", []string{"--producer-opt=snappy,true"}, []string{"1", "2"}, nil},
+			{"1\n2\n", []string{"--producer-opt=deflate,true"}, []string{"1", "2"}, nil},
 			{"hello\nworld", nil, []string{"hello", "worl"}, []string{"hello", "world"}},
 			{"1\n2\n3\n", []string{"--rate=1000"}, []string{"1", "2", "3"}, nil},
 			{"", nil, nil, nil},

@@ -19,13 +19,14 @@ const (
 )
 
 // A Refusal states whether nsqd refused a batch for a reason that a smaller batch can avoid. nsqd
-// has stored no record of a batch that is Full or TooLarge.
+// has stored no record of a batch that is Full, TooLarge or Unbatched.
 type Refusal int
 
 const (
-	Other    Refusal = iota // any other failure
-	Full                    // a queue has no space for the batch now
-	TooLarge                // nsqd will never accept the batch, or one of its records
+	Other     Refusal = iota // any other failure
+	Full                     // a queue has no space for the batch now
+	TooLarge                 // nsqd will never accept the batch, or one of its records
+	Unbatched                // the batch was not sent, because this nsqd should receive single records now
 )
 
 // A Batcher chooses the size of batches. nsqd does not announce its limits, so the size is halved
@@ -42,8 +43,8 @@ func NewBatcher(classify func(error) Refusal) *Batcher {
 }
 
 // Send publishes one batch from the start of records, which must not be empty, and returns the
-// number of records in it. While publish refuses a batch as Full or TooLarge, Send tries a smaller
-// one. Send returns such a refusal only if it applies to the first record alone.
+// number of records in it. While publish returns a refusal other than Other, Send tries a smaller
+// batch. Send returns such a refusal only if it applies to the first record alone.
 func (b *Batcher) Send(records []Record, publish func(batch []Record) error) (int, error) {
 	records = records[:min(len(records), MaxRecords)]
 	for {
@@ -58,6 +59,10 @@ func (b *Batcher) Send(records []Record, publish func(batch []Record) error) (in
 		refusal := b.classify(err)
 		if refusal == Other || len(batch) == 1 {
 			return 0, err
+		}
+		if refusal == Unbatched { // the limit stays valid for other nsqds
+			records = records[:1]
+			continue
 		}
 		b.limit = Size(batch) / 2
 		if refusal == TooLarge {

@@ -4,7 +4,7 @@
 // An nsqd that syncs each publish needs one fsync per batch, so a file loads much faster in
 // batches than line by line. An [Input] returns the records that have already arrived, and never
 // waits for more. A [Batcher] decides how many of them go into one publish. A [Progress] states
-// which records were acknowledged.
+// which records were acknowledged, and a [Pace] limits their rate.
 //
 // Each batch is one MPUB, and only one is outstanding. nsqd accepts or refuses an MPUB as a whole,
 // so a refused batch can be sent again in smaller parts without changing the order, and the
