@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/wire"
 )
 
@@ -47,7 +50,7 @@ func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 	}
 	topics := make(chan []string)
 	if len(a.opts.topics) == 0 {
-		a.recording.Go(func() { a.watch(ctx, topics) })
+		a.recording.Go(func() { a.poll(ctx, topics) })
 	}
 	for {
 		select {
@@ -66,17 +69,31 @@ func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 	}
 }
 
-// watch sends the nsqlookupds' topic list to topics whenever it changes, until ctx is
-// canceled.
-func (a *archive) watch(ctx context.Context, topics chan<- []string) {
-	changed := func(names []string) {
+// poll sends the nsqlookupds' topic list to topics, at the start and at each --topic-refresh, until
+// ctx is canceled.
+//
+// A blocking query would find a topic too early. The archive would become its first channel and take
+// the backlog from the topic's own consumers, and it would keep every short-lived ephemeral topic alive.
+func (a *archive) poll(ctx context.Context, topics chan<- []string) {
+	refresh := time.NewTicker(a.opts.topicRefresh)
+	defer refresh.Stop()
+	for {
+		names, err := a.opts.source.Client().Topics(ctx, a.opts.source.Lookupds)
+		if _, partial := errors.AsType[*clusterinfo.PartialError](err); err != nil && !partial && ctx.Err() == nil {
+			a.log.Error("cannot get the list of topics from nsqlookupd", "err", err)
+		}
+
 		select {
 		case topics <- names:
 		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-refresh.C:
+		case <-ctx.Done():
+			return
 		}
 	}
-	failed := func(err error) { a.log.Error("cannot get the list of topics from nsqlookupd", "err", err) }
-	a.opts.source.Client().WatchTopics(ctx, a.opts.source.Lookupds, a.opts.topicRefresh, changed, failed)
 }
 
 // addAll starts a recorder for each wanted topic that has none. Recorders of unregistered

@@ -19,7 +19,7 @@
 // An archive decides which topics are recorded, and starts a recorder for each. A recorder writes,
 // syncs and rotates the files of one topic.
 //
-// The main goroutine owns the archive and waits for all others. One goroutine watches the
+// The main goroutine owns the archive and waits for all others. One goroutine polls the
 // nsqlookupds' topics. Each topic has a recorder goroutine, which alone accesses its files, a
 // goroutine that stops its consumer, and the goroutines of package consume.
 package main

@@ -4,13 +4,18 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
 	"nsqraft/internal/server/logline"
@@ -152,14 +157,14 @@ func TestRecordsTopics(t *testing.T) {
 	}
 }
 
-// New topics are discovered through a blocking query, although another nsqlookupd is down.
+// New topics are discovered at --topic-refresh, although another nsqlookupd is down.
 func TestDiscoversNewTopics(t *testing.T) {
 	l, down := lookupdtest.Start(t), lookupdtest.Start(t)
 	down.Close()
 	d := nsqdtest.Start(t, l.TCP)
 	d.Publish("logs.1", "a")
 	dir := t.TempDir()
-	p := start(t, "--lookupd-http-address="+down.HTTP, "--lookupd-http-address="+l.HTTP, "--topic-pattern=logs|^[.]", "--topic-refresh=1h",
+	p := start(t, "--lookupd-http-address="+down.HTTP, "--lookupd-http-address="+l.HTTP, "--topic-pattern=logs|^[.]", "--topic-refresh=20ms",
 		"--output-dir="+dir, "--filename-format=<TOPIC>/<DATETIME>", "--datetime-format=x", "--sync-interval=20ms", "--skip-empty-files")
 	awaitFiles(t, dir, map[string]string{"logs.1/x": "a,"})
 	d.Publish("..", "would escape the output directory")
@@ -171,6 +176,28 @@ func TestDiscoversNewTopics(t *testing.T) {
 	if log := p.stderr.String(); strings.Count(log, "cannot start archiving a topic") != 1 {
 		t.Errorf("want exactly one \"cannot start archiving a topic\" in the log:\n%s", log)
 	}
+}
+
+func TestTopicsAreListedOnlyAtTheStartAndAtEachRefresh(t *testing.T) {
+	var requests atomic.Int64
+	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		w.Header().Set("Connection", "close") // the read of an idle connection would stop the fake clock
+		w.Header().Set("X-Nsq-Index", "7")    // offers blocking queries
+		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
+		fmt.Fprint(w, `{"topics":[]}`)
+	}))
+	defer lookupd.Close()
+
+	synctest.Test(t, func(t *testing.T) {
+		o := defaultOptions(t)
+		o.source.Lookupds = []string{lookupd.Listener.Addr().String()}
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+		defer cancel()
+		if err := newArchive(o, hclog.NewNullLogger()).run(ctx, nil); err != nil || requests.Load() != 3 {
+			t.Errorf("%d requests in 150 s (%v), want 3", requests.Load(), err)
+		}
+	})
 }
 
 var eventually = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}.NoError

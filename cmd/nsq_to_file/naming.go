@@ -22,8 +22,8 @@ const (
 // A naming generates the names of one topic's files, relative to --output-dir and --work-dir.
 // A name may include directories.
 type naming struct {
-	format   string // cleaned; only the tokens <PID>, <DATETIME> and <REV> remain
-	datetime string // --datetime-format
+	format string // cleaned; only the tokens <PID>, <DATETIME> and <REV> remain
+	layout string // --datetime-format, as a layout of package time
 }
 
 // newNaming returns the naming for topic, or an error if --filename-format is invalid for it.
@@ -47,7 +47,8 @@ func newNaming(o *options, topic string) (naming, error) {
 	// topic is inserted afterwards and is not cleaned, because "." and ".." are valid topic
 	// names.
 	format = filepath.Clean(strings.TrimLeft(format, "/"))
-	sample := withRev(naming{format, o.datetimeFormat}.at(time.Now()), 0)
+	layout := timeLayout(o.datetimeFormat)
+	sample := withRev(naming{format, layout}.at(time.Now()), 0)
 	if o.moves() && !filepath.IsLocal(strings.TrimLeft(sample, "/")) {
 		return naming{}, fmt.Errorf("--filename-format %q points outside --output-dir, which is not supported with --work-dir", o.filenameFormat)
 	}
@@ -59,13 +60,13 @@ func newNaming(o *options, topic string) (naming, error) {
 			return naming{}, fmt.Errorf("cannot name a file for topic %q: the topic name would refer to another directory", topic)
 		}
 	}
-	return naming{strings.ReplaceAll(format, tokenTopic, topic), o.datetimeFormat}, nil
+	return naming{strings.ReplaceAll(format, tokenTopic, topic), layout}, nil
 }
 
 // at returns the name of a file opened at t. The name still contains <REV>.
 func (n naming) at(t time.Time) string {
 	name := strings.ReplaceAll(n.format, tokenPID, strconv.Itoa(os.Getpid()))
-	return strings.ReplaceAll(name, tokenDatetime, strftime(n.datetime, t))
+	return strings.ReplaceAll(name, tokenDatetime, t.Format(n.layout))
 }
 
 // withRev replaces <REV> in a name returned by at.
@@ -76,43 +77,41 @@ func withRev(name string, rev int) string {
 // ofAnyTime returns a pattern that matches the file names for any time, process ID and
 // revision. Its groups capture the revisions.
 func (n naming) ofAnyTime() *regexp.Regexp {
-	datetime := expand(n.datetime, regexp.QuoteMeta, func(layout string) string {
-		if strings.Trim(layout, "0123456789") == "" {
-			return `\d+`
-		}
-		return `[^/]+`
-	})
+	datetime := anyTime(n.layout)
 	pattern := strings.NewReplacer(tokenPID, `\d+`, tokenRev, `(-\d{6,})`, tokenDatetime, datetime).Replace(regexp.QuoteMeta(n.format))
 	return regexp.MustCompile("^" + pattern + "$")
 }
 
-// layouts maps the strftime directives that upstream NSQ supports to layouts of package time.
-var layouts = map[byte]string{
-	'a': "Mon", 'A': "Monday", 'b': "Jan", 'B': "January", 'd': "02", 'H': "15", 'I': "03", 'm': "01",
-	'M': "04", 'p': "PM", 'S': "05", 'y': "06", 'Y': "2006", 'z': "-0700", 'Z': "MST", '%': "%",
-}
+// directives replaces the strftime directives that upstream NSQ supports with layouts of package time.
+var directives = strings.NewReplacer(
+	"%a", "Mon", "%A", "Monday", "%b", "Jan", "%B", "January", "%d", "02", "%H", "15", "%I", "03", "%m", "01",
+	"%M", "04", "%p", "PM", "%S", "05", "%y", "06", "%Y", "2006", "%z", "-0700", "%Z", "MST", "%%", "%",
+)
 
-// strftime formats t. Text other than a known directive is copied unchanged.
-func strftime(format string, t time.Time) string {
-	return expand(format, func(text string) string { return text }, t.Format)
-}
+// timeLayout converts --datetime-format to a layout of package time. As in upstream NSQ, the text between
+// the directives is part of the layout, so "2006-01-02" means the same as "%Y-%m-%d".
+func timeLayout(format string) string { return directives.Replace(format) }
 
-// expand rewrites format. It replaces each directive with directive(layout), and the literal
-// text between directives with text(literal).
-func expand(format string, text, directive func(string) string) string {
-	var b strings.Builder
-	from := 0 // start of the current literal text
-	for i := 0; i+1 < len(format); i++ {
-		if format[i] != '%' {
-			continue
-		}
-		if layout, ok := layouts[format[i+1]]; ok {
-			b.WriteString(text(format[from:i]))
-			b.WriteString(directive(layout))
-			i++
-			from = i + 1
+// layoutPart matches the next part of a time layout. Its groups are a name or a zone, a fraction of
+// a second that is omitted if it is zero, and numbers with their padding. Anything else is literal.
+var layoutPart = regexp.MustCompile(`(?s)(January|Jan|Monday|Mon|MST|PM|pm|[-Z]07(?::?00){0,2})|([.,]9+)|(_{1,2}2\d*|[0-5]\d*)|.`)
+
+// anyTime returns a regular expression without groups that matches every time in the given layout.
+func anyTime(layout string) string {
+	var pattern strings.Builder
+	for _, part := range layoutPart.FindAllStringSubmatch(layout, -1) {
+		switch name, fraction, number := part[1], part[2], part[3]; {
+		case name != "":
+			pattern.WriteString(`[^/]+`)
+		case fraction != "":
+			pattern.WriteString(`(?:[.,]\d+)?`)
+		case strings.HasPrefix(number, "_"):
+			pattern.WriteString(`[_ ]*\d+`)
+		case number != "":
+			pattern.WriteString(`\d+`)
+		default:
+			pattern.WriteString(regexp.QuoteMeta(part[0]))
 		}
 	}
-	b.WriteString(text(format[from:]))
-	return b.String()
+	return pattern.String()
 }

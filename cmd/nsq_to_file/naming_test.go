@@ -9,22 +9,34 @@ import (
 	"time"
 )
 
-func TestStrftime(t *testing.T) {
+func TestDatetimeFormat(t *testing.T) {
 	at := time.Date(2026, time.March, 4, 15, 6, 7, 0, time.FixedZone("XYZ", -5*3600))
 	tests := []struct{ format, want string }{
 		{"%Y-%m-%d_%H", "2026-03-04_15"},
 		{"%Y/%m/%d/%H%M%S", "2026/03/04/150607"},
 		{"%y%b%B %a%A %I%p %z %Z", "26MarMarch WedWednesday 03PM -0500 XYZ"},
-		{"100%%", "100%"},
+		{"99%%", "99%"},
 		{"%Q %", "%Q %"}, // like upstream, keeps unknown directives
 		{"", ""},
 		// Upstream passes the whole format to package time, which treats these as layouts.
-		{"log1-Jan-2006-%d", "log1-Jan-2006-04"},
+		{"log1-Jan-2006-%d", "log3-Mar-2026-04"},
+		{"2006-01-02", "2026-03-04"},
+		{"%d_%Y", "04_2026"},
+		{"_2.__2.3pm.05.999Z07:00", " 4. 63.3pm.07-05:00"},
 		{"%%Y", "%Y"},
 	}
 	for _, tt := range tests {
-		if got := strftime(tt.format, at); got != tt.want {
-			t.Errorf("strftime(%q) = %q, want %q", tt.format, got, tt.want)
+		n, err := newNaming(&options{filenameFormat: "t.<DATETIME>", datetimeFormat: tt.format}, "t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := n.at(at); got != "t."+tt.want {
+			t.Errorf("format %q: name %q, want %q", tt.format, got, "t."+tt.want)
+		}
+		for _, other := range []time.Time{at, time.Date(2031, time.December, 25, 0, 0, 59, 5e8, time.UTC)} {
+			if name := n.at(other); !n.ofAnyTime().MatchString(name) {
+				t.Errorf("format %q: %q is not matched by %v", tt.format, name, n.ofAnyTime())
+			}
 		}
 	}
 }

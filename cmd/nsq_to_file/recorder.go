@@ -140,6 +140,8 @@ func (r *recorder) record(m *nsq.Message) {
 		r.hurry(m)
 		return
 	}
+
+	previous := r.file
 	if r.retry == nil {
 		r.ready()
 	}
@@ -147,8 +149,17 @@ func (r *recorder) record(m *nsq.Message) {
 		m.RequeueWithoutBackoff(0) // m may have been sent before the consumer paused
 		return
 	}
+
 	r.pending = append(r.pending, m)
-	if err := r.file.append(m.Body); err != nil {
+	err := r.file.append(m.Body)
+	switch {
+	case err != nil:
+	case !r.opts.gzip && len(r.messages) == 0:
+		err = r.file.flush() // for readers such as tail -f
+	case r.opts.gzip && r.file != previous:
+		r.sync() // as in upstream NSQ, the new file is valid gzip at once
+	}
+	if err != nil {
 		r.fail(err)
 	}
 }

@@ -200,7 +200,7 @@ func TestMessagesAreFinishedAfterSync(t *testing.T) {
 		f := record(t, func(o *options) { o.source.Config.MaxInFlight = 4; o.syncInterval = 7 * time.Second })
 		f.send("a", "b")
 		f.want("", "")
-		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.03:00.log": ""})
+		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.03:00.log": "a,b,"}) // readable before the sync
 		f.wait(7 * time.Second)
 		f.want("a b", "")
 		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.03:00.log": "a,b,"})
@@ -596,4 +596,14 @@ func TestAbandonDiscardsUnsyncedData(t *testing.T) {
 	if _, err := createFile(path); err == nil {
 		t.Error("createFile succeeded for an existing file, want an error")
 	}
+}
+
+func TestNewCompressedFileIsReadableAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := record(t, func(o *options) { o.gzip = true })
+		defer f.stop()
+		f.send("a", "b")
+		f.want("a", "")
+		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web-000000.03:00.log.gz": "a,"})
+	})
 }

@@ -301,7 +301,7 @@ func TestToFileDoesNotRewriteMessagesThatTimeOutBeforeASync(t *testing.T) {
 }
 
 // TestToFileDiscoversTopicsAndNSQDs adds topics and an nsqd while some nsqlookupds are down. With a
-// cluster, discovery must not wait for the next poll.
+// cluster, the discovery of an nsqd must not wait for the next poll.
 func TestToFileDiscoversTopicsAndNSQDs(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
@@ -316,7 +316,7 @@ func TestToFileDiscoversTopicsAndNSQDs(t *testing.T) {
 		}
 		d := harness.StartNSQD(t, l.tcp...)
 		flags := append(harness.RepeatFlag("--lookupd-http-address", append(l.http, harness.FreeAddr(t))),
-			"--topic-pattern=^logs", "--sync-interval=10ms", "--topic-refresh="+interval, "--consumer-opt=lookupd_poll_interval,"+interval,
+			"--topic-pattern=^logs", "--sync-interval=10ms", "--topic-refresh=100ms", "--consumer-opt=lookupd_poll_interval,"+interval,
 			"--consumer-opt=output_buffer_timeout,25ms", // nsqd's minimum
 			"--datetime-format=x", "--host-identifier=h", "--skip-empty-files")
 		f := newToFile(t, "ours", flags...)

@@ -127,7 +127,7 @@ func journalError(err error) error {
 }
 
 // WatchJournal calls changed with the distinct audit log entries of all lookupds, initially and
-// whenever there are new ones. It otherwise behaves like WatchTopics. failed is also called while no
+// whenever there are new ones. It otherwise behaves like WatchProducers. failed is also called while no
 // nsqlookupd supports the audit log.
 func (c *Client) WatchJournal(
 	ctx context.Context, lookupds []string, interval time.Duration, changed func([]JournalEntry), failed func(error),

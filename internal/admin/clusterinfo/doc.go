@@ -5,7 +5,7 @@
 //
 // A Client sends individual queries and actions. An action has one Result per daemon. A Poller polls
 // every daemon in a separate goroutine, so that a slow daemon does not delay the others, and merges the
-// responses into a View. WatchTopics and WatchProducers report changes, by blocking query if the
+// responses into a View. WatchProducers reports changes, by blocking query if the
 // nsqlookupd supports it.
 //
 // Responses are untrusted. Their size and duration are limited, and a response that cannot be parsed

@@ -48,8 +48,7 @@ func joinPort(host string, port int) string {
 // Topics returns the sorted names of all topics registered with any of lookupds.
 func (c *Client) Topics(ctx context.Context, lookupds []string) ([]string, error) {
 	answers, err := askAll(lookupds, func(address string) ([]string, error) {
-		names, _, err := c.topicsOf(ctx, address, wait{})
-		return names, err
+		return c.topicsOf(ctx, address)
 	})
 	return union(answers), err
 }
@@ -121,18 +120,15 @@ func indexOf(h http.Header) uint64 {
 }
 
 // topicsOf returns the names of the topics registered with one nsqlookupd.
-func (c *Client) topicsOf(ctx context.Context, address string, w wait) ([]string, http.Header, error) {
+func (c *Client) topicsOf(ctx context.Context, address string) ([]string, error) {
 	var answer cluster.Topics
-	var header http.Header
 	q := &request{path: "/topics", limit: listLimit, read: func(body io.Reader, h http.Header) error {
-		header = h
 		return decodeJSON(body, h, &answer)
 	}}
-	w.apply(q)
 	if err := c.do(ctx, address, q); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return slices.DeleteFunc(answer.Topics, invalidName), header, nil
+	return slices.DeleteFunc(answer.Topics, invalidName), nil
 }
 
 func invalidName(name string) bool { return !wire.ValidTopic(name) } // channel names follow the same rule

@@ -30,21 +30,13 @@ const (
 	defaultInterval = time.Minute
 )
 
-// WatchTopics calls changed with the sorted names of all topics, initially and after each change,
+// WatchProducers calls changed with the nsqds that have topic, initially and after each change,
 // until ctx is done. Changes are seen immediately if an nsqlookupd supports blocking queries
 // (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute.
 //
 // While an nsqlookupd fails, its earlier response is ignored and the others are used. While all fail,
 // changed is not called; failed, if not nil, is called with a backoff that grows to interval. The two
 // callbacks never run concurrently.
-func (c *Client) WatchTopics(
-	ctx context.Context, lookupds []string, interval time.Duration, changed func(topics []string), failed func(error),
-) {
-	w := &watch[[]string]{ask: c.topicsOf, merge: union, same: slices.Equal[[]string], changed: changed, failed: failed}
-	w.run(ctx, lookupds, interval)
-}
-
-// WatchProducers is like WatchTopics, but watches the nsqds that have topic.
 func (c *Client) WatchProducers(
 	ctx context.Context, lookupds []string, topic string, interval time.Duration, changed func([]*Producer), failed func(error),
 ) {

@@ -18,20 +18,29 @@ import (
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
-// watchTopics runs WatchTopics until the test ends, and returns channels with its results and errors.
-func watchTopics(t *testing.T, c *Client, interval time.Duration, lookupds ...string) (topics chan []string, failed chan error) {
-	topics, failed = make(chan []string, 100), make(chan error, 100)
+// watchHosts watches the producers of topic t until the test ends, and returns channels with their sorted
+// host names and with the errors.
+func watchHosts(t *testing.T, c *Client, interval time.Duration, lookupds ...string) (hosts chan []string, failed chan error) {
+	hosts, failed = make(chan []string, 100), make(chan error, 100)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.WatchTopics(ctx, lookupds, interval, func(names []string) { topics <- names }, func(err error) { failed <- err })
+		changed := func(producers []*Producer) {
+			var names []string
+			for _, p := range producers {
+				names = append(names, p.Hostname)
+			}
+			slices.Sort(names)
+			hosts <- names
+		}
+		c.WatchProducers(ctx, lookupds, "t", interval, changed, func(err error) { failed <- err })
 	}()
 	t.Cleanup(func() {
 		cancel()
 		<-done
 	})
-	return topics, failed
+	return hosts, failed
 }
 
 // until receives from ch until want accepts a value.
@@ -63,43 +72,55 @@ func create(t *testing.T, lookupd, topic string) {
 }
 
 // The polling interval is an hour, so only blocking queries can report the changes.
-func TestWatchReportsNewTopicsImmediately(t *testing.T) {
+func TestWatchContinuesAfterARestartOfTheLookupd(t *testing.T) {
 	l := lookupdtest.Start(t)
 	c := newClient()
-	topics, failed := watchTopics(t, c, time.Hour, l.HTTP)
-	until(t, topics, "at first", these())
+	hosts, failed := watchHosts(t, c, time.Hour, l.HTTP)
+	until(t, hosts, "at first", these())
+	var nsqds []net.Conn
 	for i, want := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}} {
 		start := time.Now()
-		create(t, l.HTTP, want[i])
-		until(t, topics, "created", these(want...))
+		nsqds = append(nsqds, registerHost(t, l.TCP, want[i]))
+		until(t, hosts, "registered", these(want...))
 		t.Logf("reported %v after the request", time.Since(start))
 	}
-	c.DeleteTopic(t.Context(), Targets{Lookupds: []string{l.HTTP}}, "b")
-	until(t, topics, "deleted", these("a", "c"))
+	nsqds[1].Close()
+	until(t, hosts, "disconnected", these("a", "c"))
 
 	// A restarted nsqlookupd has lost its data, and has a lower index.
 	l.Close()
 	until(t, failed, "while it is down", func(err error) bool { return err != nil })
 	l = lookupdtest.StartAt(t, l.TCP, l.HTTP)
-	until(t, topics, "restarted", these())
-	create(t, l.HTTP, "d")
-	until(t, topics, "created", these("d"))
+	until(t, hosts, "restarted", these())
+	registerHost(t, l.TCP, "d")
+	until(t, hosts, "registered", these("d"))
 }
 
 func TestWatchUsesTheOtherLookupdsWhileOneFails(t *testing.T) {
 	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
-	create(t, a.HTTP, "a")
-	create(t, b.HTTP, "b")
-	topics, _ := watchTopics(t, newClient(), time.Hour, a.HTTP, b.HTTP, dead(t))
-	until(t, topics, "both", these("a", "b"))
+	registerHost(t, a.TCP, "a")
+	registerHost(t, b.TCP, "b")
+	hosts, _ := watchHosts(t, newClient(), time.Hour, a.HTTP, b.HTTP, dead(t))
+	until(t, hosts, "both", these("a", "b"))
 	b.Close()
-	until(t, topics, "one", these("a"))
-	create(t, a.HTTP, "c")
-	until(t, topics, "created", these("a", "c"))
+	until(t, hosts, "one", these("a"))
+	registerHost(t, a.TCP, "c")
+	until(t, hosts, "registered", these("a", "c"))
 }
 
 // register registers an nsqd with the topic until the connection closes.
 func register(t *testing.T, lookupd string, port int, topic string) net.Conn {
+	t.Helper()
+	return registerAs(t, lookupd, "h", port, topic)
+}
+
+// registerHost is register for topic t and an nsqd whose host name is one letter.
+func registerHost(t *testing.T, lookupd, letter string) net.Conn {
+	t.Helper()
+	return registerAs(t, lookupd, letter, 10*int(letter[0]), "t")
+}
+
+func registerAs(t *testing.T, lookupd, hostname string, port int, topic string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", lookupd)
 	if err != nil {
@@ -107,7 +128,7 @@ func register(t *testing.T, lookupd string, port int, topic string) net.Conn {
 	}
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(testTimeout))
-	identity, _ := json.Marshal(map[string]any{"broadcast_address": "127.0.0.1", "hostname": "h", "tcp_port": port, "http_port": port + 1, "version": "1.3.0"})
+	identity, _ := json.Marshal(map[string]any{"broadcast_address": "127.0.0.1", "hostname": hostname, "tcp_port": port, "http_port": port + 1, "version": "1.3.0"})
 	fmt.Fprintf(conn, "  V1IDENTIFY\n%s%s", binary.BigEndian.AppendUint32(nil, uint32(len(identity))), identity)
 	fmt.Fprintf(conn, "REGISTER %s\n", topic)
 	for range 2 {
@@ -150,47 +171,56 @@ func TestWatchReportsNewProducersImmediately(t *testing.T) {
 	until(t, seen, "without the first", ports(2000))
 }
 
+// lookupOf returns a /lookup response with the comma-separated hosts.
+func lookupOf(hosts string) string {
+	var rows []string
+	for host := range strings.SplitSeq(hosts, ",") {
+		rows = append(rows, fmt.Sprintf(`{"broadcast_address":%q,"hostname":%[1]q,"tcp_port":4150,"http_port":4151}`, host))
+	}
+	return `{"producers":[` + strings.Join(rows, ",") + `]}`
+}
+
 func TestWatchPollsUpstream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := newFakeNet()
-		fake.lookupd("l1:1", "a")
-		fake.lookupd("l2:1", "b")
+		fake.set("l1:1", "/lookup", lookupOf("a"))
+		fake.set("l2:1", "/lookup", lookupOf("b"))
 		c := newClient()
 		c.http = &http.Client{Transport: fake}
-		topics, failed := watchTopics(t, c, 10*time.Second, "l1:1", "l2:1", "l1:1")
+		hosts, failed := watchHosts(t, c, 10*time.Second, "l1:1", "l2:1", "l1:1")
 		synctest.Wait()
-		equal(t, "at first", <-topics, []string{"a", "b"})
+		equal(t, "at first", <-hosts, []string{"a", "b"})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		equal(t, "notifications without a change", len(topics), 0)
-		if n := fake.count("l1:1/topics"); n < 5 || n > 7 {
+		equal(t, "notifications without a change", len(hosts), 0)
+		if n := fake.count("l1:1/lookup"); n < 5 || n > 7 {
 			t.Errorf("%d requests in a minute, want one every 10 s", n)
 		}
-		fake.lookupd("l1:1", "a,c")
+		fake.set("l1:1", "/lookup", lookupOf("a,c"))
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
-		equal(t, "with a new topic", <-topics, []string{"a", "b", "c"})
+		equal(t, "with a new nsqd", <-hosts, []string{"a", "b", "c"})
 
 		fake.remove("l2:1")
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
-		equal(t, "without the second", <-topics, []string{"a", "c"})
+		equal(t, "without the second", <-hosts, []string{"a", "c"})
 		equal(t, "failures while one nsqlookupd responds", len(failed), 0)
 
 		fake.remove("l1:1")
 		time.Sleep(3 * time.Minute)
 		synctest.Wait()
-		equal(t, "changes while all fail", len(topics), 0)
+		equal(t, "changes while all fail", len(hosts), 0)
 		if n := len(failed); n < 5 || n > 35 {
 			t.Errorf("%d failures in 3 minutes, want pauses that grow to 10 s", n)
 		}
 		if err := <-failed; !strings.Contains(err.Error(), "all 2 requests failed") {
 			t.Errorf("got %v, want an error for both nsqlookupds", err)
 		}
-		fake.lookupd("l2:1", "a,c")
+		fake.set("l2:1", "/lookup", lookupOf("a,c"))
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
-		equal(t, "notifications when it returns with the same topics", len(topics), 0)
+		equal(t, "notifications when it returns with the same hosts", len(hosts), 0)
 	})
 }
 
@@ -201,12 +231,12 @@ func TestWatchLimitsItsRateIfQueriesDoNotBlock(t *testing.T) {
 		c := newClient()
 		c.http = &http.Client{Transport: transport(func(r *http.Request) string {
 			asked.Add(1)
-			return `{"topics":["a"]}`
+			return lookupOf("a")
 		})}
-		topics, _ := watchTopics(t, c, time.Hour, "l:1")
+		hosts, _ := watchHosts(t, c, time.Hour, "l:1")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		equal(t, "topics", <-topics, []string{"a"})
+		equal(t, "hosts", <-hosts, []string{"a"})
 		if n := asked.Load(); n < 30 || n > 80 {
 			t.Errorf("%d requests in a minute, want 30 to 80", n)
 		}
@@ -227,13 +257,13 @@ func (f transport) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestFirstResultWaitsBrieflyForSlowLookupds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := newFakeNet()
-		fake.lookupd("l1:1", "a")
+		fake.set("l1:1", "/lookup", lookupOf("a"))
 		fake.hang("l2:1", true)
 		c := newClient()
 		c.http = &http.Client{Transport: fake}
 		start := time.Now()
-		topics, _ := watchTopics(t, c, time.Minute, "l1:1", "l2:1")
-		equal(t, "topics", <-topics, []string{"a"})
+		hosts, _ := watchHosts(t, c, time.Minute, "l1:1", "l2:1")
+		equal(t, "hosts", <-hosts, []string{"a"})
 		equal(t, "time", time.Since(start), settle)
 	})
 }
