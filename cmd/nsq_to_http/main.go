@@ -3,8 +3,8 @@
 //
 // A message is finished when a server accepts it, and is requeued otherwise. As with every
 // go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
-// limit). A message that a full nsqd refuses waits instead. Otherwise, flags and behaviour match
-// upstream NSQ.
+// limit). A message that a full nsqd refuses waits instead, and a moved endpoint receives the
+// message after a redirect. The flags match upstream NSQ.
 package main
 
 import (

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
@@ -131,10 +132,10 @@ func TestGet(t *testing.T) {
 	}
 }
 
-// After a redirect, the new URL receives the same method, message and headers.
+// After a redirect, a moved endpoint receives the same method, message and headers.
 func TestRedirectKeepsTheMessage(t *testing.T) {
 	const message = "a & b/c"
-	for _, status := range []int{301, 302, 303, 307, 308} {
+	for _, status := range []int{301, 302, 307, 308} {
 		for _, flag := range []string{"--post=%s/old", "--get=%s/old?m=%%s"} {
 			n, s := nsqdtest.Start(t), newFakeServer(t)
 			old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -167,12 +168,12 @@ func TestRedirectKeepsTheMessage(t *testing.T) {
 // the message body.
 func TestRedirectWithoutTheMessageFails(t *testing.T) {
 	n, s := nsqdtest.Start(t), newFakeServer(t)
-	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login", http.StatusFound))
+	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login", http.StatusMovedPermanently))
 	defer old.Close()
 	c := start(t, n, "--get="+old.URL+"/?m=%s")
 	n.Publish("t", "secret-words")
 	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
-	c.Stderr.Await(t, `GET \S+: 302 Found: redirected to a URL on \S+ that does not contain the message`)
+	c.Stderr.Await(t, `GET \S+: 301 Moved Permanently: redirected to a URL on \S+ that does not contain the message`)
 	if len(s.received()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
 		t.Errorf("requests %v, want none, and a log without the message body:\n%s", s.received(), c.Stderr.String())
 	}
@@ -315,4 +316,62 @@ func TestStopWaitsForActiveRequests(t *testing.T) {
 		t.Errorf("exit code %d, want 0", code)
 	}
 	n.AwaitChannel("t", "c", finished(1))
+}
+
+func TestLastFailedAttemptCanBecomeADeadLetter(t *testing.T) {
+	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxAttempts: 5, DeadLetterTopic: "dead"})
+	s := newFakeServer(t)
+	s.status.Store(http.StatusInternalServerError)
+	start(t, n, "--post="+s.URL)
+	n.Publish("t", "m")
+	if got := n.Take("dead", "c", 1); got[0] != "m" || len(s.received()) != 5 {
+		t.Errorf("dead letter %q after %d requests, want m after 5", got, len(s.received()))
+	}
+}
+
+func TestLongResponseIsReadToItsEnd(t *testing.T) {
+	written := make(chan error, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, err := w.Write(make([]byte, 32<<20)) // exceeds the socket buffers
+		written <- err
+	}))
+	defer server.Close()
+	if err := sendOnce(t, server.URL); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-written; err != nil {
+		t.Errorf("the server could not complete its response: %v", err)
+	}
+}
+
+func TestOnlyTwoConnectionsStayIdle(t *testing.T) {
+	const concurrent = 10
+	var arrived, sending sync.WaitGroup
+	arrived.Add(concurrent)
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		arrived.Done()
+		arrived.Wait()
+	}))
+	defer server.Close()
+
+	var idle atomic.Int64
+	trace := &httptrace.ClientTrace{PutIdleConn: func(err error) {
+		if err == nil {
+			idle.Add(1)
+		}
+	}}
+	o := &options{publishers: concurrent}
+	s := &sender{opts: o, client: o.client(), requests: httptrace.WithClientTrace(t.Context(), trace)}
+	defer s.client.CloseIdleConnections()
+	for range concurrent {
+		sending.Go(func() {
+			if err := s.send(server.URL, []byte("m")); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	sending.Wait()
+	if idle.Load() != 2 {
+		t.Errorf("%d idle connections, want 2", idle.Load())
+	}
 }

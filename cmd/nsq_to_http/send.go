@@ -22,17 +22,19 @@ import (
 	"nsqraft/internal/cli/mask"
 )
 
-// maxAnswer is the maximum number of response bytes that are read and discarded so that the
-// connection can be reused.
+// maxAnswer is the maximum number of bytes that are read to classify or skip a refusal.
 const maxAnswer = 64 << 10
 
-// client returns the http.Client that all requests share.
+// client returns the http.Client that all requests share. Its limits are those of upstream NSQ, including
+// net/http's default of two idle connections per host: each can occupy a worker of the server.
 func (o *options) client() *http.Client {
 	return &http.Client{
 		Timeout: o.requestTimeout,
 		Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: o.connectTimeout}).DialContext,
-			MaxIdleConnsPerHost: o.publishers,
+			DialContext:         (&net.Dialer{Timeout: o.connectTimeout, KeepAlive: 30 * time.Second}).DialContext,
+			MaxIdleConns:        100,
+			IdleConnTimeout:     90 * time.Second,
+			TLSHandshakeTimeout: 10 * time.Second,
 		},
 	}
 }
@@ -52,7 +54,8 @@ type sender struct {
 	requests    context.Context // aborts all requests
 	slots       chan struct{}   // has one element for each message that is being sent
 
-	waiting sync.WaitGroup // calls of repeat
+	waiting   sync.WaitGroup // calls of repeat
+	exhausted exhaustedSet
 }
 
 // A delivery is a message in flight.
@@ -64,21 +67,34 @@ type delivery struct {
 // HandleMessage sends m. If the destination is a full nsqd, repeat takes over, because go-nsq answers no
 // heartbeats while all handlers are blocked.
 func (s *sender) HandleMessage(m *nsq.Message) error {
+	if failure := s.exhausted.take(m); failure != nil && m.Attempts > s.maxAttempts {
+		s.logDrop(m, s.maxAttempts, failure)
+		return nil
+	}
 	if s.opts.sample < 1 && rand.Float64() >= s.opts.sample {
 		return nil
 	}
+
 	d := &delivery{message: m}
 	switch err := s.deliver(d); {
 	case errors.Is(err, errQueueFull):
 		m.DisableAutoResponse()
 		s.waiting.Go(func() { s.repeat(d, err) })
 		return nil
-	case err != nil && s.maxAttempts > 0 && m.Attempts >= s.maxAttempts && s.requests.Err() == nil:
-		s.log.Printf("ERROR: dropping message %s after %d attempts: %v", m.ID, m.Attempts, err)
-		return nil
-	default:
+	case err == nil || s.maxAttempts == 0 || m.Attempts < s.maxAttempts || s.requests.Err() != nil:
 		return err
+	case m.Attempts == s.maxAttempts:
+		// As in go-nsq, the last failure also requeues the message, so that nsqd can make it a dead letter.
+		s.exhausted.add(m, err)
+		return err
+	default:
+		s.logDrop(m, m.Attempts, err)
+		return nil
 	}
+}
+
+func (s *sender) logDrop(m *nsq.Message, attempts uint16, failure error) {
+	s.log.Printf("ERROR: dropping message %s after %d attempts: %v", m.ID, attempts, failure)
 }
 
 // repeat sends d again while the destination is full, and then finishes or requeues it.
@@ -126,9 +142,7 @@ func (s *sender) send(address string, message []byte) error {
 		req.Host = host // net/http ignores the header field
 	}
 	client := *s.client
-	client.CheckRedirect = func(next *http.Request, before []*http.Request) error {
-		return follow(next, before, message)
-	}
+	client.Transport = newRedirectChain(client.Transport, req, message)
 	resp, err := client.Do(req)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
@@ -137,7 +151,8 @@ func (s *sender) send(address string, message []byte) error {
 	if isQueueFull(resp) {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), errQueueFull)
 	}
-	io.CopyN(io.Discard, resp.Body, maxAnswer) // only the status matters, so ignore a truncated body
+	// A server may abort its work if the connection closes before the end of the response.
+	io.Copy(io.Discard, resp.Body) // only the status matters, so ignore a truncated body
 	if resp.StatusCode == http.StatusOK || method == http.MethodPost && resp.StatusCode/100 == 2 {
 		return nil
 	}
@@ -153,42 +168,6 @@ func isQueueFull(resp *http.Response) bool {
 	var answer struct{ Message string }
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	return err == nil && json.Unmarshal(body, &answer) == nil && answer.Message == "QUEUE_FULL"
-}
-
-// maxRedirects matches the default of net/http.
-const maxRedirects = 10
-
-// follow ensures that the redirected request next still carries the message. For most redirect
-// statuses, net/http would turn a POST into a GET without a body, and a 200 response to that
-// would lose the message.
-func follow(next *http.Request, before []*http.Request, message []byte) error {
-	if len(before) >= maxRedirects {
-		return fmt.Errorf("stopped after %d redirects", maxRedirects)
-	}
-	first := before[0]
-	if first.Method == http.MethodGet {
-		if !hasMessage(next.URL, string(message)) {
-			return fmt.Errorf("%s: redirected to a URL on %s that does not contain the message", next.Response.Status, next.URL.Host)
-		}
-		return nil
-	}
-	body, err := first.GetBody()
-	if err != nil {
-		return err
-	}
-	next.Method, next.Body, next.GetBody, next.ContentLength = first.Method, body, first.GetBody, first.ContentLength
-	next.Header["Content-Type"] = first.Header["Content-Type"]
-	return nil
-}
-
-// hasMessage reports whether u contains message, in either query or path escaping.
-func hasMessage(u *url.URL, message string) bool {
-	for _, unescape := range []func(string) (string, error){url.QueryUnescape, url.PathUnescape} {
-		if s, err := unescape(u.RequestURI()); err == nil && strings.Contains(s, message) {
-			return true
-		}
-	}
-	return false
 }
 
 // fill replaces %s in a GET address with message. As in upstream NSQ, which uses the address
