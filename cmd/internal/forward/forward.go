@@ -9,6 +9,7 @@ import (
 	"log"
 	"math"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -46,16 +47,17 @@ func (o *Options) Fit(w *typed.Warnings) (knownMode bool) {
 
 // A Pool chooses among destinations. It is safe for concurrent use.
 type Pool struct {
-	addresses []string
+	addresses []string // as given
+	distinct  []string
 	turn      atomic.Uint64
-	hosts     hostpool.HostPool // nil: round-robin
+	hosts     hostpool.HostPool // its hosts are indexes of addresses; nil: round-robin
 
 	all  *timing
 	each map[string]*timing // by address; empty if there is only one
 }
 
 // Open returns a Pool of the given addresses, which must not be empty. Addresses are opaque
-// strings, and duplicates are ignored. Status lines go to log.
+// strings. Status lines go to log. As in upstream NSQ, Next chooses a repeated address more often.
 func (o *Options) Open(addresses []string, log *log.Logger) *Pool {
 	var distinct []string
 	for _, a := range addresses {
@@ -63,17 +65,23 @@ func (o *Options) Open(addresses []string, log *log.Logger) *Pool {
 			distinct = append(distinct, a)
 		}
 	}
-	p := &Pool{addresses: distinct, all: newTiming("[aggregate]:", o.StatusEvery, log), each: make(map[string]*timing)}
+	p := &Pool{addresses: addresses, distinct: distinct, all: newTiming("[aggregate]:", o.StatusEvery, log), each: make(map[string]*timing)}
 	if len(distinct) > 1 {
 		for _, a := range distinct {
 			p.each[a] = newTiming("["+mask.Text(a)+"]:", o.StatusEvery, log)
 		}
 	}
+
+	// go-hostpool would mark only one entry of a repeated name as failed.
+	hosts := make([]string, len(addresses))
+	for i := range hosts {
+		hosts[i] = strconv.Itoa(i)
+	}
 	switch o.Mode {
 	case hostPool:
-		p.hosts = hostpool.New(distinct)
+		p.hosts = hostpool.New(hosts)
 	case epsilonGreedy:
-		p.hosts = hostpool.NewEpsilonGreedy(distinct, 0, &hostpool.LinearEpsilonValueCalculator{})
+		p.hosts = hostpool.NewEpsilonGreedy(hosts, 0, &hostpool.LinearEpsilonValueCalculator{})
 	}
 	return p
 }
@@ -98,18 +106,19 @@ type Attempt struct {
 func (p *Pool) Next() *Attempt {
 	a := &Attempt{pool: p, begun: time.Now()}
 	if p.hosts == nil {
-		a.Address = p.addresses[(p.turn.Add(1)-1)%uint64(len(p.addresses))]
+		a.Address = p.addresses[p.turn.Add(1)%uint64(len(p.addresses))]
 		return a
 	}
 	a.host = p.hosts.Get()
-	a.Address = a.host.Host()
+	i, _ := strconv.Atoi(a.host.Host()) // formatted by Open
+	a.Address = p.addresses[i]
 	return a
 }
 
-// Each calls send for every destination in order, and stops at the first error. It skips the first accepted
+// Each calls send once for every destination in order, and stops at the first error. It skips the first accepted
 // destinations, and returns how many have now accepted the message, so that the caller can resume.
 func (p *Pool) Each(accepted int, send func(address string) error) (int, error) {
-	for _, address := range p.addresses[accepted:] {
+	for _, address := range p.distinct[accepted:] {
 		a := &Attempt{Address: address, pool: p, begun: time.Now()}
 		err := send(address)
 		a.Done(err)

@@ -71,10 +71,11 @@ func pick(p *Pool, n int, broken string) []string {
 func TestModesSelectDestinations(t *testing.T) {
 	abc := []string{"a", "b", "a", "c"}
 	for _, tt := range []struct{ mode, broken, want string }{
-		{"round-robin", "", "abcabc"},
-		{"round-robin", "b", "abcabc"},
-		{"hostpool", "", "abcabc"},
-		{"hostpool", "b", "abcaca"},
+		{"round-robin", "", "bacaba"},
+		{"round-robin", "b", "bacaba"},
+		{"hostpool", "", "abacab"},
+		{"hostpool", "b", "abacaa"},
+		{"hostpool", "a", "abacbc"},
 	} {
 		o, err := options(t, "--mode="+tt.mode)
 		if err != nil {
@@ -108,8 +109,8 @@ func TestStatusLines(t *testing.T) {
 	pick(p, 4, "b")
 	got := regexp.MustCompile(`\d+\.\d\dms`).ReplaceAllString(out.String(), "Tms")
 	want := `[aggregate]: finished 2 - 99th: Tms - 95th: Tms - avg: Tms - failed: 1
-[a]: finished 2 - 99th: Tms - 95th: Tms - avg: Tms
 [b]: finished 2 - 99th: Tms - 95th: Tms - avg: Tms - failed: 2
+[a]: finished 2 - 99th: Tms - 95th: Tms - avg: Tms
 [aggregate]: finished 2 - 99th: Tms - 95th: Tms - avg: Tms - failed: 1
 `
 	if got != want {
