@@ -57,11 +57,11 @@ func (f *filter) apply(body []byte) (left []byte, err error) {
 	if len(f.keep) == 0 {
 		return body, nil
 	}
-	kept := make(map[string]json.RawMessage, len(f.keep))
+	kept := make(map[string]any, len(f.keep))
 	for _, named := range f.keep {
 		for _, field := range append(typed.List(named), named) { // a name may have a comma in it
 			if value, ok := object[field]; ok {
-				kept[field] = value
+				kept[field] = normalize(value)
 			}
 		}
 	}
