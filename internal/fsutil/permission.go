@@ -59,7 +59,7 @@ func (id identity) explain(err error, dir string) error {
 	path = absolute(path)
 	if dir != "" && contains(absolute(dir), path) {
 		// The final slash makes chown follow a directory that is a symbolic link.
-		advice += fmt.Sprintf("; to give it the directory, run as root: chown -R %d:%d %s", id.uid, id.gid, quote(absolute(dir)+"/"))
+		advice += fmt.Sprintf("; to give it the directory, run as root: chown -R %d:%d %s", id.uid, id.gid, QuotePath(absolute(dir)+"/"))
 	} else {
 		advice += "; give that user access to " + path + " and its parent directories"
 	}
@@ -99,8 +99,8 @@ func contains(dir, path string) bool {
 
 var plainWord = regexp.MustCompile(`^[\w./-]+$`)
 
-// quote returns s as one word of a shell command.
-func quote(s string) string {
+// QuotePath returns the path s as one word of a shell command.
+func QuotePath(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}

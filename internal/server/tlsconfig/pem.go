@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/fsutil"
 	"nsqraft/internal/server/reload"
 )
 
@@ -39,7 +40,7 @@ func keyPair(certificate, key string) (pair tls.Certificate, malformed int, err 
 	}
 	if bytes.Contains(private, []byte("ENCRYPTED")) {
 		return pair, 0, reload.Failed(key, fmt.Errorf("the private key in %s has a passphrase, which is not supported; "+
-			"write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key))
+			"write an unencrypted copy with: openssl pkey -in %s -out FILE", key, fsutil.QuotePath(key)))
 	}
 	faulty := certificate
 	if block, _ := pem.Decode(private); block == nil {
@@ -163,7 +164,7 @@ func NoCertificateError(name string, text []byte) error {
 		return fmt.Errorf("%s contains no valid certificate: the file is empty", name)
 	case text[0] == sequence && !utf8.Valid(text):
 		return fmt.Errorf("%s contains no valid certificate: it looks like DER; "+
-			"convert it to PEM with: openssl x509 -inform DER -in %[1]s -out FILE", name)
+			"convert it to PEM with: openssl x509 -inform DER -in %s -out FILE", name, fsutil.QuotePath(name))
 	}
 	return fmt.Errorf("%s contains no valid certificate", name)
 }
@@ -178,7 +179,7 @@ func ReadPEM(name string) ([]byte, error) {
 	}
 	if bytes.HasPrefix(text, []byte("$ANSIBLE_VAULT;")) {
 		return nil, fmt.Errorf("%s is encrypted with Ansible Vault, which is not supported; "+
-			"decrypt it with: ansible-vault decrypt %[1]s", name)
+			"decrypt it with: ansible-vault decrypt %s", name, fsutil.QuotePath(name))
 	}
 
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))

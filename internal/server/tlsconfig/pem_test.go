@@ -3,6 +3,7 @@ package tlsconfig
 import (
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -120,6 +121,24 @@ func TestCAFileWithoutACertificateIsExplained(t *testing.T) {
 		want := strings.ReplaceAll("NAME contains no valid certificate"+tt.want, "NAME", name)
 		if _, err := Bundle(name); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestSuggestedCommandsQuoteThePath(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "my key.pem")
+	for text, command := range map[string]string{
+		"$ANSIBLE_VAULT;1.1;AES256\n": "ansible-vault decrypt",
+		"\x30\x82\xff":                "openssl x509 -inform DER -in",
+		"Proc-Type: 4,ENCRYPTED\n":    "openssl pkey -in",
+	} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, asBundle := Bundle(name)
+		_, asPair := KeyPair(name, name)
+		if got, want := fmt.Sprint(asBundle, asPair), command+" '"+name+"'"; !strings.Contains(got, want) {
+			t.Errorf("errors %q, want the command %s", got, want)
 		}
 	}
 }
