@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"net/url"
 	"os/exec"
 	"strings"
 	"testing"
@@ -316,7 +317,7 @@ func (d *NSQD) Channel(topic, channel, what string, is func(ChannelState) bool) 
 				Channels []ChannelState `json:"channels"`
 			} `json:"topics"`
 		}
-		if err := Get(d.HTTP, "/stats?format=json&topic="+topic+"&channel="+channel, &stats); err != nil {
+		if err := Get(d.HTTP, "/stats?format=json&topic="+url.QueryEscape(topic)+"&channel="+url.QueryEscape(channel), &stats); err != nil {
 			return err
 		}
 		for _, t := range stats.Topics {
