@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"nsqraft/nsqd/internal/datadir"
 )
@@ -82,6 +83,55 @@ func TestPutDuringAFailedFsyncIsNotReportedAsSynced(t *testing.T) {
 	for _, message := range []string{"first", "second"} {
 		if err := q.Sync(); !errors.Is(err, syscall.EIO) {
 			t.Errorf("the sync of the %s message returned %v, want EIO", message, err)
+		}
+	}
+}
+
+// A syncCountingDisk records the names of the synced files and directories, and fails one of these fsyncs.
+type syncCountingDisk struct {
+	datadir.FS
+	failAt int // an index of synced
+	synced []string
+}
+
+func (d *syncCountingDisk) SyncDir(path string) error {
+	d.synced = append(d.synced, filepath.Base(path))
+	if len(d.synced)-1 == d.failAt {
+		return syscall.EIO
+	}
+	return nil
+}
+
+func (d *syncCountingDisk) OpenFile(name string, flag int) (file, error) {
+	f, err := d.FS.OpenFile(name, flag)
+	if err != nil {
+		return nil, err
+	}
+	return syncCountingFile{f, d}, nil
+}
+
+type syncCountingFile struct {
+	file
+	d *syncCountingDisk
+}
+
+func (f syncCountingFile) Sync() error { return f.d.SyncDir(f.Name()) }
+
+func TestEachFailedFsyncOfARoundIsReported(t *testing.T) {
+	// The round syncs two full segments, the last segment and the directory, and then the positions and the directory.
+	const forMessages, total = 4, 6
+	for failAt := range total + 1 {
+		d := &syncCountingDisk{FS: datadir.OS, failAt: failAt}
+		q := mustOpen(t, t.TempDir(), Options{FS: d, MaxBytesPerFile: 10, SyncTimeout: time.Hour})
+		for range 3 {
+			mustPut(t, q, "message")
+		}
+
+		if err := q.SyncPositions(); errors.Is(err, syscall.EIO) != (failAt < total) {
+			t.Errorf("fsync %d of %v failed, and SyncPositions returned %v", failAt, d.synced, err)
+		}
+		if err := q.Durable(); errors.Is(err, syscall.EIO) != (failAt < forMessages) {
+			t.Errorf("fsync %d of %v failed, and Durable returned %v", failAt, d.synced, err)
 		}
 	}
 }

@@ -10,15 +10,24 @@ import (
 )
 
 func TestReusedBuffersDoNotOverwriteQueuedMessages(t *testing.T) {
+	t.Run("the first channel is fast", func(t *testing.T) { testReusedBuffers(t, false) })
+	t.Run("the second channel is fast", func(t *testing.T) { testReusedBuffers(t, true) })
+}
+
+func testReusedBuffers(t *testing.T, swapped bool) {
 	const batches, perBatch, size = 8, 50, 200
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 2*perBatch + 1 }, func(l *lab) {
 		fast := newDeliveryRig(l, 100)
 		slow := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
 		var err error
-		slow.c, err = fast.c.topic.Channel("slow")
+		slow.c, err = fast.c.topic.Channel("second")
 		slow.check(err)
 		slow.check(slow.c.subscribe(slow.co, 0))
 		slow.c.setReady(slow.co, 100)
+		if swapped {
+			fast, slow = slow, fast
+		}
+
 		got := make(map[string]int)
 		consume := func(r *deliveryRig) {
 			r.consume(math.MaxInt, func(d Delivery) {
