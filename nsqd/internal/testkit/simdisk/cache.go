@@ -1,5 +1,7 @@
 package simdisk
 
+import "slices"
+
 // This file models the page cache of ext4. A failed fsync marks the dirty blocks as clean, so the next one succeeds
 // without them. They stay readable, also for later processes, until an eviction or a power failure.
 
@@ -65,8 +67,19 @@ func (n *inode) failSync() (lost bool) {
 	return lost
 }
 
-// evictLocked replaces the clean blocks of n with their versions on the disk.
+// FailWriteback lets the kernel's own write of all dirty blocks fail. The next fsync of such a file reports that.
+func (d *Disk) FailWriteback() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.walkLocked(d.root, "", func(_ string, n *inode) { n.writeFailed = n.failSync() || n.writeFailed })
+}
+
+// evictLocked replaces the clean blocks of n with their versions on the disk. A clean file that is not open
+// also loses its inode, and with it the record of a failed writeback.
 func (d *Disk) evictLocked(n *inode) {
+	if n.references == 1 && !slices.ContainsFunc(n.blocks, func(b block) bool { return b.dirty }) {
+		n.writeFailed = false
+	}
 	for i, b := range n.blocks {
 		if b.dirty {
 			continue
@@ -81,7 +94,7 @@ func (d *Disk) evictLocked(n *inode) {
 }
 
 // Evict drops the clean blocks of all files from the page cache, as memory pressure does. Files may be open. It
-// changes only the ranges whose fsync has failed.
+// changes only the ranges whose fsync or writeback has failed.
 func (d *Disk) Evict() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

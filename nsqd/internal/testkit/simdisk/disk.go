@@ -71,6 +71,7 @@ type inode struct {
 	content, synced content
 	dirtyFrom       int64   // the lowest offset that has changed since the last successful fsync
 	blocks          []block // those of content.data
+	writeFailed     bool    // a writeback has failed, and no fsync has reported that yet
 
 	entries, syncedEntries map[string]*inode
 	changes                []map[string]*inode // since the last fsync; each is atomic, and nil removes a name

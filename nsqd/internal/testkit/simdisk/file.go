@@ -108,9 +108,14 @@ func (f *file) Sync() error {
 	d := f.mount.disk
 	err := f.do("sync", syncing, func() error {
 		if d.condition == LosingWrites && f.inode.failSync() {
+			f.inode.writeFailed = false
 			return syscall.EIO
 		}
 		d.syncFileLocked(f.inode)
+		if f.inode.writeFailed {
+			f.inode.writeFailed = false
+			return syscall.EIO
+		}
 		return nil
 	})
 

@@ -53,6 +53,7 @@ func (d *Disk) revertDirectoryLocked(n *inode) {
 }
 
 func (d *Disk) revertFileLocked(n *inode) {
+	n.writeFailed = false
 	for i, b := range n.blocks {
 		n.blocks[i].dirty = b.dirty && !b.dead
 	}
