@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"os/exec"
 	"syscall"
 	"testing"
 
@@ -28,6 +29,15 @@ var writeErrors = map[string]func(*thinHost){
 		h.failQueueSync()
 		h.heal()
 		h.volume.Evict()
+	},
+	"failed writeback and eviction": func(h *thinHost) {
+		h.mustPublish(100)
+		h.Halt() // consumers then read before the next fsync
+		h.volume.Exhaust()
+		exec.Command("sync", "--file-system", h.data).Run() // fails
+		h.volume.Extend()
+		h.volume.Evict()
+		h.MustSignal(syscall.SIGCONT)
 	},
 	"kill": func(h *thinHost) {
 		h.failQueueSync()

@@ -34,6 +34,8 @@
 // meta file is then truncated before the removal and rewritten after it. If Open finds it
 // empty, the queue reads all remaining segments.
 //
+// If the file system has a log, a commit of that log replaces each of these fsyncs; see datadir.Journal.
+//
 // # Checksum files, format 1
 //
 // With Options.Checksums, each segment has a file <name>.diskqueue.%06d.crc, which other

@@ -120,37 +120,33 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	if positions {
 		q.full = false
 	}
-	urgency := datadir.Now
-	if b.periodic && !full && !q.freeing {
+	urgency := datadir.Now // the meta file itself must be current before a segment is removed
+	if b.periodic && !full && !q.freeing && q.indexLocked(state.released.segment) == 0 {
 		urgency = datadir.Soon
 	}
 	q.mu.Unlock()
 
-	// A log has the messages, so the fsync of their file can wait for its checkpoint. But only an fsync reveals a
-	// failed write before a reader meets it, so a queue whose reader does not keep up is still synced.
-	journal := q.dir.journal()
+	// The files of a reader that keeps up are often removed before they need an fsync.
 	keepsUp := state.released == state.tail || (!shut && q.lastTail.before(state.released))
-	committing := journal != nil && b.periodic && keepsUp
 	q.lastTail = state.tail
 
 	// Sync the messages before writing the positions that refer to them.
+	journal := q.dir.journal()
 	var errs []error
 	for _, f := range rolled {
-		errs = append(errs, f.Sync())
-		q.syncChecksums(f)
+		errs = append(errs, q.syncSegment(f, keepsUp))
+		if journal == nil {
+			q.syncChecksums(f)
+		}
 		q.restoreUnlinked(f)
 		f.Close()
 	}
 	if out != nil {
 		q.restoreUnlinked(out)
-		sync := out.Sync
-		if committing {
-			sync, checksums = func() error { return journal.CommitAppends(out.Name()) }, false
-		}
-		if err := sync(); err != nil {
+		if err := q.syncSegment(out, keepsUp); err != nil {
 			errs = append(errs, err)
 			q.abandon(out, err)
-		} else if checksums && !q.syncChecksums(out) {
+		} else if checksums && journal == nil && !q.syncChecksums(out) {
 			q.sealFile(out)
 		}
 	}
@@ -198,6 +194,24 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	q.endLocked(b, err)
 	q.mu.Unlock()
 	return errors.Join(err, errMeta)
+}
+
+// syncSegment makes the messages in f durable. A log commits them with their checksums, and decides when to sync
+// the files.
+func (q *Queue) syncSegment(f file, readerKeepsUp bool) error {
+	journal := q.dir.journal()
+	if journal == nil {
+		return f.Sync()
+	}
+
+	err := journal.CommitAppends(f.Name())
+	if !readerKeepsUp {
+		journal.SyncLater(f.Name())
+		if w, ok := f.(*checksumWriter); ok {
+			journal.SyncLater(w.checksums.Name())
+		}
+	}
+	return err
 }
 
 // settle writes the positions s if they have moved, and removes the segments before them. If the

@@ -79,6 +79,7 @@ const (
 
 	// nsqd: the order and the failures of fsyncs.
 	ReuseFailedRange  Defect = "reuse-failed-range"
+	UnverifiedPages   Defect = "unverified-pages"
 	UnloggedChecksums Defect = "unlogged-checksums"
 	UnsyncedBacklog   Defect = "unsynced-backlog"
 
@@ -124,6 +125,7 @@ var Simulated = []Description{
 	{UnloggedState, "the redo log omits the state of the channels"},
 	{UnloggedOrigins, "the redo log has the size of the origins, but not their bytes"},
 	{ReuseFailedRange, "the redo log overwrites a range whose fsync has failed, without discarding it first"},
+	{UnverifiedPages, "the redo log trusts the unsynced pages of a queue file, which a failed writeback can lose"},
 	{UnloggedChecksums, "the redo log restores messages without their checksums, and a merge then takes them for damaged"},
 	{UnsyncedBacklog, "a topic saves its read position before its channels have synced the messages"},
 	{AllDeferred, "the statistics count every unread message as deferred"},

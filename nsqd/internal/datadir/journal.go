@@ -11,8 +11,11 @@ type Journal interface {
 
 	// Announce keeps an append-only file in the log until withdraw is called, also while it is closed.
 	Announce(path string) (withdraw func())
-	// CommitAppends returns nil once the appends to a file are durable in the log.
+	// CommitAppends returns nil once the appends to a file are durable in the log. Reads then return them even if
+	// the disk fails to write the file itself.
 	CommitAppends(path string) error
+	// SyncLater has an append-only file synced in its turn, which shortens a shutdown or a recovery. It does no I/O.
+	SyncLater(path string)
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
 	// change may still take effect. The caller must not modify content afterwards.

@@ -24,6 +24,8 @@ func (l *Log) flush(e *entry) {
 		l.mu.Lock()
 		l.failLocked(e, err)
 		l.mu.Unlock()
+	} else {
+		e.sums.add(e.bufferTo, e.buffer, e.bufferAt)
 	}
 	e.bufferAt += int64(len(e.buffer))
 	e.buffer = e.buffer[:0]

@@ -36,14 +36,23 @@ func (l *Log) CommitAppends(path string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.entries[filepath.Base(path)]
-	switch {
-	case e == nil: // it is synced or removed
+	if e == nil { // it is synced or removed
 		return l.awaitUnlocking(l.lastEnd)
-	case e.failed:
-		l.awaitUnlocking(l.changes) // tries to repair the file
+	}
+	return l.awaitAppendsUnlocking(e, e.last)
+}
+
+// awaitAppendsUnlocking is awaitUnlocking for a change of one file. It also reports a repair that has lost
+// uncommitted writes, once.
+func (l *Log) awaitAppendsUnlocking(e *entry, change uint64) error {
+	if err := l.awaitUnlocking(change); err != nil {
+		return err
+	}
+	if e.lostUncommitted {
+		e.lostUncommitted = false
 		return *l.failure.Load()
 	}
-	return l.awaitUnlocking(e.last)
+	return nil
 }
 
 // await is awaitUnlocking with an urgency. Lingering lets the periodic changes of any number of files join the
@@ -124,6 +133,7 @@ func (l *Log) runRoundUnlocking() *round {
 		r.err = fmt.Errorf("commit the redo log: %w", err)
 		l.requireFullLocked()
 	}
+	l.config.Work.Committed()
 	l.running = nil
 	close(r.done)
 	if l.roundEnded != nil {
@@ -176,10 +186,11 @@ func (l *Log) commitUnlocking(r *round) error {
 		l.begunAt = before
 		return w.begin(b.frame, !b.full)
 	}
-	if w.length > l.config.Size/2+table { // by now, the owners of many files have synced them
-		l.startCheckpoint()
+	if err := w.append(b.frame); err != nil {
+		return err
 	}
-	return w.append(b.frame)
+	l.advanceCheckpoint(float64(w.length-table) / float64(l.config.Size))
+	return nil
 }
 
 // prepare syncs everything that must be durable before the frame of b, which may begin a generation.
@@ -198,8 +209,7 @@ func (l *Log) prepare(b batch, begins bool) error {
 	case b.full:
 		return l.syncAll()
 	case begins:
-		l.startCheckpoint()
-		err = l.awaitCheckpoint()
+		err = l.completeCheckpoint()
 	}
 	if err == nil && len(b.direct) > 0 {
 		err = forEach(b.direct, l.syncFile)
@@ -212,17 +222,18 @@ func (l *Log) prepare(b batch, begins bool) error {
 
 // syncAll makes all files durable without the log.
 func (l *Log) syncAll() error {
-	l.awaitCheckpoint() // its work is repeated
+	l.endCheckpoint() // its work is repeated
 	if err := l.repair(); err != nil {
 		return err
 	}
-	if err := l.syncUpTo(math.MaxUint64); err != nil {
+	if err := forEach(l.unsyncedEntries(math.MaxUint64), l.syncFile); err != nil {
 		return err
 	}
 	return l.syncDir()
 }
 
-// Close syncs all files and closes the log. No write may be in progress or follow. If it returns nil, the
+// Close syncs all files, and closes the log and Config.Work.
+// No write may be in progress or follow. If it returns nil, the
 // directory needs no recovery.
 func (l *Log) Close() error {
 	l.mu.Lock()
@@ -232,8 +243,14 @@ func (l *Log) Close() error {
 	if running != nil {
 		<-running.done
 	}
+	l.config.Work.Close()
+
 	defer l.writer.close()
-	if err := l.syncAll(); err != nil || l.config.Lost() {
+	err := l.syncAll()
+	if err != nil { // the fsyncs may have revealed earlier failures, which a second pass repairs
+		err = l.syncAll()
+	}
+	if err != nil || l.config.Lost() {
 		return err
 	}
 	return storeAll(l.FS, l.config.Dir, l.smallContents())

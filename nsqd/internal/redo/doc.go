@@ -37,7 +37,7 @@
 //
 // These terms describe failures:
 //
-//   - A repair writes the unsynced bytes of a covered file again after its fsync has failed.
+//   - A repair writes the unsynced bytes of a covered file again after its fsync or a verification has failed.
 //   - An incomplete file lacks bytes until its repair succeeds. An overlay gives them to readers from memory.
 //   - A suspect log file may have had a failed fsync, so its content is discarded before it is written again.
 //   - A plan is the committed state of all files, as read from a stored log. Recovery and repairs apply it.
@@ -52,6 +52,7 @@
 //     creates no file, and never applies a record to a later file with the same name.
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
+//   - Unsynced bytes are verified when they are read, and at the fsync of a file that was closed; see verify.go.
 //   - A range whose fsync may have failed, also in an earlier process, is discarded before it is written again.
 //
 // # Files, format 2
@@ -87,6 +88,6 @@
 // # Concurrency
 //
 // One round runs at a time, in a goroutine that waits for a commit. The locks are acquired in this order: the
-// round, entry.syncing, entry.writing or smallFile.writing, Log.mu. The only goroutine is that of a background
-// checkpoint. A later round or Close waits for it.
+// round, entry.syncing, entry.writing or smallFile.writing, Log.mu. All background work runs in Config.Work, and Close
+// waits for it.
 package redo

@@ -31,7 +31,7 @@ func (l *Log) OpenFile(path string, flag int) (datadir.File, error) {
 		return nil, err
 	}
 	name := filepath.Base(path)
-	return &overlay{File: f, log: l, name: name, opened: l.incompleteEntry(name)}, nil
+	return &verifiedFile{overlay: overlay{File: f, log: l, name: name, opened: l.incompleteEntry(name)}}, nil
 }
 
 func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
@@ -49,7 +49,7 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 		}
 	}
 	if err == nil {
-		f.File, err = l.FS.OpenFile(path, flag&^os.O_APPEND)
+		f.File, err = l.FS.OpenFile(path, flag&^(os.O_APPEND|os.O_WRONLY)|os.O_RDWR) // its writes are verified
 	}
 	if err != nil {
 		l.release(e)
@@ -182,6 +182,7 @@ func (f *file) write(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
 	if err == nil && n == len(b) {
 		e.bufferAt = offset + int64(n)
+		e.sums.add(f.File, b, offset)
 		l.recordWrite(e, b, offset)
 	}
 	return n, err
@@ -193,6 +194,7 @@ func (f *file) Truncate(size int64) error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	l.flush(e)
+	e.sums.truncate(f.File, size)
 	if err := f.File.Truncate(size); err != nil {
 		return err
 	}
@@ -224,10 +226,10 @@ func (f *file) SyncData() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.awaitUnlocking(l.changes) // tries to repair the file before a reader needs the lost bytes
+		l.awaitUnlocking(l.changes) // tries to repair the file
 		return err
 	}
-	return l.awaitUnlocking(last)
+	return l.awaitAppendsUnlocking(f.entry, last)
 }
 
 func (f *file) Close() error {
@@ -240,7 +242,7 @@ func (f *file) Close() error {
 		e.buffer, e.bufferTo = nil, nil
 		e.writing.Unlock()
 
-		e.handle = nil
+		e.handle, e.wasClosed = nil, true
 		f.log.release(e)
 	})
 	return f.File.Close()

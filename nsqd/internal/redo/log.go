@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/iolock"
 )
 
@@ -51,6 +52,12 @@ type Config struct {
 
 	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
 	Claim func() error
+
+	// Work runs the background I/O.
+	Work *diskwork.Scheduler
+
+	// Failed receives a failed write of a covered file that no caller is told of. The log repairs that file.
+	Failed func(error)
 }
 
 // A Log is a datadir.Journal. It is safe for concurrent use.
@@ -60,9 +67,9 @@ type Log struct {
 
 	// Owned by the round in progress.
 	writer     writer
-	spare      []byte     // a buffer for the next frame
-	begunAt    uint64     // the last change before the current generation
-	checkpoint chan error // receives the result of the previous generation's checkpoint; nil until that starts
+	spare      []byte      // a buffer for the next frame
+	begunAt    uint64      // the last change before the current generation
+	checkpoint *checkpoint // of the previous generation; nil until that starts
 
 	dirChanged atomic.Bool           // a covered file was created, renamed or removed since the directory was synced
 	failure    atomic.Pointer[error] // the last failed fsync of a covered file
@@ -105,10 +112,15 @@ func (p *batch) hasSpace() bool {
 type entry struct {
 	name    string
 	missing atomic.Pointer[content] // the bytes that the file may lack until its repair; immutable, and usually nil
+	sums    pageSums
 
-	// syncing serializes the fsyncs, because only one of them may see an error. It guards handle.
-	syncing iolock.Mutex
-	handle  datadir.File // nil unless the file is open
+	awaitsSync atomic.Bool // see SyncLater
+
+	// syncing serializes the fsyncs, because only one of them may see an error. It guards the next two fields.
+	syncing   iolock.Mutex
+	handle    datadir.File // nil unless the file is open
+	wasClosed bool         // since the last fsync; the kernel can then forget a failed write together with the inode
+
 	// writing is held while the file changes. It guards the buffer; see buffer.go.
 	writing  iolock.Mutex
 	buffer   []byte
@@ -127,6 +139,8 @@ type entry struct {
 	direct      bool   // it is in pending.direct
 	failed      bool   // an fsync has failed, so the bytes after syncedSize must be written again
 	ended       bool   // it is no longer in Log.entries
+
+	lostUncommitted bool // a repair could not restore all writes, and the writer has not been told
 }
 
 // New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.

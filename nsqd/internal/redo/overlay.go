@@ -51,7 +51,6 @@ type overlay struct {
 	log    *Log
 	name   string
 	opened *entry // if the file was incomplete when it was opened; this outlasts its removal
-	offset int64  // of Read
 }
 
 // observe calls read, and returns the bytes that the file may have lacked meanwhile, or nil. It repeats a call
@@ -118,15 +117,6 @@ func (o *overlay) ReadAt(b []byte, offset int64) (n int, err error) {
 		}
 	}
 	missing.copyTo(b[:n], offset)
-	return n, err
-}
-
-func (o *overlay) Read(b []byte) (int, error) {
-	n, err := o.ReadAt(b, o.offset)
-	o.offset += int64(n)
-	if n > 0 {
-		err = nil // as in os.File, the next call reports it
-	}
 	return n, err
 }
 

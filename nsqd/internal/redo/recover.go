@@ -14,9 +14,9 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// syncConcurrency is the number of files that are synced at a time. Concurrent fsyncs share the commits of the
-// file system's journal.
-const syncConcurrency = 16
+// syncConcurrency is the number of files that are synced at a time while a commit, a start or a shutdown waits for
+// them. Concurrent fsyncs share the commits of the file system's journal.
+const syncConcurrency = 32
 
 // forEach calls f concurrently for all elements, and returns the first error.
 func forEach[T any](list []T, f func(T) error) error {

@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -34,7 +35,8 @@ type rig struct {
 	log   *Log
 	lost  bool
 
-	onSync func(name string) error // may be nil
+	failures atomic.Int64            // calls of Config.Failed
+	onSync   func(name string) error // may be nil
 }
 
 func newRig(t *testing.T, seed uint64, size int64) *rig {
@@ -66,6 +68,8 @@ func (r *rig) open() error {
 		Lost:     func() bool { return r.lost },
 		Covers:   func(name string) bool { return strings.HasSuffix(name, ".dat") || strings.HasSuffix(name, ".crc") },
 		Buffered: ".crc",
+		Work:     diskwork.New(),
+		Failed:   func(error) { r.failures.Add(1) },
 	}, recovery)
 	return err
 }

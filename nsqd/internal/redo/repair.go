@@ -54,6 +54,8 @@ func (l *Log) repair() error {
 
 // rewrite moves the unsynced bytes of one file to new blocks. logged has its committed writes, and may be nil.
 func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
+	e.syncing.Lock() // an fsync in progress would not cover the new blocks
+	defer e.syncing.Unlock()
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	l.flush(e)
@@ -65,15 +67,25 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 	}
 
 	// The uncommitted writes are not in the log, but the next commit includes them in the size.
-	tail := make([]byte, to-from)
-	if _, err := f.ReadAt(tail, from); err != nil && !errors.Is(err, io.EOF) {
+	// The blocks of the committed ones may be unreadable.
+	tail, unlogged := make([]byte, to-from), from
+	if logged != nil && logged.loggedFrom() <= from {
+		unlogged = min(max(from, logged.size), to)
+	}
+	if _, err := f.ReadAt(tail[unlogged-from:], unlogged); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	logged.copyTo(tail, from)
 	e.missing.Load().copyTo(tail, from)
+	if !e.sums.match(tail, from) {
+		l.mu.Lock()
+		e.lostUncommitted = true
+		l.mu.Unlock()
+	}
 
 	// Until the write succeeds, readers find the bytes in memory, and recovery finds the committed ones in the log.
 	l.setMissing(e, &content{size: to, extents: []extent{{from, tail}}})
+	e.sums.replace(tail, from)
 	if err := f.Truncate(from); err != nil {
 		return err
 	}

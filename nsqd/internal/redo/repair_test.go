@@ -142,7 +142,9 @@ func (r *rig) injectFaults(seed uint64) {
 			r.disk.KeepFull()
 		case n == 4:
 			r.disk.Evict()
-		case n < 15:
+		case n == 5:
+			r.disk.FailWriteback()
+		case n < 16:
 			r.disk.SetCondition(simdisk.Working)
 			r.disk.Unfill()
 		}

@@ -2,9 +2,9 @@ package redo
 
 import (
 	"cmp"
-	"errors"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
@@ -32,6 +32,9 @@ const (
 type smallFile struct {
 	name    string
 	writing iolock.Mutex // held while the file itself changes; never held during a commit
+	written uint64       // the change that the file itself has; guarded by writing
+
+	awaitsOverwrite, awaitsReplacement atomic.Bool // see updateLater
 
 	// Guarded by Log.mu.
 	content []byte // nil if the file is removed
@@ -105,50 +108,13 @@ func (l *Log) Record(path string, content []byte) (await func(datadir.Urgency) e
 }
 
 // Replace implements datadir.Journal for a file in Config.Dir. It also updates the file itself without an fsync,
-// for programs that ignore the log.
+// for programs that ignore the log. With datadir.Soon, that update may follow later.
 func (l *Log) Replace(path string, content []byte, u datadir.Urgency) error {
-	if content == nil {
-		return l.commitSmall(path, nil, u, func() error { return removeIfExists(l.FS, path) })
-	}
 	if !l.isSmall(len(content)) {
 		return datadir.ReplaceFile(l, path, content)
 	}
 
-	// A rename is far more expensive, because ext4 then writes the new file at once. Only a write within one sector
-	// that keeps the size cannot tear, which matters if the log is damaged too.
-	if info, err := l.FS.Stat(path); err == nil && info.Size() == int64(len(content)) && len(content) <= alwaysSmall {
-		return l.commitSmall(path, content, u, func() error { return overwrite(l.FS, path, content) })
-	}
-
-	f, err := datadir.CreateTemp(l.FS, l.config.Dir, filepath.Base(path)+".*.tmp")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	renamed := false
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = l.commitSmall(path, content, u, func() error {
-			err := l.FS.Rename(f.Name(), path)
-			renamed = err == nil
-			return err
-		})
-	}
-	if !renamed {
-		l.FS.Remove(f.Name()) // the first error is reported
-	}
-	return err
-}
-
-// isSmall reports whether the log has space for a file of n bytes.
-func (l *Log) isSmall(n int) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return n <= alwaysSmall || (n <= maxSmall && l.smallBytes+int64(n) <= min(maxFrame, l.config.Size))
-}
-
-// commitSmall commits the content of a file, and then calls apply to change the file itself. In the other order, a
-// power failure could tear a file of which the log has no copy.
-func (l *Log) commitSmall(path string, content []byte, u datadir.Urgency, apply func() error) error {
+	// The commit comes first, because a power failure could otherwise tear a file of which the log has no copy.
 	l.mu.Lock()
 	s := l.setSmallLocked(filepath.Base(path), content)
 	change := s.last
@@ -157,15 +123,19 @@ func (l *Log) commitSmall(path string, content []byte, u datadir.Urgency, apply 
 		return err
 	}
 
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	l.mu.Lock()
-	retired := s.ended
-	l.mu.Unlock()
-	if retired { // a checkpoint has already stored this content
+	if u == datadir.Soon {
+		l.updateLater(s)
 		return nil
 	}
-	return apply()
+	_, err := l.update(s, l.updateFile)
+	return err
+}
+
+// isSmall reports whether the log has space for a file of n bytes.
+func (l *Log) isSmall(n int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return n <= alwaysSmall || (n <= maxSmall && l.smallBytes+int64(n) <= min(maxFrame, l.config.Size))
 }
 
 // bypassSmall precedes a change of a file that the log does not see, which a recovery would otherwise undo. It
@@ -187,17 +157,16 @@ func (l *Log) bypassSmall(path string) {
 	l.awaitUnlocking(l.lastRetired) // see above for a failure
 }
 
-// retireSmall drops the removed and the long unchanged files from the log. A file that cannot be stored stays.
-func (l *Log) retireSmall() {
-	if l.config.Lost() {
-		return
-	}
-	dueLocked := func(s *smallFile) bool {
-		return !s.ended && s.last <= l.committed && (s.content == nil || time.Since(s.changed) >= retireAfter)
-	}
+// mayRetireLocked reports whether a file is removed or has long been unchanged.
+func (l *Log) mayRetireLocked(s *smallFile) bool {
+	return !s.ended && s.last <= l.committed && (s.content == nil || time.Since(s.changed) >= retireAfter)
+}
+
+// retirableSmall returns the files for which one checkpoint calls retireSmall.
+func (l *Log) retirableSmall() []*smallFile {
 	stored := 0
-	due := l.selectSmall(func(s *smallFile) bool {
-		if !dueLocked(s) || (s.content != nil && stored == maxRetired) {
+	return l.selectSmall(func(s *smallFile) bool {
+		if !l.mayRetireLocked(s) || (s.content != nil && stored == maxRetired) {
 			return false
 		}
 		if s.content != nil {
@@ -205,25 +174,28 @@ func (l *Log) retireSmall() {
 		}
 		return true
 	})
+}
 
-	forEach(due, func(s *smallFile) error { // returns no error
-		s.writing.Lock()
-		defer s.writing.Unlock()
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if !dueLocked(s) {
-			return nil
-		}
+// retireSmall stores a file and drops it from the log. A file that has changed or cannot be stored stays.
+func (l *Log) retireSmall(s *smallFile) {
+	if l.config.Lost() {
+		return
+	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.mayRetireLocked(s) {
+		return
+	}
 
-		content, last := s.content, s.last
-		l.mu.Unlock()
-		err := store(l.FS, filepath.Join(l.config.Dir, s.name), content)
-		l.mu.Lock()
-		if err == nil && s.last == last {
-			l.endSmallLocked(s)
-		}
-		return nil
-	})
+	content, last := s.content, s.last
+	l.mu.Unlock()
+	err := store(l.FS, filepath.Join(l.config.Dir, s.name), content)
+	l.mu.Lock()
+	if err == nil && s.last == last {
+		l.endSmallLocked(s)
+	}
 }
 
 // selectSmall returns the matching small files, by name. match is called with mu held.

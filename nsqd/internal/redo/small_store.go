@@ -24,16 +24,6 @@ func removeIfExists(fsys datadir.FS, path string) error {
 	return nil
 }
 
-// overwrite writes the content at the start of an existing file, without an fsync.
-func overwrite(fsys datadir.FS, path string, content []byte) error {
-	f, err := fsys.OpenFile(path, os.O_WRONLY)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(content, 0)
-	return errors.Join(err, f.Close())
-}
-
 // store gives a file the content, or removes it if that is nil. The caller must sync the directory.
 func store(fsys datadir.FS, path string, content []byte) error {
 	if content == nil {
@@ -41,10 +31,12 @@ func store(fsys datadir.FS, path string, content []byte) error {
 	}
 
 	// A current file needs no space. Only a read from the disk shows that none of its writes has failed.
-	if datadir.SyncAndEvict(fsys, path) == nil {
-		if stored, err := datadir.ReadFile(fsys, path); err == nil && bytes.Equal(stored, content) {
-			return nil
-		}
+	current := func() bool {
+		stored, err := datadir.ReadFile(fsys, path)
+		return err == nil && bytes.Equal(stored, content)
+	}
+	if current() && datadir.SyncAndEvict(fsys, path) == nil && current() {
+		return nil
 	}
 	return datadir.ReplaceFile(fsys, path, content)
 }

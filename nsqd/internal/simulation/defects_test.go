@@ -22,7 +22,7 @@ var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
 func checksOf(d defect.Defect) *regexp.Regexp {
 	checks := "loss|status|stats|idle"
 	switch d {
-	case defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange:
+	case defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange, defect.UnverifiedPages:
 		checks += "|corruption|deferral|damage|duplicates|attempts|origin" // the log also has the state and the origins
 	case defect.TruncatedCopies, defect.KeepUncommitted:
 		checks = "corruption|damage"
@@ -78,7 +78,7 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
 		return c.Opening == "commits"
-	case defect.On(defect.ReuseFailedRange):
+	case defect.On(defect.ReuseFailedRange), defect.On(defect.UnverifiedPages):
 		return c.Opening == "lost writes"
 	case defect.On(defect.UnloggedChecksums):
 		return c.production()

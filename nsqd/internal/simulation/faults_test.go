@@ -285,6 +285,18 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	}
 }
 
+// loseWriteback fails the kernel's own writes of unsynced pages, and soon evicts those pages.
+func (w *world) loseWriteback(h *host, rng *rand.Rand) {
+	defer w.begin(h.damage(), "a writeback fails on %v", h)()
+	d := h.currentDisk()
+	w.disturb()
+	h.set(&h.failedDisk, true)
+	d.FailWriteback()
+	time.Sleep(upTo(rng, syncTimeout))
+	d.Evict()
+	w.last(rng)
+}
+
 // loseWrites makes fsyncs fail for some time, and later empties the page cache, which hides their losses.
 func (w *world) loseWrites(h *host, rng *rand.Rand) bool {
 	if rng.IntN(3) == 0 {
@@ -294,6 +306,9 @@ func (w *world) loseWrites(h *host, rng *rand.Rand) bool {
 				w.interrupt(h, true)
 			}
 		})
+	}
+	if w.SyncEvery == 1 && rng.IntN(2) == 0 {
+		w.loseWriteback(h, rng)
 	}
 	if !diskFault(simdisk.LosingWrites)(w, h, rng) {
 		return false

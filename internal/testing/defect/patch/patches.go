@@ -129,7 +129,7 @@ var patches = []patch{
 		`func(st *store) { if !defect.On(defect.UnsyncedMove) { queues = append(queues, st.queue) } }`},
 	{"nsqd/internal/redo", `f.file.SyncData()`,
 		`func() error { if defect.On(defect.UnsyncedLog) { return nil }; return f.file.SyncData() }()`},
-	before("nsqd/internal/redo", `l.checkpoint = result`,
+	before("nsqd/internal/redo", `c := new(checkpoint)`,
 		`if defect.On(defect.EmptyCheckpoint) { upTo = 0 }`),
 	before("nsqd/internal/redo", `if info.Size() > c.size {`,
 		`if defect.On(defect.KeepUncommitted) { return errors.Join(c.writeTo(f), f.Sync()) }`),
@@ -141,6 +141,8 @@ var patches = []patch{
 	before("nsqd/internal/redo", `at, found := p.bodies[sum]`,
 		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { p.frame = appendRecord(p.frame, kindSize, name, offset+int64(len(b))); return true }`),
 
+	{"nsqd/internal/redo", `if len(pages) == 0 {`,
+		`if len(pages) == 0 || defect.On(defect.UnverifiedPages) {`},
 	{"nsqd/internal/redo", `f.Truncate(from)`,
 		`func() error { if defect.On(defect.ReuseFailedRange) { return nil }; return f.Truncate(from) }()`},
 	{"nsqd/internal/redo", `if info.Size() <= offset {`,

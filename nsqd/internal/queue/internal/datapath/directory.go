@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
@@ -51,6 +52,7 @@ type Directory struct {
 	opts     *options.Options
 	log      hclog.Logger
 	disk     *diskspace.Monitor
+	work     *diskwork.Scheduler
 	metadata *Metadata
 	policies *PolicyFile
 	crashes  crashRecord
@@ -67,6 +69,7 @@ type Directory struct {
 func New(c Config) *Directory {
 	return &Directory{
 		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk, damage: newDamageReport(c.FS, c.Options.DataPath),
+		work: diskwork.New(),
 		metadata: &Metadata{
 			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(), reserve: c.Disk.Reserve(),
 			topics: metadataCache{source: c.Topics}, notify: c.Notify, wake: make(chan struct{}, 1),
@@ -170,12 +173,16 @@ func (d *Directory) RecordExit() {
 
 // Release stores the policies that arrived during the shutdown, and releases the reserves. Run has returned.
 func (d *Directory) Release() {
+	d.work.Close()
 	d.policies.save()
 	d.disk.Close()
 }
 
 // FS returns the file system for the files of the queues.
 func (d *Directory) FS() datadir.FS { return d.fs }
+
+// Work returns the scheduler of the queues' background I/O.
+func (d *Directory) Work() *diskwork.Scheduler { return d.work }
 
 // Path returns the path of the named file.
 func (d *Directory) Path(name string) string { return filepath.Join(d.opts.DataPath, name) }

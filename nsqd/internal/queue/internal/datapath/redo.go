@@ -98,6 +98,11 @@ func (d *Directory) openRedo(fileSize int64) error {
 		FS: d.fs, Dir: dir, Covers: isLogged, Buffered: ".crc", Size: cmp.Or(fileSize, size), Linger: d.linger(),
 		Lost:  func() bool { return d.disk.Health().DataPathError() != nil },
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
+		Work:  d.work,
+		Failed: func(err error) {
+			d.log.Error("the disk has failed to write a queue file; restoring it from the redo log", "err", err)
+			d.disk.Health().Failed(redoName, err)
+		},
 	}, recovery)
 	d.fs = d.redo
 

@@ -1,0 +1,101 @@
+package redo
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// This file copies the committed content of a small file to the file itself, without an fsync.
+
+var errNotInPlace = errors.New("the file cannot be updated in place")
+
+// update calls write with the committed content of a file, unless the file already has it or another update follows.
+func (l *Log) update(s *smallFile, write func(path string, content []byte) error) (written bool, err error) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	l.mu.Lock()
+	content, last := s.content, s.last
+	needed := !l.closed && !s.ended && s.written < last && last <= l.committed
+	l.mu.Unlock()
+	if !needed {
+		return false, nil
+	}
+
+	err = write(filepath.Join(l.config.Dir, s.name), content)
+	if err == nil {
+		s.written = last
+	}
+	return err == nil, err
+}
+
+// updateLater gives the file itself its latest content in the background. A failure does not matter, because the log
+// keeps the content until the file is stored.
+func (l *Log) updateLater(s *smallFile) {
+	work := l.config.Work
+	work.Overwrites.GoOnce(&s.awaitsOverwrite, func() {
+		if l.config.Lost() {
+			return
+		}
+		if _, err := l.update(s, l.updateInPlace); !errors.Is(err, errNotInPlace) {
+			return
+		}
+
+		work.Replacements.GoOnce(&s.awaitsReplacement, func() {
+			written := false
+			if !l.config.Lost() {
+				written, _ = l.update(s, l.updateFile)
+			}
+			if written {
+				work.Yield()
+			}
+		})
+	})
+}
+
+// updateInPlace removes or overwrites a file. It returns errNotInPlace if a power failure could then tear the file,
+// which matters if the log is damaged too. A write within one sector that keeps the size cannot tear, and an empty
+// file has nothing to lose.
+func (l *Log) updateInPlace(path string, content []byte) error {
+	if content == nil {
+		return removeIfExists(l.FS, path)
+	}
+	info, err := l.FS.Stat(path)
+	if err != nil || len(content) > alwaysSmall || (info.Size() != int64(len(content)) && info.Size() != 0) {
+		return errNotInPlace
+	}
+	return overwrite(l.FS, path, content)
+}
+
+// updateFile is updateInPlace, but replaces the file if necessary. That is far more expensive, because ext4 then
+// writes the new file at once.
+func (l *Log) updateFile(path string, content []byte) error {
+	if err := l.updateInPlace(path, content); !errors.Is(err, errNotInPlace) {
+		return err
+	}
+
+	f, err := datadir.CreateTemp(l.FS, filepath.Dir(path), filepath.Base(path)+".*.tmp")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = l.FS.Rename(f.Name(), path)
+	}
+	if err != nil {
+		l.FS.Remove(f.Name()) // the first error is reported
+	}
+	return err
+}
+
+// overwrite writes the content at the start of an existing file, without an fsync.
+func overwrite(fsys datadir.FS, path string, content []byte) error {
+	f, err := fsys.OpenFile(path, os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(content, 0)
+	return errors.Join(err, f.Close())
+}

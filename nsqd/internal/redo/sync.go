@@ -1,0 +1,152 @@
+package redo
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// This file makes covered files durable without the log.
+
+// SyncLater implements datadir.Journal for a covered file.
+func (l *Log) SyncLater(path string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.entries[filepath.Base(path)]; e != nil && e.unsynced != 0 {
+		l.config.Work.Syncs.GoOnce(&e.awaitsSync, func() { l.syncInTurn(e) })
+	}
+}
+
+// syncInTurn is the task of SyncLater.
+func (l *Log) syncInTurn(e *entry) {
+	l.mu.Lock()
+	needed := !l.closed && e.needsSyncLocked(l.changes)
+	l.mu.Unlock()
+	if !needed {
+		return
+	}
+
+	if err := l.syncFile(e); err != nil {
+		l.config.Failed(err)
+		l.Commit(l.Mark()) // tries to repair the file, as each later commit does
+	}
+	l.config.Work.Yield()
+}
+
+// selectEntries returns the matching entries, by name. match is called with mu held.
+func (l *Log) selectEntries(match func(*entry) bool) (list []*entry) {
+	l.mu.Lock()
+	for _, e := range l.entries {
+		if match(e) {
+			list = append(list, e)
+		}
+	}
+	l.mu.Unlock()
+	slices.SortFunc(list, func(a, b *entry) int { return cmp.Compare(a.name, b.name) })
+	return list
+}
+
+// needsSyncLocked reports whether the file needs an fsync for the given change or an earlier one.
+func (e *entry) needsSyncLocked(change uint64) bool {
+	return !e.ended && e.unsynced != 0 && e.unsynced <= change
+}
+
+// unsyncedEntries returns the entries that need an fsync for the given change or an earlier one.
+func (l *Log) unsyncedEntries(change uint64) []*entry {
+	return l.selectEntries(func(e *entry) bool { return e.needsSyncLocked(change) })
+}
+
+// syncDir syncs the directory if a covered file has changed it. It is called in a round.
+func (l *Log) syncDir() error {
+	if !l.dirChanged.Swap(false) {
+		return nil
+	}
+	err := l.FS.SyncDir(l.config.Dir)
+	if err != nil {
+		l.dirChanged.Store(true)
+	}
+	return err
+}
+
+// syncFile makes the content of a file durable without the log. After a failed fsync, it fails until the repair.
+func (l *Log) syncFile(e *entry) error {
+	e.syncing.Lock()
+	defer e.syncing.Unlock()
+	if e.handle != nil {
+		return l.syncHandle(e, e.handle)
+	}
+	return l.withFile(e, func(f datadir.File) error { return l.syncHandle(e, f) })
+}
+
+// withFile opens the file for use. If the file is gone, it ends the entry instead.
+func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
+	f, err := l.FS.OpenFile(l.path(e), os.O_RDWR)
+	if errors.Is(err, fs.ErrNotExist) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.dirChanged.Store(true)
+		l.endLocked(e)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return use(f)
+}
+
+// syncHandle is syncFile with e.syncing held.
+func (l *Log) syncHandle(e *entry, f datadir.File) error {
+	// No append may come between the flush and recording the range that this fsync covers.
+	e.writing.Lock()
+	l.flush(e)
+	l.mu.Lock()
+	e.sums.endPage(e.size)
+	e.writing.Unlock()
+	defer l.mu.Unlock()
+	switch {
+	case e.ended, e.unsynced == 0 && !e.inherited:
+		return nil
+	case e.failed:
+		return *l.failure.Load()
+	}
+
+	upTo, from, to := l.changes, e.syncedSize, e.size
+	e.syncingSize = e.size
+	l.mu.Unlock()
+	err := f.Sync()
+	if err == nil && e.wasClosed && !e.sums.verify(f, from, to) {
+		err = &fs.PathError{Op: "sync", Path: f.Name(), Err: errLostWrite}
+	}
+	l.mu.Lock()
+	if err == nil && e.failed { // a concurrent read or flush needs a repair of this range
+		err = *l.failure.Load()
+	}
+	if err != nil {
+		l.failLocked(e, err)
+		return err
+	}
+
+	// The fsync may have missed a change that overlapped it.
+	e.unsynced, e.inherited, e.syncedSize = 0, false, e.syncingSize
+	e.wasClosed = false
+	e.sums.forget(e.syncedSize)
+	if e.last > upTo {
+		e.unsynced = upTo + 1
+	}
+	l.endUnusedLocked(e)
+	return nil
+}
+
+// failLocked has the next round repair the file.
+func (l *Log) failLocked(e *entry, err error) {
+	e.failed = true
+	e.dirtyLocked()
+	l.failure.Store(&err)
+	l.requireFullLocked()
+}
