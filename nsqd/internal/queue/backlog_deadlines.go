@@ -7,6 +7,7 @@ import (
 
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
@@ -92,8 +93,8 @@ func (b *backlog) hurryLocked(m *Message) {
 }
 
 // startRecount finds the records of the stored deadlines. It reads a large queue in the background, so that the
-// start does not wait; all queues then take turns through the semaphore. stop ends the recount and waits for it.
-func (s *store) startRecount(turns chan struct{}) (stop func()) {
+// start does not wait; all queues then take turns. stop ends the recount and waits for it.
+func (s *store) startRecount(turns *diskwork.Lane) (stop func()) {
 	r := recount{store: s, end: s.queue.Tail()}
 	if r.step() == nil && !s.deadlines.Recounting() {
 		return func() {}
@@ -116,17 +117,9 @@ type recount struct {
 	end   diskqueue.Position
 }
 
-func (r *recount) run(ctx context.Context, turns chan struct{}) {
+func (r *recount) run(ctx context.Context, turns *diskwork.Lane) {
 	for ctx.Err() == nil && r.deadlines.Recounting() {
-		select {
-		case turns <- struct{}{}:
-		case <-ctx.Done():
-			return
-		}
-		err := r.step()
-		<-turns
-
-		if err != nil { // a consumer's read reports the failure
+		if turns.Do(ctx, r.step) != nil { // a consumer's read reports the failure
 			ctxtime.Sleep(ctx, recountRetry)
 		}
 	}

@@ -112,11 +112,12 @@ func TestRecountKeepsDeadlinesWhileTheDataDirectoryIsMoved(t *testing.T) {
 		r.put(30, 'd', 100<<10, time.Hour)
 		l.Shutdown()
 
-		l.env.recounts <- struct{}{} // holds the recount after its first step
+		resume := make(chan struct{})
+		l.env.dir.Work().Recounts.Go(func() { <-resume }) // holds the recount after its first step
 		s, err := l.env.openStore("t:c", nil)
 		r.check(err)
 		r.check(os.Rename(dir, dir+".moved"))
-		<-l.env.recounts
+		close(resume)
 		r.sleep(time.Second)
 		r.check(os.Rename(dir+".moved", dir))
 		r.sleep(recountRetry)

@@ -72,7 +72,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	s.loadHeadSince()
-	s.stopRecount = s.startRecount(e.recounts)
+	s.stopRecount = s.startRecount(&e.dir.Work().Recounts)
 	s.reserve.List(name, 1)
 	return s, nil
 }

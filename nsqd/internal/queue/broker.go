@@ -79,7 +79,6 @@ func New(c Config) *Broker {
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        msgid.NewGenerator(uint64(opts.NodeID)),
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
-		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,
 	}
 

@@ -34,7 +34,6 @@ type queueEnv struct {
 	metadata    *datapath.Metadata
 	lookupd     *lookup.Client
 	replication replication.Log // nil without message replication
-	recounts    chan struct{}   // a semaphore; see store.startRecount
 	background  *sync.WaitGroup // Broker.Release waits for it
 	stopping    context.Context // cancelled when the server begins to close
 

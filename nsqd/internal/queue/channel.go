@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/api/progress"
@@ -34,6 +35,8 @@ type Channel struct {
 
 	// viewer is set once the channel has been a viewer of a dead-letter topic. It is guarded by the topic's mutex.
 	viewer *viewer
+
+	awaitsCompaction atomic.Bool // see requestCompactionLocked
 
 	mu        queueMutex
 	backlog   backlog
@@ -260,7 +263,7 @@ func (c *Channel) armLocked(due int64) {
 }
 
 // onTimer is the timer's callback. It requeues the in-flight messages that have timed out and the
-// deferred messages that are due, runs compaction and stores borrowed messages.
+// deferred messages that are due, requests compaction and stores borrowed messages.
 func (c *Channel) onTimer() {
 	c.env.pressure.refresh()
 	c.mu.Lock()
@@ -300,7 +303,7 @@ func (c *Channel) onTimer() {
 
 	// Consumers are woken first, because the remaining steps may wait for the disk.
 	c.wakeForBacklogLocked()
-	c.compactOnTimerUnlocking()
+	c.requestCompactionLocked()
 	c.storeBorrowedOnTimerUnlocking()
 	c.unparkOnTimerUnlocking()
 }

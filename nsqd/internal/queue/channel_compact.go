@@ -88,9 +88,22 @@ func (c *Channel) compactLaterLocked() {
 	}
 }
 
-// compactOnTimerUnlocking moves one batch and schedules the next. Closing the channel waits for it by
+// requestCompactionLocked asks for a turn if compaction is necessary.
+func (c *Channel) requestCompactionLocked() {
+	if c.backlog.held.needsCompaction(c.compactThresholdLocked()) {
+		c.env.dir.Work().Compactions.GoOnce(&c.awaitsCompaction, c.compactInTurn)
+	}
+}
+
+// compactInTurn moves one batch and schedules the next. Closing the channel waits for it by
 // taking the disk lock.
-func (c *Channel) compactOnTimerUnlocking() {
+func (c *Channel) compactInTurn() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing {
+		return
+	}
+
 	b := &c.backlog
 	if b.held.needsCompaction(c.compactThresholdLocked()) && !b.diskInUse {
 		b.acquireDiskUnlocking()

@@ -91,8 +91,11 @@ type enforcer struct {
 	timer    *time.Timer
 	armed    int64      // when the timer fires; 0 if it is not armed
 	running  bool       // run is in progress; it arms the timer when it ends
-	runEnded *sync.Cond // broadcast when running becomes false
+	runEnded *sync.Cond // broadcast when running or reading becomes false
 	stopped  bool
+
+	awaitsRead bool // readExpiredInTurn was requested and has not ended
+	reading    bool // it is in progress
 }
 
 // maxPolicyWait bounds the timer, because message ages follow the wall clock, which can be set.
@@ -159,6 +162,7 @@ func (e *enforcer) scheduleLocked() {
 	published, ok := e.oldestPublishedLocked()
 	expired := ok && e.policy.Expired(published, now)
 	switch {
+	case expired && e.awaitsRead: // readExpiredInTurn arms the timer
 	case expired:
 		e.armLocked(max(earliest, e.retryAt))
 	case ok && e.policy.MaxAge > 0:
@@ -246,7 +250,7 @@ func (b *backlog) stopEnforcingUnlocking() {
 	if e.timer != nil {
 		e.timer.Stop()
 	}
-	for e.running {
+	for e.running || e.reading {
 		e.runEnded.Wait()
 	}
 }

@@ -78,14 +78,21 @@ func (e *enforcer) examineHeadUnlocking() {
 	if !e.checkHead && e.policy.MaxAge == 0 {
 		return
 	}
+	e.withHeadMemoryUnlocking(func() {
+		e.expireUnlocking()
+		e.divertHeadUnlocking()
+	})
+}
+
+// withHeadMemoryUnlocking calls read if there is memory for a read from the disk queue, and otherwise delays the next run.
+func (e *enforcer) withHeadMemoryUnlocking(read func()) {
 	size := rewriteCopies * e.averageUnread()
 	if !e.pressure.tryTransfer(size) {
 		e.readRetryAt = max(e.readRetryAt, time.Now().Add(transferRetry).UnixNano())
 		return
 	}
 	defer e.pressure.endTransfer(size)
-	e.expireUnlocking()
-	e.divertHeadUnlocking()
+	read()
 }
 
 // divertHeadUnlocking diverts the messages at the head of the channel that have used their attempts, one
@@ -154,6 +161,14 @@ func (e *enforcer) expireUnlocking() {
 		return
 	}
 
+	if e.oldestIsOnDiskLocked(now - int64(p.MaxAge)) {
+		if !e.awaitsRead {
+			e.awaitsRead = true
+			e.topic.env.dir.Work().Expiry.Go(e.readExpiredInTurn)
+		}
+		return
+	}
+
 	var to *Topic
 	if p.DeadLetterTopic != "" {
 		to = e.deadLetterTopicUnlocking()
@@ -174,6 +189,27 @@ func (e *enforcer) expireUnlocking() {
 		e.putBackLocked(left)
 		e.setBlockedLocked(err)
 	}
+}
+
+// readExpiredInTurn loads one batch of expired messages for the next run. Their move takes no turn, because it shares
+// the commits of the publishes, and can wait for the replica.
+func (e *enforcer) readExpiredInTurn() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.stopped {
+		return
+	}
+
+	e.reading = true
+	e.withHeadMemoryUnlocking(func() {
+		limit := time.Now().UnixNano() - int64(e.policy.MaxAge)
+		if e.policy.MaxAge > 0 && !e.suspendedLocked() && e.oldestIsOnDiskLocked(limit) {
+			e.readOldestUnlocking()
+		}
+	})
+	e.awaitsRead, e.reading = false, false
+	e.runEnded.Broadcast()
+	e.scheduleLocked()
 }
 
 // movePendingUnlocking moves one batch of the pending dead letters.
