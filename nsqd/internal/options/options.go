@@ -79,7 +79,7 @@ type Options struct {
 	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout of a client; a message that is requeued without a delay can wait this long, and other messages wait only under load, for at most 40ms"`
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
-	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a publish to a full queue; only safe if all publishers match responses to commands in order, which pynsq does not"`
+	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a policy or a topic permission refuses a publish; only safe if all publishers match responses to commands in order, which pynsq does not"`
 
 	// Accepted for compatibility: timeouts use timers, so queues are not scanned.
 	QueueScanSelectionCount int `flag:"queue-scan-selection-count" usage:"accepted for compatibility; has no effect, because queues are not scanned"`

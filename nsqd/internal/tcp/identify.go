@@ -43,7 +43,7 @@ type features struct {
 	TopologyZone        string `json:"topology_zone"`
 	TopologyRegion      string `json:"topology_region"`
 
-	// NonfatalPublishErrors asks nsqd to keep the connection open after a publish to a full queue.
+	// NonfatalPublishErrors asks nsqd to keep the connection open after a policy or a topic permission refuses a publish.
 	NonfatalPublishErrors bool `json:"nonfatal_publish_errors"`
 
 	// PublishTopic asks nsqd whether this topic should be loaded in batches.
