@@ -2,6 +2,7 @@ package faults
 
 import (
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -34,7 +35,7 @@ var writeErrors = map[string]func(*thinHost){
 		h.mustPublish(100)
 		h.Halt() // consumers then read before the next fsync
 		h.volume.Exhaust()
-		exec.Command("sync", "--file-system", h.data).Run() // fails
+		h.writeSegmentsBack()
 		h.volume.Extend()
 		h.volume.Evict()
 		h.MustSignal(syscall.SIGCONT)
@@ -97,6 +98,14 @@ func (h *thinHost) failQueueSync() {
 	h.MustSignal(syscall.SIGCONT)
 	h.publish(5000) // may fail; it needs a new block even if that fsync has just run
 	h.site.await("the fsync fails", h.Logs("sync "+h.data+"/t:", 0))
+}
+
+// writeSegmentsBack writes the queue files from another process. A failed write of the whole file system would also
+// lose metadata, and make ext4 read-only.
+func (h *thinHost) writeSegmentsBack() {
+	segments, err := filepath.Glob(filepath.Join(h.data, "t:*0.dat"))
+	h.site.must(err)
+	exec.Command("sync", segments...).Run() // fails, unless nsqd has just synced them
 }
 
 // heal ends the write errors, and waits until nsqd has recovered.

@@ -126,15 +126,14 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	q.mu.Unlock()
 
-	// The files of a reader that keeps up are often removed before they need an fsync.
-	keepsUp := state.released == state.tail || (!shut && q.lastTail.before(state.released))
+	keepsUp := state.released == state.tail || q.lastTail.before(state.released)
 	q.lastTail = state.tail
 
 	// Sync the messages before writing the positions that refer to them.
 	journal := q.dir.journal()
 	var errs []error
 	for _, f := range rolled {
-		errs = append(errs, q.syncSegment(f, keepsUp))
+		errs = append(errs, q.syncSegment(f, true))
 		if journal == nil {
 			q.syncChecksums(f)
 		}
@@ -143,7 +142,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	if out != nil {
 		q.restoreUnlinked(out)
-		if err := q.syncSegment(out, keepsUp); err != nil {
+		if err := q.syncSegment(out, shut || !keepsUp); err != nil {
 			errs = append(errs, err)
 			q.abandon(out, err)
 		} else if checksums && journal == nil && !q.syncChecksums(out) {
@@ -196,16 +195,16 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	return errors.Join(err, errMeta)
 }
 
-// syncSegment makes the messages in f durable. A log commits them with their checksums, and decides when to sync
-// the files.
-func (q *Queue) syncSegment(f file, readerKeepsUp bool) error {
+// syncSegment makes the messages in f durable. A log commits them with their checksums, and syncs the files at
+// its next checkpoint. With early, it syncs them in their turn instead.
+func (q *Queue) syncSegment(f file, early bool) error {
 	journal := q.dir.journal()
 	if journal == nil {
 		return f.Sync()
 	}
 
 	err := journal.CommitAppends(f.Name())
-	if !readerKeepsUp {
+	if early {
 		journal.SyncLater(f.Name())
 		if w, ok := f.(*checksumWriter); ok {
 			journal.SyncLater(w.checksums.Name())

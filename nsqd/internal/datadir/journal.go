@@ -15,6 +15,7 @@ type Journal interface {
 	// the disk fails to write the file itself.
 	CommitAppends(path string) error
 	// SyncLater has an append-only file synced in its turn, which shortens a shutdown or a recovery. It does no I/O.
+	// A file that is closed without this call must be read back at its next fsync.
 	SyncLater(path string)
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the

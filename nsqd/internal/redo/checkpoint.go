@@ -66,8 +66,8 @@ func (l *Log) advanceCheckpoint(part float64) {
 		c.running.Add(1)
 		l.config.Work.Checkpoints.Go(func() {
 			defer c.running.Done()
-			if err := task(); err != nil {
-				c.failure.CompareAndSwap(nil, &err)
+			if err := task(); err != nil && c.failure.CompareAndSwap(nil, &err) {
+				l.config.Failed(err)
 			}
 		})
 	}

@@ -250,6 +250,9 @@ func (l *Log) Close() error {
 	if err != nil { // the fsyncs may have revealed earlier failures, which a second pass repairs
 		err = l.syncAll()
 	}
+	for _, e := range l.unsyncedEntries(math.MaxUint64) {
+		l.closeRetained(e)
+	}
 	if err != nil || l.config.Lost() {
 		return err
 	}

@@ -52,7 +52,8 @@
 //     creates no file, and never applies a record to a later file with the same name.
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
-//   - Unsynced bytes are verified when they are read, and at the fsync of a file that was closed; see verify.go.
+//   - Unsynced bytes are verified when they are read; see verify.go.
+//   - An fsync reveals a failed write even if the file was closed meanwhile; see retain.go.
 //   - A range whose fsync may have failed, also in an earlier process, is discarded before it is written again.
 //
 // # Files, format 2

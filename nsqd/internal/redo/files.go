@@ -102,9 +102,20 @@ func (l *Log) unlinked(path string) {
 		return
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	e := l.entries[filepath.Base(path)]
+	l.mu.Unlock()
+	l.endUnlinked(e)
+}
+
+// endUnlinked ends the entry of a file that has lost its name. e may be nil.
+func (l *Log) endUnlinked(e *entry) {
+	l.mu.Lock()
 	l.dirChanged.Store(true)
-	l.endLocked(l.entries[filepath.Base(path)])
+	l.endLocked(e)
+	l.mu.Unlock()
+	if e != nil {
+		l.closeRetained(e) // it would keep the file's space
+	}
 }
 
 // detach ensures that recovery neither changes the named file nor needs to.
@@ -135,6 +146,7 @@ type file struct {
 	entry    *entry
 	buffered bool
 	closing  iolock.Once
+	retained bool // Close has passed File to the log
 }
 
 // awaitWritable waits until recovery would undo an uncommitted write, and returns the size of the file. While
@@ -242,8 +254,12 @@ func (f *file) Close() error {
 		e.buffer, e.bufferTo = nil, nil
 		e.writing.Unlock()
 
-		e.handle, e.wasClosed = nil, true
+		e.handle = nil
+		f.retained = f.log.retain(e, f.File)
 		f.log.release(e)
 	})
+	if f.retained {
+		return nil
+	}
 	return f.File.Close()
 }

@@ -119,7 +119,7 @@ type entry struct {
 	// syncing serializes the fsyncs, because only one of them may see an error. It guards the next two fields.
 	syncing   iolock.Mutex
 	handle    datadir.File // nil unless the file is open
-	wasClosed bool         // since the last fsync; the kernel can then forget a failed write together with the inode
+	unwatched bool         // it has had unsynced bytes without an open descriptor; see retain.go
 
 	// writing is held while the file changes. It guards the buffer; see buffer.go.
 	writing  iolock.Mutex
@@ -140,7 +140,8 @@ type entry struct {
 	failed      bool   // an fsync has failed, so the bytes after syncedSize must be written again
 	ended       bool   // it is no longer in Log.entries
 
-	lostUncommitted bool // a repair could not restore all writes, and the writer has not been told
+	retained        datadir.File // see retain.go; usually nil
+	lostUncommitted bool         // a repair could not restore all writes, and the writer has not been told
 }
 
 // New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.

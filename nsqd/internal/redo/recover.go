@@ -73,6 +73,9 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
 		path, c := filepath.Join(dir, name), p.files[name]
 		err := restore(fsys, path, c)
+		if err != nil { // the first fsync also reports a failed writeback of the earlier process
+			err = restore(fsys, path, c)
+		}
 		if !isFull(err) {
 			return err
 		}

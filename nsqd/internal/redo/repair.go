@@ -93,6 +93,7 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 		return err
 	}
 	e.missing.Store(nil)
+	e.unwatched = e.handle == nil
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,9 +25,9 @@ func (l *Log) SyncLater(path string) {
 // syncInTurn is the task of SyncLater.
 func (l *Log) syncInTurn(e *entry) {
 	l.mu.Lock()
-	needed := !l.closed && e.needsSyncLocked(l.changes)
+	needed, closed := e.needsSyncLocked(l.changes), l.closed
 	l.mu.Unlock()
-	if !needed {
+	if !needed || closed {
 		return
 	}
 
@@ -77,6 +77,10 @@ func (l *Log) syncDir() error {
 func (l *Log) syncFile(e *entry) error {
 	e.syncing.Lock()
 	defer e.syncing.Unlock()
+	if f := l.takeRetained(e); f != nil {
+		defer f.Close()
+		return l.syncHandle(e, f)
+	}
 	if e.handle != nil {
 		return l.syncHandle(e, e.handle)
 	}
@@ -87,10 +91,7 @@ func (l *Log) syncFile(e *entry) error {
 func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
 	f, err := l.FS.OpenFile(l.path(e), os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.dirChanged.Store(true)
-		l.endLocked(e)
+		l.endUnlinked(e)
 		return nil
 	}
 	if err != nil {
@@ -120,8 +121,8 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	e.syncingSize = e.size
 	l.mu.Unlock()
 	err := f.Sync()
-	if err == nil && e.wasClosed && !e.sums.verify(f, from, to) {
-		err = &fs.PathError{Op: "sync", Path: f.Name(), Err: errLostWrite}
+	if err == nil && e.unwatched {
+		err = e.verifyOnDisk(f, from, to)
 	}
 	l.mu.Lock()
 	if err == nil && e.failed { // a concurrent read or flush needs a repair of this range
@@ -134,7 +135,7 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 
 	// The fsync may have missed a change that overlapped it.
 	e.unsynced, e.inherited, e.syncedSize = 0, false, e.syncingSize
-	e.wasClosed = false
+	e.unwatched = false
 	e.sums.forget(e.syncedSize)
 	if e.last > upTo {
 		e.unsynced = upTo + 1

@@ -68,6 +68,49 @@ func TestLostWriteIsRepairedBeforeTheLogDropsIt(t *testing.T) {
 	}
 }
 
+func TestFailedWriteIsRepairedAfterAnotherProcessHasReceivedTheError(t *testing.T) {
+	r := newRig(t, 1, 1<<20)
+	r.must(r.commit("a.dat", "acknowledged"))
+	r.disk.FailWriteback()
+	other, err := r.mount.OpenFile(pathOf("a.dat"), os.O_RDONLY)
+	r.must(err)
+	if other.Sync() == nil {
+		t.Fatal("the other process has received no error")
+	}
+
+	r.must(errors.Join(r.log.Close(), Remove(r.mount, simdisk.Root), r.open()))
+	r.wantAfterPowerFailure("a.dat", "acknowledged")
+}
+
+func TestFileStaysOpenUntilItsTurnOrItsRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, resume, body := newRig(t, 1, 1<<20), make(chan struct{}), strings.Repeat("x", 10_000)
+		r.log.config.Work.Syncs.Go(func() { <-resume })
+		for _, name := range []string{"kept.dat", "removed.dat"} {
+			f, err := r.log.OpenFile(pathOf(name), os.O_RDWR|os.O_CREATE)
+			r.must(err)
+			_, err = f.Write([]byte(body))
+			r.log.SyncLater(f.Name())
+			r.must(errors.Join(err, r.log.CommitAppends(f.Name()), f.Close()))
+		}
+
+		_, before := r.disk.State()
+		r.must(r.log.Remove(pathOf("removed.dat")))
+		if _, after := r.disk.State(); after-before < int64(len(body)) {
+			t.Errorf("the removal has freed %d bytes", after-before)
+		}
+
+		mark := r.log.Mark()
+		r.loseUnsynced()
+		close(resume)
+		synctest.Wait()
+		if failure := r.log.Mark().failure; failure == mark.failure || !errors.Is(*failure, syscall.EIO) {
+			t.Error("the fsync has not reported the failed writeback")
+		}
+		r.wantAfterPowerFailure("kept.dat", body)
+	})
+}
+
 func TestReadFailsWhileALostWriteCannotBeRepaired(t *testing.T) {
 	r := newRig(t, 1, 1<<20)
 	r.must(r.commit("a.dat", "acknowledged"))

@@ -1,0 +1,53 @@
+package redo
+
+import (
+	"io/fs"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// Linux reliably reports a failed writeback only to the descriptors that were open at that time. A later descriptor
+// misses the error if another process has received it, or if the inode was evicted. The log therefore retains the
+// descriptor of a file that awaits SyncLater. Any other file that is closed before its fsync is read back from the disk.
+
+// retain reports whether the log takes over f, which the writer of e is closing. e.syncing is held.
+func (l *Log) retain(e *entry, f datadir.File) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case !e.needsSyncLocked(l.changes), e.retained != nil:
+		return false
+	case l.closed || !e.awaitsSync.Load():
+		e.unwatched = true
+		return false
+	}
+	e.retained = f
+	return true
+}
+
+// takeRetained returns the retained descriptor of e, or nil. The caller must close it.
+func (l *Log) takeRetained(e *entry) datadir.File {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := e.retained
+	e.retained = nil
+	return f
+}
+
+// closeRetained is called for an entry that will have no further fsync.
+func (l *Log) closeRetained(e *entry) {
+	if f := l.takeRetained(e); f != nil {
+		f.Close()
+	}
+}
+
+// verifyOnDisk returns an error unless the disk has the written bytes of a range that was just synced.
+func (e *entry) verifyOnDisk(f datadir.File, from, to int64) error {
+	if err := f.Evict(); err != nil {
+		return err
+	}
+	if !e.sums.verify(f, from, to) {
+		return &fs.PathError{Op: "sync", Path: f.Name(), Err: errLostWrite}
+	}
+	return nil
+}
