@@ -162,10 +162,10 @@ func (w *world) checkRecovered() error {
 }
 
 // checkBadFiles checks that nsqd reports no damage, unless a fault may have caused some. The operator then
-// removes the .bad files, because they can fill a small disk. See badFile.
+// removes the .bad files, because they can fill a small disk. See badFile and lostUncommitted.
 func (h *host) checkBadFiles() error {
 	d := h.currentDisk()
-	if h.is(&h.corrupted) || h.is(&h.failedReads) || h.w.SyncEvery > 1 && h.is(&h.failedDisk) {
+	if h.is(&h.corrupted) || h.is(&h.failedReads) || h.is(&h.lostPages) || h.w.SyncEvery > 1 && h.is(&h.failedDisk) {
 		d.RemoveFiles(preservesDamage)
 		return nil
 	}

@@ -293,6 +293,7 @@ func (w *world) loseWriteback(h *host, rng *rand.Rand) {
 	h.set(&h.failedDisk, true)
 	d.FailWriteback()
 	time.Sleep(upTo(rng, syncTimeout))
+	h.set(&h.lostPages, true)
 	d.Evict()
 	w.last(rng)
 }

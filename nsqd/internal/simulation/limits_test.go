@@ -40,6 +40,8 @@ const (
 	unsavedPause   limit = "pause on a full disk"
 	unheardPrimary limit = "primary lost while its replica was stopped"
 	badFile        limit = "file kept as damaged"
+
+	lostUncommitted limit = "write lost before its commit"
 )
 
 // guaranteePages are the page with the guarantees, and the reference pages that have its details.
@@ -66,6 +68,8 @@ var documented = map[limit]string{
 	badFile:        "nsqd keeps the damaged data in a file with the suffix `.bad`. Without `--sync-every=1`, a failed fsync also leaves such a file",
 	longStop:       "A longer stop causes a [failover](message-replication.md#restarts-and-reboots), which can repeat the whole backlog",
 	unheardPrimary: "Until it hears from that primary, it uses the longer of the two delays",
+
+	lostUncommitted: "If the kernel discards a write that was not committed yet, nsqd reports that part of the file as damaged",
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
