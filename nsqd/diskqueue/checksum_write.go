@@ -19,6 +19,14 @@ type checksumWriter struct {
 
 func (w *checksumWriter) Close() error { return errors.Join(w.checksums.Close(), w.file.Close()) }
 
+// eachPath calls visit with the path of an open segment, and with that of its checksum file if it has one.
+func eachPath(f file, visit func(path string)) {
+	visit(f.Name())
+	if w, ok := f.(*checksumWriter); ok {
+		visit(w.checksums.Name())
+	}
+}
+
 // withChecksums prepares f, the open file of s, for appending. It removes the entries after the end of
 // s, which a crash or an earlier segment with that number has left. After an error, f is still open.
 func (q *Queue) withChecksums(s *segment, f file) (file, error) {

@@ -126,7 +126,8 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	q.mu.Unlock()
 
-	keepsUp := state.released == state.tail || q.lastTail.before(state.released)
+	drained := state.released == state.tail
+	keepsUp := drained || (!shut && q.lastTail.before(state.released))
 	q.lastTail = state.tail
 
 	// Sync the messages before writing the positions that refer to them.
@@ -142,7 +143,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	if out != nil {
 		q.restoreUnlinked(out)
-		if err := q.syncSegment(out, shut || !keepsUp); err != nil {
+		if err := q.syncSegment(out, !keepsUp); err != nil {
 			errs = append(errs, err)
 			q.abandon(out, err)
 		} else if checksums && journal == nil && !q.syncChecksums(out) {
@@ -182,7 +183,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		}
 	}
 	if shut {
-		q.shut()
+		q.shut(drained && positions && errMeta == nil)
 	}
 
 	q.mu.Lock()
@@ -205,10 +206,7 @@ func (q *Queue) syncSegment(f file, early bool) error {
 
 	err := journal.CommitAppends(f.Name())
 	if early {
-		journal.SyncLater(f.Name())
-		if w, ok := f.(*checksumWriter); ok {
-			journal.SyncLater(w.checksums.Name())
-		}
+		eachPath(f, journal.SyncLater)
 	}
 	return err
 }
@@ -367,8 +365,9 @@ func (q *Queue) removeFiles(s *segment) error {
 	return errors.Join(q.removeChecksums(s), q.dir.Remove(q.gapFile(s.number)))
 }
 
-// shut closes the files of an idle queue. The next Put or Next reopens them.
-func (q *Queue) shut() {
+// shut closes the files of an idle queue. The next Put or Next reopens them. consumed means that the round
+// has stored a read position after all messages.
+func (q *Queue) shut(consumed bool) {
 	q.writing.Lock()
 	q.mu.Lock()
 	var files []file
@@ -378,6 +377,9 @@ func (q *Queue) shut() {
 	q.mu.Unlock()
 	for _, f := range files {
 		f.Close()
+		if journal := q.dir.journal(); journal != nil && consumed {
+			eachPath(f, journal.Consumed)
+		}
 	}
 	q.writing.Unlock()
 

@@ -17,6 +17,9 @@ type Journal interface {
 	// SyncLater has an append-only file synced in its turn, which shortens a shutdown or a recovery. It does no I/O.
 	// A file that is closed without this call must be read back at its next fsync.
 	SyncLater(path string)
+	// Consumed states that the present bytes of an append-only file will not be needed again, so that they need not
+	// be read back. It does no I/O.
+	Consumed(path string)
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
 	// change may still take effect. The caller must not modify content afterwards.

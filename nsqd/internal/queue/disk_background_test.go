@@ -96,3 +96,21 @@ func TestClientsAndPositionsDoNotWaitForTheTurnsOfOtherQueues(t *testing.T) {
 		expiring.expectCounts(0, 0)
 	})
 }
+
+func TestDrainedQueueBecomesIdleWithoutAnFsyncOfItsFiles(t *testing.T) {
+	volume := &cappedVolume{segments: make(map[string]bool)}
+	inLabOn(t, unsyncableFS{datadir.OS, volume.sync}, withSyncedPublishes, func(l *lab) {
+		r := newDeliveryRig(l, 1)
+		for range 3 {
+			r.put(1, 'm', 1000, 0)
+			r.consume(1, r.fin)
+			r.sleep(5 * l.opts.SyncTimeout)
+		}
+
+		volume.mu.Lock()
+		defer volume.mu.Unlock()
+		if len(volume.segments) > 0 {
+			l.T.Errorf("synced %v", volume.segments)
+		}
+	})
+}

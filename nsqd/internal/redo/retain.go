@@ -2,6 +2,7 @@ package redo
 
 import (
 	"io/fs"
+	"path/filepath"
 
 	"nsqraft/nsqd/internal/datadir"
 )
@@ -41,12 +42,25 @@ func (l *Log) closeRetained(e *entry) {
 	}
 }
 
+// Consumed implements datadir.Journal for a covered file.
+func (l *Log) Consumed(path string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.entries[filepath.Base(path)]; e != nil {
+		e.sums.forget(e.size)
+	}
+}
+
 // verifyOnDisk returns an error unless the disk has the written bytes of a range that was just synced.
 func (e *entry) verifyOnDisk(f datadir.File, from, to int64) error {
+	pages, _ := e.sums.within(from, to)
+	if len(pages) == 0 {
+		return nil
+	}
 	if err := f.Evict(); err != nil {
 		return err
 	}
-	if !e.sums.verify(f, from, to) {
+	if !e.sums.verify(f, pages[0].offset, to) {
 		return &fs.PathError{Op: "sync", Path: f.Name(), Err: errLostWrite}
 	}
 	return nil

@@ -141,8 +141,8 @@ var patches = []patch{
 	before("nsqd/internal/redo", `at, found := p.bodies[sum]`,
 		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { p.frame = appendRecord(p.frame, kindSize, name, offset+int64(len(b))); return true }`),
 
-	{"nsqd/internal/redo", `if len(pages) == 0 {`,
-		`if len(pages) == 0 || defect.On(defect.UnverifiedPages) {`},
+	after("nsqd/internal/redo", `func (s *pageSums) appendLocked(b []byte, offset int64) {`,
+		`if defect.On(defect.UnverifiedPages) { return }`),
 	{"nsqd/internal/redo", `f.Truncate(from)`,
 		`func() error { if defect.On(defect.ReuseFailedRange) { return nil }; return f.Truncate(from) }()`},
 	{"nsqd/internal/redo", `if info.Size() <= offset {`,
