@@ -53,6 +53,9 @@ type Config struct {
 	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
 	Claim func() error
 
+	// MaxRetained is the number of closed files whose descriptors the log may keep until their fsync.
+	MaxRetained int
+
 	// Work runs the background I/O.
 	Work *diskwork.Scheduler
 
@@ -84,6 +87,7 @@ type Log struct {
 	committed   uint64 // the number of the last committed change
 	lastEnd     uint64 // the change that last ended an entry
 	lastRetired uint64 // the change that last ended a small file
+	retained    int    // the entries with a retained descriptor
 	pending     batch
 	roundEnded  chan struct{} // closed at the end of the next round; nil if nothing lingers
 	running     *round        // nil if there is none

@@ -68,8 +68,8 @@ func (r *rig) open() error {
 		Lost:     func() bool { return r.lost },
 		Covers:   func(name string) bool { return strings.HasSuffix(name, ".dat") || strings.HasSuffix(name, ".crc") },
 		Buffered: ".crc",
-		Work:     diskwork.New(),
-		Failed:   func(error) { r.failures.Add(1) },
+		Work:     diskwork.New(), MaxRetained: 2,
+		Failed: func(error) { r.failures.Add(1) },
 	}, recovery)
 	return err
 }

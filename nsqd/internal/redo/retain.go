@@ -9,7 +9,8 @@ import (
 
 // Linux reliably reports a failed writeback only to the descriptors that were open at that time. A later descriptor
 // misses the error if another process has received it, or if the inode was evicted. The log therefore retains the
-// descriptor of a file that awaits SyncLater. Any other file that is closed before its fsync is read back from the disk.
+// descriptor of a file that awaits SyncLater, within Config.MaxRetained. Any other file that is closed before its fsync
+// is read back from the disk.
 
 // retain reports whether the log takes over f, which the writer of e is closing. e.syncing is held.
 func (l *Log) retain(e *entry, f datadir.File) bool {
@@ -18,11 +19,12 @@ func (l *Log) retain(e *entry, f datadir.File) bool {
 	switch {
 	case !e.needsSyncLocked(l.changes), e.retained != nil:
 		return false
-	case l.closed || !e.awaitsSync.Load():
+	case l.closed || !e.awaitsSync.Load() || l.retained >= l.config.MaxRetained:
 		e.unwatched = true
 		return false
 	}
 	e.retained = f
+	l.retained++
 	return true
 }
 
@@ -31,7 +33,10 @@ func (l *Log) takeRetained(e *entry) datadir.File {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := e.retained
-	e.retained = nil
+	if f != nil {
+		e.retained = nil
+		l.retained--
+	}
 	return f
 }
 
@@ -57,11 +62,23 @@ func (e *entry) verifyOnDisk(f datadir.File, from, to int64) error {
 	if len(pages) == 0 {
 		return nil
 	}
-	if err := f.Evict(); err != nil {
+	if err := e.evict(f, to); err != nil {
 		return err
 	}
 	if !e.sums.verify(f, pages[0].offset, to) {
 		return &fs.PathError{Op: "sync", Path: f.Name(), Err: errLostWrite}
 	}
 	return nil
+}
+
+// evict drops the pages of a file that was just synced up to the given size.
+func (e *entry) evict(f datadir.File, synced int64) error {
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	if later, _ := e.sums.within(synced, maxOffset); len(later) > 0 { // the last page is dirty again, and would stay
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	return f.Evict()
 }

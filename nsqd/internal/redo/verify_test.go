@@ -86,13 +86,18 @@ func TestFileStaysOpenUntilItsTurnOrItsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, resume, body := newRig(t, 1, 1<<20), make(chan struct{}), strings.Repeat("x", 10_000)
 		r.log.config.Work.Syncs.Go(func() { <-resume })
-		for _, name := range []string{"kept.dat", "removed.dat"} {
+		for _, name := range []string{"kept.dat", "removed.dat", "excess.dat"} {
 			f, err := r.log.OpenFile(pathOf(name), os.O_RDWR|os.O_CREATE)
 			r.must(err)
 			_, err = f.Write([]byte(body))
 			r.log.SyncLater(f.Name())
 			r.must(errors.Join(err, r.log.CommitAppends(f.Name()), f.Close()))
 		}
+
+		if e := r.log.entries["excess.dat"]; e.retained != nil || !e.unwatched {
+			t.Error("a file beyond the limit stays open, or will not be read back")
+		}
+		r.must(r.log.Remove(pathOf("excess.dat")))
 
 		_, before := r.disk.State()
 		r.must(r.log.Remove(pathOf("removed.dat")))

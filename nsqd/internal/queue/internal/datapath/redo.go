@@ -59,6 +59,9 @@ const (
 	// redoDivisor limits each file to a fraction of a small volume.
 	redoDivisor = 256
 
+	// retainedDivisor limits the files that stay open for their fsync to a fraction of the open file limit.
+	retainedDivisor = 8
+
 	// redoName is the key of the log in the server's health. No queue has this name.
 	redoName = "redo log"
 )
@@ -98,7 +101,7 @@ func (d *Directory) openRedo(fileSize int64) error {
 		FS: d.fs, Dir: dir, Covers: isLogged, Buffered: ".crc", Size: cmp.Or(fileSize, size), Linger: d.linger(),
 		Lost:  func() bool { return d.disk.Health().DataPathError() != nil },
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
-		Work:  d.work,
+		Work:  d.work, MaxRetained: fsutil.OpenFileLimit() / retainedDivisor,
 		Failed: func(err error) {
 			d.log.Error("the disk has failed to write a queue file; restoring it from the redo log", "err", err)
 			d.disk.Health().Failed(redoName, err)
