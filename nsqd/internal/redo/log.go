@@ -59,7 +59,7 @@ type Config struct {
 	// Work runs the background I/O.
 	Work *diskwork.Scheduler
 
-	// Failed receives a failed write of a covered file that no caller is told of. The log repairs that file.
+	// Failed receives a write error that a read or a background fsync has revealed. The log repairs that file.
 	Failed func(error)
 }
 
