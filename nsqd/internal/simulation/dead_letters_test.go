@@ -163,11 +163,11 @@ func (w *world) returnDeadLetters(h *host) {
 // excuseUnknownOrigin returns an error unless an operator has moved the message to the dead-letter topic, or a
 // fault may have damaged it or its origin. The operator then processes it by hand.
 func (w *world) excuseUnknownOrigin(h *host, dead wire.Message) error {
+	damaged := w.originsCorrupt.Load() || h.is(&h.lostPages) // see lostUncommitted
 	l := &w.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(dead.Body)
-	damaged := w.originsCorrupt.Load()
 	switch intact := m != nil && bytes.Equal(dead.Body, m.body()); {
 	case !intact && l.mayTearLocked(h) && l.looksTornLocked(ordersA, dead.Body):
 	case intact && (damaged || m.moved):

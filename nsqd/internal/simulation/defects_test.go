@@ -78,7 +78,9 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
 		return c.Opening == "commits"
-	case defect.On(defect.ReuseFailedRange), defect.On(defect.UnverifiedPages):
+	case defect.On(defect.UnverifiedPages):
+		return c.Opening == "lost writes" && c.SyncEvery == 1 && !c.Replicated
+	case defect.On(defect.ReuseFailedRange):
 		return c.Opening == "lost writes"
 	case defect.On(defect.UnloggedChecksums):
 		return c.production()

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A watchedFS reports the events on the disk of a process that are too brief for a poll: its writes and fsyncs,
@@ -80,7 +81,7 @@ func (f *watchedFile) Sync() error {
 	if err == nil || f.p.alive.Err() == nil { // a kill interrupts the fsync, and leaves the writes for the next one
 		end()
 	}
-	if err == nil {
+	if err == nil || errors.Is(err, simdisk.ErrEarlierWrite) {
 		f.p.host.w.ledger.noteSynced(f.p.host, covered)
 	}
 	return err

@@ -1,6 +1,13 @@
 package simdisk
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"syscall"
+)
+
+// ErrEarlierWrite is the I/O error of an fsync that has written its own blocks, but reports a failed writeback.
+var ErrEarlierWrite = fmt.Errorf("%w", syscall.EIO)
 
 // This file models the page cache of ext4. A failed fsync marks the dirty blocks as clean, so the next one succeeds
 // without them. They stay readable, also for later processes, until an eviction or a power failure.

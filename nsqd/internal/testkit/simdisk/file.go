@@ -114,7 +114,7 @@ func (f *file) Sync() error {
 		d.syncFileLocked(f.inode)
 		if f.inode.writeFailed {
 			f.inode.writeFailed = false
-			return syscall.EIO
+			return ErrEarlierWrite
 		}
 		return nil
 	})
