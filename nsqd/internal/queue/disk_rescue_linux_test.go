@@ -150,7 +150,7 @@ func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 		t.Error(err)
 	}
 	if got := startServer(t, volume).topics.unfinishedCount(); got != topics*each {
-		t.Errorf("%d messages after the restart, want %d", got, topics*each)
+		t.Errorf("%d messages after the restart, want %d; the shutdown returned: %v", got, topics*each, err)
 	}
 	os.Remove(other.Name()) // the reserve may be gone, and the final shutdown writes the positions
 }

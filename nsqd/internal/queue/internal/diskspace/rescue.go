@@ -72,7 +72,11 @@ func (r *Reserve) Rescue(q RescuedQueue) {
 func (d *Monitor) SaveRescued() error {
 	saved, err := d.reserve.storeRescued()
 	if saved > 0 {
-		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+
+		name := rescueFileName
+		if d.reserve.file.rescued.Load() {
+			name = reserveFileName
+		}
+		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+name+
 			"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
 	}
 	return err
@@ -92,6 +96,10 @@ func (r *Reserve) storeRescued() (saved int, err error) {
 	}
 	if saved, err = writeRescued(r.file.fs, f.path, f.stat(), r.rescue.queues); err == nil && saved > 0 {
 		err = renameDurably(r.file.fs, f.path, filepath.Join(filepath.Dir(f.path), rescueFileName))
+		if IsFull(err) { // even a new name can need space, so the next start also looks into the reserve's file
+			f.rescued.Store(true)
+			err = f.fs.SyncDir(filepath.Dir(f.path))
+		}
 	}
 	if err != nil {
 		saved = 0
@@ -195,6 +203,11 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err error)) error {
 	path := filepath.Join(d.opts.DataPath, rescueFileName)
 	b, err := datadir.ReadFile(d.fs, path)
+	inReserve := errors.Is(err, fs.ErrNotExist) && hasRescued(d.fs, reservePath(d.opts))
+	if inReserve {
+		path = reservePath(d.opts)
+		b, err = datadir.ReadFile(d.fs, path)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -224,11 +237,44 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
 
 	switch {
+	case inReserve: // a crash may have interrupted its write, which is no damage
+		return d.reuseReserve()
 	case damaged:
 		d.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
 		return d.fs.Rename(path, path+".bad")
 	case volatile:
-		return errors.Join(renameDurably(d.fs, path, reservePath(d.opts)), d.reserve.adjust())
+		return errors.Join(renameDurably(d.fs, path, reservePath(d.opts)), d.reuseReserve())
 	}
 	return d.fs.Remove(path)
+}
+
+// hasRescued reports whether the file at path starts like a rescue file.
+func hasRescued(fsys datadir.FS, path string) bool {
+	file, err := fsys.OpenFile(path, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	start := make([]byte, len(rescueMagic))
+	n, _ := file.ReadAt(start, 0) // an error makes the read short
+	return string(start[:n]) == rescueMagic
+}
+
+// reuseReserve makes the reserve's file ordinary space again, after its messages were loaded.
+func (d *Monitor) reuseReserve() error {
+	path := reservePath(d.opts)
+	if d.reserve == nil {
+		return d.fs.Remove(path)
+	}
+
+	file, err := d.fs.OpenFile(path, os.O_WRONLY)
+	if err == nil {
+		_, err = file.WriteAt(make([]byte, len(rescueMagic)), 0)
+		err = errors.Join(err, file.Sync(), file.Close())
+	}
+	if err != nil {
+		d.log.Warn("cannot mark the rescued messages as loaded; a restart may deliver them again", "err", err)
+	}
+	d.reserve.file.rescued.Store(false)
+	return d.reserve.adjust()
 }

@@ -116,3 +116,43 @@ func TestFailedStartKeepsTheRescueFile(t *testing.T) {
 		t.Errorf("the rescue file has changed, or is unreadable: %v", err)
 	}
 }
+
+// A fullDirectory has no space for a new name, as happens on XFS.
+type fullDirectory struct{ datadir.FS }
+
+func (fullDirectory) Rename(string, string) error { return syscall.ENOSPC }
+
+func TestRescuedMessagesAreLoadedOnceIfTheFileCannotBeRenamed(t *testing.T) {
+	for _, laterReserve := range []bool{true, false} {
+		opts := testkit.Options(t)
+		opts.DiskReserve = 64 << 10
+		start := func(reserve bool) *Monitor {
+			d := New(Config{
+				FS: fullDirectory{datadir.OS}, Options: opts, Log: hclog.NewNullLogger(), NoReserve: !reserve,
+				HasDeadLetterTopics: func() bool { return false },
+			})
+			d.Open()
+			return d
+		}
+
+		rescued := RescuedQueue{"t", []RescuedMessage{{Header: make([]byte, protocol.HeaderSize), Body: []byte("m")}}}
+		d := start(true)
+		d.Reserve().Rescue(rescued)
+		if err := d.SaveRescued(); err != nil {
+			t.Fatal(err)
+		}
+		d.Close()
+		start(laterReserve).Close() // a start that fails before it loads the messages
+
+		for _, want := range [][]RescuedQueue{{rescued}, nil} { // the second start follows a crash
+			var got []RescuedQueue
+			err := start(laterReserve).LoadRescued(func(q RescuedQueue) (bool, error) {
+				got = append(got, q)
+				return false, nil
+			})
+			if err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("loaded %v with error %v, want %v", got, err, want)
+			}
+		}
+	}
+}

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// reserveFileName names the file that occupies the reserved space. Its content has no meaning.
+	// reserveFileName names the file that occupies the reserved space. Its content has no meaning, unless it
+	// starts like a rescue file.
 	reserveFileName = "nsqd.reserve"
 
 	// growthTimeout bounds a publisher's wait for the file to grow, because the disk may hang.
@@ -38,7 +39,8 @@ type reserveFile struct {
 	spending atomic.Int32 // flushes in progress; see Reserve.Spend
 	blocking atomic.Bool  // see Reserve.Yield
 
-	filled atomic.Bool // the file system cannot allocate space without writing it
+	filled  atomic.Bool // the file system cannot allocate space without writing it
+	rescued atomic.Bool // it has rescued messages that are not loaded, so it must not shrink
 
 	resizing iolock.Mutex // held while the size changes
 
@@ -51,7 +53,8 @@ type reserveFile struct {
 // reserve removes it.
 func (r *Reserve) open(fsys datadir.FS, o *options.Options) error {
 	path := reservePath(o)
-	if info, err := fsys.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
+	rescued := hasRescued(fsys, path)
+	if info, err := fsys.Stat(path); err == nil && !rescued && (r == nil || fsutil.IsSparse(info)) {
 		if err := fsys.Remove(path); err != nil {
 			return err
 		}
@@ -64,6 +67,7 @@ func (r *Reserve) open(fsys datadir.FS, o *options.Options) error {
 		headroom = min(headroom, total/4)
 	}
 	r.file.path = path
+	r.file.rescued.Store(rescued)
 	r.file.headroom.Store(max(headroom, rewriteMargin))
 	return r.adjust()
 }
@@ -93,7 +97,7 @@ func (r *Reserve) adjust() error {
 	var err error
 	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)
 	switch {
-	case f.spending.Load() > 0:
+	case f.spending.Load() > 0, f.rescued.Load():
 	case size < target-headroom/8:
 		err = r.grow(target)
 	case size > target+headroom && r.freeBytes() > headroom, // on a full disk, the space would not return
@@ -243,7 +247,7 @@ func (f *reserveFile) shrinkBy(n, keep int64) bool {
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
 	size := f.stat()
-	if size <= keep {
+	if size <= keep || f.rescued.Load() {
 		return false
 	}
 	f.size.Store(max(keep, size-n))
@@ -253,7 +257,7 @@ func (f *reserveFile) shrinkBy(n, keep int64) bool {
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start
 // can accept messages.
 func (r *Reserve) close() error {
-	if r == nil || r.file.path == "" {
+	if r == nil || r.file.path == "" || r.file.rescued.Load() {
 		return nil
 	}
 	f := &r.file
