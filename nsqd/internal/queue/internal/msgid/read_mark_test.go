@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/redo"
 )
 
@@ -33,6 +34,7 @@ func TestReadMarkIsExactAgainAfterAFailedCommit(t *testing.T) {
 	log := redo.New(redo.Config{
 		FS: datadir.OS, Dir: dir, Size: 1 << 20, Covers: func(string) bool { return false },
 		Lost: func() bool { return false }, Claim: func() error { return failure },
+		Work: diskwork.New(), Failed: func(err error) { t.Error(err) },
 	}, redo.Recovery{})
 	defer log.Close()
 	open := func() *ReadMark { return NewReadMark(log, filepath.Join(dir, "t"+ReadMarkSuffix), new(Generator)) }
