@@ -85,7 +85,7 @@ func (s *Server) node() replicaset.Node {
 	self := s.identity()
 	return replicaset.Node{
 		ID: self.ID, TCP: joinHostPort(self.BroadcastAddress, self.TCPPort), HTTP: joinHostPort(self.BroadcastAddress, self.HTTPPort),
-		Hostname: self.Hostname, Domain: self.FailureDomain, Zone: self.TopologyZone,
+		Hostname: self.Hostname, Domain: self.FailureDomain, Zone: self.TopologyZone, Region: self.TopologyRegion,
 	}
 }
 

@@ -31,7 +31,7 @@ func (r replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, erro
 		if lookup.Ours(p.Version) {
 			answer.Nodes = append(answer.Nodes, replicaset.Node{
 				TCP: joinHostPort(p.BroadcastAddress, p.TCPPort), HTTP: joinHostPort(p.BroadcastAddress, p.HTTPPort),
-				Hostname: p.Hostname, Zone: p.TopologyZone, State: p.State,
+				Hostname: p.Hostname, Zone: p.TopologyZone, Region: p.TopologyRegion, State: p.State,
 			})
 		}
 	}

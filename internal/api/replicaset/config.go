@@ -158,6 +158,7 @@ type Node struct {
 	Hostname string `json:"hostname"`
 	Domain   string `json:"failure_domain"`
 	Zone     string `json:"topology_zone"`
+	Region   string `json:"topology_region,omitempty"`
 	State    string `json:"state,omitempty"` // see cluster.ListedNSQD
 }
 

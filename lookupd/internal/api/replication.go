@@ -93,6 +93,7 @@ func (a *Server) listReplicationNodes(r *http.Request) (any, error) {
 				Hostname: info.Hostname,
 				Domain:   info.FailureDomain,
 				Zone:     info.TopologyZone,
+				Region:   info.TopologyRegion,
 				State:    p.State,
 			})
 		}
