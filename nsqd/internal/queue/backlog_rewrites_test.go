@@ -11,7 +11,7 @@ import (
 // After a crash, a topic passes messages again that its channel already has.
 func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
-		r := l.rigOn("t", "c", 1)
+		r := newDeliveryRigOf(l, "t", "c", 1)
 		c, b := r.c, &r.c.backlog
 		l.Publish("t", "repeated")
 		r.sleep(time.Second)
@@ -47,7 +47,7 @@ func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testin
 
 func TestListingOmitsDeletedMessageWhoseRecordIsReadMeanwhile(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
-		r := l.rigOn("t", "c", 10)
+		r := newDeliveryRigOf(l, "t", "c", 10)
 		l.Publish("t", "first", "deleted", "last")
 		r.sleep(time.Second)
 		query := PageQuery{Limit: 10, MaxBody: 10, Deadline: time.Now().Add(time.Hour)}

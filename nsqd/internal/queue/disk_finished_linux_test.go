@@ -9,15 +9,6 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// rigOn is newDeliveryRig for any channel.
-func (l *lab) rigOn(topic, channel string, ready int64) *deliveryRig {
-	r := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
-	r.c = queueOf(l.T, l.Broker, topic, channel).channel
-	r.check(r.c.subscribe(r.co, 0))
-	r.c.setReady(r.co, ready)
-	return r
-}
-
 // No time passes, so the periodic sync cannot free the space.
 func TestFinishedMessagesDoNotFillTheDisk(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -33,7 +24,7 @@ func TestFinishedMessagesDoNotFillTheDisk(t *testing.T) {
 			inLab(t, func(o *options.Options) { volume(o); o.SyncEvery = 1 }, func(l *lab) {
 				rigs := make([]*deliveryRig, tt.channels)
 				for i := range rigs {
-					rigs[i] = l.rigOn("t", fmt.Sprint("c", i), 2)
+					rigs[i] = newDeliveryRigOf(l, "t", fmt.Sprint("c", i), 2)
 				}
 				first, unfinished := rigs[0], tt.channels
 				if tt.deferred {

@@ -39,7 +39,7 @@ func TestBacklogLeavesAPartOfTheReserveToOtherTopics(t *testing.T) {
 				for i := range tt.topics {
 					topic := fmt.Sprint("u", i)
 					for c := range tt.channels {
-						r := l.rigOn(topic, fmt.Sprint("c", c), 0)
+						r := newDeliveryRigOf(l, topic, fmt.Sprint("c", c), 0)
 						if !tt.stuck {
 							r.c.unsubscribe(r.co)
 						}
@@ -82,7 +82,7 @@ func TestBacklogAtTheMemoryBudgetStopsNoOtherTopicOnAFullDisk(t *testing.T) {
 		withBudget(o)
 	}
 	inLab(t, both, func(l *lab) {
-		live, unread := newDeliveryRig(l, 1), l.rigOn("u", "c", 0)
+		live, unread := newDeliveryRig(l, 1), newDeliveryRigOf(l, "u", "c", 0)
 		takeFreeSpace(t, l.opts.DataPath)
 		live.sleep(2 * diskspace.WatchInterval)
 		queued := unread.publishUntilRefused(10_000)
