@@ -65,10 +65,10 @@ func (p *Problem) Check() string {
 }
 
 // checks answers each question from the problems, which must be sorted. Silences do not affect the answers.
-func (l *evaluation) checks() (all []Check) {
+func (e *evaluation) checks() (all []Check) {
 	for _, c := range checks {
-		answer, evidence := c.basis(l)
-		found := slices.DeleteFunc(slices.Clone(l.verdict.Problems), func(p Problem) bool {
+		answer, evidence := c.basis(e)
+		found := slices.DeleteFunc(slices.Clone(e.verdict.Problems), func(p Problem) bool {
 			return p.Severity == Note || p.Check() != c.name
 		})
 		if len(found) > 0 {
@@ -83,9 +83,9 @@ func (l *evaluation) checks() (all []Check) {
 }
 
 // countNSQDs returns the number of expected nsqds for which is returns true.
-func (l *evaluation) countNSQDs(is func(*clusterinfo.Node) bool) (count int) {
-	for _, n := range l.verdict.NSQDs {
-		if is(n) && (responds(n) || !l.delivered(n)) {
+func (e *evaluation) countNSQDs(is func(*clusterinfo.Node) bool) (count int) {
+	for _, n := range e.verdict.NSQDs {
+		if is(n) && (responds(n) || !e.delivered(n)) {
 			count++
 		}
 	}
@@ -94,13 +94,13 @@ func (l *evaluation) countNSQDs(is func(*clusterinfo.Node) bool) (count int) {
 
 // missingData returns why the nsqds' statistics cannot support a healthy answer, or "". lacks tells
 // whether a responding nsqd omits what the check needs, which is named by what.
-func (l *evaluation) missingData(what string, lacks func(*clusterinfo.Node) bool) string {
-	stale := l.countNSQDs((*clusterinfo.Node).Stale)
-	old := l.countNSQDs(func(n *clusterinfo.Node) bool { return !n.Stale() && lacks(n) })
+func (e *evaluation) missingData(what string, lacks func(*clusterinfo.Node) bool) string {
+	stale := e.countNSQDs((*clusterinfo.Node).Stale)
+	old := e.countNSQDs(func(n *clusterinfo.Node) bool { return !n.Stale() && lacks(n) })
 	switch {
 	case stale > 0:
 		return fmt.Sprintf("%s %s not respond.", format.Count(stale, "nsqd"), format.Verb(stale, "does", "do"))
-	case l.countNSQDs(responds) == 0:
+	case e.countNSQDs(responds) == 0:
 		return "No nsqd is running."
 	case old > 0:
 		return fmt.Sprintf("%s %s not report %s.", format.Count(old, "nsqd"), format.Verb(old, "does", "do"), what)
@@ -111,20 +111,20 @@ func (l *evaluation) missingData(what string, lacks func(*clusterinfo.Node) bool
 func responds(n *clusterinfo.Node) bool   { return !n.Stale() }
 func unmeasured(n *clusterinfo.Node) bool { return !n.Measures() }
 
-func (l *evaluation) publishBasis() (Answer, string) {
-	if why := l.missingData("refused publishes", unmeasured); why != "" {
+func (e *evaluation) publishBasis() (Answer, string) {
+	if why := e.missingData("refused publishes", unmeasured); why != "" {
 		return Unknown, why
 	}
-	n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up })
+	n := e.countNSQDs(func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up })
 	if n == 0 {
 		return Unknown, "The last nsqd is exiting."
 	}
 	return Healthy, fmt.Sprintf("%s %s publishes.", format.Count(n, "nsqd"), format.Verb(n, "accepts", "accept"))
 }
 
-func (l *evaluation) discoveryBasis() (Answer, string) {
+func (e *evaluation) discoveryBasis() (Answer, string) {
 	up := 0
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if u.State == clusterinfo.Up {
 			up++
 		}
@@ -132,13 +132,13 @@ func (l *evaluation) discoveryBasis() (Answer, string) {
 	if up == 0 {
 		return Unknown, "No nsqlookupd was queried successfully."
 	}
-	listed := l.countNSQDs(func(n *clusterinfo.Node) bool { return len(n.Lookupds) > 0 })
+	listed := e.countNSQDs(func(n *clusterinfo.Node) bool { return len(n.Lookupds) > 0 })
 	return Healthy, fmt.Sprintf("%s %s %s.", format.Count(up, "nsqlookupd"), format.Verb(up, "lists", "list"), format.Count(listed, "nsqd"))
 }
 
-func (l *evaluation) progressBasis() (Answer, string) {
-	estimated := l.view.At.Sub(l.checker.firstAt) >= estimateAfter
-	why := l.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter),
+func (e *evaluation) progressBasis() (Answer, string) {
+	estimated := e.view.At.Sub(e.checker.firstAt) >= estimateAfter
+	why := e.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter),
 		func(n *clusterinfo.Node) bool { return !n.Measures() && !estimated })
 	if why != "" {
 		return Unknown, why
@@ -146,11 +146,11 @@ func (l *evaluation) progressBasis() (Answer, string) {
 
 	var active int
 	var delay time.Duration
-	for _, t := range l.view.Topics {
+	for _, t := range e.view.Topics {
 		for _, c := range t.Channels {
 			if len(c.Nodes) > 0 && !c.Paused {
 				active++
-				if !t.Paused && !l.deadLetterTopics[t.Name] {
+				if !t.Paused && !e.deadLetterTopics[t.Name] {
 					delay = max(delay, c.Delay())
 				}
 			}
@@ -164,28 +164,28 @@ func (l *evaluation) progressBasis() (Answer, string) {
 	return Healthy, evidence + "."
 }
 
-func (l *evaluation) durabilityBasis() (Answer, string) {
-	if why := l.missingData("", func(*clusterinfo.Node) bool { return false }); why != "" {
+func (e *evaluation) durabilityBasis() (Answer, string) {
+	if why := e.missingData("", func(*clusterinfo.Node) bool { return false }); why != "" {
 		return Unknown, why
 	}
-	if l.countNSQDs(diskHangs) > 0 {
+	if e.countNSQDs(diskHangs) > 0 {
 		return Unknown, "The disk of an nsqd hangs."
 	}
-	if l.countNSQDs(func(n *clusterinfo.Node) bool { return ReplicationState(n).Severity == Degraded }) > 0 {
+	if e.countNSQDs(func(n *clusterinfo.Node) bool { return ReplicationState(n).Severity == Degraded }) > 0 {
 		return Unknown, "Not every replicating nsqd has a replica in sync."
 	}
-	if n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.Replication() != nil }); n > 0 {
+	if n := e.countNSQDs(func(n *clusterinfo.Node) bool { return n.Replication() != nil }); n > 0 {
 		return Healthy, fmt.Sprintf("%d of %s %s a replica in sync.",
-			n, format.Count(l.countNSQDs(responds), "nsqd"), format.Verb(n, "has", "have"))
+			n, format.Count(e.countNSQDs(responds), "nsqd"), format.Verb(n, "has", "have"))
 	}
 	return Healthy, "No nsqd is missing. Message replication is off."
 }
 
-func (l *evaluation) resourceBasis() (Answer, string) {
-	if why := l.missingData("free disk space", func(n *clusterinfo.Node) bool { return n.DiskFreeBytes < 0 }); why != "" {
+func (e *evaluation) resourceBasis() (Answer, string) {
+	if why := e.missingData("free disk space", func(n *clusterinfo.Node) bool { return n.DiskFreeBytes < 0 }); why != "" {
 		return Unknown, why
 	}
-	running := slices.DeleteFunc(slices.Clone(l.verdict.NSQDs), (*clusterinfo.Node).Stale)
+	running := slices.DeleteFunc(slices.Clone(e.verdict.NSQDs), (*clusterinfo.Node).Stale)
 	least := slices.MinFunc(running, func(a, b *clusterinfo.Node) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) })
 	return Healthy, "Every nsqd has at least " + format.Size(least.DiskFreeBytes) + " of free disk space."
 }

@@ -12,7 +12,7 @@ import (
 
 // clientCertificates reports the client certificates that expire soon. It evaluates each group of daemons
 // separately, as the alerts do with their jobs.
-func (l *evaluation) clientCertificates(groups ...[]clientReport) {
+func (e *evaluation) clientCertificates(groups ...[]clientReport) {
 	earliest := make(map[string]cluster.ClientCertificate)
 	for _, reports := range groups {
 		for name, c := range currentCertificates(reports) {
@@ -24,7 +24,7 @@ func (l *evaluation) clientCertificates(groups ...[]clientReport) {
 
 	for _, name := range slices.Sorted(maps.Keys(earliest)) {
 		c := earliest[name]
-		left := expiryOf(c).Sub(l.view.At)
+		left := expiryOf(c).Sub(e.view.At)
 		if left >= certificateSoon {
 			continue
 		}
@@ -40,7 +40,7 @@ func (l *evaluation) clientCertificates(groups ...[]clientReport) {
 			p.Why = "It expired on " + date + ". The client is still connected, but cannot reconnect with it."
 		}
 		p.Why += " It was presented from " + c.Address + "."
-		l.add(p)
+		e.add(p)
 	}
 }
 

@@ -65,25 +65,25 @@ type refusedAt struct {
 
 // clients reports the refused clients and the expiring client certificates. Each client has one problem for
 // all daemons, because a proxy spreads its attempts over them.
-func (l *evaluation) clients() {
+func (e *evaluation) clients() {
 	var nsqds, lookupds []clientReport
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		if !n.Stale() && n.Stats != nil && n.Stats.ClientAccess != nil {
 			nsqds = append(nsqds, clientReport{"nsqd " + n.Address, n.Stats.ClientAccess})
 		}
 	}
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if c := u.Status(); c != nil && c.ClientAccess != nil {
 			lookupds = append(lookupds, clientReport{"nsqlookupd " + u.Address, c.ClientAccess})
 		}
 	}
 
-	l.refusedClients(slices.Concat(nsqds, lookupds))
-	l.clientCertificates(nsqds, lookupds)
+	e.refusedClients(slices.Concat(nsqds, lookupds))
+	e.clientCertificates(nsqds, lookupds)
 }
 
 // refusedClients reports the ongoing refusals.
-func (l *evaluation) refusedClients(reports []clientReport) {
+func (e *evaluation) refusedClients(reports []clientReport) {
 	type key struct{ kind, client string }
 	verified := make(map[key][]refusedAt)
 	var unverified []refusedAt
@@ -109,11 +109,11 @@ func (l *evaluation) refusedClients(reports []clientReport) {
 		}) {
 			kind.severity = Down
 		}
-		l.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client,
+		e.addRefusals(Problem{Kind: k.kind, Severity: kind.severity, Client: k.client,
 			What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
 	}
 	if unverified != nil {
-		l.addRefusals(Problem{Kind: unknownClients, Severity: Note,
+		e.addRefusals(Problem{Kind: unknownClients, Severity: Note,
 			What: "Unidentified clients are being refused.", Do: unverifiedAdvice(unverified)}, unverified)
 	}
 }
@@ -136,7 +136,7 @@ func unverifiedAdvice(records []refusedAt) string {
 }
 
 // addRefusals adds p with the evidence and the start time of its records.
-func (l *evaluation) addRefusals(p Problem, records []refusedAt) {
+func (e *evaluation) addRefusals(p Problem, records []refusedAt) {
 	byReason := make(map[cluster.RefusalReason][]refusedAt)
 	var longest float64
 	for _, r := range records {
@@ -148,8 +148,8 @@ func (l *evaluation) addRefusals(p Problem, records []refusedAt) {
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		evidence = append(evidence, describeRefusals(byReason[reason]))
 	}
-	p.Why, p.Since = strings.Join(evidence, " "), l.ago(progress.Duration(longest))
-	l.add(p)
+	p.Why, p.Since = strings.Join(evidence, " "), e.ago(progress.Duration(longest))
+	e.add(p)
 }
 
 // describeRefusals summarizes records that have the same reason and are grouped by daemon. The reason comes

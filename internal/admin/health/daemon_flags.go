@@ -7,7 +7,7 @@ import (
 )
 
 // ignoredFlags reports the flags that a daemon was given without an effect. subject has the fields that identify it.
-func (l *evaluation) ignoredFlags(subject Problem, daemon string, names []string) {
+func (e *evaluation) ignoredFlags(subject Problem, daemon string, names []string) {
 	if len(names) == 0 {
 		return
 	}
@@ -21,5 +21,5 @@ func (l *evaluation) ignoredFlags(subject Problem, daemon string, names []string
 	p.What = fmt.Sprintf("%s has ignored %s.", daemon, format.List(flags))
 	p.Why = "Flags have no effect after an argument that is not a flag, or after an unclosed quote."
 	p.Do = "Correct its command line or its file in /etc/default, and restart it. `nsqctl config check` finds the mistake in that file."
-	l.add(p)
+	e.add(p)
 }

@@ -27,18 +27,18 @@ func (j *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
 }
 
 // reloads reports the files and flags that the responding daemons have not applied.
-func (l *evaluation) reloads() {
+func (e *evaluation) reloads() {
 	seen := make(map[string]bool) // members, by instance
 	member := func(m *clusterinfo.Member, subject string) {
 		if len(m.UnappliedFiles)+len(m.IgnoredFlags) > 0 && !seen[m.ID+" "+m.Instance] {
 			seen[m.ID+" "+m.Instance] = true
-			l.unapplied(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.UnappliedFiles)
-			l.ignoredFlags(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.IgnoredFlags)
+			e.unapplied(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.UnappliedFiles)
+			e.ignoredFlags(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.IgnoredFlags)
 		}
 	}
 
 	// Every status is used, because a member whose files are outdated may be partitioned from the leader.
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if c := u.Status(); c != nil {
 			for _, m := range c.Members {
 				if c.Role == "alone" {
@@ -50,25 +50,25 @@ func (l *evaluation) reloads() {
 		}
 	}
 
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		if !n.Stale() && n.Stats != nil {
-			l.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
-			l.ignoredFlags(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.IgnoredFlags)
+			e.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
+			e.ignoredFlags(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.IgnoredFlags)
 		}
 	}
 
-	for _, address := range slices.Sorted(maps.Keys(l.checker.adminFiles)) {
-		l.unapplied(Problem{}, "nsqadmin "+address, l.checker.adminFiles[address])
+	for _, address := range slices.Sorted(maps.Keys(e.checker.adminFiles)) {
+		e.unapplied(Problem{}, "nsqadmin "+address, e.checker.adminFiles[address])
 	}
 }
 
 // unapplied reports the files of one daemon. subject has the fields that identify it.
-func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.UnappliedFile) {
+func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.UnappliedFile) {
 	failed := subject
 	var names, causes []string
 	for _, f := range files {
 		since := time.Unix(f.Since, 0)
-		if since.After(l.view.At) { // the daemon's clock is ahead
+		if since.After(e.view.At) { // the daemon's clock is ahead
 			since = time.Time{}
 		}
 
@@ -77,7 +77,7 @@ func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 			p.Kind, p.Severity, p.Since = restartRequired, Note, since
 			p.What, p.Why = fmt.Sprintf("%s needs a restart to apply %s.", daemon, f.File), "Cause: "+f.Cause+"."
 			p.Do = "A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP."
-			l.add(p)
+			e.add(p)
 			continue
 		}
 
@@ -95,5 +95,5 @@ func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 	failed.Why = "The previous content remains in use. " + strings.Join(causes, " ")
 	failed.Do = "Correct the file and send the daemon SIGHUP. " +
 		"Restart it only to apply a change that requires a restart, because an invalid file prevents the start."
-	l.add(failed)
+	e.add(failed)
 }

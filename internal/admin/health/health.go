@@ -151,33 +151,33 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 		return j.verdict
 	}
 
-	l := &evaluation{checker: j, view: v, verdict: &Verdict{At: v.At}}
+	e := &evaluation{checker: j, view: v, verdict: &Verdict{At: v.At}}
 	if j.firstAt.IsZero() {
 		j.firstAt = v.At
 	}
-	l.cluster, _ = v.Cluster()
+	e.cluster, _ = v.Cluster()
 
-	l.lookupds()
-	l.members()
-	l.runningDrill()
-	l.nsqds()
-	l.reloads()
-	l.clients()
-	l.topics()
-	l.unlistedTopics()
+	e.lookupds()
+	e.members()
+	e.runningDrill()
+	e.nsqds()
+	e.reloads()
+	e.clients()
+	e.topics()
+	e.unlistedTopics()
 
-	l.setStartTimes()
-	l.sortProblems()
-	l.verdict.Checks = l.checks() // a consequence still affects its own check
-	l.mergeProblems()
-	l.sortProblems()
+	e.setStartTimes()
+	e.sortProblems()
+	e.verdict.Checks = e.checks() // a consequence still affects its own check
+	e.mergeProblems()
+	e.sortProblems()
 
-	j.view, j.verdict = v, l.verdict
-	return l.verdict
+	j.view, j.verdict = v, e.verdict
+	return e.verdict
 }
 
-func (l *evaluation) sortProblems() {
-	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
+func (e *evaluation) sortProblems() {
+	slices.SortStableFunc(e.verdict.Problems, func(a, b Problem) int {
 		return cmp.Or(
 			cmp.Compare(b.Severity.Rank(), a.Severity.Rank()),
 			cmp.Compare(a.rank(), b.rank()),
@@ -223,11 +223,11 @@ type evaluation struct {
 	deadLetterTopics map[string]bool            // see View.DeadLetterTopics
 }
 
-func (l *evaluation) add(p Problem) {
+func (e *evaluation) add(p Problem) {
 	if p.Command == "" {
-		p.Command = l.defaultCommand(&p)
+		p.Command = e.defaultCommand(&p)
 	}
-	l.verdict.Problems = append(l.verdict.Problems, p)
+	e.verdict.Problems = append(e.verdict.Problems, p)
 }
 
 // A problemStart holds the Since and Older values of a problem.
@@ -238,18 +238,18 @@ type problemStart struct {
 
 // setStartTimes sets Since and Older of each problem. It keeps the values of the previous evaluation, so that
 // they are stable while the problem lasts.
-func (l *evaluation) setStartTimes() {
-	began := make(map[string]problemStart, len(l.verdict.Problems))
-	for i := range l.verdict.Problems {
-		p := &l.verdict.Problems[i]
-		first, ok := l.checker.began[p.ID()]
+func (e *evaluation) setStartTimes() {
+	began := make(map[string]problemStart, len(e.verdict.Problems))
+	for i := range e.verdict.Problems {
+		p := &e.verdict.Problems[i]
+		first, ok := e.checker.began[p.ID()]
 		switch {
 		case ok && (p.Since.IsZero() || p.Since.Sub(first.at).Abs() < startTolerance):
 			p.Since, p.Older = first.at, first.older
 		case p.Since.IsZero():
-			p.Since, p.Older = l.view.At, l.checker.view == nil
+			p.Since, p.Older = e.view.At, e.checker.view == nil
 		}
 		began[p.ID()] = problemStart{p.Since, p.Older}
 	}
-	l.checker.began = began
+	e.checker.began = began
 }

@@ -61,10 +61,10 @@ func Standalone(v *clusterinfo.View) int {
 }
 
 // lookupds checks the reachability of each nsqlookupd and the problems that it reports about itself.
-func (l *evaluation) lookupds() {
+func (e *evaluation) lookupds() {
 	var silent []*clusterinfo.Lookupd
 	clusters := make(map[string][]string) // addresses by cluster ID
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		c := u.Status()
 		if u.State == clusterinfo.Suspect || u.State == clusterinfo.Down {
 			silent = append(silent, u)
@@ -84,19 +84,19 @@ func (l *evaluation) lookupds() {
 			case u.State != clusterinfo.Up:
 				p.Why = "It rejects lookups and registrations. The recovered cluster is at " + c.RecoveredBy + "."
 			}
-			l.add(p)
+			e.add(p)
 		case c != nil && c.ClusterID != "":
 			clusters[c.ClusterID] = append(clusters[c.ClusterID], u.Address)
 		}
 
 		if c != nil && c.Moving != "" {
-			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
+			e.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
 				Why:  capitalize(strings.TrimSuffix(c.Moving, ".")) + ".",
 				Do:   "Start the other members, and check that they can reach its --raft-advertise address."})
 		}
 		if c != nil && c.DataPathLost {
-			l.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
+			e.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it was running.", u.Address),
 				Why:  "All of its data will be lost when it exits.",
 				Do: "Restart it with an empty --data-path while the other members are running; they bring it up to date. " +
@@ -104,34 +104,34 @@ func (l *evaluation) lookupds() {
 		}
 	}
 
-	l.leftBehind()
-	l.formation()
-	if l.unformed() {
+	e.leftBehind()
+	e.formation()
+	if e.unformed() {
 		silent = slices.DeleteFunc(silent, func(u *clusterinfo.Lookupd) bool { return waitingError(u) != nil })
 	}
 
-	if len(silent) > 0 && len(silent) == len(l.view.Lookupds) {
+	if len(silent) > 0 && len(silent) == len(e.view.Lookupds) {
 		what, cause := "No nsqlookupd responds.", silent[0].Err
 		if i := slices.IndexFunc(silent, func(u *clusterinfo.Lookupd) bool { return u.Status() != nil }); i >= 0 {
 			what, cause = "No nsqlookupd serves lookups.", silent[i].Err
 		}
 		why, do := explainFailure(cause, "Start an nsqlookupd.")
-		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
+		e.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
 			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.",
 			Do:  do})
 		return
 	}
 
 	for _, u := range silent {
-		l.unresponsiveLookupd(u)
+		e.unresponsiveLookupd(u)
 	}
 
-	if len(clusters) > 1 && Replicated(l.view) { // several standalone nsqlookupds are normal, as in upstream NSQ
+	if len(clusters) > 1 && Replicated(e.view) { // several standalone nsqlookupds are normal, as in upstream NSQ
 		var parts []string
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
 			parts = append(parts, format.List(clusters[id]))
 		}
-		l.add(Problem{Kind: "several-clusters", Severity: Degraded,
+		e.add(Problem{Kind: "several-clusters", Severity: Degraded,
 			What: fmt.Sprintf("The nsqlookupds belong to %d clusters: %s.", len(clusters), strings.Join(parts, "; ")),
 			Why:  "Separate clusters do not share registrations.",
 			Do:   "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only."})
@@ -149,15 +149,15 @@ const (
 
 // leftBehind reports the old members that a recovered cluster has detected. It skips members that
 // respond to this host, because lookupds reports those from their own status.
-func (l *evaluation) leftBehind() {
+func (e *evaluation) leftBehind() {
 	told := make(map[string]bool)
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if c := u.Status(); c != nil && c.RecoveredBy != "" {
 			told[c.NodeID] = true
 		}
 	}
 
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if u.State != clusterinfo.Up || u.Cluster == nil {
 			continue
 		}
@@ -174,7 +174,7 @@ func (l *evaluation) leftBehind() {
 				continue
 			}
 			told[id], told[u.Cluster.NodeID] = true, true // id may report the same about u; only one of the two must be reset
-			l.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
+			e.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
 				Why: "If other old members are also running, there are now two clusters that do not share registrations. " +
 					"The recovered cluster is at " + at + ".",
@@ -183,8 +183,8 @@ func (l *evaluation) leftBehind() {
 	}
 }
 
-func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
-	m := memberAt(l.cluster, u.Address)
+func (e *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
+	m := memberAt(e.cluster, u.Address)
 	why, do := explainFailure(u.Err, "Start it, or remove its address from the configuration.")
 	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address,
 		What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
@@ -193,9 +193,9 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	switch {
 	case own != nil && own.RecoveredBy != "":
 		return // reported as left behind
-	case own != nil && l.unhealthyMember(own):
+	case own != nil && e.unhealthyMember(own):
 		return // reported by the cluster checks
-	case l.awaitsReplacement(u):
+	case e.awaitsReplacement(u):
 		return // reported by the cluster checks
 	case own != nil:
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
@@ -211,32 +211,32 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 		p.Why = sentence(why) + "nsqds and consumers also use this address."
 		p.Do = "If nsqds and consumers can reach it, no action is needed. " +
 			"Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
-	case m != nil && l.cluster.Voters > 1:
+	case m != nil && e.cluster.Voters > 1:
 		return // reported by the cluster checks
-	case m == nil && l.cluster != nil && slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool {
+	case m == nil && e.cluster != nil && slices.ContainsFunc(e.cluster.Members, func(m *clusterinfo.Member) bool {
 		return m.Role == "unreachable" && m.HTTPAddress == ""
 	}):
 		return // probably that member: the HTTP address of an unreachable member is unknown
 	}
 
-	l.add(p)
+	e.add(p)
 }
 
 // awaitsReplacement reports whether u is waiting to join in place of an unreachable member of the checked
 // cluster.
-func (l *evaluation) awaitsReplacement(u *clusterinfo.Lookupd) bool {
-	e := waitingError(u)
-	if e == nil || l.cluster == nil || l.cluster.RecoveredBy != "" {
+func (e *evaluation) awaitsReplacement(u *clusterinfo.Lookupd) bool {
+	err := waitingError(u)
+	if err == nil || e.cluster == nil || e.cluster.RecoveredBy != "" {
 		return false
 	}
-	_, _, waiting := l.missing(l.cluster, l.brokenLinks(l.cluster))
-	return slices.Contains(waiting, e.NodeID)
+	_, _, waiting := e.missing(e.cluster, e.brokenLinks(e.cluster))
+	return slices.Contains(waiting, err.NodeID)
 }
 
 // unhealthyMember reports whether the checked cluster lists the member that reported own as unhealthy.
-func (l *evaluation) unhealthyMember(own *clusterinfo.Cluster) bool {
-	return l.cluster != nil && l.cluster.ClusterID == own.ClusterID &&
-		slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == own.NodeID && !m.Healthy })
+func (e *evaluation) unhealthyMember(own *clusterinfo.Cluster) bool {
+	return e.cluster != nil && e.cluster.ClusterID == own.ClusterID &&
+		slices.ContainsFunc(e.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == own.NodeID && !m.Healthy })
 }
 
 // memberAt returns the member with the given HTTP address, or nil.

@@ -30,7 +30,7 @@ func ClockOffsets(c *clusterinfo.Cluster) map[string]time.Duration {
 
 // clocks reports the members whose clocks differ from those of most reachable members. Without such a
 // majority, as with two members, it reports the difference and blames no member.
-func (l *evaluation) clocks(c *clusterinfo.Cluster) {
+func (e *evaluation) clocks(c *clusterinfo.Cluster) {
 	const (
 		effect = "A member uses its clock to check certificates and to record when an nsqd went missing."
 		advice = "Synchronize the clocks with NTP."
@@ -52,10 +52,10 @@ func (l *evaluation) clocks(c *clusterinfo.Cluster) {
 	}
 
 	if len(wrong) > 0 && 2*len(wrong) >= len(reachable) {
-		l.add(Problem{Kind: "clock", Severity: Note, What: "The clocks of the members differ.",
+		e.add(Problem{Kind: "clock", Severity: Note, What: "The clocks of the members differ.",
 			Why: fmt.Sprintf("The clocks of %s are up to %s apart, and no majority shows which is correct. %s",
 				format.List(reachable), format.Span(latest-earliest), effect),
-			Do: advice, Command: l.nsqctl("doctor")}) // doctor compares each clock with that of its own host
+			Do: advice, Command: e.nsqctl("doctor")}) // doctor compares each clock with that of its own host
 		return
 	}
 	for _, id := range wrong {
@@ -63,7 +63,7 @@ func (l *evaluation) clocks(c *clusterinfo.Cluster) {
 		if offsets[id] < 0 {
 			direction = "behind"
 		}
-		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: id, What: fmt.Sprintf("The clock of member %s is wrong.", id),
+		e.add(Problem{Kind: "clock", Severity: Note, Lookupd: id, What: fmt.Sprintf("The clock of member %s is wrong.", id),
 			Why: fmt.Sprintf("It is %s %s the clocks of most members. %s", format.Span(offsets[id].Abs()), direction, effect),
 			Do:  advice})
 	}

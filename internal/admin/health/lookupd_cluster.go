@@ -80,14 +80,14 @@ func diskLatency(m *clusterinfo.Member) (time.Duration, string) {
 }
 
 // members checks the cluster as reported by its members.
-func (l *evaluation) members() {
-	c := l.cluster
+func (e *evaluation) members() {
+	c := e.cluster
 	if c == nil {
 		return
 	}
 
 	for _, m := range c.Members {
-		l.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
+		e.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
 	}
 
 	switch {
@@ -97,40 +97,40 @@ func (l *evaluation) members() {
 		p := Problem{Kind: "not-replicated", Severity: Note,
 			What: "One nsqlookupd runs without a cluster.", Why: "Its registry is lost when it exits.",
 			Do: "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster."}
-		if n := Standalone(l.view); n > 1 {
+		if n := Standalone(e.view); n > 1 {
 			p.What = fmt.Sprintf("%d nsqlookupds run without a cluster.", n)
 			p.Why = "Each has its own registry, which is lost when it exits."
 		} else if len(c.Members) > 0 {
-			p.Since = l.ago(time.Duration(c.Members[0].UptimeSeconds) * time.Second)
+			p.Since = e.ago(time.Duration(c.Members[0].UptimeSeconds) * time.Second)
 		}
-		l.add(p)
+		e.add(p)
 		return
 	}
 
-	links := l.brokenLinks(c)
-	l.leader(c, links)
-	l.reportLinks(c, links)
-	l.registries(c)
+	links := e.brokenLinks(c)
+	e.leader(c, links)
+	e.reportLinks(c, links)
+	e.registries(c)
 	for _, m := range c.Members {
-		l.member(c, m, slices.ContainsFunc(links, touches(m.ID)))
+		e.member(c, m, slices.ContainsFunc(links, touches(m.ID)))
 	}
-	l.clocks(c)
-	l.elections(c)
+	e.clocks(c)
+	e.elections(c)
 }
 
 // leader checks whether the cluster can commit, and how many failures it can tolerate.
-func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
+func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
 	if c.RecoveredBy != "" {
 		return // the missing member has forced a new cluster and must not be replaced
 	}
 
-	missing, apart, waiting := l.missing(c, links)
+	missing, apart, waiting := e.missing(c, links)
 	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
 	led := c.Leader != "" && c.FailureTolerance >= 0
 
 	for _, id := range apart {
-		if led && !(slices.ContainsFunc(links, touches(id)) && l.reachedByAnother(c, id)) {
-			l.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
+		if led && !(slices.ContainsFunc(links, touches(id)) && e.reachedByAnother(c, id)) {
+			e.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id),
 				Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 				Do: "Members must be able to reach each other at their --raft-advertise addresses. " +
@@ -138,21 +138,21 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 		}
 	}
 	for _, id := range waiting {
-		l.add(waitingMember(l.waitsToJoin(id), led))
+		e.add(waitingMember(e.waitsToJoin(id), led))
 	}
 
 	switch {
 	case !led && answer >= need:
-		l.add(l.unavailable(c, answer, links))
+		e.add(e.unavailable(c, answer, links))
 		if len(missing) > 0 {
-			l.add(Problem{Kind: "member-down", Severity: Degraded, member: soleMember(missing), What: notAnswering(missing),
+			e.add(Problem{Kind: "member-down", Severity: Degraded, member: soleMember(missing), What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
 				Do:  restartOrReplace(missing)})
 		}
 	case !led:
-		l.add(Problem{Kind: "no-leader", Severity: Down,
+		e.add(Problem{Kind: "no-leader", Severity: Down,
 			What: "The nsqlookupd cluster has lost its quorum.",
-			Why:  fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.serviceWithoutLeader()),
+			Why:  fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, e.serviceWithoutLeader()),
 			Do:   restartOrRecover(missing)})
 	case len(missing) > 0:
 		var unheard time.Duration // longest time since the leader's last contact with a missing member
@@ -161,19 +161,19 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 				unheard = max(unheard, time.Duration(m.LastContactMS)*time.Millisecond)
 			}
 		}
-		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard), member: soleMember(missing),
+		e.add(Problem{Kind: "member-down", Severity: Degraded, Since: e.ago(unheard), member: soleMember(missing),
 			What: notAnswering(missing),
 			Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 			Do:   restartOrReplace(missing)})
 	case c.Voters == 1:
-		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
+		e.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
 			Do: "To tolerate one failure, start two more nsqlookupds with --join."})
 	case c.Voters == 2 && c.Whole():
-		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.",
+		e.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.",
 			Why: "It loses its quorum if either of them fails.",
 			Do:  "Start a third nsqlookupd with --join."})
 	case c.FailureTolerance == 0 && apart == nil && waiting == nil && len(links) == 0:
-		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
+		e.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
 			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. " +
 				"This usually resolves without intervention."})
 	}
@@ -181,7 +181,7 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 
 // unavailable returns the problem of a cluster that cannot commit, although a quorum of its voters
 // responds. answer is their number.
-func (l *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []cluster.BrokenLink) Problem {
+func (e *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []cluster.BrokenLink) Problem {
 	p := Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have no leader.",
 		Why: fmt.Sprintf("%d of %d voters respond. ", answer, c.Voters), Do: awaitElection}
 	if c.Leader != "" {
@@ -191,7 +191,7 @@ func (l *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []clu
 	if len(links) > 0 {
 		p.Why += "Broken links: " + LinkNames(links) + ". "
 	}
-	p.Why += l.serviceWithoutLeader()
+	p.Why += e.serviceWithoutLeader()
 	return p
 }
 
@@ -212,10 +212,10 @@ func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
 }
 
 // waitsToJoin returns the error of a running nsqlookupd that has the given node ID and no cluster, or nil.
-func (l *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
-	for _, u := range l.view.Lookupds {
-		if e := waitingError(u); e != nil && e.NodeID == id {
-			return e
+func (e *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
+	for _, u := range e.view.Lookupds {
+		if err := waitingError(u); err != nil && err.NodeID == id {
+			return err
 		}
 	}
 	return nil
@@ -234,11 +234,11 @@ func restartOrReplace(missing []string) string {
 }
 
 // ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
-func (l *evaluation) ago(d time.Duration) time.Time {
+func (e *evaluation) ago(d time.Duration) time.Time {
 	if d <= 0 {
 		return time.Time{}
 	}
-	return l.view.At.Add(-d)
+	return e.view.At.Add(-d)
 }
 
 // capitalize converts the first letter of text to upper case.
@@ -254,12 +254,12 @@ const Uncommitted = "Discovery continues: each member serves its stored registry
 	"Administrative changes and failovers require a quorum."
 
 // serviceWithoutLeader describes which operations continue without a leader and which are blocked.
-func (l *evaluation) serviceWithoutLeader() string {
-	if l.cluster.ServesUncommitted {
+func (e *evaluation) serviceWithoutLeader() string {
+	if e.cluster.ServesUncommitted {
 		return Uncommitted
 	}
 	old := ""
-	for _, u := range l.view.Lookupds {
+	for _, u := range e.view.Lookupds {
 		if age := time.Duration(u.StaleMS) * time.Millisecond; u.State == clusterinfo.Up && age >= time.Second {
 			old = ", which is " + format.Span(age.Round(time.Second)) + " old"
 		}
@@ -270,9 +270,9 @@ func (l *evaluation) serviceWithoutLeader() string {
 // missing returns the IDs of the members that the other members cannot reach. Members in apart respond
 // to this host, so they are running but partitioned. Members in waiting have restarted without their data
 // and have not joined again. The rest are in down.
-func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink) (down, apart, waiting []string) {
+func (e *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink) (down, apart, waiting []string) {
 	for _, m := range c.Members {
-		runs := slices.ContainsFunc(links, touches(m.ID)) || slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
+		runs := slices.ContainsFunc(links, touches(m.ID)) || slices.ContainsFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
 			own := u.Status()
 			return own != nil && own.ClusterID == c.ClusterID && own.NodeID == m.ID
 		})
@@ -280,7 +280,7 @@ func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink)
 		case m.Role != "unreachable":
 		case runs:
 			apart = append(apart, m.ID)
-		case l.waitsToJoin(m.ID) != nil:
+		case e.waitsToJoin(m.ID) != nil:
 			waiting = append(waiting, m.ID)
 		default:
 			down = append(down, m.ID)
@@ -291,7 +291,7 @@ func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink)
 
 // member checks the replication state and the disk of one member. linkBroken is true if the member is an
 // end of a broken link.
-func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
+func (e *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
 	st := MemberState(m)
 	switch {
 	case st.Word == "down", (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == "no leader" || st.Word == "not ready"):
@@ -300,7 +300,7 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 	case st.Word == "data lost": // reported as data-path-lost
 	case st.Word == "slow disk": // reported below, whatever else is wrong
 	case st.Severity != Fine:
-		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
+		e.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
 			Do: awaitCatchUp})
 	}
@@ -311,13 +311,13 @@ func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 		_, disk.Why = diskLatency(m)
 	}
 	if disk.Severity != Fine {
-		l.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
+		e.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
 			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
 			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
 	}
 
-	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
+	e.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
 }
 
 // lowDiskLimit returns the free space, in bytes, below which the disk of m is nearly full.
@@ -387,7 +387,7 @@ func DiskIsCritical(n *clusterinfo.Node) bool {
 
 // disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
 // in the text. A negative free means unknown.
-func (l *evaluation) disk(p Problem, of string, free, little int64) {
+func (e *evaluation) disk(p Problem, of string, free, little int64) {
 	if free < 0 || free >= little {
 		return
 	}
@@ -401,15 +401,15 @@ func (l *evaluation) disk(p Problem, of string, free, little int64) {
 	if free < diskBlock {
 		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "Writes that need disk space are rejected."
 	}
-	l.add(p)
+	e.add(p)
 }
 
 // certificate reports a problem if a daemon's earliest certificate expiry is near or past. p
 // identifies the daemon, and of names it in the text. expires is in Unix seconds; 0 means no
 // certificate.
-func (l *evaluation) certificate(p Problem, of string, expires int64) {
+func (e *evaluation) certificate(p Problem, of string, expires int64) {
 	at := time.Unix(expires, 0).UTC()
-	left := at.Sub(l.view.At)
+	left := at.Sub(e.view.At)
 	if expires == 0 || left >= certificateSoon {
 		return
 	}
@@ -424,13 +424,13 @@ func (l *evaluation) certificate(p Problem, of string, expires int64) {
 	case left < certificateLate:
 		p.Severity = Degraded
 	}
-	l.add(p)
+	e.add(p)
 }
 
 // elections reports a problem if the members have recorded many elections that no transfer caused.
-func (l *evaluation) elections(c *clusterinfo.Cluster) {
+func (e *evaluation) elections(c *clusterinfo.Cluster) {
 	if n := c.UnplannedElections; n >= manyElections {
-		l.add(Problem{Kind: "elections", Severity: Degraded,
+		e.add(Problem{Kind: "elections", Severity: Degraded,
 			What: "The nsqlookupd cluster has frequent leader elections.",
 			Why: fmt.Sprintf("%s in %s. Nothing is committed during an election.",
 				format.Count(n, "election"), format.Span(cluster.ElectionSpan)),
@@ -510,9 +510,9 @@ func majorityAgrees(c *clusterinfo.Cluster) bool {
 	return same > len(c.Members)/2
 }
 
-func (l *evaluation) registries(c *clusterinfo.Cluster) {
+func (e *evaluation) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
-		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.",
+		e.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.",
 			Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
 			Do: "Run `nsqctl debug bundle` to collect data for a bug report. " +
 				"Start all stopped members with their existing data. " +

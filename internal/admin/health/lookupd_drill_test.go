@@ -15,9 +15,9 @@ func TestRunningDrillIsOnlyANote(t *testing.T) {
 		"no drill":     {new(0), 0},
 		"drill":        {new(60), 1},
 	} {
-		l := &evaluation{view: new(clusterinfo.View), cluster: &clusterinfo.Cluster{SimulatedNSQDs: tt.simulated}, verdict: new(Verdict)}
-		l.runningDrill()
-		if got := l.verdict.Problems; len(got) != tt.notes || tt.notes > 0 && got[0].Severity != Note {
+		e := &evaluation{view: new(clusterinfo.View), cluster: &clusterinfo.Cluster{SimulatedNSQDs: tt.simulated}, verdict: new(Verdict)}
+		e.runningDrill()
+		if got := e.verdict.Problems; len(got) != tt.notes || tt.notes > 0 && got[0].Severity != Note {
 			t.Errorf("%s: got %+v, want %d notes", name, got, tt.notes)
 		}
 	}

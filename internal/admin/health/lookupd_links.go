@@ -73,8 +73,8 @@ func LinkNames(links []cluster.BrokenLink) string {
 }
 
 // statuses returns the reports of the members of c that respond to this host.
-func (l *evaluation) statuses(c *clusterinfo.Cluster) (all []*clusterinfo.Cluster) {
-	for _, u := range l.view.Lookupds {
+func (e *evaluation) statuses(c *clusterinfo.Cluster) (all []*clusterinfo.Cluster) {
+	for _, u := range e.view.Lookupds {
 		if own := u.Status(); own != nil && own.ClusterID == c.ClusterID && own.RecoveredBy == "" {
 			all = append(all, own)
 		}
@@ -87,8 +87,8 @@ func (l *evaluation) statuses(c *clusterinfo.Cluster) (all []*clusterinfo.Cluste
 // Members of older versions report none. If the cluster cannot commit although it has a leader, the
 // status requests that failed between running members count too. They do not count otherwise, because
 // a busy member fails a single request.
-func (l *evaluation) brokenLinks(c *clusterinfo.Cluster) []cluster.BrokenLink {
-	statuses := l.statuses(c)
+func (e *evaluation) brokenLinks(c *clusterinfo.Cluster) []cluster.BrokenLink {
+	statuses := e.statuses(c)
 	links := BrokenLinks(statuses...)
 	if len(links) > 0 || c.Leader == "" || c.FailureTolerance >= 0 {
 		return links
@@ -111,7 +111,7 @@ func touches(id string) func(cluster.BrokenLink) bool {
 
 // reportLinks reports each of links as a problem of one of its ends. It prefers the member with the most
 // broken links, because the cause is probably on that member's host.
-func (l *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
+func (e *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
 	for rest := slices.Clone(links); len(rest) > 0; {
 		var id string
 		var own []cluster.BrokenLink
@@ -124,12 +124,12 @@ func (l *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenL
 			}
 		}
 		rest = slices.DeleteFunc(rest, touches(id))
-		l.add(l.linkProblem(c, id, own))
+		e.add(e.linkProblem(c, id, own))
 	}
 }
 
 // linkProblem describes the broken links of the member id.
-func (l *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []cluster.BrokenLink) Problem {
+func (e *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []cluster.BrokenLink) Problem {
 	p := Problem{Kind: "link-broken", Severity: Degraded, Lookupd: id, Do: repairMTU,
 		What: fmt.Sprintf("Member %s has %s: %s.", id, format.Count(len(links), "broken link"), LinkNames(links))}
 	if len(links) == 1 {
@@ -151,7 +151,7 @@ func (l *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []clus
 		evidence, p.Do = append(evidence, "requests from "+link.From+" to "+to+" get no response"), repairLink
 	}
 
-	p.Since, p.Why = l.ago(longest), capitalize(strings.Join(evidence, "; "))+"."
+	p.Since, p.Why = e.ago(longest), capitalize(strings.Join(evidence, "; "))+"."
 	if c.Leader != "" && c.FailureTolerance >= 0 {
 		p.Why += " The cluster is available, and " + Tolerance(c.FailureTolerance) + "."
 	}
@@ -159,8 +159,8 @@ func (l *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []clus
 }
 
 // reachedByAnother reports whether another member gets responses from the member id.
-func (l *evaluation) reachedByAnother(c *clusterinfo.Cluster, id string) bool {
-	return slices.ContainsFunc(l.statuses(c), func(own *clusterinfo.Cluster) bool {
+func (e *evaluation) reachedByAnother(c *clusterinfo.Cluster, id string) bool {
+	return slices.ContainsFunc(e.statuses(c), func(own *clusterinfo.Cluster) bool {
 		return own.NodeID != id && runningMembers([]*clusterinfo.Cluster{own})[id] != nil
 	})
 }

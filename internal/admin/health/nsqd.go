@@ -76,36 +76,36 @@ func remainingMessages(n *clusterinfo.Node) (messages int64, known bool) {
 }
 
 // nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
-func (l *evaluation) nsqds() {
+func (e *evaluation) nsqds() {
 	versions := make(map[string]int)
-	l.drains()
-	l.losses()
+	e.drains()
+	e.losses()
 
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		if !n.Stale() && n.Version != "" {
 			versions[n.Version]++
 		}
-		l.nsqd(n)
-		l.filling(n)
-		l.unenforced(n)
-		l.untrustedReplication(n)
-		if !l.departed(n) {
-			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
+		e.nsqd(n)
+		e.filling(n)
+		e.unenforced(n)
+		e.untrustedReplication(n)
+		if !e.departed(n) {
+			e.verdict.NSQDs = append(e.verdict.NSQDs, n)
 		}
 	}
 
-	l.awaitedNSQDs()
-	l.unfinishedFailovers()
-	l.undeliveredReplicas()
-	l.orphanedCopies()
-	l.singleCopies()
-	l.noNSQD()
-	l.allDraining()
-	l.clones()
+	e.awaitedNSQDs()
+	e.unfinishedFailovers()
+	e.undeliveredReplicas()
+	e.orphanedCopies()
+	e.singleCopies()
+	e.noNSQD()
+	e.allDraining()
+	e.clones()
 
-	if l.cluster != nil {
-		for _, n := range l.cluster.Namesakes {
-			l.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
+	if e.cluster != nil {
+		for _, n := range e.cluster.Namesakes {
+			e.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
 				What: fmt.Sprintf("Several nsqds advertise the address %s: %s.", n.Address, format.List(n.NSQDs)),
 				Why:  "Consumers find only one of them.",
 				Do:   "Give each nsqd a unique --broadcast-address or unique ports."})
@@ -117,7 +117,7 @@ func (l *evaluation) nsqds() {
 		for _, version := range slices.Sorted(maps.Keys(versions)) {
 			names = append(names, fmt.Sprintf("%s on %s", version, format.Count(versions[version], "nsqd")))
 		}
-		l.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.",
+		e.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.",
 			Why: format.List(names) + ".",
 			Do:  "This is expected during an upgrade. Upgrade the remaining nsqds."})
 	}
@@ -125,44 +125,44 @@ func (l *evaluation) nsqds() {
 
 // departed reports whether n is no longer expected: it left gracefully without remaining messages, handed
 // them over, returned at another address, or is silenced as permanently lost.
-func (l *evaluation) departed(n *clusterinfo.Node) bool {
+func (e *evaluation) departed(n *clusterinfo.Node) bool {
 	if n.GoneSince.IsZero() {
 		return false
 	}
 	left, known := remainingMessages(n)
-	switch notice := l.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
-	case l.moved(n), notice.permanent() && l.isSilenced(n), l.exitedEmpty(n):
+	switch notice := e.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
+	case e.moved(n), notice.permanent() && e.isSilenced(n), e.exitedEmpty(n):
 		return true
-	case l.delivered(n):
+	case e.delivered(n):
 		return n.Failover.HandedOver
 	}
-	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
+	return n.Stale() && known && !e.absent(n) && (left == 0 || e.drained(n, left))
 }
 
 // exitedEmpty reports whether the departed nsqd n left nothing to its failover, which therefore lost nothing
 // even if it was not complete. The registry records an absence for a graceful exit with messages.
-func (l *evaluation) exitedEmpty(n *clusterinfo.Node) bool {
+func (e *evaluation) exitedEmpty(n *clusterinfo.Node) bool {
 	f := n.Failover
 	left, known := remainingMessages(n)
-	return f != nil && f.Stopped && f.Imported && f.Messages == 0 && f.Backlog == 0 && known && left == 0 && !l.absent(n)
+	return f != nil && f.Stopped && f.Imported && f.Messages == 0 && f.Backlog == 0 && known && left == 0 && !e.absent(n)
 }
 
 // exiting reports whether n may be in the middle of a graceful exit. It and the nsqlookupds are polled at
 // different times, so for a moment it can appear unregistered but running, or registered but stopped.
-func (l *evaluation) exiting(n *clusterinfo.Node) bool {
+func (e *evaluation) exiting(n *clusterinfo.Node) bool {
 	if n.GoneSince.IsZero() {
-		return len(n.Lookupds) > 0 && n.Stats != nil && errors.Is(n.Err, syscall.ECONNREFUSED) && l.view.At.Sub(n.StatsAt) < exitGrace
+		return len(n.Lookupds) > 0 && n.Stats != nil && errors.Is(n.Err, syscall.ECONNREFUSED) && e.view.At.Sub(n.StatsAt) < exitGrace
 	}
-	return !n.Stale() && n.TCPPort != 0 && l.view.At.Sub(n.GoneSince) < exitGrace // the port is known if it was listed
+	return !n.Stale() && n.TCPPort != 0 && e.view.At.Sub(n.GoneSince) < exitGrace // the port is known if it was listed
 }
 
 // absent reports whether the registry records that n disconnected without announcing an empty exit.
-func (l *evaluation) absent(n *clusterinfo.Node) bool {
-	return l.cluster != nil && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool { return a.NSQD == n.Address })
+func (e *evaluation) absent(n *clusterinfo.Node) bool {
+	return e.cluster != nil && slices.ContainsFunc(e.cluster.Absent, func(a cluster.Absence) bool { return a.NSQD == n.Address })
 }
 
 // nameLargestQueue adds to p, a problem of the disk of n, the topic or channel that uses most of it.
-func (l *evaluation) nameLargestQueue(p *Problem, n *clusterinfo.Node) {
+func (e *evaluation) nameLargestQueue(p *Problem, n *clusterinfo.Node) {
 	if !n.Measures() {
 		return
 	}
@@ -179,56 +179,56 @@ func (l *evaluation) nameLargestQueue(p *Problem, n *clusterinfo.Node) {
 	}
 	if largest.Bytes >= notableBytes {
 		p.Why += fmt.Sprintf(" Its largest queue is %s, with %s.", largest.Subject(), format.Size(largest.Bytes))
-		p.Command = l.defaultCommand(&largest)
+		p.Command = e.defaultCommand(&largest)
 	}
 }
 
-func (l *evaluation) moved(n *clusterinfo.Node) bool {
-	return !n.GoneSince.IsZero() && slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return moved(n, o) })
+func (e *evaluation) moved(n *clusterinfo.Node) bool {
+	return !n.GoneSince.IsZero() && slices.ContainsFunc(e.view.Nodes, func(o *clusterinfo.Node) bool { return moved(n, o) })
 }
 
-func (l *evaluation) nsqd(n *clusterinfo.Node) {
+func (e *evaluation) nsqd(n *clusterinfo.Node) {
 	switch {
-	case l.moved(n), l.exiting(n):
+	case e.moved(n), e.exiting(n):
 		return
 	case !n.GoneSince.IsZero() && n.Stale():
-		l.gone(n)
+		e.gone(n)
 		return
 	case n.Stale() && n.State != clusterinfo.Unknown:
-		l.unresponsive(n)
+		e.unresponsive(n)
 		return
 	case n.State == clusterinfo.Unknown:
 		return
 	}
 
 	add := func(kind, what, why, do string) {
-		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
+		e.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
 	if diskHangs(n) {
-		l.hungDisk(n)
+		e.hungDisk(n)
 	} else if unhealthy(n) {
-		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
+		e.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
 			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")),
 			Do:  "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}
 
-	missing := len(l.view.Lookupds) - len(n.Lookupds)
+	missing := len(e.view.Lookupds) - len(n.Lookupds)
 	switch {
 	case n.State == clusterinfo.Draining:
 		left, _ := remainingMessages(n)
-		l.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
+		e.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
 			What: fmt.Sprintf("nsqd %s is draining.", n.Address),
 			Why:  format.Count(left, "message") + " left.",
 			Do:   "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
-	case len(n.Lookupds) == 0 && len(l.view.Lookupds) > 0:
+	case len(n.Lookupds) == 0 && len(e.view.Lookupds) > 0:
 		add("unregistered", "is running, but is not registered with any nsqlookupd.",
 			"Consumers cannot discover it.",
 			"Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
-	case clusterinfo.Orphaned(l.cluster, n):
+	case clusterinfo.Orphaned(e.cluster, n):
 		add("orphaned", "is not connected to any running nsqlookupd.",
 			"Its registrations will expire soon, and new consumers will not discover it.",
 			"Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
-	case missing > 0 && !Replicated(l.view):
+	case missing > 0 && !Replicated(e.view):
 		add("partly-registered", "is not registered with all nsqlookupds.",
 			"Consumers that query only the other nsqlookupds cannot discover it.",
 			"Give it a --lookupd-tcp-address for every nsqlookupd.")
@@ -245,40 +245,40 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 			"Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
 
-	l.diskFailure(n)
-	l.unreplicated(n)
-	l.unreplicatingReplica(n)
-	l.missingMessages(n)
-	l.refusals(n)
-	l.crashes(n)
-	l.damage(n)
+	e.diskFailure(n)
+	e.unreplicated(n)
+	e.unreplicatingReplica(n)
+	e.missingMessages(n)
+	e.refusals(n)
+	e.crashes(n)
+	e.damage(n)
 
-	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
-	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
-		l.nameLargestQueue(&l.verdict.Problems[last], n)
+	e.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
+	if last := len(e.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
+		e.nameLargestQueue(&e.verdict.Problems[last], n)
 	}
-	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
+	e.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
 }
 
 // undeliveredReplicas reports replicated messages that are not being delivered because a different nsqd now
 // uses their primary's address, or because the registry does not know their primary.
-func (l *evaluation) undeliveredReplicas() {
+func (e *evaluation) undeliveredReplicas() {
 	keepers, messages := make(map[string][]string), make(map[string]int64) // by the primary's address
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		if n.Stale() || n.Stats == nil || n.Copies == nil {
 			continue
 		}
 		for _, k := range n.Copies.Kept {
-			if l.importing(heldCopy{k, n}) {
+			if e.importing(heldCopy{k, n}) {
 				continue
 			}
-			if l.stranded(&k) {
-				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
+			if e.stranded(&k) {
+				e.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
 					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
 					Why: fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.",
 						n.Address, format.Count(k.Messages, "message"), k.Problem),
-					Do: startOrTakeOver, Command: l.nsqctl("nsqd failover", k.Owner)})
-			} else if l.unclaimed(&k, n) {
+					Do: startOrTakeOver, Command: e.nsqctl("nsqd failover", k.Owner)})
+			} else if e.unclaimed(&k, n) {
 				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
 				messages[k.Owner] += int64(k.Messages)
 			}
@@ -290,8 +290,8 @@ func (l *evaluation) undeliveredReplicas() {
 		if messages[owner] > 0 {
 			copies += " of " + format.Count(messages[owner], "message")
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
-			Command: l.nsqctl("nsqd failover", owner),
+		e.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
+			Command: e.nsqctl("nsqd failover", owner),
 			What:    fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
 			Why: fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.",
 				copies, format.List(slices.Compact(keepers[owner]))),
@@ -304,11 +304,11 @@ func (l *evaluation) undeliveredReplicas() {
 // unclaimed reports whether the replica (keeper) needs an operator's decision about the messages that
 // it stores for k.Owner. It needs none while no nsqd responds at that address, or if the nsqd there
 // replicates its own messages.
-func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
+func (e *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if k.Connected {
 		return false
 	}
-	n := l.view.Node(k.Owner)
+	n := e.view.Node(k.Owner)
 	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
 		return false
 	}
@@ -318,13 +318,13 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	}
 	patience := outdatedTime
 	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
-	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
+	replaced := k.Left && e.cluster != nil && slices.ContainsFunc(e.cluster.Kept, func(c cluster.Copy) bool {
 		return c.ID != "" && c.ID == k.ID
 	})
 	if k.Problem != "" || replaced || !n.Is(k.ID, k.Owner) {
 		patience = replicationGrace
 	}
-	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
+	return e.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
 }
 
 // moved reports whether the unlisted nsqd from was later registered as to: the same data directory,
@@ -354,45 +354,45 @@ func remoteHost(address string) string {
 
 // failoverTarget returns the address of the nsqd that the registry assigned to deliver the messages of n. That
 // nsqd may itself be down. If there was a chain of failovers, failoverTarget returns the last nsqd in it.
-func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
-	if n.Failover == nil || l.replica(n) != "" { // a recorded failover did not complete
+func (e *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
+	if n.Failover == nil || e.replica(n) != "" { // a recorded failover did not complete
 		return "", false
 	}
 	f := *n.Failover
-	if l.cluster == nil {
+	if e.cluster == nil {
 		return f.Keeper, true
 	}
-	for range l.cluster.Taken {
-		next := slices.IndexFunc(l.cluster.Taken, func(c cluster.Copy) bool {
+	for range e.cluster.Taken {
+		next := slices.IndexFunc(e.cluster.Taken, func(c cluster.Copy) bool {
 			return c.NSQD == f.Keeper && (f.KeeperID == "" || c.ID == f.KeeperID)
 		})
-		if next < 0 || l.isRegistered(f.Keeper) && l.view.Node(f.Keeper).Is(f.KeeperID, f.Keeper) {
+		if next < 0 || e.isRegistered(f.Keeper) && e.view.Node(f.Keeper).Is(f.KeeperID, f.Keeper) {
 			break
 		}
-		f = l.cluster.Taken[next]
+		f = e.cluster.Taken[next]
 	}
 	return f.Keeper, true
 }
 
 // delivered reports whether a registered nsqd has taken over the messages of n.
-func (l *evaluation) delivered(n *clusterinfo.Node) bool {
-	heir, ok := l.failoverTarget(n)
-	return ok && l.isRegistered(heir)
+func (e *evaluation) delivered(n *clusterinfo.Node) bool {
+	heir, ok := e.failoverTarget(n)
+	return ok && e.isRegistered(heir)
 }
 
 // replica returns the address of the replica that stores the messages of the departed nsqd n. It
 // returns "" if there is none, or if the replica already delivers them. The replica's own report takes
 // precedence over the registry, which does not learn of a manual failover while another nsqd uses the
 // address of n.
-func (l *evaluation) replica(n *clusterinfo.Node) string {
-	if l.cluster == nil {
+func (e *evaluation) replica(n *clusterinfo.Node) string {
+	if e.cluster == nil {
 		return ""
 	}
-	kept, ok := n.Record(l.cluster.Kept)
+	kept, ok := n.Record(e.cluster.Kept)
 	if !ok {
 		return ""
 	}
-	k := l.view.Node(kept.Keeper)
+	k := e.view.Node(kept.Keeper)
 	if k != nil && !k.Stale() && k.Copies != nil && keptBy(k, n) == nil {
 		return ""
 	}
@@ -400,51 +400,51 @@ func (l *evaluation) replica(n *clusterinfo.Node) string {
 }
 
 // isRegistered reports whether an nsqd is currently registered at address.
-func (l *evaluation) isRegistered(address string) bool {
-	n := l.view.Node(address)
+func (e *evaluation) isRegistered(address string) bool {
+	n := e.view.Node(address)
 	return n != nil && n.GoneSince.IsZero()
 }
 
 // holdsReplica reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
 // messages.
-func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
-	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
+func (e *evaluation) holdsReplica(n *clusterinfo.Node) bool {
+	return e.cluster != nil && slices.ContainsFunc(e.cluster.Kept, func(c cluster.Copy) bool {
 		return c.Keeper == n.Address && n.Is(c.KeeperID, c.Keeper)
 	})
 }
 
 // gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd that left
 // without messages is not a problem, unless the registry records that it did not exit gracefully.
-func (l *evaluation) gone(n *clusterinfo.Node) {
+func (e *evaluation) gone(n *clusterinfo.Node) {
 	left, known := remainingMessages(n)
 	if !known {
-		left, known = l.recordedMessages(n)
+		left, known = e.recordedMessages(n)
 	}
 
 	p := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: n.GoneSince, Size: left}
-	heir, succeeded := l.failoverTarget(n)
-	keeper := l.replica(n)
+	heir, succeeded := e.failoverTarget(n)
+	keeper := e.replica(n)
 	switch {
-	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)):
+	case succeeded && (!e.isRegistered(heir) || e.holdsReplica(n)):
 		// Reported for the failover target, or for the primaries that n is the replica of.
 		return
-	case l.exitedEmpty(n):
+	case e.exitedEmpty(n):
 		return
 	case succeeded:
-		if !l.failedOver(&p, n, heir) {
+		if !e.failedOver(&p, n, heir) {
 			return
 		}
-	case known && left == 0 && !l.absent(n):
+	case known && left == 0 && !e.absent(n):
 		return
-	case known && l.drained(n, left) && !l.absent(n):
-		if l.view.At.Sub(n.GoneSince) > drainReportedFor {
+	case known && e.drained(n, left) && !e.absent(n):
+		if e.view.At.Sub(n.GoneSince) > drainReportedFor {
 			return
 		}
 		p.Severity = Note
 		p.What = fmt.Sprintf("nsqd %s exited while it was draining.", n.Address)
 		p.Why = "At its last response, the drain was almost complete: " + format.Count(left, "message") + " left."
 		p.Do = "If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again."
-	case keeper != "" && !l.isRegistered(keeper):
+	case keeper != "" && !e.isRegistered(keeper):
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
 		p.Why = "No other nsqd has all of its messages."
@@ -452,7 +452,7 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 			"If its disk is lost, start the replica, which then delivers the messages. " +
 			"If both are permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	case keeper != "":
-		l.awaitingFailover(&p, n, keeper)
+		e.awaitingFailover(&p, n, keeper)
 	case known && left > 0:
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
@@ -470,12 +470,12 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	}
 
-	l.add(p)
+	e.add(p)
 }
 
 // recordedMessages returns the message count that the registry recorded for the departed nsqd n.
-func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
-	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
+func (e *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
+	a, _ := clusterinfo.LatestAbsence(e.cluster, n.Address)
 	if !n.Is(a.ID, a.NSQD) {
 		return 0, false
 	}
@@ -483,8 +483,8 @@ func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, know
 }
 
 // unresponsive reports an nsqd that is registered or explicitly configured, but does not respond.
-func (l *evaluation) unresponsive(n *clusterinfo.Node) {
-	st := NSQDState(n, l.view.At)
+func (e *evaluation) unresponsive(n *clusterinfo.Node) {
+	st := NSQDState(n, e.view.At)
 	p := Problem{Kind: "nsqd-silent", Severity: st.Severity, NSQD: n.Address}
 	left, known := remainingMessages(n)
 	p.Size = left
@@ -503,7 +503,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 		if clusterinfo.DeniedRole(n.Err) {
 			p.Do = do
 		}
-		l.add(p)
+		e.add(p)
 		return
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
 		p.Kind = "nsqd-not-reached-here"
@@ -517,7 +517,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:
 		p.What = fmt.Sprintf("nsqd %s is registered, but does not respond.", n.Address)
-		why, p.Do = l.explainNeverResponded(n, why)
+		why, p.Do = e.explainNeverResponded(n, why)
 	case !known:
 		p.Do = "Check that it is running, and that this is its HTTP address."
 	default:
@@ -525,7 +525,7 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	}
 
 	f, failedOver := n.Failover, n.Failover != nil
-	holder := l.holderOf(n)
+	holder := e.holderOf(n)
 	// The severity must not depend on how long this process has been polling.
 	switch {
 	case failedOver, holder != "": // messages that await a failover are a problem of their copy
@@ -538,8 +538,8 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	case failedOver:
 		p.Why, p.Size = sentence(why)+"Its messages have failed over to nsqd "+f.Keeper+".", 0
 		gone := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}
-		if l.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
-			l.add(gone)
+		if e.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
+			e.add(gone)
 		}
 	case holder != "":
 		p.Why = sentence(why) + "Its replica is nsqd " + holder + "."
@@ -550,12 +550,12 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	default:
 		p.Why = sentence(why) + "It held no messages at its last response."
 	}
-	l.add(p)
+	e.add(p)
 }
 
 // holderOf returns the address of a responding nsqd that stores a copy of the messages of n, or "".
-func (l *evaluation) holderOf(n *clusterinfo.Node) string {
-	for _, other := range l.view.Nodes {
+func (e *evaluation) holderOf(n *clusterinfo.Node) string {
+	for _, other := range e.view.Nodes {
 		if !other.Stale() && keptBy(other, n) != nil {
 			return other.Address
 		}
@@ -566,10 +566,10 @@ func (l *evaluation) holderOf(n *clusterinfo.Node) string {
 // explainNeverResponded returns the likely cause and the advice for a registered nsqd that has not responded since
 // it was first polled. why is the request's error text. Polling may have just begun, so the text makes
 // no claim about the nsqd's past.
-func (l *evaluation) explainNeverResponded(n *clusterinfo.Node, why string) (reason, do string) {
+func (e *evaluation) explainNeverResponded(n *clusterinfo.Node, why string) (reason, do string) {
 	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
 	switch {
-	case l.cluster != nil && slices.Contains(l.cluster.Orphans, n.Address):
+	case e.cluster != nil && slices.Contains(e.cluster.Orphans, n.Address):
 		return cmp.Or(why, "the request timed out") + ", and it is not connected to any running nsqlookupd",
 			"The nsqd or its host has probably crashed. Start it again."
 	case refused:
@@ -588,10 +588,10 @@ type drain struct {
 
 // drains records the progress of each draining nsqd. It keeps the last record of an nsqd that has
 // stopped responding.
-func (l *evaluation) drains() {
+func (e *evaluation) drains() {
 	drains := make(map[string]drain)
-	for _, n := range l.view.Nodes {
-		last, ok := l.checker.drains[n.Address]
+	for _, n := range e.view.Nodes {
+		last, ok := e.checker.drains[n.Address]
 		switch {
 		case n.State == clusterinfo.Draining && !n.StatsAt.Equal(last.at):
 			drains[n.Address] = drain{n.StatsAt, n.Finished, n.Finished - last.finished}
@@ -602,19 +602,19 @@ func (l *evaluation) drains() {
 			drains[n.Address] = last
 		}
 	}
-	l.checker.drains = drains
+	e.checker.drains = drains
 }
 
 // drained reports whether the departed nsqd n probably exited because its drain completed. left is its
 // last reported message count. nsqd exits as soon as the last message is finished, so a poll rarely
 // observes a count of zero.
-func (l *evaluation) drained(n *clusterinfo.Node, left int64) bool {
-	d, ok := l.checker.drains[n.Address]
+func (e *evaluation) drained(n *clusterinfo.Node, left int64) bool {
+	d, ok := e.checker.drains[n.Address]
 	return ok && left-n.InFlight <= d.pace
 }
 
 // filling reports a problem if the queues of n will fill its disk within diskSoon.
-func (l *evaluation) filling(n *clusterinfo.Node) {
+func (e *evaluation) filling(n *clusterinfo.Node) {
 	if n.Stale() || n.DiskGrowth == 0 || n.DiskFreeBytes < lowDiskBytes {
 		return
 	}
@@ -629,6 +629,6 @@ func (l *evaluation) filling(n *clusterinfo.Node) {
 			"and less if the growth began later. nsqd then rejects messages.",
 			format.Size(n.DiskFreeBytes), format.Span(full.Round(time.Minute))),
 		Do: "Let consumers reduce the backlog, or add disk space."}
-	l.nameLargestQueue(&p, n)
-	l.add(p)
+	e.nameLargestQueue(&p, n)
+	e.add(p)
 }

@@ -10,13 +10,13 @@ import (
 
 // awaitedNSQDs reports the absent nsqds that postpone the deletion of channels and have no problem nsqd-gone,
 // for example because a new nsqd has their address. An operator needs a problem to write them off.
-func (l *evaluation) awaitedNSQDs() {
-	awaited := cluster.Awaited(l.cluster)
-	if len(awaited) == 0 || !l.channelsCanExpire() {
+func (e *evaluation) awaitedNSQDs() {
+	awaited := cluster.Awaited(e.cluster)
+	if len(awaited) == 0 || !e.channelsCanExpire() {
 		return
 	}
 	reported := make(map[string]bool)
-	for _, p := range l.verdict.Problems {
+	for _, p := range e.verdict.Problems {
 		if p.Kind == "nsqd-gone" {
 			reported[p.NSQD] = true
 		}
@@ -29,7 +29,7 @@ func (l *evaluation) awaitedNSQDs() {
 			continue
 		}
 		reported[a.NSQD] = true
-		l.add(Problem{Kind: "nsqd-awaited", Severity: Note, NSQD: a.NSQD, Since: a.Since,
+		e.add(Problem{Kind: "nsqd-awaited", Severity: Note, NSQD: a.NSQD, Since: a.Since,
 			What: fmt.Sprintf("The registry waits for an nsqd that disconnected unexpectedly from the address %s.", a.NSQD),
 			Why:  "Idle channels and the copies of deleted channels stay until an nsqd registers with its data directory.",
 			Do: "If that data directory is permanently lost, silence this problem without an expiry, " +
@@ -38,11 +38,11 @@ func (l *evaluation) awaitedNSQDs() {
 }
 
 // channelsCanExpire reports whether a policy has a max-idle, or an nsqd has a copy of an abandoned channel.
-func (l *evaluation) channelsCanExpire() bool {
-	if stored := l.view.Policies(); stored != nil && stored.Set.ShortestMaxIdle() > 0 {
+func (e *evaluation) channelsCanExpire() bool {
+	if stored := e.view.Policies(); stored != nil && stored.Set.ShortestMaxIdle() > 0 {
 		return true
 	}
-	return slices.ContainsFunc(l.view.Topics, func(t *clusterinfo.Topic) bool {
+	return slices.ContainsFunc(e.view.Topics, func(t *clusterinfo.Topic) bool {
 		return slices.ContainsFunc(t.Channels, func(c *clusterinfo.Channel) bool {
 			return !c.Inactive() && c.Unregistered != nil && !c.Unregistered.Expires.IsZero()
 		})

@@ -25,8 +25,8 @@ type heldCopy struct {
 }
 
 // disconnectedCopies returns the copies whose primaries are not connected, the largest first.
-func (l *evaluation) disconnectedCopies() (all []heldCopy) {
-	for _, n := range l.view.Nodes {
+func (e *evaluation) disconnectedCopies() (all []heldCopy) {
+	for _, n := range e.view.Nodes {
 		if n.Stale() || n.Copies == nil {
 			continue
 		}
@@ -41,8 +41,8 @@ func (l *evaluation) disconnectedCopies() (all []heldCopy) {
 }
 
 // reported tells whether a problem of one of the kinds, and worse than a note, concerns that nsqd.
-func (l *evaluation) reported(nsqd string, kinds ...string) bool {
-	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
+func (e *evaluation) reported(nsqd string, kinds ...string) bool {
+	return slices.ContainsFunc(e.verdict.Problems, func(p Problem) bool {
 		return p.NSQD == nsqd && p.Severity != Note && slices.Contains(kinds, p.Kind)
 	})
 }
@@ -52,29 +52,29 @@ func (l *evaluation) reported(nsqd string, kinds ...string) bool {
 func unimported(f cluster.Copy) bool { return f.Taken && f.Completeness != "" && !f.Imported }
 
 // importing reports whether the holder is taking over c. A holder of version 0.5.0 does not say so.
-func (l *evaluation) importing(c heldCopy) bool {
-	return c.Importing || l.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(l.cluster.Taken, func(f cluster.Copy) bool {
+func (e *evaluation) importing(c heldCopy) bool {
+	return c.Importing || e.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
 		return unimported(f) && f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
 	})
 }
 
 // takingOver reports whether a holder is still taking over a copy of the primary of f.
-func (l *evaluation) takingOver(f cluster.Copy) bool {
-	return slices.ContainsFunc(l.disconnectedCopies(), func(c heldCopy) bool { return c.Importing && c.ID == f.ID && c.Owner == f.NSQD })
+func (e *evaluation) takingOver(f cluster.Copy) bool {
+	return slices.ContainsFunc(e.disconnectedCopies(), func(c heldCopy) bool { return c.Importing && c.ID == f.ID && c.Owner == f.NSQD })
 }
 
 // unfinishedFailovers reports the failovers that have not moved all messages into the replica's queues.
-func (l *evaluation) unfinishedFailovers() {
+func (e *evaluation) unfinishedFailovers() {
 	const kind = "failover-unfinished"
 	problem := func(primary, holder string) Problem {
-		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: l.nsqctl("nsqd replication"),
+		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: e.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("nsqd %s has not finished a failover.", holder),
 			Do: "Keep the primary's disk until the failover ends. " +
 				"If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
 	}
 
-	for _, c := range l.disconnectedCopies() {
-		if !l.importing(c) || l.reported(c.Owner, kind) {
+	for _, c := range e.disconnectedCopies() {
+		if !e.importing(c) || e.reported(c.Owner, kind) {
 			continue
 		}
 		p := problem(c.Owner, c.holder.Address)
@@ -83,43 +83,43 @@ func (l *evaluation) unfinishedFailovers() {
 		if c.Problem != "" {
 			p.Severity, p.Why = Down, p.Why+" The failover is blocked: "+strings.TrimSuffix(c.Problem, ".")+"."
 		}
-		l.add(p)
+		e.add(p)
 	}
 
-	if l.cluster == nil {
+	if e.cluster == nil {
 		return
 	}
-	for _, f := range l.cluster.Taken {
-		if unimported(f) && l.isRegistered(f.Keeper) && !l.reported(f.NSQD, kind) {
+	for _, f := range e.cluster.Taken {
+		if unimported(f) && e.isRegistered(f.Keeper) && !e.reported(f.NSQD, kind) {
 			p := problem(f.NSQD, f.Keeper)
 			p.Why = fmt.Sprintf("It has not confirmed that it has taken over all messages of nsqd %s. "+
 				"The number of messages left is unknown.",
 				f.NSQD)
-			l.add(p)
+			e.add(p)
 		}
 	}
 }
 
 // orphanedCopies reports each copy with unfinished messages and no working primary, unless an earlier
 // check has reported those messages.
-func (l *evaluation) orphanedCopies() {
-	for _, c := range l.disconnectedCopies() {
-		if c.Messages == 0 || l.view.Serving(c.ID, c.Owner) || l.reported(c.Owner, "copies-left", "failover-unfinished", "disk-failed") {
+func (e *evaluation) orphanedCopies() {
+	for _, c := range e.disconnectedCopies() {
+		if c.Messages == 0 || e.view.Serving(c.ID, c.Owner) || e.reported(c.Owner, "copies-left", "failover-unfinished", "disk-failed") {
 			continue
 		}
-		n := l.view.Node(c.Owner)
+		n := e.view.Node(c.Owner)
 		// A holder that reports sizes also reports whether the registry confirms that the primary works.
 		if c.Bytes > 0 && !c.PrimaryDown && n != nil && n.GoneSince.IsZero() && n.Stale() {
 			continue
 		}
-		if n != nil && n.Is(c.ID, c.Owner) && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
+		if n != nil && n.Is(c.ID, c.Owner) && e.replica(n) != "" && e.reported(c.Owner, "nsqd-gone") {
 			continue
 		}
-		l.add(Problem{Kind: "copies-left", Severity: l.waitSeverity(&c.Kept), NSQD: c.Owner,
-			Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
+		e.add(Problem{Kind: "copies-left", Severity: e.waitSeverity(&c.Kept), NSQD: c.Owner,
+			Size: int64(c.Messages), Since: c.Heard, Command: e.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
 			Why: fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s",
-				c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
+				c.Owner, format.Count(c.Messages, "message"), e.outlook(&c.Kept)),
 			Do: "Start or repair the primary. " +
 				"If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
 	}
@@ -127,27 +127,27 @@ func (l *evaluation) orphanedCopies() {
 
 // waitSeverity returns the severity of the wait for the failover of k, which may be nil. The wait of a
 // complete copy is Degraded for the whole delay after a graceful stop, and for briefFailover after a crash.
-func (l *evaluation) waitSeverity(k *cluster.Kept) Severity {
+func (e *evaluation) waitSeverity(k *cluster.Kept) Severity {
 	switch {
 	case k == nil || !k.Complete || k.Problem != "":
 		return Down
-	case cluster.WithinStopDelay(k, l.view.At):
+	case cluster.WithinStopDelay(k, e.view.At):
 		return Degraded
-	case !k.Left && k.TakeoverAfter > 0 && max(k.TakeoverAfter, l.view.At.Sub(k.Heard)) < briefFailover:
+	case !k.Left && k.TakeoverAfter > 0 && max(k.TakeoverAfter, e.view.At.Sub(k.Heard)) < briefFailover:
 		return Degraded
 	}
 	return Down
 }
 
 // outlook returns a sentence that says when the holder of k fails over.
-func (l *evaluation) outlook(k *cluster.Kept) string {
+func (e *evaluation) outlook(k *cluster.Kept) string {
 	switch {
 	case k.Problem != "":
 		return "The failover is blocked: " + strings.TrimSuffix(k.Problem, ".") + "."
 	case k.Left:
-		return failoverOutlook(k.TakeoverAfterStop, true, l.view.At.Sub(k.Heard))
+		return failoverOutlook(k.TakeoverAfterStop, true, e.view.At.Sub(k.Heard))
 	}
-	return failoverOutlook(k.TakeoverAfter, false, l.view.At.Sub(k.Heard))
+	return failoverOutlook(k.TakeoverAfter, false, e.view.At.Sub(k.Heard))
 }
 
 // failoverOutlook returns a sentence that says when a failover begins. delay is the one that applies to
@@ -168,21 +168,21 @@ func failoverOutlook(delay time.Duration, stopped bool, elapsed time.Duration) s
 }
 
 // diskFailure reports a responding primary that leaves its messages to its replica.
-func (l *evaluation) diskFailure(n *clusterinfo.Node) {
+func (e *evaluation) diskFailure(n *clusterinfo.Node) {
 	if n.DiskFailure() == "" {
 		return
 	}
-	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
+	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("nsqd %s cannot serve its messages, because its disk has failed.", n.Address),
 		Why:  sentence(strings.TrimSuffix(n.DiskFailure(), ".")),
 		Do: "Repair its disk, or replace the nsqd. " +
 			"Keep the disk until a failover is complete. " +
 			"If no failover begins, run `nsqctl nsqd failover` with its address."}
 
-	copies := l.disconnectedCopies()
+	copies := e.disconnectedCopies()
 	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
 	switch f, failedOver := n.Failover, n.Failover != nil; {
-	case i >= 0 && l.importing(copies[i]):
+	case i >= 0 && e.importing(copies[i]):
 		p.Why += "nsqd " + copies[i].holder.Address + " is taking over its messages."
 	case failedOver && !f.Imported:
 		p.Why += "nsqd " + f.Keeper + " is taking over its messages."
@@ -195,11 +195,11 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 		}
 	case i >= 0:
 		c := copies[i]
-		p.Size, p.Command = int64(c.Messages), l.nsqctl("nsqd failover", n.Address)
-		p.Why += fmt.Sprintf("nsqd %s has a copy of %s. %s", c.holder.Address, format.Count(c.Messages, "message"), l.outlook(&c.Kept))
+		p.Size, p.Command = int64(c.Messages), e.nsqctl("nsqd failover", n.Address)
+		p.Why += fmt.Sprintf("nsqd %s has a copy of %s. %s", c.holder.Address, format.Count(c.Messages, "message"), e.outlook(&c.Kept))
 	default:
 		p.Why += "No responding nsqd has a copy that awaits a failover."
 	}
 
-	l.add(p)
+	e.add(p)
 }

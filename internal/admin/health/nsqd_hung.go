@@ -12,9 +12,9 @@ import (
 func diskHangs(n *clusterinfo.Node) bool { return n.Stats != nil && n.Stats.DiskHung > 0 }
 
 // hungDisk reports n, whose disk hangs.
-func (l *evaluation) hungDisk(n *clusterinfo.Node) {
+func (e *evaluation) hungDisk(n *clusterinfo.Node) {
 	age := progress.Duration(n.Stats.DiskHung)
-	p := Problem{Kind: "disk-hung", Severity: Degraded, NSQD: n.Address, Since: l.ago(age),
+	p := Problem{Kind: "disk-hung", Severity: Degraded, NSQD: n.Address, Since: e.ago(age),
 		What: fmt.Sprintf("The disk of nsqd %s hangs.", n.Address),
 		Why:  "An operation has been blocked for " + format.Span(age.Round(time.Second)) + ". ",
 		Do:   "Check the volume of its --data-path and the kernel log. nsqd continues when the disk responds; a restart does not help."}
@@ -26,7 +26,7 @@ func (l *evaluation) hungDisk(n *clusterinfo.Node) {
 	if f := n.Failover; f != nil {
 		p.What += " Its messages have failed over to nsqd " + f.Keeper + "."
 	}
-	l.add(p)
+	e.add(p)
 }
 
 // followsFromHungDisk reports whether a hung disk of the same nsqd explains p.

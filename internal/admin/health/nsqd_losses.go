@@ -27,10 +27,10 @@ type loss struct {
 }
 
 // recordedLosses returns the losses that other observers recorded in the registry, by nsqd address.
-func (l *evaluation) recordedLosses() map[string]loss {
+func (e *evaluation) recordedLosses() map[string]loss {
 	told := make(map[string]loss)
-	if l.cluster != nil {
-		for _, lost := range l.cluster.Lost {
+	if e.cluster != nil {
+		for _, lost := range e.cluster.Lost {
 			told[lost.NSQD] = loss{lost.Since, lost.Messages}
 		}
 	}
@@ -42,11 +42,11 @@ func (l *evaluation) recordedLosses() map[string]loss {
 // finished the missing messages. The same holds for messages that a policy removes.
 //
 // The counters of a primary prove nothing, because its replica may have delivered the messages.
-func (l *evaluation) losses() {
-	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
-	for _, n := range l.view.Nodes {
-		before, known := l.checker.counters[n.Address]
-		if gone := l.checker.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
+func (e *evaluation) losses() {
+	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), e.recordedLosses()
+	for _, n := range e.view.Nodes {
+		before, known := e.checker.counters[n.Address]
+		if gone := e.checker.lost[n.Address]; gone.messages > 0 && e.view.At.Sub(gone.at) < lossReportedFor {
 			lost[n.Address] = gone
 		}
 
@@ -57,7 +57,7 @@ func (l *evaluation) losses() {
 			continue
 		}
 		if n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
-			l.lostWithReplica(n)
+			e.lostWithReplica(n)
 			continue
 		}
 
@@ -74,7 +74,7 @@ func (l *evaluation) losses() {
 		}
 
 		if gone, ok := lost[n.Address]; ok {
-			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
+			e.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 				Why: format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. " +
 					"Messages that are only in memory are lost when nsqd is killed.",
@@ -84,24 +84,24 @@ func (l *evaluation) losses() {
 		}
 	}
 
-	l.checker.counters, l.checker.lost = accounts, lost
+	e.checker.counters, e.checker.lost = accounts, lost
 }
 
 // lostWithReplica reports the messages that the registry recorded for the predecessor of n, if they have not
 // failed over and the replica's data directory was replaced too.
-func (l *evaluation) lostWithReplica(n *clusterinfo.Node) {
-	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
-	if a.Messages == 0 || a.WrittenOff || n.Is(a.ID, a.NSQD) || l.view.At.Sub(a.Since) >= lossReportedFor {
+func (e *evaluation) lostWithReplica(n *clusterinfo.Node) {
+	a, _ := clusterinfo.LatestAbsence(e.cluster, n.Address)
+	if a.Messages == 0 || a.WrittenOff || n.Is(a.ID, a.NSQD) || e.view.At.Sub(a.Since) >= lossReportedFor {
 		return
 	}
-	replaced := slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool {
-		keeper := l.view.Node(c.Keeper)
+	replaced := slices.ContainsFunc(e.cluster.Kept, func(c cluster.Copy) bool {
+		keeper := e.view.Node(c.Keeper)
 		return c.ID == a.ID && !c.Taken && keeper != nil && !keeper.Is(c.KeeperID, c.Keeper)
 	})
-	if !replaced || slices.ContainsFunc(l.disconnectedCopies(), func(c heldCopy) bool { return c.ID == a.ID }) {
+	if !replaced || slices.ContainsFunc(e.disconnectedCopies(), func(c heldCopy) bool { return c.ID == a.ID }) {
 		return
 	}
-	l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: a.Since, Size: a.Messages,
+	e.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: a.Since, Size: a.Messages,
 		What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 		Why: "It and its replica have new data directories, and there was no failover. " +
 			"It last reported " + format.Count(a.Messages, "message") + ".",

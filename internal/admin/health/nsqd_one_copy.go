@@ -13,13 +13,13 @@ import (
 )
 
 // singleCopies reports the nsqds that may hold the only copy of messages that they have taken over.
-func (l *evaluation) singleCopies() {
-	if l.cluster == nil {
+func (e *evaluation) singleCopies() {
+	if e.cluster == nil {
 		return
 	}
 
-	failovers := slices.Concat(l.cluster.Earlier, l.cluster.Returned, l.cluster.Taken)
-	for _, n := range l.view.Nodes {
+	failovers := slices.Concat(e.cluster.Earlier, e.cluster.Returned, e.cluster.Taken)
+	for _, n := range e.view.Nodes {
 		if n.Stale() || n.Stats == nil {
 			continue
 		}
@@ -27,7 +27,7 @@ func (l *evaluation) singleCopies() {
 		var primaries []string
 		var taken int64
 		for _, f := range failovers {
-			if n.Is(f.KeeperID, f.Keeper) && l.unprotected(f, n) && mayHold(n, f.Since) {
+			if n.Is(f.KeeperID, f.Keeper) && e.unprotected(f, n) && mayHold(n, f.Since) {
 				primaries, taken = append(primaries, f.NSQD), taken+f.Messages
 			}
 		}
@@ -45,20 +45,20 @@ func (l *evaluation) singleCopies() {
 		} else {
 			p.Why += "It has not replicated them yet."
 			p.Do = "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd."
-			p.Command = l.nsqctl("nsqd replication")
+			p.Command = e.nsqctl("nsqd replication")
 		}
-		l.add(p)
+		e.add(p)
 	}
 }
 
 // unprotected reports whether heir has not replicated the messages that it received in the failover f.
-func (l *evaluation) unprotected(f cluster.Copy, heir *clusterinfo.Node) bool {
+func (e *evaluation) unprotected(f cluster.Copy, heir *clusterinfo.Node) bool {
 	if f.Imported && f.Messages == 0 {
 		return false
 	}
 	own := heir.Replication()
 	// A primary that has returned keeps its messages until the heir has replicated them.
-	return own == nil || !own.Complete && f.Imported && !f.Replicated && !l.view.Serving(f.ID, f.NSQD)
+	return own == nil || !own.Complete && f.Imported && !f.Replicated && !e.view.Serving(f.ID, f.NSQD)
 }
 
 // mayHold reports whether n may have an unfinished message that was published before the given time.
@@ -94,13 +94,13 @@ func mayHold(n *clusterinfo.Node, before time.Time) bool {
 }
 
 // unreplicatingReplica reports a primary whose messages would have one copy after a failover.
-func (l *evaluation) unreplicatingReplica(n *clusterinfo.Node) {
+func (e *evaluation) unreplicatingReplica(n *clusterinfo.Node) {
 	own := n.Replication()
 	if own == nil || own.Keeper == "" {
 		return
 	}
-	if r := l.view.Responding(own.KeeperID, own.Keeper); r != nil && r.Measures() && r.Replication() == nil {
-		l.add(Problem{Kind: "replica-not-replicated", Severity: Note, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
+	if r := e.view.Responding(own.KeeperID, own.Keeper); r != nil && r.Measures() && r.Replication() == nil {
+		e.add(Problem{Kind: "replica-not-replicated", Severity: Note, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("The replica of nsqd %s runs with --copies=1.", n.Address),
 			Why:  fmt.Sprintf("After a failover or hand-over to nsqd %s, the messages have one copy.", r.Address),
 			Do:   "To keep two copies after a failover, restart the replica with --copies=2."})

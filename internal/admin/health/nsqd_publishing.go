@@ -42,19 +42,19 @@ var roleCause = cause{"the client lacked the role nsqd, which message replicatio
 
 // refusals reports the publishes and authentications that n keeps refusing, each for its most frequent
 // reason.
-func (l *evaluation) refusals(n *clusterinfo.Node) {
+func (e *evaluation) refusals(n *clusterinfo.Node) {
 	if !n.Measures() {
 		return
 	}
 	all := n.Stats.Refusals
 	report := func(p Problem, r progress.Refused, noun, verb string, c cause) {
-		p.NSQD, p.Since, p.Size, p.Do = n.Address, l.ago(progress.Duration(r.For)), int64(r.Run), c.do
+		p.NSQD, p.Since, p.Size, p.Do = n.Address, e.ago(progress.Duration(r.For)), int64(r.Run), c.do
 		p.Why = fmt.Sprintf("%s %s because %s. The last came from %s", format.Count(p.Size, noun), verb, c.because, r.Client)
 		if r.Topic != "" {
 			p.Why += " for topic " + r.Topic
 		}
 		p.Why += "."
-		l.add(p)
+		e.add(p)
 	}
 	var worst string
 	for _, reason := range slices.Sorted(maps.Keys(publishCauses)) {
@@ -63,7 +63,7 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 		}
 	}
 	// A proxy sends nothing to an nsqd that is not ready, so its state counts before its latest refusals.
-	unready := n.Replication() != nil && n.Replication().Refusing && !l.young(n)
+	unready := n.Replication() != nil && n.Replication().Refusing && !e.young(n)
 	if unready && !progress.ServerFault(worst) {
 		worst = ""
 	}
@@ -77,7 +77,7 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 	} else if unready {
 		c := publishCauses[progress.NotReplicated]
 		p.NSQD, p.Why, p.Do = n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
-		l.add(p)
+		e.add(p)
 	}
 
 	worst = ""
@@ -99,17 +99,17 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 // crashes reports an nsqd that restarted without having exited gracefully. Outside a crash loop this is a
 // note, because it is unknown whether any message was lost. There is no note if the loss was counted, or if
 // the messages are replicated.
-func (l *evaluation) crashes(n *clusterinfo.Node) {
+func (e *evaluation) crashes(n *clusterinfo.Node) {
 	if n.Stats == nil || n.Stats.Crashes.Count == 0 {
 		return
 	}
 
 	c := n.Stats.Crashes
 	if !c.Looping() {
-		restart := l.ago(progress.Duration(c.Since))
-		counted := l.checker.lost[n.Address].at.After(restart.Add(-startTolerance))
+		restart := e.ago(progress.Duration(c.Since))
+		counted := e.checker.lost[n.Address].at.After(restart.Add(-startTolerance))
 		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
-			l.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
+			e.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
 				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),
 				Why:  "Any messages that were only in memory are lost. Their number is unknown.",
 				Do:   "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2."})
@@ -122,7 +122,7 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 	if n.Replication() == nil {
 		why += " Each crash loses the messages that are only in memory."
 	}
-	l.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: l.ago(progress.Duration(c.For)),
+	e.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: e.ago(progress.Duration(c.For)),
 		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
 		Why:  why,
 		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
@@ -130,17 +130,17 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 
 // allDraining reports that every responding nsqd is draining, so that none accepts publishes. An nsqd that
 // may be unreachable only from this host might accept them.
-func (l *evaluation) allDraining() {
+func (e *evaluation) allDraining() {
 	draining := false
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		_, local := failedLocally(n)
 		if n.State == clusterinfo.Up || n.State == clusterinfo.Unknown || local && n.GoneSince.IsZero() {
 			return
 		}
-		draining = draining || n.State == clusterinfo.Draining && !l.exiting(n)
+		draining = draining || n.State == clusterinfo.Draining && !e.exiting(n)
 	}
 	if draining {
-		l.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
+		e.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
 			Do: "Start another nsqd, unless the whole deployment is being shut down."})
 	}
 }
@@ -153,27 +153,27 @@ func silentSinceStart(n *clusterinfo.Node) bool {
 }
 
 // noNSQD reports that nothing can be published. Without any trace of an nsqd, the cluster is new.
-func (l *evaluation) noNSQD() {
+func (e *evaluation) noNSQD() {
 	var lost, listed bool
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		if !n.Stale() || n.State == clusterinfo.Unknown {
 			return
 		}
 		listed = listed || n.GoneSince.IsZero()
-		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, l.view.At).Severity == Down || silentSinceStart(n)) ||
-			l.absent(n) && !l.isSilenced(n)
+		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, e.view.At).Severity == Down || silentSinceStart(n)) ||
+			e.absent(n) && !e.isSilenced(n)
 	}
 	switch {
 	case lost:
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+		e.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
 			Why: "Messages can be neither published nor consumed.",
 			Do:  "Restore the nsqds. See the problem reported for each of them."})
-	case listed || !slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
-	case slices.ContainsFunc(l.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+	case listed || !slices.ContainsFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
+	case slices.ContainsFunc(e.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
+		e.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
 			Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.",
 			Do:  "Start nsqd with --lookupd-tcp-address."})
 	default:
-		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
+		e.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
 	}
 }

@@ -33,18 +33,18 @@ func ReplicationState(n *clusterinfo.Node) State {
 }
 
 // young reports whether n started so recently that it may not have found a replica yet.
-func (l *evaluation) young(n *clusterinfo.Node) bool {
-	return n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < replicationGrace
+func (e *evaluation) young(n *clusterinfo.Node) bool {
+	return n.Stats != nil && e.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < replicationGrace
 }
 
 // unreplicated reports a responding nsqd whose messages exist only once although it runs with --copies=2.
-func (l *evaluation) unreplicated(n *clusterinfo.Node) {
+func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 	own, alone := n.Replication(), n.Alone
 	if own != nil { // more recent than the gauge
 		alone = !own.Complete && own.DiskFailure == ""
 	}
 	// Without a leader no failover is possible, which is reported separately.
-	if !alone || l.young(n) || l.cluster != nil && l.cluster.Leader == "" {
+	if !alone || e.young(n) || e.cluster != nil && e.cluster.Leader == "" {
 		return
 	}
 
@@ -65,7 +65,7 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 			if own.Keeper == "" && lacksSpace(own.Problem) {
 				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. " +
 					"A smaller backlog also needs less space."
-			} else if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool {
+			} else if slices.ContainsFunc(e.view.Nodes, func(o *clusterinfo.Node) bool {
 				return o != n && o.State == clusterinfo.Up && o.Measures()
 			}) {
 				p.Do = "Fix the cause that the primary reports. Its log has the details."
@@ -73,7 +73,7 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 	}
 
-	l.add(p)
+	e.add(p)
 }
 
 // lacksSpace reports whether a primary's problem is that other nsqds refuse its copy for lack of disk
@@ -83,7 +83,7 @@ func lacksSpace(problem string) bool {
 }
 
 // missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.
-func (l *evaluation) missingMessages(n *clusterinfo.Node) {
+func (e *evaluation) missingMessages(n *clusterinfo.Node) {
 	own := n.Replication()
 	if own == nil || own.Missing == 0 {
 		return
@@ -92,20 +92,20 @@ func (l *evaluation) missingMessages(n *clusterinfo.Node) {
 	if len(own.MissingOn) > 0 {
 		holders = "nsqd " + format.List(own.MissingOn)
 	}
-	l.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: l.nsqctl("nsqd replication"),
+	e.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: e.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("Messages of nsqd %s are missing from its queues.", n.Address),
 		Why:  fmt.Sprintf("Only %s may still have %s, counted per channel.", holders, format.Count(own.Missing, "message")),
 		Do:   "Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them."})
 }
 
 // clones reports running nsqds that were started from copies of one data directory.
-func (l *evaluation) clones() {
-	if l.cluster == nil {
+func (e *evaluation) clones() {
+	if e.cluster == nil {
 		return
 	}
-	for _, c := range l.cluster.Clones {
+	for _, c := range e.cluster.Clones {
 		if len(c.NSQDs) > 0 {
-			l.add(Problem{Kind: "clones", Severity: Degraded, NSQD: c.NSQDs[0],
+			e.add(Problem{Kind: "clones", Severity: Degraded, NSQD: c.NSQDs[0],
 				What: fmt.Sprintf("Several nsqds use copies of one data directory: %s.", format.List(c.NSQDs)),
 				Why:  "They have the same ID, " + c.ID + ", so replicas cannot tell them apart.",
 				Do:   "Stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again."})
@@ -116,10 +116,10 @@ func (l *evaluation) clones() {
 // failedOver completes p for the departed nsqd n, whose messages heir delivers. It returns false if the
 // replica was in sync and the failover was planned, or is left to unfinishedFailovers. A failover is
 // harmless only if it is known to be complete.
-func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
+func (e *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
 	f := *n.Failover
 	p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
-	p.Command = l.nsqctl("nsqd replication")
+	p.Command = e.nsqctl("nsqd replication")
 	counts := ""
 	if f.Imported {
 		counts = " The replica took over " + format.Count(f.Messages, "message") + "."
@@ -129,7 +129,7 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 		p.Severity, p.Size = Note, 0
 		p.Why = "The replica was in sync when the primary disconnected." + counts
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
-		return !f.HandedOver && !unimported(f) && !l.takingOver(f)
+		return !f.HandedOver && !unimported(f) && !e.takingOver(f)
 	}
 
 	p.Size = cmp.Or(f.Backlog, p.Size)
@@ -149,28 +149,28 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 }
 
 // awaitingFailover completes p for the departed nsqd n, whose replica is running and has not taken over.
-func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
-	f, _ := n.Record(l.cluster.Kept)
+func (e *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
+	f, _ := n.Record(e.cluster.Kept)
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
-	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd failover", n.Address)
+	p.Do, p.Command = startOrTakeOver, e.nsqctl("nsqd failover", n.Address)
 
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
-	k := keptBy(l.view.Node(keeper), n)
-	p.Severity = l.waitSeverity(k)
+	k := keptBy(e.view.Node(keeper), n)
+	p.Severity = e.waitSeverity(k)
 	if !known && k != nil {
 		delay, stopped, known = k.TakeoverAfter, k.Left, true
 	}
 
 	p.Why = "Its replica is nsqd " + keeper + ". "
-	switch elapsed := l.view.At.Sub(n.GoneSince); {
+	switch elapsed := e.view.At.Sub(n.GoneSince); {
 	case !known:
 		p.Why += "It takes over after the primary's --takeover-after delay, unless the primary was stopped gracefully."
 	case stopped && k != nil: // only the replica knows the delay after a stop
-		p.Why += failoverOutlook(k.TakeoverAfterStop, true, l.view.At.Sub(k.Heard))
+		p.Why += failoverOutlook(k.TakeoverAfterStop, true, e.view.At.Sub(k.Heard))
 	case stopped:
 		p.Why += "The primary was stopped gracefully, so a failover requires its --takeover-after-stop."
 	case delay > 0 && k != nil && k.TakeoverAfter > delay: // the replica was stopped when the primary ended
-		p.Why += failoverOutlook(k.TakeoverAfter, false, l.view.At.Sub(k.Heard))
+		p.Why += failoverOutlook(k.TakeoverAfter, false, e.view.At.Sub(k.Heard))
 	default:
 		p.Why += failoverOutlook(delay, false, elapsed)
 	}
@@ -196,13 +196,13 @@ func keptBy(keeper, primary *clusterinfo.Node) *cluster.Kept {
 
 // stranded reports whether a replica stores messages that it will not deliver by itself, of a primary
 // that the registry does not know, as after the registry was rebuilt.
-func (l *evaluation) stranded(k *cluster.Kept) bool {
+func (e *evaluation) stranded(k *cluster.Kept) bool {
 	if k.Connected || k.Messages == 0 || k.Problem == "" {
 		return false
 	}
-	n := l.view.Node(k.Owner)
+	n := e.view.Node(k.Owner)
 	if n == nil { // no other problem would mention these messages, so there is no grace period
 		return true
 	}
-	return n.Stale() && l.replica(n) == "" && l.view.At.Sub(k.Heard) >= replicationGrace
+	return n.Stale() && e.replica(n) == "" && e.view.At.Sub(k.Heard) >= replicationGrace
 }

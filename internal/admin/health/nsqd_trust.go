@@ -13,8 +13,8 @@ import (
 
 // ignoredPause reports a pause in the registry that nsqds ignore, and returns whether it has done so.
 // unpaused are the nsqds on which the queue is not paused.
-func (l *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo.Node) bool {
-	d := l.view.Distrust(unpaused)
+func (e *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo.Node) bool {
+	d := e.view.Distrust(unpaused)
 	if len(d.NSQDs) == 0 {
 		return false
 	}
@@ -28,17 +28,17 @@ func (l *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo
 	p.Do = fmt.Sprintf("To pause it on the nsqds that have it now, run `nsqctl %s pause %s`; to clear the pause, unpause it. "+
 		"For pauses to reach all nsqds, %s.",
 		kind, strings.TrimSpace(topic+" "+channel), cluster.TrustAdvice)
-	l.add(p)
+	e.add(p)
 	return true
 }
 
 // untrustedReplication reports a responding primary or replica that trusts none of its nsqlookupds.
-func (l *evaluation) untrustedReplication(n *clusterinfo.Node) {
+func (e *evaluation) untrustedReplication(n *clusterinfo.Node) {
 	if n.Stale() || n.Stats == nil || n.Replication() == nil && (n.Copies == nil || len(n.Copies.Kept) == 0) {
 		return
 	}
 	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {
-		l.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
+		e.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 			What: "nsqd " + n.Address + " does not use the registry for message replication.",
 			Why: "It has access control, but " + untrusted[0].Reason +
 				". It chooses no new replica, and does not fail over automatically.",

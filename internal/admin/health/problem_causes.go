@@ -11,8 +11,8 @@ import (
 
 // mergeProblems reports one problem for one cause. The others become part of its evidence, and it takes
 // their severity if that is worse.
-func (l *evaluation) mergeProblems() {
-	all := l.verdict.Problems
+func (e *evaluation) mergeProblems() {
+	all := e.verdict.Problems
 	open := make(map[string]*Problem, len(all)) // by ID
 	for i := range all {
 		if p := &all[i]; p.Severity != Note {
@@ -22,10 +22,10 @@ func (l *evaluation) mergeProblems() {
 
 	// The silence of a missing nsqd must not hide what happens to the others.
 	var missing []*Problem
-	unsilenced, _ := l.verdict.Aside(l.checker.silences)
+	unsilenced, _ := e.verdict.Aside(e.checker.silences)
 	for _, p := range unsilenced {
 		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone" || p.Kind == "disk-hung") &&
-			p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
+			p.Severity != Note && e.mainProblem(&p, open, nil) == nil {
 			missing = append(missing, open[p.ID()])
 		}
 	}
@@ -36,16 +36,16 @@ func (l *evaluation) mergeProblems() {
 		if p.Severity == Note {
 			continue
 		}
-		if main := l.mainProblem(p, open, missing); main != nil {
+		if main := e.mainProblem(p, open, missing); main != nil {
 			main.include(p)
 			merged[p.ID()] = true
 		}
 	}
-	l.verdict.Problems = slices.DeleteFunc(all, func(p Problem) bool { return merged[p.ID()] })
+	e.verdict.Problems = slices.DeleteFunc(all, func(p Problem) bool { return merged[p.ID()] })
 }
 
 // mainProblem returns the problem that p is part of, or nil. The result is not part of another problem.
-func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing []*Problem) *Problem {
+func (e *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing []*Problem) *Problem {
 	sameSubject := func(kind string) *Problem {
 		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
 	}
@@ -57,10 +57,10 @@ func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 		return sameSubject("nsqd-gone")
 	case p.Kind == "copies-left" && sameSubject("nsqd-silent") != nil:
 		return cmp.Or(sameSubject("nsqd-gone"), sameSubject("nsqd-silent"))
-	case (p.Kind == "no-copies" || p.reason == progress.NotReplicated) && l.unformed(): // a replica requires a cluster
+	case (p.Kind == "no-copies" || p.reason == progress.NotReplicated) && e.unformed(): // a replica requires a cluster
 		return open[(&Problem{Kind: "no-leader"}).ID()]
 	case p.Kind == "no-copies", p.reason == progress.NotReplicated, p.Kind == "one-copy" && sameSubject("no-copies") != nil:
-		return l.missingReplica(l.view.Node(p.NSQD), missing)
+		return e.missingReplica(e.view.Node(p.NSQD), missing)
 	case p.Kind == "nsqd-ill", p.reason == progress.WriteFailed:
 		if disk := sameSubject("little-disk"); disk != nil && disk.Severity == Down {
 			return disk
@@ -75,7 +75,7 @@ func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 }
 
 // missingReplica returns the problem among missing that explains why n has no replica in sync, or nil.
-func (l *evaluation) missingReplica(n *clusterinfo.Node, missing []*Problem) *Problem {
+func (e *evaluation) missingReplica(n *clusterinfo.Node, missing []*Problem) *Problem {
 	own := n.Replication()
 	for _, p := range missing {
 		if own != nil && own.Keeper == p.NSQD {
@@ -83,7 +83,7 @@ func (l *evaluation) missingReplica(n *clusterinfo.Node, missing []*Problem) *Pr
 		}
 	}
 	usable := func(n *clusterinfo.Node) bool { return responds(n) && !diskHangs(n) }
-	if len(missing) > 0 && l.countNSQDs(usable) == 1 {
+	if len(missing) > 0 && e.countNSQDs(usable) == 1 {
 		return missing[0]
 	}
 	return nil

@@ -13,10 +13,10 @@ const defaultLookupd = "127.0.0.1:4161"
 
 // nsqctl returns a shell command line that runs an nsqctl command against this deployment. It quotes
 // args, but not command. It omits an nsqlookupd address that contains credentials.
-func (l *evaluation) nsqctl(command string, args ...string) string {
+func (e *evaluation) nsqctl(command string, args ...string) string {
 	var flag []string
-	if i := slices.IndexFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }); i >= 0 {
-		if address := l.view.Lookupds[i].Address; address != defaultLookupd && !strings.Contains(address, "@") {
+	if i := slices.IndexFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }); i >= 0 {
+		if address := e.view.Lookupds[i].Address; address != defaultLookupd && !strings.Contains(address, "@") {
 			flag = []string{format.Word("--lookupd-http-address=" + address)}
 		}
 	}
@@ -32,26 +32,26 @@ func (l *evaluation) nsqctl(command string, args ...string) string {
 
 // defaultCommand returns the command that fixes p, if one does so without losing messages, and
 // otherwise the command that shows its details.
-func (l *evaluation) defaultCommand(p *Problem) string {
+func (e *evaluation) defaultCommand(p *Problem) string {
 	verb := "describe"
 	if strings.Contains(p.Kind, "paused") {
 		verb = "unpause"
 	}
 	switch {
 	case p.Channel != "":
-		return l.nsqctl("channel "+verb, p.Topic, p.Channel)
+		return e.nsqctl("channel "+verb, p.Topic, p.Channel)
 	case p.Topic != "":
-		return l.nsqctl("topic "+verb, p.Topic)
+		return e.nsqctl("topic "+verb, p.Topic)
 	case p.Kind == reloadFailed, p.Kind == restartRequired, p.OfClients():
-		return l.nsqctl("doctor")
+		return e.nsqctl("doctor")
 	case p.Kind == "no-copies":
-		return l.nsqctl("nsqd replication")
+		return e.nsqctl("nsqd replication")
 	case p.Kind == "nsqd-gone", p.Subject() == "nsqds":
-		return l.nsqctl("nsqd ls")
-	case p.NSQD != "" && l.view.Node(p.NSQD) != nil && !l.view.Node(p.NSQD).Stale():
-		return l.nsqctl("nsqd describe", p.NSQD)
-	case p.NSQD == "" && Replicated(l.view):
-		return l.nsqctl("cluster status")
+		return e.nsqctl("nsqd ls")
+	case p.NSQD != "" && e.view.Node(p.NSQD) != nil && !e.view.Node(p.NSQD).Stale():
+		return e.nsqctl("nsqd describe", p.NSQD)
+	case p.NSQD == "" && Replicated(e.view):
+		return e.nsqctl("cluster status")
 	}
-	return l.nsqctl("doctor")
+	return e.nsqctl("doctor")
 }

@@ -96,18 +96,18 @@ func precedes(a, b progress.Trouble) bool {
 }
 
 // limits returns the limits of c for the nsqds that report none, such as upstream NSQ and version 0.5.0.
-func (l *evaluation) limits(c *clusterinfo.Channel) (limits progress.Limits) {
-	if stored := l.view.Policies(); stored != nil {
+func (e *evaluation) limits(c *clusterinfo.Channel) (limits progress.Limits) {
+	if stored := e.view.Policies(); stored != nil {
 		limits = progress.LimitsOf(stored.Set, c.Topic, c.Name)
 	}
-	limits.DeadLetters = l.deadLetterTopics[c.Topic]
+	limits.DeadLetters = e.deadLetterTopics[c.Topic]
 	return limits
 }
 
 // survey applies the progress rule to c, a channel of t, on each responding nsqd.
-func (l *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *queueHistory) (s survey) {
+func (e *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *queueHistory) (s survey) {
 	var upstream reading
-	limits := l.limits(c)
+	limits := e.limits(c)
 	for _, on := range c.Nodes {
 		switch {
 		case on.Node.Stale() || on.Stats.Paused:
@@ -136,9 +136,9 @@ func (l *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *
 		return s
 	}
 	if past.estimator == nil {
-		past.estimator = newEstimator(l.view.At, upstream)
+		past.estimator = newEstimator(e.view.At, upstream)
 	}
-	s.add(diagnosis{State: past.estimator.observe(l.view.At, upstream, limits)})
+	s.add(diagnosis{State: past.estimator.observe(e.view.At, upstream, limits)})
 	return s
 }
 
@@ -157,29 +157,29 @@ func (s *survey) explained() bool {
 }
 
 // channel evaluates c, a channel of t, and reports at most one problem of its progress.
-func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Channel {
-	past := l.history(queueKey{c.Topic, c.Name}, c.Paused)
-	s, backlog := l.survey(t, c, past), c.Backlog()
+func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Channel {
+	past := e.history(queueKey{c.Topic, c.Name}, c.Paused)
+	s, backlog := e.survey(t, c, past), c.Backlog()
 	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name,
 		Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
-	keepsDeadLetters := l.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
+	keepsDeadLetters := e.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
 
 	var word string
 	switch {
 	case c.Paused:
-		word = l.pausedChannel(&p, c, past)
+		word = e.pausedChannel(&p, c, past)
 	case s.affected > 0 && (keepsDeadLetters || !s.explained()):
-		word = l.troubled(&p, c, &s)
+		word = e.troubled(&p, c, &s)
 	case keepsDeadLetters: // the topic reports them
 	case s.consumers == 0 && !s.impatient:
 	case s.unattended != nil && s.consumers == 0:
-		word = l.noConsumer(&p, &s)
+		word = e.noConsumer(&p, &s)
 		s.copied.explain(&p, len(s.unattended))
 	case s.unattended != nil:
 		word, p.Kind = "consumers elsewhere", "consumers-elsewhere"
 		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), format.List(s.unattended))
 		p.Why = format.Count(s.waiting, "message") + " " + format.Verb(s.waiting, "is", "are") + " queued"
-		l.undiscovered(&p, min(s.unattendedFor, s.servedFor))
+		e.undiscovered(&p, min(s.unattendedFor, s.servedFor))
 		s.copied.explain(&p, len(s.unattended))
 	}
 
@@ -187,13 +187,13 @@ func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 	if p.Kind != "" {
 		out.State = State{p.Severity, false, word, p.Why}
 		p.Why = capitalize(p.Why) + "."
-		l.add(p)
+		e.add(p)
 	} else if keepsDeadLetters && !c.Paused && c.StaleNodes == 0 {
 		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
 
-	out.State = l.channelPolicy(c, out.State, p.Kind == string(progress.HighLoss))
-	l.idleChannel(c)
+	out.State = e.channelPolicy(c, out.State, p.Kind == string(progress.HighLoss))
+	e.idleChannel(c)
 	return out
 }
 
@@ -230,9 +230,9 @@ func queued(depth int64, age time.Duration) string {
 }
 
 // noConsumer completes p for a channel that has messages and no consumer, and returns its state word.
-func (l *evaluation) noConsumer(p *Problem, s *survey) string {
+func (e *evaluation) noConsumer(p *Problem, s *survey) string {
 	p.Kind, p.What, p.Why = string(progress.NoConsumer), "Channel "+p.name()+" has messages and no consumer.", queued(p.Size, p.Age)
-	p.Since = l.ago(s.unattendedFor)
+	p.Since = e.ago(s.unattendedFor)
 	if p.Bytes >= notableBytes {
 		p.Why += " (" + format.Size(p.Bytes) + ")"
 	}
@@ -253,9 +253,9 @@ func (l *evaluation) noConsumer(p *Problem, s *survey) string {
 }
 
 // troubled completes p for the worst trouble in s, and returns the channel's state word.
-func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word string) {
+func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word string) {
 	d, name := &s.worst, p.name()
-	p.Kind, p.Since = string(d.trouble), l.ago(d.lasted)
+	p.Kind, p.Since = string(d.trouble), e.ago(d.lasted)
 	switch d.trouble {
 	case progress.Crashing:
 		word, p.What = "consumers crash", "The consumers of channel "+name+" keep disconnecting."
@@ -311,7 +311,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
 		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. " +
 			"To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
-		p.Command = l.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
+		p.Command = e.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
 	case progress.Growing:
 		word, p.What = "growing", "Channel "+name+" has a growing backlog."
 		p.Why = fmt.Sprintf("%s, growing by %.*f per second; %s", queued(p.Size, 0), decimals(d.Growth), d.Growth, d.delay())
@@ -331,11 +331,11 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. " +
 			"Check their logs. " +
 			"If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
-		p.Command = l.nsqctl("policy show"+channelFlag(c.Name), c.Topic)
+		p.Command = e.nsqctl("policy show"+channelFlag(c.Name), c.Topic)
 		if topic := deadLetterTopicOf(c); topic != "" && d.Result.MostlyExhausted() {
 			p.What = "The consumers of channel " + name + " are failing, and its messages move to topic " + topic + "."
 			p.Do = "Check the consumers' logs for the cause. After the fix, return the messages with `nsqctl redrive`. " + redriveAccess
-			p.Command = l.nsqctl("dead-letter ls", topic)
+			p.Command = e.nsqctl("dead-letter ls", topic)
 		}
 		return word
 	case progress.Stuck:

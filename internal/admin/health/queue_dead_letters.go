@@ -14,8 +14,8 @@ const redriveAccess = "A redrive requires an address within nsqd's --allow-confi
 
 // deadLettersOf returns the problem of a dead-letter topic with messages that no consumer is about to
 // receive. ok is false for any other topic.
-func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
-	if !l.deadLetterTopics[t.Name] || t.Paused {
+func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
+	if !e.deadLetterTopics[t.Name] || t.Paused {
 		return p, false
 	}
 
@@ -46,11 +46,11 @@ func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 		return p, false
 	}
 
-	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, l.ago(p.Age)
+	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, e.ago(p.Age)
 	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(p.Size, p.Age))+"."
 	p.Do = "Inspect them with `nsqctl dead-letter ls`. " +
 		"Fix the cause, then return them to their channels with `nsqctl redrive`, " +
 		"or discard them with `nsqctl dead-letter delete`. " + redriveAccess
-	p.Command = l.nsqctl(command, t.Name)
+	p.Command = e.nsqctl(command, t.Name)
 	return p, true
 }

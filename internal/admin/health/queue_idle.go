@@ -15,8 +15,8 @@ const idleOverdue = 2 * time.Minute
 
 // idleChannel announces the deletion of a channel once a tenth of its max-idle has passed on every
 // nsqd. The registry's own period may have begun later, so the time is a lower bound.
-func (l *evaluation) idleChannel(c *clusterinfo.Channel) {
-	stored := l.view.Policies()
+func (e *evaluation) idleChannel(c *clusterinfo.Channel) {
+	stored := e.view.Policies()
 	if stored == nil || c.Clients > 0 || c.PausedOn > 0 || c.PausedInRegistry {
 		return
 	}
@@ -37,15 +37,15 @@ func (l *evaluation) idleChannel(c *clusterinfo.Channel) {
 	}
 	applied := stored.Set.Resolve(c.Topic, c.Name)
 	p := Problem{Kind: "channel-expiring", Severity: Note, Topic: c.Topic, Channel: c.Name,
-		Since: l.ago(idle), Size: c.Depth + c.Deferred + c.InFlight,
-		Command: l.nsqctl("policy show"+channelFlag(c.Name), c.Topic),
+		Since: e.ago(idle), Size: c.Depth + c.Deferred + c.InFlight,
+		Command: e.nsqctl("policy show"+channelFlag(c.Name), c.Topic),
 		Do:      "No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy."}
 	p.What = fmt.Sprintf("Channel %s will be deleted with its messages in %s at the earliest.",
 		p.name(), format.Span(max(time.Second, maxIdle-idle)))
 	p.Why = fmt.Sprintf("It has had no consumer for %s, and has %s. Policy %s has --max-idle=%s.",
 		format.Span(idle), format.Count(p.Size, "message"), applied.Selector, applied.MaxIdle)
 
-	switch blockers := l.expiryBlockers(c); {
+	switch blockers := e.expiryBlockers(c); {
 	case len(blockers) > 0:
 		p.What = fmt.Sprintf("Channel %s is idle, but its deletion waits for nsqd %s.", p.name(), format.List(blockers))
 		p.Do = "To keep the channel, start a consumer, pause it or change the policy. " +
@@ -55,16 +55,16 @@ func (l *evaluation) idleChannel(c *clusterinfo.Channel) {
 		p.What = fmt.Sprintf("Channel %s has reached its max-idle, and can be deleted with its messages at any time.", p.name())
 		p.Do += " The deletion waits for a paused topic, and for a full period after the absence of an nsqd or a restart of the members."
 	}
-	l.add(p)
+	e.add(p)
 }
 
 // expiryBlockers returns the sorted addresses of the nsqds that prevent the expiry of c, each with its reason.
-func (l *evaluation) expiryBlockers(c *clusterinfo.Channel) (nsqds []string) {
-	for _, a := range cluster.Awaited(l.cluster) {
+func (e *evaluation) expiryBlockers(c *clusterinfo.Channel) (nsqds []string) {
+	for _, a := range cluster.Awaited(e.cluster) {
 		nsqds = append(nsqds, a.NSQD+" (absent)")
 	}
 	isTopic := func(t clusterinfo.ProducerTopic) bool { return t.Topic == c.Topic }
-	for _, n := range l.view.Nodes {
+	for _, n := range e.view.Nodes {
 		switch {
 		case !n.GoneSince.IsZero():
 		case n.State == clusterinfo.Draining:

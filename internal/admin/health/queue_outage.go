@@ -8,7 +8,7 @@ import (
 // publishOutage returns the title and the advice if full queues refuse every publish to t, and otherwise
 // empty strings. Free capacity does not help if the publishers stay connected to a full nsqd. A full
 // dead-letter topic is no outage: its sources keep their messages.
-func (l *evaluation) publishOutage(t *clusterinfo.Topic) (what, do string) {
+func (e *evaluation) publishOutage(t *clusterinfo.Topic) (what, do string) {
 	const remedy = "Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`."
 	var full, free, failing, accepting bool
 	for _, on := range t.Nodes {
@@ -24,7 +24,7 @@ func (l *evaluation) publishOutage(t *clusterinfo.Topic) (what, do string) {
 	}
 
 	switch {
-	case !full || l.deadLetterTopics[t.Name]:
+	case !full || e.deadLetterTopics[t.Name]:
 	case !free:
 		return "No nsqd accepts publishes for topic " + t.Name + ".",
 			"A full queue that does not shrink refuses every publish to its topic. " + remedy

@@ -46,24 +46,24 @@ type queueHistory struct {
 }
 
 // history returns the history of q, keeps it for the next evaluation, and records whether q is paused.
-func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
-	t, known := l.checker.histories[q]
+func (e *evaluation) history(q queueKey, paused bool) *queueHistory {
+	t, known := e.checker.histories[q]
 	if !known {
 		t = new(queueHistory)
 	}
-	l.histories[q] = t
+	e.histories[q] = t
 	t.told, t.reported = time.Time{}, time.Time{}
 	switch {
 	case !paused:
 		t.paused, t.seen = time.Time{}, false
 		return t
 	case t.paused.IsZero():
-		t.paused, t.seen = l.view.At, known
+		t.paused, t.seen = e.view.At, known
 	}
-	if told := l.checker.pauses[q]; !t.seen && told.Before(l.view.At) {
+	if told := e.checker.pauses[q]; !t.seen && told.Before(e.view.At) {
 		t.told = told
 	}
-	if at, complete := l.reportedPause(q); complete || t.pausedAt().IsZero() || at.Before(t.pausedAt()) {
+	if at, complete := e.reportedPause(q); complete || t.pausedAt().IsZero() || at.Before(t.pausedAt()) {
 		t.reported = at
 	}
 	return t
@@ -72,7 +72,7 @@ func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
 // reportedPause returns the earliest start of the pause of q that a responding nsqd reports, or the zero
 // time. complete is false if the pause may be older: an nsqd does not report the time, or it may have
 // received the pause from the registry later.
-func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete bool) {
+func (e *evaluation) reportedPause(q queueKey) (earliest time.Time, complete bool) {
 	add := func(n *clusterinfo.Node, paused bool, start int64) {
 		if !paused {
 			return
@@ -91,7 +91,7 @@ func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 		}
 	}
 
-	t := l.view.Topic(q.topic)
+	t := e.view.Topic(q.topic)
 	if q.channel == "" {
 		complete = !t.PausedInRegistry
 		for _, on := range t.Nodes {
@@ -109,17 +109,17 @@ func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 }
 
 // pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
-func (l *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) string {
+func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) string {
 	p.What, p.Do = "Channel "+p.name()+" is paused.", unpauseChannel
 	switch paused, older := past.pausedSince(); {
 	case c.PausedOn < len(c.Nodes):
 		p.Kind, p.What, p.Do = "partly-paused", "Channel "+p.name()+" is paused on only some nsqds.", "Pause or unpause it on all nsqds."
 		p.Why = fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes))
-	case l.view.At.Sub(paused) > longPause:
+	case e.view.At.Sub(paused) > longPause:
 		p.Kind, p.Since, p.Older, p.Why = "paused", paused, older, "its consumers have received no messages for over an hour"
-	case past.accumulates(c.Depth, l.view.At):
+	case past.accumulates(c.Depth, e.view.At):
 		p.Kind, p.Severity, p.Since = "paused", Note, past.pausedAt()
-		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(l.view.At)
+		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(e.view.At)
 	}
 	return "paused"
 }
@@ -164,21 +164,21 @@ func (t *queueHistory) pauseAgeClause(at time.Time) string {
 }
 
 // registryPauses reports the pauses of t and its channels that only the registry has.
-func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
+func (e *evaluation) registryPauses(t *clusterinfo.Topic) {
 	if !t.Inactive() && t.StaleNodes == len(t.Nodes) {
 		return // the state on its nsqds is unknown
 	}
 	add := func(channel, kind, name string) {
-		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
+		e.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
 			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
 			Why:  "It will start paused on the next nsqd that creates it.",
 			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, strings.Replace(name, " / ", " ", 1))})
 	}
-	if t.PausedInRegistry && !l.ignoredPause(t.Name, "", l.unpausedOn(t, "")) && !t.Paused {
+	if t.PausedInRegistry && !e.ignoredPause(t.Name, "", e.unpausedOn(t, "")) && !t.Paused {
 		add("", "topic", t.Name)
 	}
 	for _, c := range t.Channels {
-		if c.PausedInRegistry && !l.ignoredPause(t.Name, c.Name, l.unpausedOn(t, c.Name)) && !c.Paused {
+		if c.PausedInRegistry && !e.ignoredPause(t.Name, c.Name, e.unpausedOn(t, c.Name)) && !c.Paused {
 			add(c.Name, "channel", t.Name+" / "+c.Name)
 		}
 	}
@@ -186,7 +186,7 @@ func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
 
 // unpausedOn returns the nsqds on which t, or its channel if that is not empty, is not paused. If no
 // nsqd has that queue, it returns all nsqds, because any of them may create it.
-func (l *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*clusterinfo.Node) {
+func (e *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*clusterinfo.Node) {
 	exists := false
 	add := func(n *clusterinfo.Node, paused bool) {
 		exists = true
@@ -204,7 +204,7 @@ func (l *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*
 		}
 	}
 	if !exists {
-		return l.view.Nodes
+		return e.view.Nodes
 	}
 	return nodes
 }

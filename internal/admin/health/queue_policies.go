@@ -88,32 +88,32 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 }
 
 // topicPolicy reports what a policy does to the topic's own queue. It returns st, or a worse state.
-func (l *evaluation) topicPolicy(t *clusterinfo.Topic, st State) State {
+func (e *evaluation) topicPolicy(t *clusterinfo.Topic, st State) State {
 	if t.Policy == nil {
 		return st
 	}
-	var e enforcement
+	var enf enforcement
 	for _, on := range t.Nodes {
-		e.add(on.Node, on.Stats.Policy)
+		enf.add(on.Node, on.Stats.Policy)
 	}
-	return l.enforced(Problem{Topic: t.Name}, &e, st)
+	return e.enforced(Problem{Topic: t.Name}, &enf, st)
 }
 
 // channelPolicy is topicPolicy for a channel. losing tells whether it has the problem high-loss.
-func (l *evaluation) channelPolicy(c *clusterinfo.Channel, st State, losing bool) State {
+func (e *evaluation) channelPolicy(c *clusterinfo.Channel, st State, losing bool) State {
 	if c.Policy == nil {
 		return st
 	}
-	e := enforcement{losing: losing}
+	enf := enforcement{losing: losing}
 	for _, on := range c.Nodes {
-		e.add(on.Node, on.Stats.Policy)
-		e.copyRejects = e.copyRejects || on.Stats.Copied && slices.Contains(e.rejecting, on.Node.Address)
+		enf.add(on.Node, on.Stats.Policy)
+		enf.copyRejects = enf.copyRejects || on.Stats.Copied && slices.Contains(enf.rejecting, on.Node.Address)
 	}
-	return l.enforced(Problem{Topic: c.Topic, Channel: c.Name}, &e, st)
+	return e.enforced(Problem{Topic: c.Topic, Channel: c.Name}, &enf, st)
 }
 
-// enforced reports the problems in e for the subject of queue. It returns st, or a worse state.
-func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
+// enforced reports the problems in enf for the subject of queue. It returns st, or a worse state.
+func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 	name := "topic " + queue.name()
 	if queue.Channel != "" {
 		name = "channel " + queue.name()
@@ -124,55 +124,55 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 			st = State{p.Severity, false, word, p.Why}
 		}
 		p.Topic, p.Channel, p.Why = queue.Topic, queue.Channel, capitalize(p.Why)+"."
-		p.Command = cmp.Or(p.Command, l.nsqctl("policy show"+channelFlag(queue.Channel), queue.Topic))
-		l.add(p)
+		p.Command = cmp.Or(p.Command, e.nsqctl("policy show"+channelFlag(queue.Channel), queue.Topic))
+		e.add(p)
 	}
 
-	if e.rejecting != nil {
-		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
-		if e.rejections > 0 {
-			why += "; " + format.Count(e.rejections, "message") + " rejected"
+	if enf.rejecting != nil {
+		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(enf.applied), format.List(enf.rejecting))
+		if enf.rejections > 0 {
+			why += "; " + format.Count(enf.rejections, "message") + " rejected"
 		}
 		do := "While it is full, no channel of the topic receives new messages from that nsqd. " +
 			"Start or add consumers, or raise the limit with `nsqctl policy update`."
-		p := Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
+		p := Problem{Kind: "queue-full", Severity: Degraded, Since: e.ago(enf.rejectingFor), Size: enf.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
-		if what, do := l.publishOutage(l.view.Topic(queue.Topic)); what != "" {
+		if what, do := e.publishOutage(e.view.Topic(queue.Topic)); what != "" {
 			p.Severity, p.What, p.Do = Down, what, do
 			p.Why = name + strings.TrimPrefix(why, "it")
 		}
-		if e.copyRejects {
+		if enf.copyRejects {
 			p.Do += " " + stopCopying
 		}
 		report("full", p)
 	}
 
-	if e.oversized != nil {
+	if enf.oversized != nil {
 		report("publishes too large", Problem{Kind: "exceeds-limit", Severity: Degraded,
-			Since: l.ago(e.oversizedFor), Size: e.oversizedCount,
+			Since: e.ago(enf.oversizedFor), Size: enf.oversizedCount,
 			What: "Publishes are larger than the size limit of " + name + ".",
 			Why: fmt.Sprintf("%s rejected on nsqd %s, because a single publish exceeded %s",
-				format.Count(e.oversizedCount, "message"), format.List(e.oversized), sizeLimit(e.applied)),
+				format.Count(enf.oversizedCount, "message"), format.List(enf.oversized), sizeLimit(enf.applied)),
 			Do: "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."})
 	}
 
-	if e.blocked != nil {
-		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
+	if enf.blocked != nil {
+		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: e.ago(enf.blockedFor), Size: enf.pending,
 			What: "The dead-letter topic of " + name + " accepts no messages.",
-			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(e.blocked), e.blockedBy),
+			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(enf.blocked), enf.blockedBy),
 			Do: "No message is lost. " +
 				"Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. " + redriveAccess}
-		if e.pending > 0 {
-			p.Why += "; " + format.Count(e.pending, "dead letter") + " pending"
+		if enf.pending > 0 {
+			p.Why += "; " + format.Count(enf.pending, "dead letter") + " pending"
 		}
-		if e.applied != nil && e.applied.DeadLetterTopic != "" {
-			p.Command = l.nsqctl("policy show", e.applied.DeadLetterTopic)
+		if enf.applied != nil && enf.applied.DeadLetterTopic != "" {
+			p.Command = e.nsqctl("policy show", enf.applied.DeadLetterTopic)
 		}
 		report("dead letters blocked", p)
 	}
 
-	if word, why, all := e.removals(); all.total > 0 && !e.losing {
-		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: l.ago(all.span), Size: all.total,
+	if word, why, all := enf.removals(); all.total > 0 && !enf.losing {
+		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: e.ago(all.span), Size: all.total,
 			What: "A policy has removed or rejected messages of " + name + ".", Why: why,
 			Do: "No action is needed if this is intended. Otherwise, check the consumers or change the policy."})
 	}
@@ -222,8 +222,8 @@ func channelFlag(channel string) string {
 }
 
 // unenforced reports a responding nsqd that does not enforce the registry's policies.
-func (l *evaluation) unenforced(n *clusterinfo.Node) {
-	stored := l.view.Policies()
+func (e *evaluation) unenforced(n *clusterinfo.Node) {
+	stored := e.view.Policies()
 	if stored == nil || n.Stale() {
 		return
 	}
@@ -241,14 +241,14 @@ func (l *evaluation) unenforced(n *clusterinfo.Node) {
 			return
 		}
 	case clusterinfo.Outdated, clusterinfo.OtherCluster:
-		if n.StatsAt.Sub(time.Unix(0, stored.Changed)).Abs() <= policyGrace || l.young(n) {
+		if n.StatsAt.Sub(time.Unix(0, stored.Changed)).Abs() <= policyGrace || e.young(n) {
 			return
 		}
 	default:
 		return
 	}
 
-	l.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("policy ls"),
+	e.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("policy ls"),
 		What: "nsqd " + n.Address + " does not enforce the current policies.",
 		Why:  capitalize(strings.TrimSuffix(n.Enforcement.Reason, "; "+cluster.TrustAdvice)) + ".",
 		Do:   do})

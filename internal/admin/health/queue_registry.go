@@ -38,17 +38,17 @@ func RegistryOnly(c *clusterinfo.Channel, at time.Time) string {
 
 // registryOnly reports the channels of t that only the registry has, although nsqds have t. It skips a
 // channel that a missing nsqd may have.
-func (l *evaluation) registryOnly(t *clusterinfo.Topic) {
+func (e *evaluation) registryOnly(t *clusterinfo.Topic) {
 	if t.Inactive() || t.StaleNodes > 0 {
 		return
 	}
 	for _, c := range t.Channels {
-		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || u != nil && u.Absent > 0 || len(l.unknownNSQDs) > 0 {
+		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || u != nil && u.Absent > 0 || len(e.unknownNSQDs) > 0 {
 			continue
 		}
-		l.add(Problem{Kind: "registry-only", Severity: Note, Topic: t.Name, Channel: c.Name,
+		e.add(Problem{Kind: "registry-only", Severity: Note, Topic: t.Name, Channel: c.Name,
 			What: fmt.Sprintf("Channel %s / %s is in the registry, but not on any nsqd.", t.Name, c.Name),
-			Why:  RegistryOnly(c, l.view.At), Do: deleteRegistryOnly, Command: l.nsqctl("channel delete", t.Name, c.Name)})
+			Why:  RegistryOnly(c, e.view.At), Do: deleteRegistryOnly, Command: e.nsqctl("channel delete", t.Name, c.Name)})
 	}
 }
 
@@ -124,11 +124,11 @@ func observedAt(v *clusterinfo.View, n *clusterinfo.Node) (at time.Time, known b
 }
 
 // unlistedTopics reports the topics that consumers cannot discover on a registered nsqd.
-func (l *evaluation) unlistedTopics() {
-	confirmed, _ := l.checker.observeUnlisted(l.view)
-	for _, t := range l.view.Topics {
+func (e *evaluation) unlistedTopics() {
+	confirmed, _ := e.checker.observeUnlisted(e.view)
+	for _, t := range e.view.Topics {
 		if nsqds := confirmed[t.Name]; nsqds != nil {
-			l.add(Problem{Kind: "topic-unlisted", Severity: Degraded, Topic: t.Name,
+			e.add(Problem{Kind: "topic-unlisted", Severity: Degraded, Topic: t.Name,
 				What: fmt.Sprintf("Topic %s is on nsqd %s, but the registry does not list it there.", t.Name, format.List(nsqds)),
 				Why:  "New consumers cannot discover its messages. This happens when a topic is deleted only on the nsqlookupds.",
 				Do:   registerAgain})

@@ -21,36 +21,36 @@ type Topic struct {
 	PausedAt   time.Time // accurate to one poll; zero if not paused, or if the time is unknown
 }
 
-func (l *evaluation) topics() {
-	l.unknownNSQDs = l.unknown()
-	l.deadLetterTopics = l.view.DeadLetterTopics()
-	l.histories = make(map[queueKey]*queueHistory, len(l.checker.histories))
-	l.verdict.Topics = make([]Topic, len(l.view.Topics))
-	for i, t := range l.view.Topics {
-		l.verdict.Topics[i] = l.topic(t)
-		l.registryPauses(t)
-		l.registryOnly(t)
+func (e *evaluation) topics() {
+	e.unknownNSQDs = e.unknown()
+	e.deadLetterTopics = e.view.DeadLetterTopics()
+	e.histories = make(map[queueKey]*queueHistory, len(e.checker.histories))
+	e.verdict.Topics = make([]Topic, len(e.view.Topics))
+	for i, t := range e.view.Topics {
+		e.verdict.Topics[i] = e.topic(t)
+		e.registryPauses(t)
+		e.registryOnly(t)
 	}
-	l.checker.histories = l.histories
+	e.checker.histories = e.histories
 }
 
-func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
-	past := l.history(queueKey{t.Name, ""}, t.Paused)
+func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
+	past := e.history(queueKey{t.Name, ""}, t.Paused)
 	out := Topic{
 		PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry,
 		Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels)),
 	}
 
-	deadLetters, holdsDeadLetters := l.deadLettersOf(t)
+	deadLetters, holdsDeadLetters := e.deadLettersOf(t)
 	out.State = topicState(t)
 	if holdsDeadLetters && t.StaleNodes < len(t.Nodes) {
 		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
-	out.State = l.topicPolicy(t, l.adjustForUnknown(out.State, t))
+	out.State = e.topicPolicy(t, e.adjustForUnknown(out.State, t))
 
 	for i, c := range t.Channels {
-		ch := l.channel(t, c)
-		ch.State = l.adjustForUnknown(ch.State, t)
+		ch := e.channel(t, c)
+		ch.State = e.adjustForUnknown(ch.State, t)
 		out.Channels[i] = ch
 		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
 		out.SomePaused = out.SomePaused || c.Paused || c.PausedInRegistry
@@ -75,24 +75,24 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	})
 
 	switch {
-	case t.Paused && l.view.At.Sub(paused) > longPause:
+	case t.Paused && e.view.At.Sub(paused) > longPause:
 		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
 		p.Why = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels."
 		p.Do = unpauseTopic
-		l.add(p)
-	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, l.view.At):
+		e.add(p)
+	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, e.view.At):
 		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why = format.Count(t.Depth, "message") + " queued" + past.pauseAgeClause(l.view.At) + ". Messages are not copied to its channels."
+		p.Why = format.Count(t.Depth, "message") + " queued" + past.pauseAgeClause(e.view.At) + ". Messages are not copied to its channels."
 		p.Do = unpauseTopic
-		l.add(p)
+		e.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
 		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
-		l.add(p)
+		e.add(p)
 	case holdsDeadLetters && (full == nil || len(t.Receivers()) == 0):
-		l.add(deadLetters)
+		e.add(deadLetters)
 	case len(t.Receivers()) == 0 && reachable > 0 && !t.Paused:
-		p.Since = l.ago(oldest)
+		p.Since = e.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
 		p.Why = queuedSentence(reachable) + " Messages are not delivered until the topic has a channel."
 		p.Do = "Start a consumer; subscribing creates its channel. " +
@@ -103,12 +103,12 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		} else if awaitsFirstConsumer(t) {
 			p.Severity = Note
 		}
-		l.add(p)
+		e.add(p)
 	case full != nil && !t.Paused:
 		p.Kind, p.What = "no-room", fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
 		p.Why, p.Do = queuedSentence(stuck)+fullDisksSentence(full), "Free up space on that disk. Delivery then resumes automatically."
 		out.State = State{Degraded, false, "no room", "the disk is full, and its messages do not reach its channels"}
-		l.add(p)
+		e.add(p)
 	case t.Depth > 0:
 		nsqds, depth := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
 			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
@@ -116,8 +116,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		if nsqds != nil {
 			p.Kind, p.What = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds))
 			p.Why = queuedSentence(depth)
-			l.undiscovered(&p, min(oldest, served))
-			l.add(p)
+			e.undiscovered(&p, min(oldest, served))
+			e.add(p)
 		}
 	}
 	return out
@@ -125,10 +125,10 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 
 // unknown returns the addresses of missing nsqds whose topics and messages are unknown. It omits nsqds
 // that have moved, are silenced, or whose messages have failed over.
-func (l *evaluation) unknown() (nsqds []string) {
-	for _, n := range l.view.Nodes {
+func (e *evaluation) unknown() (nsqds []string) {
+	for _, n := range e.view.Nodes {
 		if n.State != clusterinfo.Unknown && neverResponded(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 &&
-			!l.moved(n) && !l.isSilenced(n) && !l.delivered(n) {
+			!e.moved(n) && !e.isSilenced(n) && !e.delivered(n) {
 			nsqds = append(nsqds, n.Address)
 		}
 	}
@@ -136,10 +136,10 @@ func (l *evaluation) unknown() (nsqds []string) {
 }
 
 // isSilenced reports whether the "nsqd-gone" problem of n is silenced.
-func (l *evaluation) isSilenced(n *clusterinfo.Node) bool {
-	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
-		notice, ok := l.checker.silences[p.ID()]
-		return ok && p.Kind == "nsqd-gone" && p.NSQD == n.Address && notice.covers(&p, l.view.At)
+func (e *evaluation) isSilenced(n *clusterinfo.Node) bool {
+	return slices.ContainsFunc(e.verdict.Problems, func(p Problem) bool {
+		notice, ok := e.checker.silences[p.ID()]
+		return ok && p.Kind == "nsqd-gone" && p.NSQD == n.Address && notice.covers(&p, e.view.At)
 	})
 }
 
@@ -148,11 +148,11 @@ func neverResponded(n *clusterinfo.Node) bool { return n.Stale() && n.Stats == n
 
 // adjustForUnknown adjusts st, the state of t or of one of its channels, for nsqds without recorded stats. A
 // healthy state becomes "partly known", because such an nsqd may hold messages of the topic.
-func (l *evaluation) adjustForUnknown(st State, t *clusterinfo.Topic) State {
+func (e *evaluation) adjustForUnknown(st State, t *clusterinfo.Topic) State {
 	if st.Severity != Fine {
 		return st
 	}
-	nsqds := slices.Clone(l.unknownNSQDs)
+	nsqds := slices.Clone(e.unknownNSQDs)
 	for _, on := range t.Nodes {
 		if neverResponded(on.Node) && !slices.Contains(nsqds, on.Node.Address) {
 			nsqds = append(nsqds, on.Node.Address)
@@ -194,11 +194,11 @@ func nsqdsLacking[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64
 
 // undiscovered completes p, a problem of messages on an nsqd that the consumers have not discovered. It
 // is a note until it has lasted for discoveryGrace. lasted is its measured duration, or 0.
-func (l *evaluation) undiscovered(p *Problem, lasted time.Duration) {
-	if first, ok := l.checker.began[p.ID()]; ok && lasted == 0 {
-		lasted = l.view.At.Sub(first.at)
+func (e *evaluation) undiscovered(p *Problem, lasted time.Duration) {
+	if first, ok := e.checker.began[p.ID()]; ok && lasted == 0 {
+		lasted = e.view.At.Sub(first.at)
 	} else {
-		p.Since = l.ago(lasted)
+		p.Since = e.ago(lasted)
 	}
 	p.Severity, p.Do = Note, findIt
 	if lasted >= discoveryGrace {
