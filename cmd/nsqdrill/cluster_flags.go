@@ -56,53 +56,53 @@ type clusterFlags struct {
 	say func(string) // prints a notice to the user
 }
 
-func (pl *clusterFlags) flags(cmd *cobra.Command) {
+func (cf *clusterFlags) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&pl.env, "env", "auto",
+	f.StringVar(&cf.env, "env", "auto",
 		"how to run the temporary cluster: processes (on loopback; needs no privileges), "+
 			"netns (one network namespace per process) or auto (netns if permitted, otherwise processes)")
-	f.StringVar(&pl.binDir, "bin-dir", "",
+	f.StringVar(&cf.binDir, "bin-dir", "",
 		"directory that contains nsqlookupd, nsqd and nsqctl (default: the directory of nsqdrill, then PATH)")
-	f.StringVar(&pl.olderBinDir, "older-bin-dir", "",
+	f.StringVar(&cf.olderBinDir, "older-bin-dir", "",
 		"directory that contains the older nsqlookupd from which the drill rolling-upgrade upgrades")
-	f.StringVar(&pl.stockBinDir, "stock-bin-dir", "",
+	f.StringVar(&cf.stockBinDir, "stock-bin-dir", "",
 		"directory that contains upstream NSQ's nsqlookupd and nsqd; required by --against=stock and --against=both")
-	f.BoolVar(&pl.noDisks, "no-disks", false, "do not mount a separate file system for each process, even if permitted")
-	f.IntVar(&pl.nsqds, "nsqds", 2, "number of real nsqds to start; message replication drills start at least 3")
+	f.BoolVar(&cf.noDisks, "no-disks", false, "do not mount a separate file system for each process, even if permitted")
+	f.IntVar(&cf.nsqds, "nsqds", 2, "number of real nsqds to start; message replication drills start at least 3")
 
-	f.BoolVar(&pl.consent, "yes-break-it", false,
+	f.BoolVar(&cf.consent, "yes-break-it", false,
 		"allow faults in the running cluster named by --compose-project or --lookupd-http-address; "+
 			"without this flag, nsqdrill only observes that cluster")
-	f.StringVar(&pl.compose, "compose", "",
+	f.StringVar(&cf.compose, "compose", "",
 		"Docker Compose file of the cluster to test; nsqdrill starts the project and afterwards removes it with its volumes")
-	f.StringVar(&pl.composeProject, "compose-project", "",
+	f.StringVar(&cf.composeProject, "compose-project", "",
 		"name of a running Docker Compose project to test and leave running; --compose is not needed, and faults require --yes-break-it")
-	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address",
+	f.Var((*command.List)(&cf.lookupds), "lookupd-http-address",
 		"HTTP address of a member of a running cluster to test (repeat for every voter); "+
 			"faults require --exec-begin, --exec-end and --yes-break-it")
-	f.Var((*command.List)(&pl.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
-	f.StringArrayVar(&pl.begin, "exec-begin", nil,
+	f.Var((*command.List)(&cf.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
+	f.StringArrayVar(&cf.begin, "exec-begin", nil,
 		"KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, "+
 			"such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd'; "+
 			"the kind custom defines the drill custom, on any cluster (repeatable)")
-	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
-	pl.shows.Register(f)
+	f.StringArrayVar(&cf.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
+	cf.shows.Register(f)
 
-	f.DurationVar(&pl.grace, "session-grace", defaultGrace,
+	f.DurationVar(&cf.grace, "session-grace", defaultGrace,
 		"the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
-	f.DurationVar(&pl.inactive, "inactive-producer-timeout", defaultInactive, "the members' --inactive-producer-timeout")
-	f.DurationVar(&pl.tombstone, "tombstone-lifetime", defaultTombstone, "the members' --tombstone-lifetime")
+	f.DurationVar(&cf.inactive, "inactive-producer-timeout", defaultInactive, "the members' --inactive-producer-timeout")
+	f.DurationVar(&cf.tombstone, "tombstone-lifetime", defaultTombstone, "the members' --tombstone-lifetime")
 }
 
 // running reports whether the cluster was given by --lookupd-http-address.
-func (pl *clusterFlags) running() bool { return len(pl.lookupds) > 0 }
+func (cf *clusterFlags) running() bool { return len(cf.lookupds) > 0 }
 
 // external reports whether the cluster runs before and after nsqdrill, managed by someone else.
-func (pl *clusterFlags) external() bool { return pl.running() || pl.composeProject != "" }
+func (cf *clusterFlags) external() bool { return cf.running() || cf.composeProject != "" }
 
 // local reports whether nsqdrill starts the cluster as local processes.
-func (pl *clusterFlags) local() bool {
-	return !pl.running() && pl.compose == "" && pl.composeProject == ""
+func (cf *clusterFlags) local() bool {
+	return !cf.running() && cf.compose == "" && cf.composeProject == ""
 }
 
 // minReplicationNSQDs is the minimum number of nsqds in a replication drill. After one is lost, the
@@ -110,9 +110,9 @@ func (pl *clusterFlags) local() bool {
 const minReplicationNSQDs = 3
 
 // open starts the cluster, with its data and logs in dir, or connects to the running one.
-func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed uint64) (env.Env, error) {
+func (cf *clusterFlags) open(ctx context.Context, dir string, stock bool, seed uint64) (env.Env, error) {
 	if stock {
-		if err := pl.validateUpstream(); err != nil {
+		if err := cf.validateUpstream(); err != nil {
 			return nil, err
 		}
 	}
@@ -121,32 +121,32 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		return nil, err
 	}
 
-	if pl.running() {
-		return pl.openRunning(ctx, dir)
+	if cf.running() {
+		return cf.openRunning(ctx, dir)
 	}
-	if pl.compose != "" || pl.composeProject != "" {
-		shown, err := pl.shows.Read(os.LookupEnv)
+	if cf.compose != "" || cf.composeProject != "" {
+		shown, err := cf.shows.Read(os.LookupEnv)
 		if err != nil {
 			return nil, err
 		}
-		return env.OpenCompose(ctx, env.ComposeOptions{File: pl.compose, Project: pl.composeProject, Shown: shown, Dir: dir})
+		return env.OpenCompose(ctx, env.ComposeOptions{File: cf.compose, Project: cf.composeProject, Shown: shown, Dir: dir})
 	}
 
 	opts := env.ProcessesOptions{
-		Dir: dir, NSQDs: pl.nsqds, BinDir: pl.binDir, Stock: stock, Seed: seed, NoDisks: pl.noDisks, OlderBinDir: pl.olderBinDir,
+		Dir: dir, NSQDs: cf.nsqds, BinDir: cf.binDir, Stock: stock, Seed: seed, NoDisks: cf.noDisks, OlderBinDir: cf.olderBinDir,
 		Programs: map[string]localcluster.Program{},
 	}
-	args := []string{"--inactive-producer-timeout=" + pl.inactive.String(), "--tombstone-lifetime=" + pl.tombstone.String()}
+	args := []string{"--inactive-producer-timeout=" + cf.inactive.String(), "--tombstone-lifetime=" + cf.tombstone.String()}
 	if stock {
-		opts.Programs["nsqlookupd"] = localcluster.Program{Path: filepath.Join(pl.stockBinDir, "nsqlookupd"), Args: args}
-		opts.Programs["nsqd"] = localcluster.Program{Path: filepath.Join(pl.stockBinDir, "nsqd")}
+		opts.Programs["nsqlookupd"] = localcluster.Program{Path: filepath.Join(cf.stockBinDir, "nsqlookupd"), Args: args}
+		opts.Programs["nsqd"] = localcluster.Program{Path: filepath.Join(cf.stockBinDir, "nsqd")}
 	} else {
-		program := localcluster.Program{Args: append(args, "--session-grace="+pl.grace.String())}
-		if pl.olderBinDir != "" {
-			program.Path = filepath.Join(pl.olderBinDir, "nsqlookupd")
+		program := localcluster.Program{Args: append(args, "--session-grace="+cf.grace.String())}
+		if cf.olderBinDir != "" {
+			program.Path = filepath.Join(cf.olderBinDir, "nsqlookupd")
 		}
 		opts.Programs["nsqlookupd"] = program
-		if pl.copies {
+		if cf.copies {
 			opts.NSQDs = max(opts.NSQDs, minReplicationNSQDs)
 			opts.Programs["nsqd"] = localcluster.Program{
 				Args: []string{"--copies=2", "--copies-required=2", "--takeover-after=" + drill.TakeoverAfter.String()},
@@ -154,7 +154,7 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		}
 	}
 
-	switch pl.env {
+	switch cf.env {
 	case "processes":
 		return env.OpenProcesses(opts)
 	case "netns":
@@ -164,45 +164,45 @@ func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		if why == "" {
 			return env.OpenNetns(opts)
 		}
-		pl.say("running the cluster as processes on loopback, because " + why)
+		cf.say("running the cluster as processes on loopback, because " + why)
 		return env.OpenProcesses(opts)
 	}
-	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", pl.env)
+	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", cf.env)
 }
 
 // validateUpstream returns an error if the flags do not allow starting an upstream NSQ cluster.
-func (pl *clusterFlags) validateUpstream() error {
+func (cf *clusterFlags) validateUpstream() error {
 	switch {
-	case pl.running():
+	case cf.running():
 		return errors.New("--against=stock requires a cluster that nsqdrill starts; remove --lookupd-http-address")
-	case pl.compose != "" || pl.composeProject != "":
+	case cf.compose != "" || cf.composeProject != "":
 		return errors.New("--against=stock requires a cluster that nsqdrill starts as local processes; " +
 			"remove --compose and --compose-project")
-	case pl.stockBinDir == "":
+	case cf.stockBinDir == "":
 		return errors.New("testing upstream NSQ requires --stock-bin-dir, the directory that contains its nsqlookupd and nsqd")
 	}
 	for _, name := range []string{"nsqlookupd", "nsqd"} {
-		if _, err := os.Stat(filepath.Join(pl.stockBinDir, name)); err != nil {
+		if _, err := os.Stat(filepath.Join(cf.stockBinDir, name)); err != nil {
 			return fmt.Errorf("find upstream NSQ in --stock-bin-dir: %w", err)
 		}
 	}
 	return nil
 }
 
-func (pl *clusterFlags) openRunning(ctx context.Context, dir string) (env.Env, error) {
-	begin, err := commands("--exec-begin", pl.begin)
+func (cf *clusterFlags) openRunning(ctx context.Context, dir string) (env.Env, error) {
+	begin, err := commands("--exec-begin", cf.begin)
 	if err != nil {
 		return nil, err
 	}
-	end, err := commands("--exec-end", pl.end)
+	end, err := commands("--exec-end", cf.end)
 	if err != nil {
 		return nil, err
 	}
-	shown, err := pl.shows.Read(os.LookupEnv)
+	shown, err := cf.shows.Read(os.LookupEnv)
 	if err != nil {
 		return nil, err
 	}
-	return env.OpenHooks(ctx, env.HooksOptions{Lookupds: pl.lookupds, NSQDs: pl.nsqdHTTP, Shown: shown, Begin: begin, End: end, Dir: dir})
+	return env.OpenHooks(ctx, env.HooksOptions{Lookupds: cf.lookupds, NSQDs: cf.nsqdHTTP, Shown: shown, Begin: begin, End: end, Dir: dir})
 }
 
 func commands(flag string, words []string) (map[env.Kind]string, error) {
@@ -219,21 +219,21 @@ func commands(flag string, words []string) (map[env.Kind]string, error) {
 
 // applyDefaults uses nsqlookupd's default for --inactive-producer-timeout if the flag was not given
 // and nsqdrill does not configure the members.
-func (pl *clusterFlags) applyDefaults(cmd *cobra.Command) {
-	if (pl.external() || pl.compose != "") && !cmd.Flags().Changed("inactive-producer-timeout") {
-		pl.inactive = stockInactive
+func (cf *clusterFlags) applyDefaults(cmd *cobra.Command) {
+	if (cf.external() || cf.compose != "") && !cmd.Flags().Changed("inactive-producer-timeout") {
+		cf.inactive = stockInactive
 	}
 }
 
 // missing returns a function that gives the reason why a fault kind is unavailable, or "". It
 // opens and closes the cluster to find out.
-func (pl *clusterFlags) missing(ctx context.Context) (func(env.Kind) string, error) {
+func (cf *clusterFlags) missing(ctx context.Context) (func(env.Kind) string, error) {
 	dir, err := os.MkdirTemp("", "nsqdrill-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	e, err := pl.open(ctx, dir, false, 1)
+	e, err := cf.open(ctx, dir, false, 1)
 	if err != nil {
 		return nil, err
 	}

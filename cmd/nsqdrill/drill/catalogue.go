@@ -24,7 +24,7 @@ type Drill struct {
 
 	twoNSQDs bool // requires at least two real nsqds
 	backsOff bool // may make the members extend their Raft timeouts
-	script   func(b *injector)
+	script   func(inj *injector)
 }
 
 // Fault durations. An upstream nsqd checks its connections only every 15 s, but failover
@@ -103,10 +103,10 @@ var Catalogue = []*Drill{
 		script:  oneSurvivor(env.Kill, true)},
 	{Name: "flapping-follower", Needs: kinds(env.Isolate),
 		Explain: "disconnect and reconnect a follower's link at intervals of 500 ms",
-		script:  func(b *injector) { b.flap(b.follower()) }},
+		script:  func(inj *injector) { inj.flap(inj.follower()) }},
 	{Name: "flapping-leader", Needs: kinds(env.Isolate),
 		Explain: "disconnect and reconnect the leader's link at intervals of 500 ms",
-		script:  func(b *injector) { b.flap(b.leader()) }},
+		script:  func(inj *injector) { inj.flap(inj.leader()) }},
 	{Name: "swizzle-clog", Needs: kinds(env.Isolate),
 		Explain: "disconnect the members one at a time, then reconnect them in random order",
 		script:  swizzle},
@@ -331,98 +331,98 @@ func Unknown(name string) error {
 
 // onLeader returns a script that injects f into the leader for d.
 func onLeader(f env.Fault, d time.Duration) func(*injector) {
-	return func(b *injector) { b.injectFor(f, d, b.leader()) }
+	return func(inj *injector) { inj.injectFor(f, d, inj.leader()) }
 }
 
 func onFollower(f env.Fault, d time.Duration) func(*injector) {
-	return func(b *injector) { b.injectFor(f, d, b.follower()) }
+	return func(inj *injector) { inj.injectFor(f, d, inj.follower()) }
 }
 
 func onAll(f env.Fault, d time.Duration) func(*injector) {
-	return func(b *injector) { b.injectFor(f, d, b.nodes()...) }
+	return func(inj *injector) { inj.injectFor(f, d, inj.nodes()...) }
 }
 
 func onNSQD(f env.Fault, d time.Duration) func(*injector) {
-	return func(b *injector) { b.injectFor(f, d, b.nsqd()) }
+	return func(inj *injector) { inj.injectFor(f, d, inj.nsqd()) }
 }
 
 // eachOf injects a fault of kind k into each named node in turn, pausing after each.
-func (b *injector) eachOf(names []string, k env.Kind, pause time.Duration) (all []*injectedFault) {
+func (inj *injector) eachOf(names []string, k env.Kind, pause time.Duration) (all []*injectedFault) {
 	for _, name := range names {
-		all = append(all, b.begin(env.Fault{Kind: k}, name))
-		b.hold(pause)
+		all = append(all, inj.begin(env.Fault{Kind: k}, name))
+		inj.hold(pause)
 	}
 	return all
 }
 
-func noQuorum(b *injector) {
-	all := b.eachOf(b.nodes(), env.Isolate, 0)
-	b.hold(long)
-	b.endAll(all...)
+func noQuorum(inj *injector) {
+	all := inj.eachOf(inj.nodes(), env.Isolate, 0)
+	inj.hold(long)
+	inj.endAll(all...)
 }
 
-func (b *injector) flap(node string) {
+func (inj *injector) flap(node string) {
 	for range 8 {
-		x := b.begin(env.Fault{Kind: env.Isolate}, node)
-		b.hold(500 * time.Millisecond)
-		b.end(x)
-		b.hold(500 * time.Millisecond)
+		x := inj.begin(env.Fault{Kind: env.Isolate}, node)
+		inj.hold(500 * time.Millisecond)
+		inj.end(x)
+		inj.hold(500 * time.Millisecond)
 	}
-	b.awaitRecovery()
+	inj.awaitRecovery()
 }
 
-func swizzle(b *injector) {
-	nodes := b.nodes()
-	b.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	b.endInRandomOrder(b.eachOf(nodes, env.Isolate, time.Second), time.Second)
+func swizzle(inj *injector) {
+	nodes := inj.nodes()
+	inj.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	inj.endInRandomOrder(inj.eachOf(nodes, env.Isolate, time.Second), time.Second)
 }
 
-func coldStart(b *injector) {
-	b.endInRandomOrder(b.eachOf(b.nodes(), env.Kill, 0), brief)
+func coldStart(inj *injector) {
+	inj.endInRandomOrder(inj.eachOf(inj.nodes(), env.Kill, 0), brief)
 }
 
 // endInRandomOrder ends the faults in random order, pausing after each, and waits until the cluster
 // is healthy.
-func (b *injector) endInRandomOrder(all []*injectedFault, pause time.Duration) {
-	b.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+func (inj *injector) endInRandomOrder(all []*injectedFault, pause time.Duration) {
+	inj.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	for _, x := range all {
-		b.end(x)
-		b.hold(pause)
+		inj.end(x)
+		inj.hold(pause)
 	}
-	b.awaitRecovery()
+	inj.awaitRecovery()
 }
 
 // rolling returns a script that injects and ends a fault of kind k on one member at a time,
 // waiting for the cluster to recover in between.
 func rolling(k env.Kind) func(*injector) {
-	return func(b *injector) {
-		for _, name := range b.nodes() {
-			x := b.begin(env.Fault{Kind: k}, name)
-			b.awaitNewLeader(x, electionTimeout)
-			b.endAll(x)
-			b.hold(pauseBetweenDrills)
+	return func(inj *injector) {
+		for _, name := range inj.nodes() {
+			x := inj.begin(env.Fault{Kind: k}, name)
+			inj.awaitNewLeader(x, electionTimeout)
+			inj.endAll(x)
+			inj.hold(pauseBetweenDrills)
 		}
 	}
 }
 
-func lostMajority(b *injector) {
-	leader, others := b.leaderAndOthers()
-	b.injectFor(env.Fault{Kind: env.Recover}, brief, leader, others[0])
+func lostMajority(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	inj.injectFor(env.Fault{Kind: env.Recover}, brief, leader, others[0])
 }
 
 // wipedMajority leaves two of three members without the latest acknowledged writes: one was
 // partitioned, and the other was wiped. They must not elect a leader. The old leader restarts
 // only after they have had enough time to do so.
-func wipedMajority(b *injector) {
-	leader, others := b.leaderAndOthers()
-	behind := b.begin(env.Fault{Kind: env.Isolate}, others[0])
-	b.hold(brief)
-	dead := b.begin(env.Fault{Kind: env.Kill}, leader)
-	empty := b.begin(env.Fault{Kind: env.Wipe}, others[1])
-	b.end(behind)
-	b.end(empty)
-	b.hold(brief)
-	b.endAll(dead)
+func wipedMajority(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	behind := inj.begin(env.Fault{Kind: env.Isolate}, others[0])
+	inj.hold(brief)
+	dead := inj.begin(env.Fault{Kind: env.Kill}, leader)
+	empty := inj.begin(env.Fault{Kind: env.Wipe}, others[1])
+	inj.end(behind)
+	inj.end(empty)
+	inj.hold(brief)
+	inj.endAll(dead)
 }
 
 const (
@@ -435,40 +435,40 @@ const (
 
 // reconnect connects stormClients simulated nsqds, keeps them briefly, and disconnects them
 // all at once.
-func reconnect(b *injector) {
-	b.do(func(ctx context.Context) error {
-		x := b.loadBegins("storm", strings.Join(b.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
+func reconnect(inj *injector) {
+	inj.do(func(ctx context.Context) error {
+		x := inj.loadBegins("storm", strings.Join(inj.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
 		ctx, cancel := context.WithTimeout(ctx, stormWithin)
 		defer cancel()
-		leave, err := b.load.Storm(ctx, stormClients, stormTopics)
+		leave, err := inj.load.Storm(ctx, stormClients, stormTopics)
 		defer leave()
 		x.record.Verified = err == nil
-		x.record.End = b.rec.Now()
-		b.rec.Fault(x.record)
+		x.record.End = inj.rec.Now()
+		inj.rec.Fault(x.record)
 		if err == nil {
-			b.hold(brief)
+			inj.hold(brief)
 		}
 		return err
 	})
-	b.awaitRecovery()
+	inj.awaitRecovery()
 }
 
 // soup injects overlapping random faults into two members, and ends them one at a time.
-func soup(b *injector) {
-	nodes := append(b.nodes(), "") // padding; "" is never a valid target
-	b.rng.Shuffle(len(nodes)-1, func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+func soup(inj *injector) {
+	nodes := append(inj.nodes(), "") // padding; "" is never a valid target
+	inj.rng.Shuffle(len(nodes)-1, func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	var both []*injectedFault
 	for _, node := range nodes[:2] {
-		both = append(both, b.begin(env.Fault{Kind: soupFaults[b.rng.IntN(len(soupFaults))]}, node))
-		b.sleepRandom()
+		both = append(both, inj.begin(env.Fault{Kind: soupFaults[inj.rng.IntN(len(soupFaults))]}, node))
+		inj.sleepRandom()
 	}
-	b.rng.Shuffle(len(both), func(i, j int) { both[i], both[j] = both[j], both[i] })
-	b.end(both[0])
-	b.sleepRandom()
-	b.endAll(both[1])
+	inj.rng.Shuffle(len(both), func(i, j int) { both[i], both[j] = both[j], both[i] })
+	inj.end(both[0])
+	inj.sleepRandom()
+	inj.endAll(both[1])
 }
 
 // sleepRandom sleeps for a random duration between down and brief.
-func (b *injector) sleepRandom() {
-	b.hold(down + time.Duration(b.rng.Int64N(int64(brief-down))))
+func (inj *injector) sleepRandom() {
+	inj.hold(down + time.Duration(inj.rng.Int64N(int64(brief-down))))
 }

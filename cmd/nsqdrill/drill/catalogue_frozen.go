@@ -18,37 +18,37 @@ const (
 
 // frozenNSQD pauses the first nsqd of a topic, and measures how soon each member lists it last.
 // go-nsq connects in the listed order, and waits a minute for a frozen nsqd.
-func frozenNSQD(b *injector) {
-	topic, nsqds := b.load.NewTopic(), names(b.env.NSQDs())
-	first, address := b.createOnEach(nsqds, topic)
-	x := b.begin(env.Fault{Kind: env.Pause}, first)
-	frozen, cancel := context.WithTimeout(b.ctx, frozenAtMost)
+func frozenNSQD(inj *injector) {
+	topic, nsqds := inj.load.NewTopic(), names(inj.env.NSQDs())
+	first, address := inj.createOnEach(nsqds, topic)
+	x := inj.begin(env.Fault{Kind: env.Pause}, first)
+	frozen, cancel := context.WithTimeout(inj.ctx, frozenAtMost)
 	defer cancel()
-	for _, member := range b.nodes() {
+	for _, member := range inj.nodes() {
 		if frozen.Err() != nil {
 			break
 		}
 		probe := history.Probe{Name: "frozen nsqd listed last", Order: true, Bound: listedLastWithin, Begin: x.record.Begin}
-		prober{b, x, member}.measure(frozen, probe, topic, func(listed []string) bool {
+		prober{inj, x, member}.measure(frozen, probe, topic, func(listed []string) bool {
 			return len(listed) == len(nsqds) && listed[len(listed)-1] == address
 		})
 	}
-	b.endAll(x)
+	inj.endAll(x)
 	for _, nsqd := range nsqds {
-		b.do(func(ctx context.Context) error { return b.load.DeleteTopic(ctx, nsqd, topic) })
+		inj.do(func(ctx context.Context) error { return inj.load.DeleteTopic(ctx, nsqd, topic) })
 	}
 }
 
 // createOnEach creates topic on one nsqd at a time, which reveals their broadcast addresses. It
 // returns the name and the address of the nsqd that lookups list first.
-func (b *injector) createOnEach(nsqds []string, topic string) (first, address string) {
-	limited, cancel := context.WithTimeout(b.ctx, recoveryTimeout)
+func (inj *injector) createOnEach(nsqds []string, topic string) (first, address string) {
+	limited, cancel := context.WithTimeout(inj.ctx, recoveryTimeout)
 	defer cancel()
 	byAddress := make(map[string]string)
 	for _, nsqd := range nsqds {
-		b.do(func(ctx context.Context) error { return b.load.CreateTopic(ctx, nsqd, topic) })
-		b.do(func(context.Context) error {
-			return b.load.AwaitProducers(limited, b.nodes()[0], topic, func(listed []string) bool {
+		inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, topic) })
+		inj.do(func(context.Context) error {
+			return inj.load.AwaitProducers(limited, inj.nodes()[0], topic, func(listed []string) bool {
 				i := slices.IndexFunc(listed, func(a string) bool { return byAddress[a] == "" })
 				if i >= 0 {
 					byAddress[listed[i]], address = nsqd, listed[0]

@@ -16,34 +16,34 @@ const (
 )
 
 // bridge partitions the leader from one follower in both directions.
-func bridge(b *injector) {
-	leader, others := b.leaderAndOthers()
-	there := b.begin(env.Fault{Kind: env.Cut}, leader, others[0])
-	back := b.begin(env.Fault{Kind: env.Cut}, others[0], leader)
-	b.hold(partialOutage)
-	b.endAll(there, back)
+func bridge(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	there := inj.begin(env.Fault{Kind: env.Cut}, leader, others[0])
+	back := inj.begin(env.Fault{Kind: env.Cut}, others[0], leader)
+	inj.hold(partialOutage)
+	inj.endAll(there, back)
 }
 
 // oneWayLink drops the connections that one follower opens to the leader. The follower still
 // receives heartbeats and log entries, but cannot forward a write.
-func oneWayLink(b *injector) {
-	leader, others := b.leaderAndOthers()
-	b.injectFor(env.Fault{Kind: env.OneWay}, partialOutage, others[0], leader)
+func oneWayLink(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	inj.injectFor(env.Fault{Kind: env.OneWay}, partialOutage, others[0], leader)
 }
 
 // blackHole drops the leader's large packets. The normal workload's log entries are too small to
 // be affected, so a simulated nsqd registers many topics at once.
-func blackHole(b *injector) {
-	leader, others := b.leaderAndOthers()
-	if b.stopped() {
+func blackHole(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	if inj.stopped() {
 		return
 	}
-	stop := b.load.Bursts(b.ctx, others[0])
-	x := b.begin(env.Fault{Kind: env.BlackHole}, leader)
+	stop := inj.load.Bursts(inj.ctx, others[0])
+	x := inj.begin(env.Fault{Kind: env.BlackHole}, leader)
 	over := time.Now().Add(partialOutage)
-	b.hold(burstsFor)
+	inj.hold(burstsFor)
 	stop()
-	b.awaitNewLeader(x, time.Until(over))
-	b.hold(time.Until(over))
-	b.endAll(x)
+	inj.awaitNewLeader(x, time.Until(over))
+	inj.hold(time.Until(over))
+	inj.endAll(x)
 }

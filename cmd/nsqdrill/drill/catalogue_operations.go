@@ -12,47 +12,47 @@ import (
 
 // lateClock starts two followers with wrong clocks, corrects the clocks, and then creates
 // tombstones through every member.
-func lateClock(b *injector) {
-	_, others := b.leaderAndOthers()
+func lateClock(inj *injector) {
+	_, others := inj.leaderAndOthers()
 	for i, off := range []time.Duration{-time.Hour, time.Hour} {
-		b.endAll(b.begin(env.Fault{Kind: env.LateClock, Amount: off}, others[i]))
+		inj.endAll(inj.begin(env.Fault{Kind: env.LateClock, Amount: off}, others[i]))
 	}
-	b.do(b.load.Tombstones)
+	inj.do(inj.load.Tombstones)
 }
 
 // deletedTopics removes an nsqd's topics while one of its members is down. It deletes one
 // topic immediately and one later; the rest are unregistered when the nsqd stops.
-func deletedTopics(b *injector) {
-	node, nsqd := b.follower(), b.nsqd()
+func deletedTopics(inj *injector) {
+	node, nsqd := inj.follower(), inj.nsqd()
 	var topics []string
-	b.do(func(ctx context.Context) (err error) {
-		topics, err = b.load.MakeTopics(ctx, nsqd, 4)
+	inj.do(func(ctx context.Context) (err error) {
+		topics, err = inj.load.MakeTopics(ctx, nsqd, 4)
 		return err
 	})
 	look := func(d time.Duration) {
-		b.do(func(ctx context.Context) error { return b.load.Look(ctx, topics, d) })
+		inj.do(func(ctx context.Context) error { return inj.load.Look(ctx, topics, d) })
 	}
-	dead := b.begin(env.Fault{Kind: env.Kill}, node)
+	dead := inj.begin(env.Fault{Kind: env.Kill}, node)
 	for _, topic := range topics[:len(topics)/2] {
-		b.do(func(ctx context.Context) error { return b.load.DeleteTopic(ctx, nsqd, topic) })
-		b.hold(time.Second)
+		inj.do(func(ctx context.Context) error { return inj.load.DeleteTopic(ctx, nsqd, topic) })
+		inj.hold(time.Second)
 	}
 	look(brief)
-	ended := b.begin(env.Fault{Kind: env.Stop}, nsqd)
+	ended := inj.begin(env.Fault{Kind: env.Stop}, nsqd)
 	look(2 * brief) // long enough to tell a late removal from none
-	b.endAll(ended, dead)
+	inj.endAll(ended, dead)
 	look(down)
 }
 
 // deletedPending deletes names through the leader while they are pending on a partitioned follower.
-func deletedPending(b *injector) {
-	leader, others := b.leaderAndOthers()
-	x := b.begin(env.Fault{Kind: env.Isolate}, others[0])
-	b.hold(down) // the follower detects the partition
-	b.do(func(ctx context.Context) error {
-		return b.load.DeletePending(ctx, others[0], leader, func() error {
-			b.endAll(x)
-			return b.err
+func deletedPending(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	x := inj.begin(env.Fault{Kind: env.Isolate}, others[0])
+	inj.hold(down) // the follower detects the partition
+	inj.do(func(ctx context.Context) error {
+		return inj.load.DeletePending(ctx, others[0], leader, func() error {
+			inj.endAll(x)
+			return inj.err
 		})
 	})
 }
@@ -62,35 +62,35 @@ const stopTimeout = 10 * time.Second
 
 // interruptedDrain builds a backlog with slow consumers and then drains the nsqd, killing it
 // after stopTimeout.
-func interruptedDrain(b *injector) {
-	nsqd := b.nsqd()
-	hurry := b.load.Slow()
+func interruptedDrain(inj *injector) {
+	nsqd := inj.nsqd()
+	hurry := inj.load.Slow()
 	defer hurry()
-	b.hold(brief)
-	x := b.begin(env.Fault{Kind: env.Drain, Amount: stopTimeout}, nsqd)
+	inj.hold(brief)
+	x := inj.begin(env.Fault{Kind: env.Drain, Amount: stopTimeout}, nsqd)
 	hurry()
-	b.endAll(x)
+	inj.endAll(x)
 }
 
 // replaceAll replaces the members one at a time, the leader last. It fails instead of
 // continuing if the next replacement could lose the quorum.
-func replaceAll(b *injector) {
-	leader, others := b.leaderAndOthers()
+func replaceAll(inj *injector) {
+	leader, others := inj.leaderAndOthers()
 	for _, name := range append(others, leader) {
-		x := b.begin(env.Fault{Kind: env.Replace}, name)
-		b.awaitNewLeader(x, electionTimeout)
-		b.end(x)
-		if b.stopped() {
+		x := inj.begin(env.Fault{Kind: env.Replace}, name)
+		inj.awaitNewLeader(x, electionTimeout)
+		inj.end(x)
+		if inj.stopped() {
 			return
 		}
-		b.await("the leader to report the voters", func(ctx context.Context) bool {
-			x.record.Voters = b.health.voters(ctx)
+		inj.await("the leader to report the voters", func(ctx context.Context) bool {
+			x.record.Voters = inj.health.voters(ctx)
 			return x.record.Voters > 0
 		})
-		b.rec.Fault(x.record)
-		b.awaitRecovery()
-		if n := len(b.nodes()); !b.stopped() && x.record.Voters < n {
-			b.err = fmt.Errorf("nsqctl cluster wait succeeded although only %d of %d members were voters", x.record.Voters, n)
+		inj.rec.Fault(x.record)
+		inj.awaitRecovery()
+		if n := len(inj.nodes()); !inj.stopped() && x.record.Voters < n {
+			inj.err = fmt.Errorf("nsqctl cluster wait succeeded although only %d of %d members were voters", x.record.Voters, n)
 		}
 	}
 }
@@ -101,20 +101,20 @@ const removalObservation = 10 * time.Second
 
 // removeNode removes a follower, and lets it rejoin after it has had time to detect the
 // removal.
-func removeNode(b *injector) {
-	x := b.begin(env.Fault{Kind: env.Remove}, b.follower())
-	b.awaitStableLeader(removalObservation)
-	b.endAll(x)
+func removeNode(inj *injector) {
+	x := inj.begin(env.Fault{Kind: env.Remove}, inj.follower())
+	inj.awaitStableLeader(removalObservation)
+	inj.endAll(x)
 }
 
 // defaultCrowd is a number of topics that produces a snapshot larger than 2 MB.
 const defaultCrowd = 30_000
 
 // registerExtraTopics registers the given number of extra topics, which remain until leave is called.
-func (b *injector) registerExtraTopics(topics int) (leave func()) {
+func (inj *injector) registerExtraTopics(topics int) (leave func()) {
 	leave = func() {}
-	b.do(func(ctx context.Context) (err error) {
-		leave, err = b.load.Crowd(ctx, topics)
+	inj.do(func(ctx context.Context) (err error) {
+		leave, err = inj.load.Crowd(ctx, topics)
 		return err
 	})
 	return leave
@@ -123,87 +123,87 @@ func (b *injector) registerExtraTopics(topics int) (leave func()) {
 // slowCatchUp returns a script that wipes a follower and makes it fetch a large registry under
 // the fault slow.
 func slowCatchUp(slow env.Fault) func(*injector) {
-	return func(b *injector) {
-		node := b.follower()
+	return func(inj *injector) {
+		node := inj.follower()
 		// At 500 ms per fsync, a follower stores at most 512 log entries per second. It needs most of them to catch up.
-		defer b.load.ReduceWrites()()
-		defer b.registerExtraTopics(b.crowd)()
-		empty := b.begin(env.Fault{Kind: env.Wipe}, node)
+		defer inj.load.ReduceWrites()()
+		defer inj.registerExtraTopics(inj.crowd)()
+		empty := inj.begin(env.Fault{Kind: env.Wipe}, node)
 		var x *injectedFault
 		if slow.Kind == env.SlowFsync { // strace needs a running process
-			b.end(empty)
-			x = b.begin(slow, node)
+			inj.end(empty)
+			x = inj.begin(slow, node)
 		} else {
-			x = b.begin(slow, node)
-			b.end(empty)
+			x = inj.begin(slow, node)
+			inj.end(empty)
 		}
-		b.awaitPromotion(x, node, recoveryTimeout*time.Duration(1+b.crowd/defaultCrowd))
-		b.endAll(x)
+		inj.awaitPromotion(x, node, recoveryTimeout*time.Duration(1+inj.crowd/defaultCrowd))
+		inj.endAll(x)
 	}
 }
 
 // awaitPromotion waits up to limit until node is a voter again, and records the wait with x.
-func (b *injector) awaitPromotion(x *injectedFault, node string, limit time.Duration) {
-	b.do(func(ctx context.Context) error {
-		probe := history.Probe{Name: node + " promoted to voter", CatchUp: true, Bound: limit, Begin: b.rec.Now()}
-		if !await(ctx, limit, func(ctx context.Context) bool { return b.health.promoted(ctx, node) }) {
+func (inj *injector) awaitPromotion(x *injectedFault, node string, limit time.Duration) {
+	inj.do(func(ctx context.Context) error {
+		probe := history.Probe{Name: node + " promoted to voter", CatchUp: true, Bound: limit, Begin: inj.rec.Now()}
+		if !await(ctx, limit, func(ctx context.Context) bool { return inj.health.promoted(ctx, node) }) {
 			probe.Error = "the member is not a ready voter"
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 
-		probe.End = b.rec.Now()
+		probe.End = inj.rec.Now()
 		x.record.Probes = append(x.record.Probes, probe)
-		b.rec.Fault(x.record)
+		inj.rec.Fault(x.record)
 		return nil
 	})
 }
 
 // snapshotRoom requests a snapshot of a large registry when the leader's disk has too little
 // space for it.
-func snapshotRoom(b *injector) {
-	leader := b.leader()
-	defer b.registerExtraTopics(defaultCrowd)()
-	x := b.begin(env.Fault{Kind: env.Cramped}, leader)
-	b.hold(long)
-	if disks, ok := b.env.(interface{ Unfinished(node string) int64 }); ok && !b.stopped() {
+func snapshotRoom(inj *injector) {
+	leader := inj.leader()
+	defer inj.registerExtraTopics(defaultCrowd)()
+	x := inj.begin(env.Fault{Kind: env.Cramped}, leader)
+	inj.hold(long)
+	if disks, ok := inj.env.(interface{ Unfinished(node string) int64 }); ok && !inj.stopped() {
 		x.record.Unfinished = disks.Unfinished(leader)
 	}
-	b.endAll(x)
+	inj.endAll(x)
 }
 
 // oldCopies restores each member from a data copy of a different age. The member with the
 // newest copy starts last, so it has applied entries that the others have since replaced.
-func oldCopies(b *injector) {
-	leader, others := b.leaderAndOthers()
+func oldCopies(inj *injector) {
+	leader, others := inj.leaderAndOthers()
 	order := append(others, leader)
 	for _, name := range order {
-		b.endAll(b.begin(env.Fault{Kind: env.Copy}, name))
-		b.hold(down)
+		inj.endAll(inj.begin(env.Fault{Kind: env.Copy}, name))
+		inj.hold(down)
 	}
-	back := b.eachOf(order, env.Restore, 0)
+	back := inj.eachOf(order, env.Restore, 0)
 	last := len(back) - 1
 	for _, x := range back[:last] {
-		b.end(x)
+		inj.end(x)
 	}
-	b.hold(brief)
-	b.end(back[last])
+	inj.hold(brief)
+	inj.end(back[last])
 	for range order { // a member may exit only after another has restarted
-		b.hold(brief)
-		b.wipeExitedMembers(order)
+		inj.hold(brief)
+		inj.wipeExitedMembers(order)
 	}
 }
 
 // wipeExitedMembers follows the recovery advice that exiting members log, and waits until the cluster is
 // healthy. If a minority of nodes has exited, it wipes and restarts them. If a majority has
 // exited, it restarts them with their data and wipes the members that kept running.
-func (b *injector) wipeExitedMembers(nodes []string) {
+func (inj *injector) wipeExitedMembers(nodes []string) {
 	var ended, run []string
 	var pids map[string]int
-	await(b.ctx, recoveryTimeout, func(ctx context.Context) bool { // on a busy machine, members take a while to detect divergence
-		pids = b.pids(nodes)
-		return slices.ContainsFunc(nodes, func(name string) bool { return pids[name] == 0 }) || b.health.healthy(ctx)
+	await(inj.ctx, recoveryTimeout, func(ctx context.Context) bool { // on a busy machine, members take a while to detect divergence
+		pids = inj.pids(nodes)
+		return slices.ContainsFunc(nodes, func(name string) bool { return pids[name] == 0 }) || inj.health.healthy(ctx)
 	})
 	for _, name := range nodes {
 		if pids[name] == 0 {
@@ -216,9 +216,9 @@ func (b *injector) wipeExitedMembers(nodes []string) {
 	if len(ended) > len(run) {
 		few, most = run, ended
 	}
-	empty := b.eachOf(few, env.Wipe, 0)
+	empty := inj.eachOf(few, env.Wipe, 0)
 	for _, name := range most {
-		b.end(b.begin(env.Fault{Kind: env.Kill}, name))
+		inj.end(inj.begin(env.Fault{Kind: env.Kill}, name))
 	}
-	b.endAll(empty...)
+	inj.endAll(empty...)
 }

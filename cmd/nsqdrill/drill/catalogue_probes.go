@@ -65,8 +65,8 @@ func (p prober) newProducer(name, topic string) (stop func()) {
 
 // unaffectedMember returns a member that none of the faults hit, or "". A drill against upstream NSQ
 // must ask this after the faults have begun, because begin may replace their targets.
-func (b *injector) unaffectedMember(faults ...*injectedFault) string {
-	for _, name := range b.nodes() {
+func (inj *injector) unaffectedMember(faults ...*injectedFault) string {
+	for _, name := range inj.nodes() {
 		if !slices.ContainsFunc(faults, func(x *injectedFault) bool { return slices.Contains(x.fault.Targets, name) }) {
 			return name
 		}
@@ -77,90 +77,90 @@ func (b *injector) unaffectedMember(faults ...*injectedFault) string {
 // oneSurvivor hits all members but one with a fault of the given kind, optionally restarts
 // the survivor, and probes discovery there. The new nsqds stay while the quorum returns.
 func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
-	return func(b *injector) {
-		nsqd := b.env.NSQDs()[0].Name // the same one in a run against upstream NSQ
-		known, moving := b.load.NewTopic(), b.load.NewTopic()
-		b.do(func(ctx context.Context) error { return b.load.CreateTopic(ctx, nsqd, known) })
-		_, leaveOldAddress := b.load.StartProducer(b.ctx, moving, true)
+	return func(inj *injector) {
+		nsqd := inj.env.NSQDs()[0].Name // the same one in a run against upstream NSQ
+		known, moving := inj.load.NewTopic(), inj.load.NewTopic()
+		inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, known) })
+		_, leaveOldAddress := inj.load.StartProducer(inj.ctx, moving, true)
 		defer leaveOldAddress()
-		b.hold(reconnectWithin) // the previous drill may have restarted the survivor
-		b.listedEverywhere(known, moving)
+		inj.hold(reconnectWithin) // the previous drill may have restarted the survivor
+		inj.listedEverywhere(known, moving)
 
-		leader, members := b.leaderAndOthers()
+		leader, members := inj.leaderAndOthers()
 		members = append(members, leader)
-		b.rng.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-		faults := b.eachOf(members[1:], kind, 0)
-		p := prober{b, faults[0], b.unaffectedMember(faults...)}
+		inj.rng.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+		faults := inj.eachOf(members[1:], kind, 0)
+		p := prober{inj, faults[0], inj.unaffectedMember(faults...)}
 		if restart {
-			x := b.begin(env.Fault{Kind: env.Kill}, p.member)
-			b.end(x)
+			x := inj.begin(env.Fault{Kind: env.Kill}, p.member)
+			inj.end(x)
 			p.await("running nsqd listed after the restart", x.record.End, serveStaleAfter+discoverWithin, known, anyProducer)
 		}
 
-		fresh, begin := b.load.NewTopic(), b.rec.Now()
-		b.do(func(ctx context.Context) error { return b.load.CreateTopic(ctx, nsqd, fresh) })
+		fresh, begin := inj.load.NewTopic(), inj.rec.Now()
+		inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, fresh) })
 		p.await("new topic listed", begin, discoverWithin, fresh, anyProducer)
 
-		added := b.load.NewTopic()
+		added := inj.load.NewTopic()
 		defer p.newProducer("new nsqd listed", added)()
 		leaveOldAddress()
 		defer p.newProducer("moved nsqd listed at its new address only", moving)()
 
-		dead := b.begin(env.Fault{Kind: env.Kill}, nsqd)
+		dead := inj.begin(env.Fault{Kind: env.Kill}, nsqd)
 		p.await("killed nsqd dropped", dead.record.Begin, discoverWithin, known, noProducer)
-		b.end(dead)
-		b.hold(down)
+		inj.end(dead)
+		inj.hold(down)
 
 		for _, x := range faults {
-			b.end(x)
+			inj.end(x)
 		}
-		b.do(func(ctx context.Context) error { return b.load.Look(ctx, []string{added, moving}, down) })
-		b.awaitRecovery()
-		b.hold(brief) // the deadline of overlay/committed passes
+		inj.do(func(ctx context.Context) error { return inj.load.Look(ctx, []string{added, moving}, down) })
+		inj.awaitRecovery()
+		inj.hold(brief) // the deadline of overlay/committed passes
 		for _, topic := range []string{known, fresh} {
-			b.do(func(ctx context.Context) error { return b.load.DeleteTopic(ctx, nsqd, topic) })
+			inj.do(func(ctx context.Context) error { return inj.load.DeleteTopic(ctx, nsqd, topic) })
 		}
 	}
 }
 
 // listedEverywhere waits until every member lists a producer for each topic.
-func (b *injector) listedEverywhere(topics ...string) {
-	ctx, cancel := context.WithTimeout(b.ctx, recoveryTimeout)
+func (inj *injector) listedEverywhere(topics ...string) {
+	ctx, cancel := context.WithTimeout(inj.ctx, recoveryTimeout)
 	defer cancel()
-	for _, member := range b.nodes() {
+	for _, member := range inj.nodes() {
 		for _, topic := range topics {
-			b.do(func(context.Context) error { return b.load.AwaitProducers(ctx, member, topic, anyProducer) })
+			inj.do(func(context.Context) error { return inj.load.AwaitProducers(ctx, member, topic, anyProducer) })
 		}
 	}
 }
 
 // slowElection delays each fsync of n running followers, and then kills the leader.
 func slowElection(n int, delay time.Duration) func(*injector) {
-	return func(b *injector) {
-		leader, others := b.leaderAndOthers()
-		slow := b.begin(env.Fault{Kind: env.SlowFsync, Amount: delay}, others[:n]...)
-		b.hold(down)
-		dead := b.begin(env.Fault{Kind: env.Kill}, leader)
+	return func(inj *injector) {
+		leader, others := inj.leaderAndOthers()
+		slow := inj.begin(env.Fault{Kind: env.SlowFsync, Amount: delay}, others[:n]...)
+		inj.hold(down)
+		dead := inj.begin(env.Fault{Kind: env.Kill}, leader)
 		over := time.Now().Add(long)
-		defer prober{b, dead, b.unaffectedMember(dead)}.newProducer("new nsqd listed", b.load.NewTopic())()
-		b.awaitNewLeader(dead, time.Until(over))
-		b.hold(time.Until(over))
-		b.endAll(dead, slow)
+		defer prober{inj, dead, inj.unaffectedMember(dead)}.newProducer("new nsqd listed", inj.load.NewTopic())()
+		inj.awaitNewLeader(dead, time.Until(over))
+		inj.hold(time.Until(over))
+		inj.endAll(dead, slow)
 	}
 }
 
 // poisonMessage consumes a backlog behind a message that always fails.
-func poisonMessage(b *injector) {
-	b.do(func(ctx context.Context) error {
-		nsqd := b.env.NSQDs()[0].Name
-		x := b.loadBegins("poison", nsqd, "one message is always requeued")
-		probe, err := b.load.Poison(ctx, nsqd)
-		x.record.End = b.rec.Now()
+func poisonMessage(inj *injector) {
+	inj.do(func(ctx context.Context) error {
+		nsqd := inj.env.NSQDs()[0].Name
+		x := inj.loadBegins("poison", nsqd, "one message is always requeued")
+		probe, err := inj.load.Poison(ctx, nsqd)
+		x.record.End = inj.rec.Now()
 		if err == nil {
 			x.record.Verified, x.record.Probes = true, []history.Probe{probe}
 		}
-		b.rec.Fault(x.record)
+		inj.rec.Fault(x.record)
 		return err
 	})
-	b.awaitRecovery()
+	inj.awaitRecovery()
 }

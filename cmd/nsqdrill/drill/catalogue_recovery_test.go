@@ -78,9 +78,9 @@ func TestReplaceAllCountsTheVotersOnceALeaderResponds(t *testing.T) {
 func TestRecoveryIsNeverCheckedDuringAFault(t *testing.T) {
 	catalogue := Catalogue
 	defer func() { Catalogue = catalogue }()
-	Catalogue = []*Drill{{Name: "early", script: func(b *injector) {
-		b.begin(env.Fault{Kind: env.Pause}, "nsqd1")
-		b.awaitRecovery()
+	Catalogue = []*Drill{{Name: "early", script: func(inj *injector) {
+		inj.begin(env.Fault{Kind: env.Pause}, "nsqd1")
+		inj.awaitRecovery()
 	}}}
 
 	synctest.Test(t, func(t *testing.T) {

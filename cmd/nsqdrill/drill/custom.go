@@ -25,10 +25,10 @@ type CustomFault struct {
 
 // targetRoles selects targets by role. A node with the same name takes precedence.
 var targetRoles = map[string]func(*injector) []string{
-	"leader":   func(b *injector) []string { return []string{b.leader()} },
-	"follower": func(b *injector) []string { return []string{b.follower()} },
+	"leader":   func(inj *injector) []string { return []string{inj.leader()} },
+	"follower": func(inj *injector) []string { return []string{inj.follower()} },
 	"members":  (*injector).nodes,
-	"nsqd":     func(b *injector) []string { return []string{b.nsqd()} },
+	"nsqd":     func(inj *injector) []string { return []string{inj.nsqd()} },
 }
 
 // open checks the targets of c, and returns an environment that injects c into the cluster of e.
@@ -48,13 +48,13 @@ func (c *CustomFault) open(e env.Env, dir string) (*env.CustomEnv, error) {
 }
 
 // customTargets returns the sorted names of the custom fault's targets.
-func (b *injector) customTargets() (targets []string) {
-	known := names(slices.Concat(b.env.Nodes(), b.env.NSQDs()))
-	for _, target := range b.custom.Targets {
+func (inj *injector) customTargets() (targets []string) {
+	known := names(slices.Concat(inj.env.Nodes(), inj.env.NSQDs()))
+	for _, target := range inj.custom.Targets {
 		if slices.Contains(known, target) {
 			targets = append(targets, target)
 		} else {
-			targets = append(targets, targetRoles[target](b)...)
+			targets = append(targets, targetRoles[target](inj)...)
 		}
 	}
 	slices.Sort(targets)
@@ -63,29 +63,29 @@ func (b *injector) customTargets() (targets []string) {
 
 // customFault injects the user's fault, and records which nsqds were not restarted by it. Those must
 // lose no message.
-func customFault(b *injector) {
-	before := b.nsqdStartTimes()
-	x := b.begin(env.Fault{Kind: env.Custom}, b.customTargets()...)
-	over := time.Now().Add(b.custom.Duration)
-	b.awaitNewLeader(x, min(b.custom.Duration, electionTimeout))
-	b.hold(time.Until(over))
-	b.end(x)
-	for nsqd, started := range b.nsqdStartTimes() {
+func customFault(inj *injector) {
+	before := inj.nsqdStartTimes()
+	x := inj.begin(env.Fault{Kind: env.Custom}, inj.customTargets()...)
+	over := time.Now().Add(inj.custom.Duration)
+	inj.awaitNewLeader(x, min(inj.custom.Duration, electionTimeout))
+	inj.hold(time.Until(over))
+	inj.end(x)
+	for nsqd, started := range inj.nsqdStartTimes() {
 		if started != 0 && started == before[nsqd] {
 			x.record.KeptRunning = append(x.record.KeptRunning, nsqd)
 		}
 	}
 	slices.Sort(x.record.KeptRunning)
-	b.awaitRecovery()
+	inj.awaitRecovery()
 }
 
 // nsqdStartTimes waits until every nsqd responds, and returns their start times by name.
-func (b *injector) nsqdStartTimes() map[string]int64 {
+func (inj *injector) nsqdStartTimes() map[string]int64 {
 	times := make(map[string]int64)
-	for _, nsqd := range names(b.env.NSQDs()) {
-		b.do(func(ctx context.Context) (err error) {
+	for _, nsqd := range names(inj.env.NSQDs()) {
+		inj.do(func(ctx context.Context) (err error) {
 			await(ctx, recoveryTimeout, func(context.Context) bool {
-				times[nsqd], err = b.load.StartTime(ctx, nsqd)
+				times[nsqd], err = inj.load.StartTime(ctx, nsqd)
 				return err == nil
 			})
 			return err

@@ -194,7 +194,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &injector{
+	inj := &injector{
 		env: breakable, health: h, rec: rec, screen: scr, load: load, custom: o.Custom,
 		ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd),
 	}
@@ -203,12 +203,12 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	meanRunnable := sampleRunnable(o.Runnable)
 	stopContention := recordContention(e, rec)
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {
-		b.ctx = ctx
+		inj.ctx = ctx
 		if o.Watch {
-			b.hold(watchFor)
+			inj.hold(watchFor)
 			return ctx.Err()
 		}
-		if err := runDrills(ctx, p, rng, b, func() { watch(e, rec, &head) }); err != nil {
+		if err := runDrills(ctx, p, rng, inj, func() { watch(e, rec, &head) }); err != nil {
 			return err
 		}
 		head.Quiet = rec.Now()
@@ -222,7 +222,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return err
 	})
 	stopContention()
-	head.Runnable, head.Ran, head.Starts = meanRunnable(), b.ran, b.starts
+	head.Runnable, head.Ran, head.Starts = meanRunnable(), inj.ran, inj.starts
 	if o.GoesOn && !o.Watch {
 		runErr = errors.Join(runErr, remove(ctx, load, scr))
 	}
@@ -235,7 +235,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		o.Profile = "" // the drills were selected by name
 	}
 	head.Seed, head.Profile, head.Env, head.Skipped = o.Seed, o.Profile, e.Name(), p.skipped
-	head.Failed, head.Copies = b.failed, o.Copies
+	head.Failed, head.Copies = inj.failed, o.Copies
 	head.Against = map[bool]string{false: "ours", true: "stock"}[o.Stock]
 	head.Nodes, head.NSQDs, head.Length = names(e.Nodes()), names(e.NSQDs()), rec.Now()
 	run, err := rec.Close(head)
@@ -331,18 +331,18 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 //
 // Each drill has its own random source, so events in one drill do not change the choices of
 // the next, and the same seed selects the same targets.
-func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after func()) error {
-	b.hold(warmUp)
-	for d := p.next(); d != nil && !b.stopped(); d = p.next() {
-		b.drill, b.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
-		b.screen.drill(d)
-		b.ran[d.Name]++
-		b.starts = append(b.starts, history.Start{Drill: d.Name, At: b.rec.Now()})
-		d.script(b)
+func runDrills(ctx context.Context, p *plan, rng *rand.Rand, inj *injector, after func()) error {
+	inj.hold(warmUp)
+	for d := p.next(); d != nil && !inj.stopped(); d = p.next() {
+		inj.drill, inj.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
+		inj.screen.drill(d)
+		inj.ran[d.Name]++
+		inj.starts = append(inj.starts, history.Start{Drill: d.Name, At: inj.rec.Now()})
+		d.script(inj)
 
-		if b.stopped() {
-			err := b.err
-			undone := b.clean(ctx)
+		if inj.stopped() {
+			err := inj.err
+			undone := inj.clean(ctx)
 			switch {
 			case undone != nil && ctx.Err() != nil:
 				return fmt.Errorf("%s: %w; %w: undo the faults: %w", d.Name, err, ErrLeft, undone)
@@ -351,37 +351,37 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 			case ctx.Err() != nil:
 				return ctx.Err()
 			}
-			b.failed = append(b.failed, fmt.Sprintf("%s: %v", d.Name, err))
-			b.screen.failed(d, err)
+			inj.failed = append(inj.failed, fmt.Sprintf("%s: %v", d.Name, err))
+			inj.screen.failed(d, err)
 		}
 
 		after()
-		b.awaitReconnections(d)
-		b.hold(pauseBetweenDrills)
-		if d.backsOff && !b.health.stock {
-			b.hold(backoffEnds)
+		inj.awaitReconnections(d)
+		inj.hold(pauseBetweenDrills)
+		if d.backsOff && !inj.health.stock {
+			inj.hold(backoffEnds)
 		}
 	}
 
-	b.hold(quietPeriod)
+	inj.hold(quietPeriod)
 	return ctx.Err()
 }
 
 // clean clears the error of a failed drill, undoes all faults and waits until the cluster is
 // healthy. If ctx is canceled, it still undoes the faults but does not wait.
-func (b *injector) clean(ctx context.Context) error {
-	b.err = nil
+func (inj *injector) clean(ctx context.Context) error {
+	inj.err = nil
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), cleanWithin)
 		defer cancel()
-		return b.undo(ctx)
+		return inj.undo(ctx)
 	}
-	if err := b.undo(ctx); err != nil {
+	if err := inj.undo(ctx); err != nil {
 		return err
 	}
-	b.awaitRecovery()
-	return b.err
+	inj.awaitRecovery()
+	return inj.err
 }
 
 // Skipped returns the names in skipped, sorted.

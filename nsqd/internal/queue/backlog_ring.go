@@ -28,16 +28,16 @@ func (r *ring) len() int { return r.count }
 func (r *ring) at(i int) *chunk { return &r.buf[(r.head+i)&(len(r.buf)-1)] }
 
 // push appends a chunk, which must hold at least one message.
-func (r *ring) push(p chunk) {
-	r.count += p.count
-	r.bytes += int64(p.size())
-	if r.chunks > 0 && r.buf[(r.head+r.chunks-1)&(len(r.buf)-1)].join(&p) {
+func (r *ring) push(ck chunk) {
+	r.count += ck.count
+	r.bytes += int64(ck.size())
+	if r.chunks > 0 && r.buf[(r.head+r.chunks-1)&(len(r.buf)-1)].join(&ck) {
 		return
 	}
 	if r.chunks == len(r.buf) {
 		r.resize(max(minRing, 2*len(r.buf)))
 	}
-	r.buf[(r.head+r.chunks)&(len(r.buf)-1)] = p
+	r.buf[(r.head+r.chunks)&(len(r.buf)-1)] = ck
 	r.chunks++
 	r.unsortedTail++
 }
@@ -57,12 +57,12 @@ func (r *ring) insert(n int, messages []*Message) {
 	if len(messages) > 0 || n > 0 {
 		r.unsortedHead += len(ahead) + len(messages) + 1 // the former first chunk may be partly consumed
 	}
-	prepend := func(p chunk) {
+	prepend := func(ck chunk) {
 		r.head = (r.head - 1) & (len(r.buf) - 1)
-		r.buf[r.head] = p
+		r.buf[r.head] = ck
 		r.chunks++
-		r.count += p.count
-		r.bytes += int64(p.size())
+		r.count += ck.count
+		r.bytes += int64(ck.size())
 	}
 	for _, m := range slices.Backward(messages) {
 		prepend(chunk{count: 1, single: m})

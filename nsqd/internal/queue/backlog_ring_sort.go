@@ -38,8 +38,8 @@ func (r *ring) sortByAge() {
 
 	// Each added chunk enters from the nearer end, which moves at most half of the sorted ones.
 	sorted := r.chunks - len(added)
-	rank := func(p *chunk, from, to int) int { // the first index in the range whose chunk is younger than p
-		return from + sort.Search(to-from, func(i int) bool { return compareAge(r.at(from+i), p) > 0 })
+	rank := func(ck *chunk, from, to int) int { // the first index in the range whose chunk is younger than ck
+		return from + sort.Search(to-from, func(i int) bool { return compareAge(r.at(from+i), ck) > 0 })
 	}
 	early := 0
 	if sorted > 0 {

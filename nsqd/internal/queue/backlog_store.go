@@ -124,7 +124,7 @@ func (s *store) putRecords(batch []chunk) error {
 }
 
 func hasDeferred(batch []chunk) bool {
-	return slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil && p.single.notBefore != 0 })
+	return slices.ContainsFunc(batch, func(ck chunk) bool { return ck.single != nil && ck.single.notBefore != 0 })
 }
 
 // accept is put for messages that are not on disk yet. It fails while the data directory is lost,
@@ -190,11 +190,11 @@ func (s *store) read(n int, admit func(int64) bool) ([]*Message, error) {
 }
 
 // noteHead records the times of the chunk's first message as those of the first unread one.
-func (s *store) noteHead(p *chunk) {
-	s.headSince.Store(p.readySince())
-	due := p.published()
+func (s *store) noteHead(ck *chunk) {
+	s.headSince.Store(ck.readySince())
+	due := ck.published()
 	s.headPublished.Store(due)
-	if m := p.single; m != nil && m.Attempts > 0 {
+	if m := ck.single; m != nil && m.Attempts > 0 {
 		due = -due
 	} else if m != nil {
 		due = max(due, m.notBefore)

@@ -216,7 +216,7 @@ func (c *Channel) countQueuedLocked(batch []chunk, n int) {
 // splitDeferred separates the messages that are deferred beyond wall, in Unix nanoseconds, from the
 // others.
 func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
-	isLater := func(p chunk) bool { return p.single != nil && p.single.notBefore > wall }
+	isLater := func(ck chunk) bool { return ck.single != nil && ck.single.notBefore > wall }
 	if !slices.ContainsFunc(batch, isLater) {
 		return batch, nil
 	}

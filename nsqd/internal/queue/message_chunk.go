@@ -53,20 +53,20 @@ func split(batch []chunk, n int) (first, rest []chunk) {
 }
 
 // firstID returns the ID of the chunk's first message.
-func (p *chunk) firstID() MessageID {
-	if p.single != nil {
-		return p.single.ID
+func (ck *chunk) firstID() MessageID {
+	if ck.single != nil {
+		return ck.single.ID
 	}
-	return MessageID(p.frames[frameHeader-len(MessageID{}):])
+	return MessageID(ck.frames[frameHeader-len(MessageID{}):])
 }
 
-// cut divides the chunk after its first n messages. n must be less than p.count.
-func (p chunk) cut(n int) (head, tail chunk) {
+// cut divides the chunk after its first n messages. n must be less than ck.count.
+func (ck chunk) cut(n int) (head, tail chunk) {
 	at := 0
 	for range n {
-		at += frameSize(p.frames[at:])
+		at += frameSize(ck.frames[at:])
 	}
-	return chunk{count: n, frames: p.frames[:at:at]}, chunk{count: p.count - n, frames: p.frames[at:]}
+	return chunk{count: n, frames: ck.frames[:at:at]}, chunk{count: ck.count - n, frames: ck.frames[at:]}
 }
 
 // frameSize returns the size of the first frame, including its header.
@@ -80,30 +80,30 @@ func (m *Message) unpack(frames []byte) (rest []byte) {
 }
 
 // appendTo appends the chunk to b in the disk queue format.
-func (p *chunk) appendTo(b []byte) []byte {
-	if p.single != nil {
-		return p.single.appendFrame(b)
+func (ck *chunk) appendTo(b []byte) []byte {
+	if ck.single != nil {
+		return ck.single.appendFrame(b)
 	}
-	return append(b, p.frames...)
+	return append(b, ck.frames...)
 }
 
 // stored reports whether the chunk's messages have a record on disk.
-func (p *chunk) stored() bool { return p.single != nil && p.single.stored() }
+func (ck *chunk) stored() bool { return ck.single != nil && ck.single.stored() }
 
 // size returns the number of bytes that appendTo appends.
-func (p *chunk) size() int {
-	if p.single != nil {
-		return frameHeader + len(p.single.Body)
+func (ck *chunk) size() int {
+	if ck.single != nil {
+		return frameHeader + len(ck.single.Body)
 	}
-	return len(p.frames)
+	return len(ck.frames)
 }
 
 // unpacked returns the chunk's messages. It creates a new Message for each packed one.
-func (p chunk) unpacked() []*Message {
-	if p.single != nil {
-		return []*Message{p.single}
+func (ck chunk) unpacked() []*Message {
+	if ck.single != nil {
+		return []*Message{ck.single}
 	}
-	messages, rest := make([]*Message, p.count), p.frames
+	messages, rest := make([]*Message, ck.count), ck.frames
 	for i := range messages {
 		messages[i] = newMessage()
 		rest = messages[i].unpack(rest)
@@ -112,11 +112,11 @@ func (p chunk) unpacked() []*Message {
 }
 
 // holds reports whether the chunk contains a selected message.
-func (p chunk) holds(selected func(MessageID) bool) bool {
-	if p.single != nil {
-		return selected(p.single.ID)
+func (ck chunk) holds(selected func(MessageID) bool) bool {
+	if ck.single != nil {
+		return selected(ck.single.ID)
 	}
-	for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+	for rest := ck.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 		if selected(MessageID(rest[frameHeader-len(MessageID{}):])) {
 			return true
 		}
@@ -145,7 +145,7 @@ func partition(batch []chunk, selected func(MessageID) bool) (found []*Message, 
 // cloneForChannel returns the batch for one more channel. Packed messages are shared, and the
 // others are copied.
 func cloneForChannel(batch []chunk) []chunk {
-	if !slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil }) {
+	if !slices.ContainsFunc(batch, func(ck chunk) bool { return ck.single != nil }) {
 		return batch
 	}
 	batch = slices.Clone(batch)
@@ -163,7 +163,7 @@ func cloneForChannel(batch []chunk) []chunk {
 func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deferral.EntrySize) }
 
 // diskSize returns the sum of Message.diskSize over the chunk.
-func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deferral.EntrySize) }
+func (ck *chunk) diskSize() int64 { return int64(ck.size() + ck.count*deferral.EntrySize) }
 
 // diskSize returns the sum of Message.diskSize over the batch.
 func diskSize(batch []chunk) (n int64) {

@@ -26,7 +26,7 @@ const (
 var chunkPools [protocol.BodyChunk/chunkStep + 1]sync.Pool
 
 // newBuffer returns an empty buffer for at least size bytes. Its capacity is not zeroed.
-func (s *Batch) newBuffer(size int) []byte {
+func (b *Batch) newBuffer(size int) []byte {
 	if size < minPooledChunk || size > protocol.BodyChunk {
 		return make([]byte, 0, size)
 	}
@@ -38,14 +38,14 @@ func (s *Batch) newBuffer(size int) []byte {
 			prefault((*buffer)[:size])
 		}
 	}
-	s.pooled = append(s.pooled, buffer)
+	b.pooled = append(b.pooled, buffer)
 	return *buffer
 }
 
 // recycle makes the batch's buffers available for reuse. No reference to its messages may remain.
-func (s *Batch) recycle() {
-	for _, buffer := range s.pooled {
+func (b *Batch) recycle() {
+	for _, buffer := range b.pooled {
 		chunkPools[cap(*buffer)/chunkStep].Put(buffer)
 	}
-	s.chunks, s.pooled = nil, nil
+	b.chunks, b.pooled = nil, nil
 }

@@ -69,16 +69,16 @@ func (e *enforcer) sparedLocked() queueSize {
 
 // checkPossible refuses a publish with a message that is larger than a destination's max-bytes, or with a
 // delay after which every destination would discard it. channels is nil for the topic itself. No mutex is held.
-func (t *Topic) checkPossible(channels []*Channel, s *Batch, delay time.Duration) error {
+func (t *Topic) checkPossible(channels []*Channel, b *Batch, delay time.Duration) error {
 	var buffer [4]*enforcer
 	queues := t.appendEnforcers(buffer[:0], channels)
-	size := s.queueSize()
+	size := b.queueSize()
 	for _, e := range queues {
 		if !e.oversized(size.bytes) {
 			continue
 		}
 		var largest int64
-		eachMessage(s.chunks, func(m *Message) { largest = max(largest, m.frameSize()) })
+		eachMessage(b.chunks, func(m *Message) { largest = max(largest, m.frameSize()) })
 		if e.oversized(largest) {
 			e.mu.Lock()
 			defer e.mu.Unlock()
@@ -123,8 +123,8 @@ func (e *enforcer) currentPolicy() *policy.Policy {
 }
 
 // queueSize returns the size of the batch as a limit counts it.
-func (s *Batch) queueSize() queueSize {
-	return queueSize{int64(s.count), s.size + int64(s.count*frameHeader)}
+func (b *Batch) queueSize() queueSize {
+	return queueSize{int64(b.count), b.size + int64(b.count*frameHeader)}
 }
 
 // refuseBatchLocked is refuseOversized for a batch that alone exceeds a reject limit.

@@ -45,7 +45,7 @@ func (d destination) beforeOversized(channels []*Channel, bodies [][]byte) ([][]
 // limit discards on arrival. Those count as dropped unless put fails. mu is not held.
 func (q Ref) putFitting(batch []chunk, put func([]chunk) error) error {
 	e := q.enforcer.Load()
-	if !slices.ContainsFunc(batch, func(p chunk) bool { return e.dropsOnArrival(int64(p.size())) }) {
+	if !slices.ContainsFunc(batch, func(ck chunk) bool { return e.dropsOnArrival(int64(ck.size())) }) {
 		return put(batch)
 	}
 

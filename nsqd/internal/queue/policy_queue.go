@@ -55,11 +55,11 @@ func (s queueSize) orZero() queueSize { return queueSize{max(0, s.messages), max
 func (m *Message) frameSize() int64 { return int64(frameHeader + m.bodySize()) }
 
 // published returns the publish time of the chunk's first message, in Unix nanoseconds.
-func (p *chunk) published() int64 {
-	if p.single != nil {
-		return p.single.Timestamp
+func (ck *chunk) published() int64 {
+	if ck.single != nil {
+		return ck.single.Timestamp
 	}
-	return int64(binary.BigEndian.Uint64(p.frames[4:]))
+	return int64(binary.BigEndian.Uint64(ck.frames[4:]))
 }
 
 // sizeLocked returns the size of the ready and deferred messages. It is exact unless diskInUse is true.

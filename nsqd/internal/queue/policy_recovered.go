@@ -169,7 +169,7 @@ func (q Ref) loadedRecoveredLocked() (size queueSize) {
 	if q.channel != nil {
 		inMemory = q.channel.inMemoryLocked
 	}
-	packed := slices.DeleteFunc(q.memory.all(), func(p chunk) bool { return p.single != nil })
+	packed := slices.DeleteFunc(q.memory.all(), func(ck chunk) bool { return ck.single != nil })
 	loaded := append(packed, singles(inMemory())...)
 	eachMessage(loaded, func(m *Message) {
 		if q.recovered.includes(m.ID) {

@@ -50,12 +50,12 @@ func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 }
 
 // PublishBatch is Publish for messages that are already packed.
-func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
-	if s.count == 0 {
+func (t *Topic) PublishBatch(b *Batch, delay time.Duration) error {
+	if b.count == 0 {
 		return nil
 	}
 
-	p, err := t.Store(s, delay)
+	p, err := t.Store(b, delay)
 	if err != nil {
 		return err
 	}
@@ -76,28 +76,28 @@ type Pending struct {
 //
 // After ErrClosing or a refusal by a policy, nothing was published. The same holds after a failed write, unless the
 // topic has several channels: some of them may then have the messages.
-func (t *Topic) Store(s *Batch, delay time.Duration) (Pending, error) {
-	t.env.pressure.allocated(s.count, s.size)
+func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
+	t.env.pressure.allocated(b.count, b.size)
 	commit := t.env.dir.BeginCommit()
 
-	receipt, err := t.admitAndStore(s, delay)
+	receipt, err := t.admitAndStore(b, delay)
 	if err != nil {
 		if receipt != nil {
 			receipt.Wait() // the retries of a refused publish must not outrun the replica either
 		}
 		return Pending{}, err
 	}
-	return Pending{topic: t, count: s.count, size: s.size, waits: t.awaitsDisk(), commit: commit, receipt: receipt}, nil
+	return Pending{topic: t, count: b.count, size: b.size, waits: t.awaitsDisk(), commit: commit, receipt: receipt}, nil
 }
 
 // admitAndStore is the stage "admit". It keeps what the publish was granted until the messages are stored.
-func (t *Topic) admitAndStore(s *Batch, delay time.Duration) (*replication.Receipt, error) {
+func (t *Topic) admitAndStore(b *Batch, delay time.Duration) (*replication.Receipt, error) {
 	t.backlog.replication.awaitReplica()
-	t.awaitTurn(s)
+	t.awaitTurn(b)
 
 	t.putting.RLock()
 	defer t.putting.RUnlock()
-	channels, err := t.beginPublish(s)
+	channels, err := t.beginPublish(b)
 	if err != nil {
 		return nil, err
 	}
@@ -111,26 +111,26 @@ func (t *Topic) admitAndStore(s *Batch, delay time.Duration) (*replication.Recei
 	}
 
 	if t.env.policies.Load().Len() > 0 {
-		if err := t.checkPossible(channels, s, delay); err != nil {
+		if err := t.checkPossible(channels, b, delay); err != nil {
 			return nil, err
 		}
 	}
 
 	var buffer [4]*enforcer
 	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
-		granted, err := admitArrival(limited, arrival{size: s.queueSize(), deferred: delay > 0, counted: true, published: true})
+		granted, err := admitArrival(limited, arrival{size: b.queueSize(), deferred: delay > 0, counted: true, published: true})
 		if err != nil {
 			return nil, err
 		}
 		defer granted.release()
 	}
 
-	return t.storeAdmitted(s, delay, channels, queues)
+	return t.storeAdmitted(b, delay, channels, queues)
 }
 
 // beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
 // After success, the caller must call t.publishing.Done.
-func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
+func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closing || t.env.draining.Load() {
@@ -141,28 +141,28 @@ func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
 		t.env.published.Store(true)
 	}
 	t.publishing.Add(1)
-	t.packer.packLocked(s)
+	t.packer.packLocked(b)
 
-	if t.followsBacklogLocked(s.count) {
+	if t.followsBacklogLocked(b.count) {
 		return nil, nil
 	}
-	return t.receiversLocked(s.count), nil
+	return t.receiversLocked(b.count), nil
 }
 
 // storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler
 // inlines deferred calls only in a function with few of them.
-func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel, queues []string) (*replication.Receipt, error) {
-	claim, err := t.admit(channels, s.chunks)
+func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel, queues []string) (*replication.Receipt, error) {
+	claim, err := t.admit(channels, b.chunks)
 	if err != nil {
 		return nil, err
 	}
 	defer t.env.reserve.Release(claim)
 
 	now := time.Now()
-	s.assignIDs(t.env.ids, t.takeIDs(now, s.count), now)
-	batch := s.chunks
+	b.assignIDs(t.env.ids, t.takeIDs(now, b.count), now)
+	batch := b.chunks
 	if delay > 0 {
-		batch = s.deferred(now.Add(delay).UnixNano())
+		batch = b.deferred(now.Add(delay).UnixNano())
 	}
 
 	// Replication must know a message before a consumer can finish it.
@@ -179,7 +179,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 		t.lastPublish.Store(now.Unix())
 	}
 	if !kept {
-		s.recycle()
+		b.recycle()
 	}
 	return receipt, nil
 }

@@ -24,40 +24,40 @@ type Batch struct {
 }
 
 // Len returns the number of messages.
-func (s *Batch) Len() int { return s.count }
+func (b *Batch) Len() int { return b.count }
 
 // Size returns the total size of the bodies in bytes.
-func (s *Batch) Size() int64 { return s.size }
+func (b *Batch) Size() int64 { return b.size }
 
 // Reserve appends a message and returns the n bytes into which the caller copies its body. others is
 // the number of similar messages expected to follow; space for them is allocated too, up to
 // protocol.BodyChunk.
-func (s *Batch) Reserve(n, others int) []byte {
+func (b *Batch) Reserve(n, others int) []byte {
 	need := frameHeader + n
-	last := len(s.chunks) - 1
-	if last < 0 || cap(s.chunks[last].frames)-len(s.chunks[last].frames) < need {
+	last := len(b.chunks) - 1
+	if last < 0 || cap(b.chunks[last].frames)-len(b.chunks[last].frames) < need {
 		size := need
 		if need <= maxPackedFrame {
 			size = min(need*(1+others), protocol.BodyChunk)
 		}
-		s.chunks = append(s.chunks, chunk{frames: s.newBuffer(size)})
+		b.chunks = append(b.chunks, chunk{frames: b.newBuffer(size)})
 		last++
 	}
-	p := &s.chunks[last]
+	p := &b.chunks[last]
 	at := len(p.frames)
 	p.frames = p.frames[:at+need]
 	clear(p.frames[at : at+frameHeader])
 	binary.BigEndian.PutUint32(p.frames[at:], uint32(headerSize+n))
 	p.count++
-	s.count++
-	s.size += int64(n)
+	b.count++
+	b.size += int64(n)
 	return p.frames[at+frameHeader:]
 }
 
 // Read appends a message with a body of n bytes from r. For others, see Reserve.
-func (s *Batch) Read(r *bufio.Reader, n, others int) error {
+func (b *Batch) Read(r *bufio.Reader, n, others int) error {
 	if frameHeader+n <= protocol.BodyChunk {
-		_, err := io.ReadFull(r, s.Reserve(n, others))
+		_, err := io.ReadFull(r, b.Reserve(n, others))
 		return err
 	}
 	frame, err := protocol.ReadWithHeader(r, frameHeader, n)
@@ -65,16 +65,16 @@ func (s *Batch) Read(r *bufio.Reader, n, others int) error {
 		return err
 	}
 	binary.BigEndian.PutUint32(frame, uint32(headerSize+n))
-	s.chunks = append(s.chunks, chunk{count: 1, frames: frame})
-	s.count++
-	s.size += int64(n)
+	b.chunks = append(b.chunks, chunk{count: 1, frames: frame})
+	b.count++
+	b.size += int64(n)
 	return nil
 }
 
 // assignIDs assigns the messages their publish time, and the IDs that g reserved from number on.
-func (s *Batch) assignIDs(g *msgid.Generator, number uint64, now time.Time) {
+func (b *Batch) assignIDs(g *msgid.Generator, number uint64, now time.Time) {
 	timestamp := uint64(now.UnixNano())
-	for _, p := range s.chunks {
+	for _, p := range b.chunks {
 		for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 			binary.BigEndian.PutUint64(rest[4:], timestamp)
 			id := g.ID(number)
@@ -85,9 +85,9 @@ func (s *Batch) assignIDs(g *msgid.Generator, number uint64, now time.Time) {
 }
 
 // deferred returns one chunk for each message, deferred until the given time in Unix nanoseconds.
-func (s *Batch) deferred(until int64) []chunk {
-	batch := make([]chunk, 0, s.count)
-	for _, p := range s.chunks {
+func (b *Batch) deferred(until int64) []chunk {
+	batch := make([]chunk, 0, b.count)
+	for _, p := range b.chunks {
 		for _, m := range p.unpacked() {
 			m.notBefore = until
 			m.ownsBody = p.count == 1 && len(p.frames) == cap(p.frames)

@@ -28,11 +28,11 @@ type packer struct {
 
 // packLocked copies a single small message into the current buffer, directly after the previous one. It
 // does nothing unless a channel is backlogged. The topic's mutex is held.
-func (k *packer) packLocked(s *Batch) {
-	if s.count != 1 || !k.backlogged.Load() || len(s.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
+func (k *packer) packLocked(b *Batch) {
+	if b.count != 1 || !k.backlogged.Load() || len(b.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
 		return
 	}
-	frame := s.chunks[0].frames
+	frame := b.chunks[0].frames
 	c := k.buffer.Value()
 	if c == nil || len(c.bytes)-c.used < len(frame) {
 		k.backlogged.Store(false) // a channel that is still backlogged sets it again
@@ -41,16 +41,16 @@ func (k *packer) packLocked(s *Batch) {
 	}
 	from := c.used
 	c.used += copy(c.bytes[from:], frame)
-	s.chunks[0].frames = c.bytes[from:c.used]
+	b.chunks[0].frames = c.bytes[from:c.used]
 }
 
-// join extends p by next if their messages are adjacent in memory, and reports whether it did.
-func (p *chunk) join(next *chunk) bool {
-	n := len(p.frames)
-	if n == 0 || len(next.frames) == 0 || cap(p.frames) == n || &p.frames[:n+1][n] != &next.frames[0] {
+// join extends ck by next if their messages are adjacent in memory, and reports whether it did.
+func (ck *chunk) join(next *chunk) bool {
+	n := len(ck.frames)
+	if n == 0 || len(next.frames) == 0 || cap(ck.frames) == n || &ck.frames[:n+1][n] != &next.frames[0] {
 		return false
 	}
-	p.frames = p.frames[:n+len(next.frames)]
-	p.count += next.count
+	ck.frames = ck.frames[:n+len(next.frames)]
+	ck.count += next.count
 	return true
 }

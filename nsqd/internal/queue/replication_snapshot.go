@@ -52,7 +52,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	b.mu.Lock()
 	b.acquireDiskUnlocking()
 	messages := slices.DeleteFunc(inMemory(), (*Message).unloaded)
-	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
+	packed := slices.DeleteFunc(b.memory.all(), func(ck chunk) bool { return ck.single != nil })
 	s := &queueSnapshot{
 		queues: []string{queue}, disk: b.store.queue.Snapshot(),
 		deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead,
@@ -144,11 +144,11 @@ func (s *queueSnapshot) batchesOf(batch []chunk) ([]replication.Batch, error) {
 }
 
 // withDeadlines returns unread messages with their deadlines.
-func (s *queueSnapshot) withDeadlines(p chunk) []chunk {
+func (s *queueSnapshot) withDeadlines(ck chunk) []chunk {
 	if s.deadlines.Len() == 0 {
-		return []chunk{p}
+		return []chunk{ck}
 	}
-	messages := p.unpacked()
+	messages := ck.unpacked()
 	for _, m := range messages {
 		m.notBefore = s.deadlines.Of(m.ID)
 	}

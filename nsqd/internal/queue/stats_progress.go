@@ -211,11 +211,11 @@ func (b *backlog) dueSinceLocked(readyOnDisk bool) int64 {
 
 // readySince returns when the chunk's first message was published or its initial delay ended, in Unix
 // nanoseconds. It is the publish time while the delay lasts.
-func (p *chunk) readySince() int64 {
-	m := p.single
+func (ck *chunk) readySince() int64 {
+	m := ck.single
 	switch {
 	case m == nil:
-		return int64(binary.BigEndian.Uint64(p.frames[4:]))
+		return int64(binary.BigEndian.Uint64(ck.frames[4:]))
 	case m.notBefore != 0 && m.notBefore <= time.Now().UnixNano():
 		return m.notBefore
 	}

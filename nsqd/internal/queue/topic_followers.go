@@ -54,16 +54,16 @@ func (b *backlog) rejects() bool {
 
 // awaitTurn waits until the batch may queue behind the topic's backlog, or need not. It must precede the lock
 // t.putting, which the pump needs.
-func (t *Topic) awaitTurn(s *Batch) {
+func (t *Topic) awaitTurn(b *Batch) {
 	f := &t.followers
 	if !f.flowing.Load() {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.followsBacklogLocked(s.count) {
+	for t.followsBacklogLocked(b.count) {
 		if f.credit > 0 {
-			f.credit -= 2 * weightOf(s.count, s.size)
+			f.credit -= 2 * weightOf(b.count, b.size)
 			return
 		}
 		f.changed.Wait()

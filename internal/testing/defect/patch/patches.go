@@ -79,9 +79,9 @@ var patches = []patch{
 		`slices.Contains(results[sh.from:sh.to], fsm.ResultStale) && !defect.On(defect.HideRejection)`},
 
 	// nsqd.
-	before("nsqd/internal/queue", `receipt, err := t.admitAndStore(s, delay)`,
+	before("nsqd/internal/queue", `receipt, err := t.admitAndStore(b, delay)`,
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
-		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
+		if defect.OneIn(100, defect.CorruptMessages) { b.chunks[0].frames[frameHeader] ^= 1 }`),
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
 	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b.forRevision(l.remote.Revision)))
