@@ -151,6 +151,7 @@ type load interface {
 func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*history.Recorder) load) (_ *history.Run, err error) {
 	rng := rand.New(rand.NewPCG(o.Seed, 0x6e737164))
 	h := &health{env: e, nodes: nodes, stock: o.Stock, copies: o.Copies}
+
 	breakable := e
 	if o.Stock {
 		breakable = stockEnv{e}
@@ -167,10 +168,12 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			}
 		}()
 	}
+
 	p, err := newPlan(o, rng, func(d *Drill) string { return missing(breakable, d, o) })
 	if err != nil {
 		return nil, err
 	}
+
 	if o.GoesOn {
 		if err := h.preflight(ctx, !o.Watch); err != nil {
 			return nil, fmt.Errorf("the preflight check failed, and the cluster was not changed: %w", err)
@@ -187,6 +190,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		}
 		return nil, fmt.Errorf("the cluster did not become healthy within %s; no fault was injected", readyWithin)
 	}
+
 	rec, err := history.NewRecorder(o.Dir)
 	if err != nil {
 		return nil, err
@@ -212,6 +216,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			return err
 		}
 		head.Quiet = rec.Now()
+
 		// The final reads must run while the sessions are still registered.
 		last, cancel := context.WithTimeout(ctx, lastReadsWithin)
 		defer cancel()
@@ -223,9 +228,11 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	})
 	stopContention()
 	head.Runnable, head.Ran, head.Starts = meanRunnable(), inj.ran, inj.starts
+
 	if o.GoesOn && !o.Watch {
 		runErr = errors.Join(runErr, remove(ctx, load, scr))
 	}
+
 	if runErr != nil {
 		head.Ended = runErr.Error()
 	}
@@ -238,6 +245,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	head.Failed, head.Copies = inj.failed, o.Copies
 	head.Against = map[bool]string{false: "ours", true: "stock"}[o.Stock]
 	head.Nodes, head.NSQDs, head.Length = names(e.Nodes()), names(e.NSQDs()), rec.Now()
+
 	run, err := rec.Close(head)
 	return run, errors.Join(runErr, err)
 }
