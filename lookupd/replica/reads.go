@@ -69,7 +69,7 @@ func (r *reads) confirmedIndex() uint64 {
 	return min(r.local.view().Index(), r.quorum.raft.CommitIndex())
 }
 
-// awaitIndex waits until shown reaches index or ctx is done.
+// awaitIndex waits until confirmedIndex reaches index or ctx is done.
 func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 	for {
 		moved := r.local.viewChanged.wait()

@@ -13,7 +13,7 @@
 // # From publish to finish
 //
 //	Topic.Store          assigns IDs and gives each channel a copy of the messages
-//	Channel.put          queues messages in memory up to the limit and the rest on disk, and
+//	Channel.putNew       queues messages in memory up to the limit and the rest on disk, and
 //	                     wakes idle consumers
 //	Consumer.Take        takes a share of the queued messages and marks them in flight
 //	Consumer.Finish      removes the finished messages

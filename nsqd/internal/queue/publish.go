@@ -152,7 +152,7 @@ func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 // storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler
 // inlines deferred calls only in a function with few of them.
 func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel, queues []string) (*replication.Receipt, error) {
-	claim, err := t.admit(channels, b.chunks)
+	claim, err := t.claimSpace(channels, b.chunks)
 	if err != nil {
 		return nil, err
 	}

@@ -7,9 +7,9 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// admit claims disk space for a published batch in each durable channel, or in the topic if
+// claimSpace claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
-func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
+func (t *Topic) claimSpace(channels []*Channel, batch []chunk) (claim int64, err error) {
 	to, r := destinations{t, channels}, t.env.reserve
 	if m := t.env.moveReserve; m.LimitsPublishes() && to.Len() > 0 {
 		if err := m.AdmitPublish(); err != nil {
@@ -42,8 +42,8 @@ func (tt *topicTable) servesConsumers(refused *Topic, size int64) bool {
 	})
 }
 
-// admitQueued is admit for a batch that moves from the topic's backlog to its channels.
-func (t *Topic) admitQueued(channels []*Channel, batch []chunk) (claim int64, err error) {
+// claimQueuedSpace is claimSpace for a batch that moves from the topic's backlog to its channels.
+func (t *Topic) claimQueuedSpace(channels []*Channel, batch []chunk) (claim int64, err error) {
 	size, volatile := diskSize(batch), volatileSize(batch)
 	slots := countOf(batch)
 	if volatile < size {

@@ -132,7 +132,7 @@ func (t *Topic) readAheadUnlocking() error {
 // finishes the batch in the topic. If a channel cannot write them, the topic lends it the batch.
 // After an error, the caller still owns the batch. mu is not held.
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
-	claim, refused := t.admitQueued(channels, batch)
+	claim, refused := t.claimQueuedSpace(channels, batch)
 	defer t.env.reserve.Release(claim)
 
 	// A message that was on disk must stay on disk, or a crash would lose it.
