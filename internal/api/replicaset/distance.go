@@ -36,4 +36,15 @@ func (n Node) Distance(other Node) Distance {
 	return d
 }
 
+// MaxDistance returns the greatest distance that any nsqd can have from n.
+func (n Node) MaxDistance() Distance {
+	switch {
+	case n.Region != "":
+		return OtherRegion | OtherZone | OtherDomain | OtherHost
+	case n.Zone != "":
+		return OtherZone | OtherDomain | OtherHost
+	}
+	return OtherDomain | OtherHost
+}
+
 func differ(a, b string) bool { return a != "" && b != "" && a != b }

@@ -29,7 +29,7 @@ type Options struct {
 	BroadcastHTTPPort   int           `flag:"broadcast-http-port" usage:"HTTP port to advertise to nsqlookupd; 0 uses the listening port"`
 	LookupdTCPAddresses []string      `flag:"lookupd-tcp-address" cfg:"nsqlookupd_tcp_addresses" usage:"<addr>:<port> of an nsqlookupd to register with"`
 	TopologyZone        string        `flag:"topology-zone" usage:"zone of this nsqd, used for topology-aware consumption and replica placement"`
-	TopologyRegion      string        `flag:"topology-region" usage:"region of this nsqd, used for topology-aware consumption"`
+	TopologyRegion      string        `flag:"topology-region" usage:"region of this nsqd, used for topology-aware consumption and replica placement"`
 	EnableExperiments   []string      `flag:"enable-experiment" cfg:"enable_experiment" usage:"experimental feature to enable: topology-aware-consumption"`
 	AuthHTTPAddresses   []string      `flag:"auth-http-address" cfg:"auth_http_addresses" usage:"<addr>:<port> or URL of an auth server"`
 	AuthHTTPMethod      string        `flag:"auth-http-request-method" usage:"HTTP method for requests to the auth server: get or post"`

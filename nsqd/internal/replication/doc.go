@@ -39,7 +39,8 @@
 // of dead letters are in origins.go. Small and awaited queues come first (order.go), and a large backlog waits
 // for a rebooting primary (takeover_reboot.go).
 //
-// A hung disk on either side is in stall.go.
+// A hung disk on either side is in stall.go. A primary selects its replica in primary_candidates.go, and moves
+// it to a more distant nsqd in primary_move.go.
 //
 // # Structure
 //

@@ -154,7 +154,14 @@ var ErrUnsupported = errors.New("upstream and older nsqlookupds do not support r
 type Network interface {
 	// Connect does not block. It dials l.Address, and then advances l until it has ended.
 	Connect(l *Link)
-	// Loads returns the result of each nsqd's Replica.Load for a copy of that many bytes, or
-	// math.MaxInt if it does not respond.
-	Loads(ctx context.Context, addresses []string, bytes int64) []int
+	// Loads returns the result of each nsqd's Replica.Load, or math.MaxInt if it has not responded. It
+	// returns soon after a suitable nsqd has responded. urgent means that publishes wait for the result.
+	Loads(ctx context.Context, probes []Probe, urgent bool) []int
+}
+
+// A Probe asks a candidate for the replica for its load.
+type Probe struct {
+	Address   string // TCP
+	Bytes     int64  // the size of the copy
+	Preferred bool   // no other candidate is better
 }

@@ -36,6 +36,8 @@ const (
 // errMerged ends a read-only link that has done its work.
 var errMerged = errors.New("the copy was merged")
 
+var errNoResponse = fmt.Errorf("no response within %v", responseTimeout)
+
 // A Link is a primary's connection to one holder. A read-only link merges the copy of a former
 // replica, trims it if necessary, and then ends.
 //
@@ -44,21 +46,24 @@ var errMerged = errors.New("the copy was merged")
 // after the last Work.
 type Link struct {
 	// Read-only.
-	p        *Primary
-	node     replicaset.Node
-	readOnly bool
-	relayed  bool          // Options.Legacy translates the link for an earlier version
-	urgent   chan struct{} // signals that Next has a request to send immediately
-	lazy     chan struct{} // signals that Next has records that may wait a moment
-	workable chan struct{} // signals that Work may make progress
-	done     chan struct{} // closed when the link has ended
+	p          *Primary
+	node       replicaset.Node
+	readOnly   bool
+	relayed    bool          // Options.Legacy translates the link for an earlier version
+	moved      bool          // a move began the link
+	sameDomain bool          // the holder is in this nsqd's failure domain
+	urgent     chan struct{} // signals that Next has a request to send immediately
+	lazy       chan struct{} // signals that Next has records that may wait a moment
+	workable   chan struct{} // signals that Work may make progress
+	done       chan struct{} // closed when the link has ended
 
 	// Guarded by p.mu.
 	phase       phase
 	holder      replicaset.Member // its ID is known after the greeting at the latest
 	out         outbox
 	waiting     time.Time // when the current wait for a response began
-	heard       time.Time
+	heard       time.Time // zero until the holder has accepted the greeting
+	syncedAt    time.Time // when the link was first synced
 	suspected   time.Time // the value of waiting when a response was last overdue
 	reply       []byte    // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
@@ -78,14 +83,14 @@ type Link struct {
 }
 
 // newLink returns a link whose greeting is queued. p.mu is held.
-func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool, bytes int64) *Link {
+func (p *Primary) newLink(node, self replicaset.Node, readOnly bool, bytes int64) *Link {
 	l := &Link{
 		p: p, node: node, readOnly: readOnly, holder: replicaset.Member{ID: node.ID, Address: node.HTTP},
-		relayed: node.ID == "" && p.o.Legacy != nil,
-		urgent:  newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
+		relayed: node.ID == "" && p.o.Legacy != nil, sameDomain: self.Distance(node)&replicaset.OtherDomain == 0,
+		urgent: newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
 	}
 	text, _ := json.Marshal(hello{ // cannot fail
-		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: address, To: node.ID, Epoch: p.config.Epoch,
+		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: self.HTTP, To: node.ID, Epoch: p.config.Epoch,
 		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
 		Revision: revision, Bytes: bytes, TakeoverAfterStop: p.o.TakeoverAfterStop,
 	})
@@ -164,6 +169,9 @@ func (l *Link) Receive(response []byte) {
 		h.accepted, h.pending = true, flags&flagPending != 0
 	case req.kind == requestHello, req.kind == requestFetch:
 		l.reply = payload
+		if l == p.next {
+			signal(p.wakeConfig)
+		}
 	case req.kind == requestSync:
 		l.phase, l.covered, l.marked, l.markSize, l.refused = synced, l.marked, nil, 0, nil
 		p.linkSynced(l)
@@ -187,7 +195,7 @@ func (l *Link) Tick() {
 	switch {
 	case l.phase == ended:
 	case len(l.out.sent) > 0 && now.Sub(l.waiting) > responseTimeout:
-		l.end(fmt.Errorf("no response within %v", responseTimeout))
+		l.end(errNoResponse)
 	case l.out.bytes-l.out.bodies > maxBehind+l.markSize:
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	case len(l.out.sent) > 0 && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting):

@@ -56,6 +56,9 @@ func (l *Link) Work() bool {
 
 // nextStep returns the step that is due, or nil. p.mu is held, but not when the step is called.
 func (l *Link) nextStep() func() error {
+	if l == l.p.next && !l.recorded() { // see primary_move.go
+		return nil
+	}
 	reply := l.reply
 	l.reply = nil
 
@@ -119,6 +122,12 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
+	if l == p.next {
+		if err := p.completeMove(remote.Revision); err != nil {
+			return err
+		}
+	}
+
 	l.remote, l.out.groupCommit = remote, remote.SyncWrites
 	if l.mayRelease() { // only a scan shows that the copy is not needed
 		p.verified = false

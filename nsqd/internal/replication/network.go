@@ -3,9 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"math"
-	"math/rand/v2"
-	"strconv"
 	"sync"
 	"time"
 )
@@ -15,11 +12,6 @@ const (
 	linger = 5 * time.Millisecond
 	// tickInterval is the interval between calls of Link.Tick.
 	tickInterval = 250 * time.Millisecond
-
-	probeTimeout = time.Second
-	// probeJitter bounds the random delay before the candidates are asked for their load, which
-	// lets each primary see the choices of earlier ones.
-	probeJitter = 300 * time.Millisecond
 
 	// maxResponse bounds a summary or a fetched batch, in bytes.
 	maxResponse = 1 << 30
@@ -129,29 +121,4 @@ func work(l *Link) {
 			return
 		}
 	}
-}
-
-// Loads implements Network.
-func (n *tcpNetwork) Loads(ctx context.Context, addresses []string, bytes int64) []int {
-	select {
-	case <-time.After(rand.N(probeJitter)):
-	case <-ctx.Done():
-	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	loads := make([]int, len(addresses))
-	var probes sync.WaitGroup
-	for i, address := range addresses {
-		probes.Go(func() {
-			answer, err := n.peers.Ask(ctx, address, "LOAD "+strconv.FormatInt(bytes, 10)+"\n", maxControl)
-			if err == nil {
-				loads[i], err = strconv.Atoi(string(answer))
-			}
-			if err != nil {
-				loads[i] = math.MaxInt
-			}
-		})
-	}
-	probes.Wait()
-	return loads
 }

@@ -57,6 +57,7 @@ type Primary struct {
 	configState
 	diskState
 	fenceState
+	moveState
 	placement
 }
 
@@ -386,7 +387,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		return s
 	}
 
-	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
+	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, l.sameDomain
 	current := p.config.State == replicaset.InSync && (p.started || (p.registryFails() && !p.config.Stopped)) // otherwise the record is about to change
 	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
 	s.Complete = l.phase == synced && recorded

@@ -77,6 +77,9 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
 	}
 	p.configErr, p.warned = err, p.warned && err != nil
+	if p.registryFails() {
+		p.abandonMove()
+	}
 	idle := p.left || p.unsupported || p.cloned
 	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
 	p.mu.Unlock()
@@ -168,6 +171,9 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.dirty = p.dirty || c.Epoch != p.config.Epoch
 	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
 	p.advanceSwitchover()
+	if p.next != nil {
+		signal(p.next.workable)
+	}
 
 	if accepted == nil {
 		return
@@ -209,6 +215,10 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 			next.Kind = replicaset.Retire
 		} else if p.renewalDue() {
 			next.Kind = replicaset.Degrade
+		}
+	case p.next != nil && !p.next.heard.IsZero():
+		if !p.next.recorded() {
+			next.Kind, next.Member = replicaset.Join, p.next.holder
 		}
 	case l != nil && l.phase == synced:
 		next.Member, next.Superseded = l.holder, p.superseded(l.covered)

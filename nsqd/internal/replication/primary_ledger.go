@@ -55,7 +55,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		ledger: make(ledger), open: make(map[string]bool), empties: make(map[string]int),
 		merged: make(map[string]uint64), greeted: make(map[string]bool),
 	}
-	p.lostAt, p.failures = p.opened, make(map[string]failure)
+	p.lostAt, p.failures, p.backoffs = p.opened, make(map[string]failure), make(map[string]backoff)
 
 	key, err := o.Disk.ReadFile(keyFile)
 	key = bytes.TrimSpace(key)

@@ -5,32 +5,15 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/wire"
 )
 
 const (
-	// A primary waits for its replica to return for minGrace plus the time in which it would send
-	// its backlog at graceRate messages per second, up to maxGrace.
-	minGrace         = time.Second
-	maxGrace         = 10 * time.Second
-	maxGraceRefusing = 3 * time.Second // while publishes are refused
-	graceRate        = 100_000
-
-	// moveInterval is the interval at which a primary whose replica is in its own failure domain looks
-	// for a better one. It doubles with each attempt to move.
-	moveInterval = 10 * time.Second
-
-	// mostProbed is the number of candidates that are asked for their load. Each primary picks its
-	// own sample, whose least loaded nsqd is nearly as good as the least loaded of all.
-	mostProbed = 8
 	// maxExplained bounds the number of failed candidates in the status.
 	maxExplained = 3
 
@@ -49,9 +32,7 @@ type placement struct {
 	lostAt      time.Time          // when the replica last responded; zero if it is not awaited
 	failures    map[string]failure // of links since the last sync, by TCP address
 	sideAfter   time.Time          // earliest time of the next search for a former replica
-	sameDomain  bool               // the replica is in this nsqd's failure domain
-	moveAfter   time.Time          // earliest time of the next search for a better one
-	moves       int                // attempts to leave such a replica
+	warnedNear  bool               // the last link was to an nsqd in the same failure domain
 	linkProblem string
 
 	alone         bool      // there is no candidate, or each has refused
@@ -65,30 +46,11 @@ type failure struct {
 	err     error
 	relayed bool
 	refused bool // another attempt would probably fail too
+	loading bool // the holder was not ready for the greeting, which can take as long as reading its copy
 }
 
-// The distances of a candidate, the best first.
-const (
-	otherZone = iota
-	otherDomain
-	sameDomain
-	sameHost
-)
-
-func distance(self, other replicaset.Node) int {
-	sameName := other.Hostname == self.Hostname
-	switch {
-	case other.Domain == self.Domain && !sameName && other.Domain != "":
-		return sameDomain
-	case sameName && (other.Domain == self.Domain || other.Domain == ""):
-		return sameHost
-	case other.Zone == self.Zone:
-		return otherDomain
-	}
-	return otherZone
-}
-
-// StepLinks connects to a replica if there is none, and to a holder whose copy must be merged or trimmed.
+// StepLinks connects to a replica if there is none or a more distant one is available, and to
+// a holder whose copy must be merged or trimmed.
 func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	now, self := p.o.Now(), p.o.Self()
 	p.mu.Lock()
@@ -98,7 +60,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	needsMain := p.main == nil && p.o.Copies > 1
 	relaying := p.main != nil && p.main.relayed
 	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.toVisit()) > 0
-	mayMove := p.inSync() != nil && p.sameDomain && !now.Before(p.moveAfter) && !p.handingOver()
+	mayMove := p.searchDue(self)
 	var replica *Link
 	if !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
 		replica = p.streaming()
@@ -120,7 +82,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	if relaying {
 		p.leaveRelay(self, nodes)
 	} else if mayMove {
-		p.leaveDomain(ctx, self, nodes)
+		p.beginMove(ctx, self, nodes)
 	}
 	if needsMain {
 		next = p.linkReplica(ctx, self, nodes, err)
@@ -166,33 +128,6 @@ func (p *Primary) copySize() int64 {
 	return shared
 }
 
-// loads returns the load of each node, which is math.MaxInt if it cannot hold this nsqd's messages.
-func (p *Primary) loads(ctx context.Context, nodes []replicaset.Node) []int {
-	addresses := make([]string, len(nodes))
-	for i, n := range nodes {
-		addresses[i] = n.TCP
-	}
-	return p.o.Network.Loads(ctx, addresses, p.copySize())
-}
-
-var errBetterReplica = errors.New("an nsqd in another failure domain is available")
-
-// leaveDomain ends the link to a replica in this nsqd's failure domain if nodes has a better one.
-// That replica keeps its copy until its successor is in sync.
-func (p *Primary) leaveDomain(ctx context.Context, self replicaset.Node, nodes []replicaset.Node) {
-	better := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return n.ID == "" || n.ID == p.o.ID || n.State != "" || distance(self, n) >= sameDomain
-	})
-	found := len(better) > 0 && slices.Min(p.loads(ctx, better[:min(len(better), mostProbed)])) < math.MaxInt
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if l := p.inSync(); l != nil && l.handOver == nil && found {
-		l.end(errBetterReplica)
-		p.moves = min(p.moves+1, 8)
-	}
-	p.moveAfter = p.o.Now().Add(moveInterval << p.moves)
-}
-
 // linkReplica starts a link to the best candidate among nodes, which is empty after an error of
 // the registry. It returns the time until the next attempt.
 func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, err error) time.Duration {
@@ -207,7 +142,8 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 			p.endSwitchover()
 		}
 	}
-	recent := len(best) > 0 && p.failedRecently(best[0])
+	urgent := p.switchover != nil
+	recent := len(best) > 0 && p.failedRecently(best[0].Node)
 	p.mu.Unlock()
 	if len(best) == 0 && !awaited {
 		return time.Second / 2
@@ -215,12 +151,10 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 		return retryInterval / 4
 	}
 
-	node := best[0]
+	node, bytes := best[0].Node, p.copySize()
 	if len(best) > 1 {
-		loads := p.loads(ctx, best)
-		node = best[slices.Index(loads, slices.Min(loads))]
+		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, the link finds the reason
 	}
-	bytes := p.copySize()
 
 	// The state may have changed while mu was released.
 	p.mu.Lock()
@@ -228,16 +162,13 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 		p.mu.Unlock()
 		return time.Second
 	}
-	if p.side != nil && p.side.node.TCP == node.TCP {
-		p.side.end(errMergeLater)
-	}
+	p.endVisit(node)
 
-	near := distance(self, node) >= sameDomain
-	if near && !p.sameDomain {
+	l := p.newLink(node, self, false, bytes)
+	if l.sameDomain && !p.warnedNear {
 		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
 	}
-	l := p.newLink(node, self.HTTP, false, bytes)
-	p.main, p.sameDomain = l, near
+	p.main, p.warnedNear = l, l.sameDomain
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
 	return time.Second
@@ -251,88 +182,11 @@ func (p *Primary) failedRecently(n replicaset.Node) bool {
 	return age < retryInterval || (isFull(f.err) && (age < fullRetry || (p.side != nil && p.side.node.TCP == n.TCP)))
 }
 
-// candidates returns the equally good candidates for the replica. awaited reports that the recorded
-// replica is given time to return, because it needs only the difference. mu is held.
-func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []replicaset.Node, awaited bool) {
-	ids := make(map[string]int)
-	for _, n := range nodes {
-		ids[n.ID]++
-		if n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
-			delete(p.failures, n.TCP)
-		}
+// endVisit ends a read-only link to n, because a copy has one session at a time. mu is held.
+func (p *Primary) endVisit(n replicaset.Node) {
+	if p.side != nil && p.side.node.TCP == n.TCP {
+		p.side.end(errMergeLater)
 	}
-
-	// An ID that occurs twice belongs to a copied data directory, so it does not identify one holder.
-	all := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || (n.ID != "" && ids[n.ID] > 1)
-	})
-	if i := p.olderCopy(all); i >= 0 {
-		return all[i : i+1], true
-	}
-
-	// The recorded replica can be reachable although the registry does not list it.
-	replica := p.config.Replica.ID
-	if ids[replica] == 0 && p.lastReplica.ID == replica && replica != "" && (registryDown || p.inGrace()) {
-		all = append(all, p.lastReplica) // the greeting verifies the ID
-	}
-	listed := slices.IndexFunc(all, func(n replicaset.Node) bool { return n.ID == replica && replica != "" })
-	hurried := listed >= 0 && p.prefersNewReplica(all[listed], all)
-	if p.inGrace() && !hurried && replica != "" && (listed >= 0 || ids[replica] == 0) {
-		if listed < 0 {
-			return nil, true
-		}
-		farther := func(n replicaset.Node) bool { return distance(self, n) < distance(self, all[listed]) }
-		if p.holding || !slices.ContainsFunc(all, farther) {
-			return all[listed : listed+1], true
-		}
-	}
-
-	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
-	compare := func(a, b replicaset.Node) int {
-		return cmp.Or(p.failures[a.TCP].at.Compare(p.failures[b.TCP].at), cmp.Compare(p.preference(self, a), p.preference(self, b)))
-	}
-	slices.SortFunc(all, func(a, b replicaset.Node) int { return cmp.Or(compare(a, b), cmp.Compare(p.rank(a), p.rank(b))) })
-	n := 0
-	for n < min(len(all), mostProbed) && compare(all[0], all[n]) == 0 {
-		n++
-	}
-	return all[:n], false
-}
-
-// prefersNewReplica reports whether publishes wait for a replica that has refused a link, although another
-// of the nodes could be recorded. That matters more than the cost of a new copy. mu is held.
-func (p *Primary) prefersNewReplica(replica replicaset.Node, nodes []replicaset.Node) bool {
-	hasQuorum := p.config.State != replicaset.InSync && !p.registryFails() // it has recorded the loss
-	return p.switchover != nil && !p.holding && hasQuorum && p.failures[replica.TCP].refused &&
-		slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return !p.failures[n.TCP].refused })
-}
-
-// preference orders candidates by distance, and then puts those first that have a part of the
-// backlog. An nsqd of an earlier version comes last. mu is held.
-func (p *Primary) preference(self, n replicaset.Node) int {
-	switch rank := 3 * distance(self, n); n.ID {
-	case "":
-		return math.MaxInt/2 + rank
-	case p.config.Replica.ID:
-		return rank
-	case p.config.Joining.ID:
-		return rank + 1
-	default:
-		return rank + 2
-	}
-}
-
-// rank is a pseudo-random order of candidates that is specific to this nsqd.
-func (p *Primary) rank(n replicaset.Node) uint64 {
-	return xxhash.Sum64String(p.o.ID + " " + n.ID + " " + n.TCP)
-}
-
-func (p *Primary) inGrace() bool {
-	longest := maxGrace
-	if p.o.Required {
-		longest = maxGraceRefusing
-	}
-	return p.o.Now().Sub(p.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
 }
 
 // unmerged returns the holders other than the linked replica whose copies this nsqd does not know
@@ -359,7 +213,8 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 	p.mu.Lock()
 	holders := p.toVisit()
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
+		moving := p.next != nil && p.next.holder.ID == n.ID
+		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
 	switch now := p.o.Now(); {
 	case len(nodes) > 0, p.holding:
@@ -371,7 +226,7 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 		p.mu.Unlock()
 		return
 	}
-	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self.HTTP, true, bytes) // random, so that a failing one blocks no other
+	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self, true, bytes) // random, so that a failing one blocks no other
 	p.side = l
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
@@ -382,9 +237,10 @@ func (p *Primary) linkSynced(l *Link) {
 	if l.relayed {
 		return
 	}
+	l.syncedAt = cmp.Or(l.syncedAt, p.o.Now())
 	clear(p.failures)
 	p.lastReplica, p.linkProblem, p.dirty, p.outgrown, p.separateUntil = l.node, "", true, 0, time.Time{}
-	p.lastReplica.ID = l.holder.ID
+	p.lastReplica.ID, p.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
 	signal(p.wakeConfig)
 }
 
@@ -400,8 +256,20 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		return
 	}
 
+	if l.moved {
+		p.delayMove(l, err)
+	}
+	if l == p.next {
+		p.next = nil
+		if !p.left && !errors.Is(err, errMoveAbandoned) {
+			p.o.Log.Warn("failed to move the replica to a more distant nsqd", "to", l.holder.Address, "err", err)
+		}
+		return
+	}
+
 	p.main = nil
-	if p.left {
+	p.abandonMove()
+	if p.left || errors.Is(err, errMoved) {
 		return
 	}
 	if was == synced {
@@ -421,7 +289,10 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
 		p.separateUntil, p.outgrown = p.o.Now().Add(outgrownRetry<<p.outgrown), min(p.outgrown+1, 8)
 	}
-	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || (was == greeting && !busy)}
+	p.failures[l.node.TCP] = failure{
+		at: p.o.Now(), err: err, relayed: l.relayed,
+		refused: full || (was == greeting && !busy), loading: was == greeting && busy,
+	}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 
 	if was == synced {

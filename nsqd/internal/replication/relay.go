@@ -215,7 +215,7 @@ func (p *Primary) leaveRelay(self replicaset.Node, nodes []replicaset.Node) {
 		return
 	}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
-	if best, _ := p.candidates(self, nodes, false); len(best) > 0 && p.upgraded(best[0]) {
+	if best, _ := p.candidates(self, nodes, false); len(best) > 0 && p.upgraded(best[0].Node) {
 		l.end(errUpgraded)
 	}
 }

@@ -134,7 +134,10 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s := newSimulation(seed, profiles[seed%uint64(len(profiles))], 2+int(seed/7%3))
 	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
 	s.syncWrites = seed%5 < 2
-	for _, h := range s.hosts {
+	for i, h := range s.hosts {
+		if seed%11 < 5 { // the replicas then move while the faults go on
+			h.zone = fmt.Sprint("zone", i/2)
+		}
 		s.boot(h)
 	}
 	s.every(60*time.Millisecond, s.act)

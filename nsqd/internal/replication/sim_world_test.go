@@ -9,6 +9,7 @@ import (
 	"hash"
 	"hash/fnv"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -38,6 +39,7 @@ type world struct {
 	sent              int // bytes of requests
 	required          bool
 	quickDials        bool // a dial fails without a timeout
+	silentDials       bool // a dial fails only with a timeout
 	syncWrites        bool
 	segmentSize       int64 // 0 for tiny segments
 	takeover          time.Duration
@@ -166,6 +168,8 @@ type host struct {
 	id       string
 	address  string
 	domain   string // its failure domain, unless it has its own
+	zone     string
+	region   string
 	disk     *simdisk.Disk
 	storage  simStorage
 	process  *process // nil while it is down
@@ -230,7 +234,7 @@ func (w *world) boot(h *host) { w.bootWith(h, 2) }
 
 func (w *world) bootWith(h *host, copies int) {
 	p := &process{world: w, host: h, instance: fmt.Sprint("I", w.rng.Uint32())}
-	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: cmp.Or(h.domain, h.id)}
+	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: cmp.Or(h.domain, h.id), Zone: h.zone, Region: h.region}
 	alive, unmount := context.WithCancel(context.Background())
 	p.mount, p.unmount = h.disk.Mount(alive), unmount
 	p.mount.Before = func() { p.alive() }
@@ -387,16 +391,19 @@ func (c *connection) reset() {
 
 func (p *process) Connect(l *Link) {
 	w := p.world
-	i := slices.IndexFunc(w.hosts, func(h *host) bool { return h.process != nil && h.address == l.Address() })
-	if i < 0 || p.dead || p.host.isolated || w.hosts[i].isolated {
+	to := p.reach(l.Address())
+	if to == nil {
 		delay := w.upTo(dialTimeout)
 		if w.rng.IntN(2) == 1 || w.quickDials {
 			delay >>= 8
 		}
+		if w.silentDials {
+			delay = dialTimeout
+		}
 		w.after(delay, func() { l.Fail(errors.New("failed to dial")) })
 		return
 	}
-	c := &connection{from: p, to: w.hosts[i].process, link: l}
+	c := &connection{from: p, to: to, link: l}
 	c.session = c.to.replica.NewSession(func(string) error { return nil })
 	w.connections = append(slices.DeleteFunc(w.connections, func(c *connection) bool { return c.link.Ended() || c.from.dead }), c)
 	refused := false
@@ -439,8 +446,24 @@ func (p *process) Connect(l *Link) {
 	})
 }
 
-func (p *process) Loads(_ context.Context, addresses []string, _ int64) []int {
-	return p.world.rng.Perm(len(addresses))
+func (p *process) Loads(_ context.Context, probes []Probe, _ bool) []int {
+	loads := p.world.rng.Perm(len(probes))
+	for i, probe := range probes {
+		if p.reach(probe.Address) == nil {
+			loads[i] = math.MaxInt
+		}
+	}
+	return loads
+}
+
+// reach returns the process that accepts a connection to the address, or nil.
+func (p *process) reach(address string) *process {
+	w := p.world
+	i := slices.IndexFunc(w.hosts, func(h *host) bool { return h.process != nil && h.address == address })
+	if i < 0 || p.dead || p.host.isolated || w.hosts[i].isolated {
+		return nil
+	}
+	return w.hosts[i].process
 }
 
 var errUnavailable = errors.New("the registry is unavailable")

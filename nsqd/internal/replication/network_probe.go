@@ -1,0 +1,96 @@
+package replication
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// probeSlack bounds two delays that balance the load. A random one before the probes lets each primary see
+	// the choices of earlier ones. After the first suitable answer, the other candidates have that long.
+	probeSlack       = 300 * time.Millisecond
+	urgentProbeSlack = 100 * time.Millisecond
+	// distantSlack is the time that the preferred candidates have after a suitable answer of another one. They
+	// are farther away, and a probe takes five round trips.
+	distantSlack = 400 * time.Millisecond
+
+	probeTimeout       = dialTimeout
+	urgentProbeTimeout = time.Second
+)
+
+// Loads implements Network.
+func (n *tcpNetwork) Loads(ctx context.Context, probes []Probe, urgent bool) []int {
+	return gatherLoads(ctx, probes, urgent, n.load)
+}
+
+// load returns the load of one nsqd, or math.MaxInt if it does not respond.
+func (n *tcpNetwork) load(ctx context.Context, p Probe) int {
+	answer, err := n.peers.Ask(ctx, p.Address, "LOAD "+strconv.FormatInt(p.Bytes, 10)+"\n", maxControl)
+	if err != nil {
+		return math.MaxInt
+	}
+	load, err := strconv.Atoi(string(answer))
+	if err != nil {
+		return math.MaxInt
+	}
+	return load
+}
+
+// gatherLoads implements Network.Loads with concurrent calls of ask, which must return when its context ends.
+func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(context.Context, Probe) int) []int {
+	slack, timeout := probeSlack, probeTimeout
+	if urgent {
+		slack, timeout = urgentProbeSlack, urgentProbeTimeout
+	}
+	select {
+	case <-time.After(rand.N(slack)):
+	case <-ctx.Done():
+	}
+
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type answer struct{ index, load int }
+	answers := make(chan answer, len(probes))
+	preferred := 0 // that have not answered
+	for i, p := range probes {
+		asking.Go(func() { answers <- answer{i, ask(ctx, p)} })
+		if p.Preferred {
+			preferred++
+		}
+	}
+
+	loads := slices.Repeat([]int{math.MaxInt}, len(probes))
+	began := time.Now()
+	found, foundPreferred := false, false
+	for range probes {
+		select {
+		case <-time.After(timeout - time.Since(began)):
+			return loads
+		case a := <-answers:
+			loads[a.index] = a.load
+			found = found || a.load < math.MaxInt
+			if probes[a.index].Preferred {
+				preferred--
+				foundPreferred = foundPreferred || a.load < math.MaxInt
+			}
+		}
+
+		switch {
+		case foundPreferred && preferred == 0:
+			return loads
+		case foundPreferred, found && preferred == 0:
+			timeout = min(timeout, time.Since(began)+slack)
+		case found:
+			timeout = min(timeout, time.Since(began)+distantSlack)
+		}
+	}
+	return loads
+}

@@ -1,0 +1,176 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"nsqraft/internal/api/replicaset"
+)
+
+const (
+	// A primary waits for its replica to return for minGrace plus the time in which it would send
+	// its backlog at graceRate messages per second, up to maxGrace.
+	minGrace         = time.Second
+	maxGrace         = 10 * time.Second
+	maxGraceRefusing = 3 * time.Second // while publishes are refused
+	graceRate        = 100_000
+
+	// mostProbed is the number of the best candidates that are asked for their load. Each primary picks
+	// its own sample, whose least loaded nsqd is nearly as good as the least loaded of all.
+	mostProbed = 8
+	// probedPerZone is the number of candidates that each zone and distance has in a sample at least,
+	// because all of the best candidates may have failed together.
+	probedPerZone = 2
+)
+
+// A candidate is an nsqd that may become the replica.
+type candidate struct {
+	replicaset.Node
+	tier  int  // 0 for the best candidates; those of one tier are equally good
+	holds bool // it is the recorded or the joining replica
+}
+
+// eligible returns the nodes that may store a copy of this nsqd's messages.
+func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []replicaset.Node {
+	ids := make(map[string]int)
+	for _, n := range nodes {
+		ids[n.ID]++
+	}
+	// An ID that occurs twice belongs to a copied data directory, so it does not identify one holder.
+	return slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || (n.ID != "" && ids[n.ID] > 1)
+	})
+}
+
+// candidates returns the candidates for a missing replica, the best first. awaited reports that the recorded
+// replica is given time to return, because it needs only the difference. mu is held.
+func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
+	for _, n := range nodes {
+		if n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
+			delete(p.failures, n.TCP)
+		}
+	}
+	all := p.eligible(self, nodes)
+	if i := p.olderCopy(all); i >= 0 {
+		return []candidate{{Node: all[i]}}, true
+	}
+
+	replica := p.config.Replica.ID
+	if replica == "" {
+		return p.sample(self, all), false
+	}
+	isReplica := func(n replicaset.Node) bool { return n.ID == replica }
+	listed := slices.IndexFunc(all, isReplica)
+
+	// The publishers' wait matters more than the cost of a new copy, but only a quorum can record another replica.
+	replaceable := p.o.Required && !p.holding && !p.registryFails() &&
+		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.failures[n.TCP].refused })
+	hurried := replaceable && p.config.State != replicaset.InSync // the registry has recorded the loss
+
+	switch {
+	case listed >= 0:
+		if f := p.failures[all[listed].TCP]; p.inGrace() && (!hurried || (!f.refused && !f.loading)) {
+			return []candidate{{Node: all[listed]}}, true
+		}
+	case hurried, slices.ContainsFunc(nodes, isReplica):
+	case p.lastReplica.ID == replica && !replaceable && (registryDown || p.inGrace()):
+		// The replica can be reachable although the registry does not list it. The greeting verifies its ID.
+		return []candidate{{Node: p.lastReplica}}, p.inGrace()
+	case p.inGrace():
+		return nil, true
+	}
+	return p.sample(self, all), false
+}
+
+func (p *Primary) inGrace() bool {
+	longest := maxGrace
+	if p.o.Required {
+		longest = maxGraceRefusing
+	}
+	return p.o.Now().Sub(p.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
+}
+
+// sample sorts the nodes, and returns those to ask for their load, the best first. mu is held.
+func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample []candidate) {
+	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
+	compare := func(a, b replicaset.Node) int {
+		return cmp.Or(p.failures[a.TCP].at.Compare(p.failures[b.TCP].at), p.prefer(self, a, b))
+	}
+	slices.SortFunc(nodes, func(a, b replicaset.Node) int { return cmp.Or(compare(a, b), cmp.Compare(p.rank(a), p.rank(b))) })
+
+	type zone struct {
+		region, name string
+		distance     replicaset.Distance
+	}
+	sampled := make(map[zone]int)
+	tier := 0
+	for i, n := range nodes {
+		if i > 0 && compare(nodes[i-1], n) != 0 {
+			tier++
+		}
+		if len(sample) == 2*mostProbed || (tier > 0 && (n.ID == "" || p.failures[n.TCP].err != nil)) {
+			break
+		}
+
+		z := zone{n.Region, n.Zone, self.Distance(n)}
+		if (tier == 0 && i < mostProbed) || sampled[z] < probedPerZone {
+			sampled[z]++
+			holds := n.ID != "" && (n.ID == p.config.Replica.ID || n.ID == p.config.Joining.ID)
+			sample = append(sample, candidate{n, tier, holds})
+		}
+	}
+	return sample
+}
+
+// prefer orders candidates by distance, and then puts those first that have a part of the backlog. An nsqd
+// of an earlier version comes last. mu is held.
+func (p *Primary) prefer(self, a, b replicaset.Node) int {
+	return cmp.Or(
+		trueFirst(a.ID != "", b.ID != ""),
+		cmp.Compare(self.Distance(b), self.Distance(a)),
+		trueFirst(a.Zone != self.Zone, b.Zone != self.Zone), // an nsqd without a label may be in another zone
+		trueFirst(a.ID == p.config.Replica.ID, b.ID == p.config.Replica.ID),
+		trueFirst(a.ID == p.config.Joining.ID, b.ID == p.config.Joining.ID),
+	)
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+// rank is a pseudo-random order of candidates that is specific to this nsqd.
+func (p *Primary) rank(n replicaset.Node) uint64 {
+	return xxhash.Sum64String(p.o.ID + " " + n.ID + " " + n.TCP)
+}
+
+// probe returns the least loaded of the best candidates that respond and have space for that many bytes. If
+// there is none, it returns the first candidate and false. mu is not held.
+func (p *Primary) probe(ctx context.Context, candidates []candidate, bytes int64, urgent bool) (replicaset.Node, bool) {
+	probes := make([]Probe, len(candidates))
+	for i, c := range candidates {
+		probes[i] = Probe{Address: c.TCP, Bytes: bytes, Preferred: c.tier == 0}
+		if c.holds { // only the greeting accounts for the existing copy
+			probes[i].Bytes = 0
+		}
+	}
+	loads := p.o.Network.Loads(ctx, probes, urgent)
+
+	best := 0
+	for i, load := range loads {
+		if load < loads[best] && (loads[best] == math.MaxInt || candidates[i].tier == candidates[best].tier) {
+			best = i
+		}
+	}
+	return candidates[best].Node, loads[best] < math.MaxInt
+}
