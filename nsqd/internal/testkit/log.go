@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"sync"
 
@@ -28,13 +29,20 @@ func (l *LogBuffer) String() string {
 	return l.buf.String()
 }
 
-// Log returns a logger that writes errors to stderr, or all levels if NSQD_LOG is set.
-func Log(t interface{ Fatal(...any) }) hclog.Logger {
-	level := hclog.Error
+// A Test is the part of testing.TB that Log needs. A *rapid.T also implements it.
+type Test interface {
+	Fatal(...any)
+	Output() io.Writer
+}
+
+// Log returns a logger that writes errors to the output of t, which is shown if the test fails. If
+// NSQD_LOG is set, it writes all levels to stderr instead.
+func Log(t Test) hclog.Logger {
+	level, out := hclog.Error, t.Output()
 	if os.Getenv("NSQD_LOG") != "" {
-		level = hclog.Debug
+		level, out = hclog.Debug, os.Stderr
 	}
-	log, err := logline.New(logline.Options{Level: logline.Level(level), Output: os.Stderr})
+	log, err := logline.New(logline.Options{Level: logline.Level(level), Output: out})
 	if err != nil {
 		t.Fatal(err)
 	}
