@@ -256,6 +256,15 @@ func TestRejectedRequestsAreExplained(t *testing.T) {
 	}
 }
 
+// documentedRoles follows "Users and roles" in docs/reference/nsqadmin.md.
+var documentedRoles = accesstest.Rules[auth.Role]{
+	{Role: auth.Operator, Pattern: `GET (/dead-letters|/waiting|.*/peek)`}, // message bodies
+	{Role: auth.Viewer, Pattern: `GET .*|POST /theme`},
+	{Role: auth.Operator, Pattern: `POST (/api)?/topics.*`},
+	{Role: auth.Operator, Pattern: `POST /(known|lookup|waiting)`},
+	{Role: auth.Admin, Pattern: `.*`},
+}
+
 func TestEveryRouteHasARole(t *testing.T) {
 	t.Parallel()
 	for _, base := range []string{"/", "/nsq"} {
@@ -270,7 +279,8 @@ func TestEveryRouteHasARole(t *testing.T) {
 		accesstest.Declared(t, nsqadmin.RouteRoles, routes)
 
 		users := map[auth.Role]func(*http.Request){auth.Viewer: func(*http.Request) {}, auth.Operator: testkit.WithToken("token"), auth.Admin: testkit.WithPassword("a", "secret")}
-		for route, required := range nsqadmin.RouteRoles {
+		for _, route := range routes {
+			required := documentedRoles.Required(t, route)
 			method, path, _ := strings.Cut(route, " ")
 			for role, as := range users {
 				r := auth.WithIdentity(httptest.NewRequest(method, "/", nil), auth.Identity{Role: role})
@@ -289,6 +299,26 @@ func TestEveryRouteHasARole(t *testing.T) {
 			if got := in.Get(path); got.Status != http.StatusOK {
 				t.Errorf("GET %q with viewer under %s: status %d, want 200", path, base, got.Status)
 			}
+		}
+	}
+}
+
+func TestOnlyProbeRoutesNeedNoCredentials(t *testing.T) {
+	t.Parallel()
+	in := testkit.Start(t, func(o *nsqadmin.Options) {
+		o.NSQDHTTPAddresses, o.AuthFile = []string{nsqtest.FreeAddress(t)}, testkit.UsersFile(t, "")
+		o.GraphiteURL, o.ProxyGraphite = "http://"+nsqtest.FreeAddress(t), true
+	})
+	routes, err := in.Routes()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, route := range routes {
+		method, path, _ := strings.Cut(strings.NewReplacer("{", "", "}", "").Replace(route), " ")
+		probe := path == "/ping" || path == "/livez" || path == "/readyz"
+		if got := in.Do(method, path, ""); (got.Status == http.StatusUnauthorized) == probe {
+			t.Errorf("%s without credentials: status %d; want 401: %t", route, got.Status, !probe)
 		}
 	}
 }

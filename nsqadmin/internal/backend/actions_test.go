@@ -10,7 +10,24 @@ import (
 	"testing"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/testing/nsqtest/accesstest"
+	"nsqraft/nsqadmin/internal/auth"
 )
+
+// documentedRoles follows "Users and roles" in docs/reference/nsqadmin.md.
+var documentedRoles = accesstest.Rules[auth.Role]{
+	{Role: auth.Operator, Pattern: `(create|pause|unpause)_(topic|channel)`},
+	{Role: auth.Operator, Pattern: `publish|hurry_messages|acknowledge_problem|withdraw_notice`},
+	{Role: auth.Admin, Pattern: `.*`},
+}
+
+func TestEveryActionRequiresItsDocumentedRole(t *testing.T) {
+	for name, kind := range actions {
+		if want := documentedRoles.Required(t, name); kind.role != want {
+			t.Errorf("%s requires %s, want %s", name, kind.role, want)
+		}
+	}
+}
 
 // The address of an nsqd comes from a form, so only nsqds that have the topic may be contacted.
 func TestMessageActionsContactOnlyNSQDsWithTheTopic(t *testing.T) {

@@ -1,13 +1,47 @@
 package httpapi
 
 import (
+	"regexp"
 	"testing"
 
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqd/internal/testkit"
 )
 
+// documentedRoles follows the table of roles in docs/reference/access-control.md.
+var documentedRoles = accesstest.Rules[access.Role]{
+	{Role: access.Public, Pattern: `GET /(ping|livez|readyz)`},
+	{Role: access.Publisher, Pattern: `POST /m?pub`},
+	{Role: access.NSQD, Pattern: `GET /copies/taken`},
+	{Role: access.Operator, Pattern: `POST /(topic|channel)/.*`},
+	{Role: access.Operator, Pattern: `POST /copies/(delete|empty)`},
+	{Role: access.Operator, Pattern: `GET /(messages|dead-letters).*`},
+	{Role: access.Operator, Pattern: `POST /messages/hurry`},
+	{Role: access.Admin, Pattern: `GET /debug.*`},
+	{Role: access.Viewer, Pattern: `GET .*`},
+	{Role: access.Admin, Pattern: `.*`},
+}
+
 func TestEveryRouteHasARole(t *testing.T) {
 	s, _ := testkit.OpenSecured(t, nil)
-	accesstest.Walk(t, routeRoles, testkit.Routes(t, s))
+	accesstest.Walk(t, routeRoles, testkit.Routes(t, s), documentedRoles)
+}
+
+// Each handler checks --allow-config-from-cidr itself, so a new one could omit the check.
+func TestEveryMessageRouteRequiresTheCIDR(t *testing.T) {
+	o := testkit.Options(t)
+	o.AllowConfigFromCIDR = ""
+	s := testkit.OpenServer(t, o)
+	c := testkit.NewHTTPClient(t, s)
+
+	restricted := regexp.MustCompile(` /(messages|dead-letters)`)
+	for _, route := range testkit.Routes(t, s).Routes() {
+		if !restricted.MatchString(route) {
+			continue
+		}
+		if got := c.Call(route, nil); got != "403 "+testkit.ErrorBody("FORBIDDEN") {
+			t.Errorf("%s: got %s, want 403", route, got)
+		}
+	}
 }

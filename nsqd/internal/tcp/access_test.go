@@ -9,10 +9,20 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
+// documentedRoles requires no role for upstream's commands. All others replicate messages.
+var documentedRoles = accesstest.Rules[access.Role]{
+	{Role: access.Public, Pattern: `AUTH|CLS|DPUB|FIN|IDENTIFY|MPUB|NOP|PUB|RDY|REQ|SUB|TOUCH`},
+	{Role: access.NSQD, Pattern: `.*`},
+}
+
 func TestEveryCommandHasARole(t *testing.T) {
 	s, ca := testkit.OpenSecured(t, nil)
 	accesstest.Declared(t, commandRoles, append(accesstest.Commands(t, "commands.go", "run"), "IDENTIFY"))
-	for command, required := range commandRoles {
+	for command, declared := range commandRoles {
+		required := documentedRoles.Required(t, command)
+		if declared != required {
+			t.Errorf("%s requires %s, want %s", command, declared, required)
+		}
 		for role := access.Public; required != access.Public && role <= access.Member; role++ {
 			got := testkit.Exchange(t, testkit.DialTLS(t, s, testkit.Presenting(ca, role.String())), command+"\n\x00\x00\x00\x00") // REPLICATE needs a body size
 			if strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < required) {

@@ -1,4 +1,4 @@
-// Package accesstest checks the role tables of nsqd and nsqlookupd.
+// Package accesstest checks the role tables of nsqd, nsqlookupd and nsqadmin.
 package accesstest
 
 import (
@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,12 +52,33 @@ func Declared[R any](t testing.TB, table map[string]R, names []string) {
 	}
 }
 
-// Walk requests every route of rt with every role of UsersFile, and without credentials. It runs no
-// handler, because a permitted request might stop the daemon.
-func Walk(t testing.TB, table access.Table, rt *httpapi.Router) {
+// Rules restate the manual's roles, so that a test does not compare a role table with itself. The
+// first matching rule applies.
+type Rules[R any] []struct {
+	Role    R
+	Pattern string // a regular expression for the whole name of a route, command or action
+}
+
+// Required returns the role that name must require. It fails the test if no rule matches.
+func (rules Rules[R]) Required(t testing.TB, name string) (role R) {
+	t.Helper()
+	for _, rule := range rules {
+		if regexp.MustCompile("^(?:" + rule.Pattern + ")$").MatchString(name) {
+			return rule.Role
+		}
+	}
+	t.Fatalf("no rule states the role of %s", name)
+	return role
+}
+
+// Walk requests every route of rt with every role of UsersFile, and without credentials. It expects
+// the documented roles, not those of table. It runs no handler, because a permitted
+// request might stop the daemon.
+func Walk(t testing.TB, table access.Table, rt *httpapi.Router, documented Rules[access.Role]) {
 	t.Helper()
 	Declared(t, table, rt.Routes())
-	for route, required := range table {
+	for _, route := range rt.Routes() {
+		required := documented.Required(t, route)
 		method, path, _ := strings.Cut(route, " ")
 		methods := []string{method}
 		if method == http.MethodGet {
@@ -70,7 +92,7 @@ func Walk(t testing.TB, table access.Table, rt *httpapi.Router) {
 					denial = http.StatusForbidden
 				}
 				if err := rt.Admit(r); (err == nil) != (role >= required) {
-					t.Errorf("%s %s requires %s; with %s: %v", method, path, required, role, err)
+					t.Errorf("%s %s with %s: error %v, want a refusal exactly below role %s", method, path, role, err, required)
 				} else if err != nil {
 					w := httptest.NewRecorder()
 					rt.ServeHTTP(w, r)
