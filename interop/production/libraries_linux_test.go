@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	librariesPage = "reference/client-compatibility.md"
+	librariesPage = "getting-started/clients.md"
 	clientFiles   = "production/testdata/clients/"
 	// pynsqVariable names a directory with the real pynsq, which then replaces the stand-in.
 	pynsqVariable = "NSQRAFT_PYNSQ"
@@ -49,7 +49,7 @@ func TestClientLibraries(t *testing.T) {
 
 // securedExample returns the code in the given language of the manual's section on secured clients.
 func (s *site) securedExample(language string) string {
-	for _, b := range s.blocks("getting-started/clients.md", "Secured cluster") {
+	for _, b := range s.blocks(librariesPage, "Secured cluster") {
 		if b.target == language {
 			return strings.Join(b.lines, "\n") + "\n"
 		}

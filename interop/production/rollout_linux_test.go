@@ -90,11 +90,11 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 	})
 }
 
-// followWithReload follows a step of docs/operations/certificate-rotation.md that changes files, and waits until every daemon
+// followWithReload follows a step of docs/operations/tls-and-access-control.md that changes files, and waits until every daemon
 // has reloaded them without a signal.
 func (s *site) followWithReload(heading string) {
 	const reloaded = "reloaded the certificates"
-	s.follow("operations/certificate-rotation.md", heading)
+	s.follow("operations/tls-and-access-control.md", heading)
 	// A daemon may have reloaded between two files. A further change orders the log after all of them.
 	before := make(map[string]int)
 	for _, m := range s.machines {

@@ -22,7 +22,7 @@
 //     Return the new values from policyFormat, and record them in policies_test.go.
 //  6. Put any rule that involves other settings in Policy.Validate, and enforce the setting in nsqd. If it
 //     can discard messages, extend the preview in internal/admin/clusterinfo.
-//  7. Describe it in docs/reference/policy-settings.md, and regenerate the reference.
+//  7. Describe it in docs/concepts/queue-policies.md, and regenerate the reference.
 //
 // Once the field exists, the tests of this package, of lookupd/internal/policies or of fsm fail until
 // steps 2 to 5 are done.

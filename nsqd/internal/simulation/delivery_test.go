@@ -171,7 +171,7 @@ func (l *ledger) requeue(p *process, c channel, m *message, attempts uint16, del
 		f.attempts = attempts
 	}
 
-	// Under max-attempts, a requeue can discount timeouts. See "Dead letters" in docs/reference/policy-settings.md.
+	// Under max-attempts, a requeue can discount timeouts. See "Dead letters" in docs/concepts/queue-policies.md.
 	if timedOut && p.host.w.production() {
 		f.attempts = min(f.attempts, 1)
 	}

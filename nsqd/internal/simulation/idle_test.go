@@ -125,7 +125,8 @@ func (w *world) observeIdle(history *idleHistory) {
 			delete(history.reachable, d)
 			continue
 		}
-		// policy-settings.md: after a hand-over, an nsqd "counts only once it has reached a member".
+		// After a hand-over, an nsqd counts only once it has reached a member.
+		// See "Idle channels and absent nsqds" in docs/concepts/queue-policies.md.
 		if h.set(&h.handedOver, false) {
 			delete(history.reachable, d)
 			delete(history.since, d)
@@ -173,7 +174,8 @@ func (w *world) checkExpiry(history *idleHistory, began time.Time) error {
 	if err != nil {
 		return fmt.Errorf("idle: %w", err)
 	}
-	// policy-settings.md: an nsqd that "has failed over completely" postpones nothing.
+	// An nsqd that has failed over completely postpones nothing.
+	// See "Idle channels and absent nsqds" in docs/concepts/queue-policies.md.
 	failedOver := func(h *host, at time.Time) bool {
 		return slices.ContainsFunc(slices.Concat(status.Taken, status.Returned), func(c cluster.Copy) bool {
 			return c.NSQD == h.httpAddress() && c.Completeness == "complete" && !c.Since.After(at)
