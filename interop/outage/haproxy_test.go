@@ -74,6 +74,7 @@ func startProxy(t *testing.T, file, name string) *proxy {
 	edits := []string{"user haproxy", "", "group haproxy", "", proxyTCP, p.tcp, proxyHTTP, p.http,
 		"/etc/haproxy/nsq-ca.pem", cert, "/etc/haproxy/nsq-client.pem", harness.WriteFile(t, "client.pem", read(t, cert)+read(t, key)),
 		"port 4151", "port " + harness.PortOf(p.nsqd.HTTP), "port 4152", "port " + harness.PortOf(https),
+		"default-server ssl", "default-server sni req.hdr(host),field(1,:) ssl", // the default since HAProxy 3.3
 		"parse-resolv-conf", "nameserver unused " + harness.FreeAddr(t),
 		"queue1.example.com:4150", p.nsqd.TCP, "queue1.example.com:4151", p.nsqd.HTTP, "queue1.example.com:4152", https}
 	absent := harness.FreeAddr(t)
@@ -201,7 +202,7 @@ func TestHAProxyRejectsTheCertificateOfAnotherHost(t *testing.T) {
 }
 
 func TestHAProxyConfigurationsDifferOnlyInTLS(t *testing.T) {
-	onlyTLS := regexp.MustCompile(`(?m)^ *#.*\n|^.*\bssl\b.*\n| verifyhost \w+`)
+	onlyTLS := regexp.MustCompile(`(?m)^ *#.*\n|^.*\bssl\b.*\n| verifyhost \w+| sni str\(\w+\)`)
 	shared := func(file string) string {
 		return strings.ReplaceAll(onlyTLS.ReplaceAllString(read(t, proxyConfigs+file), ""), ":4152", ":4151")
 	}

@@ -192,7 +192,7 @@ func (s *site) addHosts() {
 	s.edit(`s/1:3/1:5/`)
 	s.run("admin", converge)
 	s.run("admin", nsqctl+"cluster wait --members=5 --nsqds=5")
-	s.want("app1", "cat /etc/haproxy/haproxy.cfg", `server queue5-static nsq5.example.com:4152 verifyhost queue5 backup`)
+	s.want("app1", "cat /etc/haproxy/haproxy.cfg", `server queue5-static nsq5.example.com:4152 verifyhost queue5 sni str\(queue5\) backup`)
 	s.await("admin", "curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(up{job=~\"nsq.*\"})'", `,"10"\]`)
 	s.want("admin", invocation, prometheus)
 

@@ -11,6 +11,7 @@ import hashlib
 import json
 import os
 import re
+import re
 import shutil
 import subprocess
 import sys
@@ -37,7 +38,7 @@ def run(*command, **options):
 
 @functools.cache
 def package(release):
-    """Returns the directory with the contents of a package. The release "0.8.0" has that version's settings for nsqd."""
+    """Returns the directory with the contents of a package. The release "0.8.0" has that version's settings for nsqd and HAProxy."""
     root = SHARED / release / "package"
     share = root / "usr/share/nsqraft"
     shutil.copytree(DEPLOY / "production", share / "production")
@@ -46,6 +47,8 @@ def package(release):
         shutil.copy(DEPLOY / file, share / "production")
     if release == "0.8.0":
         shutil.copy(TESTDATA / "nsqd-0.8.0.default", share / "production/nsqd.default")
+        proxy = share / "production/haproxy-tls.cfg"
+        proxy.write_text(re.sub(r" sni str\(\w+\)", "", proxy.read_text()))
 
     (root / "usr/bin").mkdir()
     (root / "usr/bin/nsqctl").symlink_to(Path(os.environ["NSQCTL"]).resolve())

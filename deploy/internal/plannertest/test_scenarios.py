@@ -139,6 +139,16 @@ class InstallationTest(Scenario):
 
 
 class UpgradeTest(Scenario):
+    def test_haproxy_is_reloaded_with_the_new_configuration(self):
+        site, path = installed("0.8.0"), "/etc/haproxy/haproxy.cfg"
+        self.assertNotIn("sni str", site.text("app.test", path))
+
+        site.release = "current"
+        services = site.converge()["hosts"]["app.test"]["services"]
+        self.assertEqual([(service["name"], service["state"]) for service in services], [("haproxy", "reloaded")])
+        for n, host in enumerate(NODES, 1):
+            self.assertEqual(site.text("app.test", path).count(f"{host}:4152 verifyhost queue{n} sni str(queue{n}) "), 2)
+
     def test_the_stop_delay_of_080_is_replaced(self):
         for name, site in {"playbook": installed("0.8.0"), "configure.sh": from_recipe()}.items():
             with self.subTest(name):
