@@ -154,10 +154,11 @@ interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients 
 interop-playbook: ## run the Ansible playbook under load, on containers with systemd (needs root, a Docker Engine, debootstrap and dpkg-dev)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 50m -v ./playbook
 
-# The planner needs the Python that runs Ansible.
+# The planner needs the Python that runs Ansible. ansible-lint refuses to run if another version of
+# Ansible comes first in PATH, as on GitHub's runners.
 playbook-check: ## lint the playbook and all scripts, and test the playbook's planner (needs Debian's ansible-lint, flake8, mypy and shellcheck)
 	.ci/check-scripts.sh
-	cd deploy/ansible && PYTHONDONTWRITEBYTECODE=1 ansible-lint --offline --profile=production --nocolor cluster.yml reboot.yml retire.yml plays
+	cd deploy/ansible && PATH="/usr/bin:$$PATH" PYTHONDONTWRITEBYTECODE=1 ansible-lint --offline --profile=production --nocolor cluster.yml reboot.yml retire.yml plays
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/nsqctl
 	NSQCTL=bin/nsqctl PYTHONPATH=deploy/ansible/planner /usr/bin/python3 -B -m unittest discover -s deploy/internal/plannertest
 

@@ -32,13 +32,21 @@ jobs:
           go-version: "1.26"
           check-latest: true # govulncheck also checks the standard library
           cache: false # its key is the same for all jobs, which compile different code
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
             ~/go/pkg/mod
             ~/.cache/go-build
             ~/.cache/golangci-lint
           key: go-${{ inputs.stages }}-${{ hashFiles('**/go.sum') }}
+      - name: Build BusyBox, which requires Debian
+        if: ${{ contains(inputs.stages, 'deploy-test') }}
+        run: |
+          # The stages use bin/test/busybox if it exists.
+          docker run --rm --volume "$PWD:/src" --workdir /src debian:bookworm sh -ec '
+            apt-get update -qq
+            apt-get install -qq -y --no-install-recommends build-essential musl-tools
+            deploy/docker/busybox.sh bin/test/busybox'
       - if: ${{ !inputs.root }}
         run: .ci/run ${{ inputs.stages }}
       - if: ${{ inputs.root }}
@@ -47,7 +55,7 @@ jobs:
           trap 'sudo chown -R "$USER" ~/go ~/.cache . || true' EXIT
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ inputs.stages }}
       - if: ${{ failure() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: artefacts-${{ inputs.stages }}
           path: artefacts/

@@ -70,7 +70,8 @@ begin() {
     for host; do
         docker run --detach --name "$run-$host" --hostname "$host" --network "$run" --network-alias "$host.example.com" \
             --cap-add SYS_ADMIN --security-opt seccomp=unconfined --security-opt apparmor=unconfined --volume "$PWD/dist:/dist:ro" \
-            --tmpfs /run --tmpfs /run/lock --volume /disk --volume /sys/fs/cgroup:/sys/fs/cgroup --env container=docker "$run" /lib/systemd/systemd >/dev/null
+            --tmpfs /run --tmpfs /run/lock --volume /disk \
+            --cgroupns=host --volume /sys/fs/cgroup:/sys/fs/cgroup --env container=docker "$run" /lib/systemd/systemd >/dev/null
     done
     for host; do eventually 30 "$host has booted" booted "$host"; done
 }
