@@ -507,6 +507,9 @@ func TestProgressOutput(t *testing.T) {
 		if strings.Contains(plain, "\r") || strings.Contains(live, "sessions\n") || !strings.Contains(live, "sessions\r\x1b[K") {
 			t.Errorf("want overwritten lines only on a terminal; plain output:\n%q\nterminal output:\n%q", plain, live)
 		}
+		if strings.HasSuffix(live, "sessions") {
+			t.Error("the last status line remains, so the next output would continue it")
+		}
 		if few < 2 || many < 4*few {
 			t.Errorf("%d plain progress lines and %d on a terminal, want at least 2 and four times as many", few, many)
 		}

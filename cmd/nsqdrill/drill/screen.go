@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
+	"nsqraft/cmd/internal/wrap"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/workload"
 )
@@ -16,6 +18,9 @@ const (
 	screenEvery = time.Second
 	plainEvery  = 5 * time.Second // the interval when the output is not a terminal
 )
+
+// eraseLine clears the current row of a terminal, and moves the cursor to its start.
+const eraseLine = "\r\x1b[K"
 
 // A screen prints progress: the active fault, the leader and the workload's rates.
 type screen struct {
@@ -47,6 +52,7 @@ func (s *screen) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			s.eraseStatus()
 			return
 		case <-tick.C:
 			s.progress(s.health.leader(ctx))
@@ -98,15 +104,42 @@ func (s *screen) write(text string, over bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	line := fmt.Sprintf("%7.1fs  %s", s.rec.Now().Seconds(), text)
+
+	stamp, width := fmt.Sprintf("%7.1fs  ", s.rec.Now().Seconds()), wrap.Width(s.out)
+	if over && width > 0 {
+		text = firstClauses(text, width-len(stamp)) // only one row of the terminal can be overwritten
+	}
+	line := wrap.Line(stamp, text, width)
 	if s.status {
-		line = "\r\x1b[K" + line
+		line = eraseLine + line
 	}
 	if !over {
 		line += "\n"
 	}
 	s.status = over
 	io.WriteString(s.out, line) // a failed progress write must not fail the run
+}
+
+// eraseStatus removes the status line, so that other output starts on an empty line.
+func (s *screen) eraseStatus() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.status {
+		io.WriteString(s.out, eraseLine)
+		s.status = false
+	}
+}
+
+// firstClauses shortens text to at most n bytes, if possible by omitting its last clauses.
+func firstClauses(text string, n int) string {
+	if len(text) <= n {
+		return text
+	}
+	n = max(n, 0)
+	if end := strings.LastIndexAny(text[:n+1], ";,"); end >= 0 {
+		return text[:end]
+	}
+	return text[:n]
 }
 
 func (s *screen) say(format string, args ...any) { s.write(fmt.Sprintf(format, args...), false) }

@@ -298,10 +298,30 @@ func TestPrint(t *testing.T) {
 	for _, want := range []string{
 		"violated      linear/topic", "holds         drill/leader-kill/writes", "  power-cut: needs CAP_SYS_ADMIN\n",
 		"The run did not finish normally: aborted\n", "Upstream NSQ, with the same drills and seed: 7 drills injected faults",
-		"\nSafety is violated: ", "To repeat this run: nsqdrill run --profile=standard --seed=7\n",
+		"\nSafety is violated: ", "To repeat this run:\n  nsqdrill run --profile=standard --seed=7\n",
 	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the output lacks %q:\n%s", want, b.String())
+		}
+	}
+}
+
+func TestPrintCountsUntestedInvariants(t *testing.T) {
+	r := &Report{Run: smallRun(), Claims: []history.Claim{
+		{ID: "tested/one", Status: history.Holds},
+		{ID: "omitted/one", Status: history.NotTested},
+		{ID: "omitted/two", Status: history.NotTested},
+	}}
+	var b strings.Builder
+	r.Print(&b)
+	if out := b.String(); !strings.Contains(out, "tested/one") || strings.Contains(out, "omitted/") || !strings.Contains(out, "\n2 invariants") {
+		t.Errorf("want the tested invariant, and only the number of the others:\n%s", out)
+	}
+
+	files := writeReport(t, r)
+	for _, name := range []string{"report.html", "report.json"} {
+		if !strings.Contains(files[name], "omitted/two") {
+			t.Errorf("%s lacks an untested invariant", name)
 		}
 	}
 }

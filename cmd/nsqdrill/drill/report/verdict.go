@@ -16,13 +16,16 @@ func sentence(r *Report, j *JSON) string {
 }
 
 // ruling returns the result with the circumstances that qualify it.
-func ruling(r *Report) string {
+func ruling(r *Report) string { return strings.Join(rulingParts(r), " ") }
+
+// rulingParts returns the statements of the ruling.
+func rulingParts(r *Report) []string {
 	overload := overloadText(&r.Run.Header)
 	parts := []string{seriesText(r), verdictText(r), customText(r), repetitionText(r), overload}
 	if r.ExitCode() == exitInconclusive && slices.ContainsFunc(r.Claims, starved) { // the overload is then a cause
 		parts = []string{seriesText(r), overload, verdictText(r), customText(r), repetitionText(r)}
 	}
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
+	return slices.DeleteFunc(parts, func(part string) bool { return part == "" })
 }
 
 // customText states whether the custom faults had an effect. It returns "" for other drills.
@@ -153,14 +156,20 @@ func headline(c history.Claim) string {
 
 // facts summarizes the injected faults and their effects on clients.
 func facts(r *Report, j *JSON) string {
+	what, seen := factParts(r, j)
 	if len(j.Episodes) == 0 {
-		return "No fault was injected."
+		return what + "."
+	}
+	return what + ": " + strings.Join(seen, "; ") + "."
+}
+
+// factParts returns a phrase about the injected faults, and one for each of their effects.
+func factParts(r *Report, j *JSON) (what string, seen []string) {
+	if len(j.Episodes) == 0 {
+		return "No fault was injected", nil
 	}
 
-	var seen []string
-	if s := gaps(j); s != "" {
-		seen = append(seen, s)
-	}
+	seen = gaps(j)
 	if made, failed := lookups(j); made > 0 {
 		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up%s",
 			count(failed), count(made), failedLookupShares(j, failed)))
@@ -170,7 +179,7 @@ func facts(r *Report, j *JSON) string {
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
 	seen = append(seen, duplicatesPhrase(r)...)
 
-	what := fmt.Sprintf("%s injected faults %s in %s",
+	what = fmt.Sprintf("%s injected faults %s in %s",
 		plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
 		d := j.Drills[0]
@@ -180,7 +189,7 @@ func facts(r *Report, j *JSON) string {
 			what += ", with " + plural(d.Times, "episode", "episodes")
 		}
 	}
-	return what + ": " + strings.Join(seen, "; ") + "."
+	return what, seen
 }
 
 // failedLookupShares attributes the total of failed lookups to the drills, which count only the
@@ -238,7 +247,7 @@ func (r *Report) stockFacts() string {
 
 // gaps describes the longest write outage of the drills that leave a quorum, and the longest
 // recovery time of those that do not.
-func gaps(j *JSON) string {
+func gaps(j *JSON) []string {
 	longest, back := "", ""
 	most, latest := -1.0, -1.0
 	for _, d := range j.Drills {
@@ -254,10 +263,7 @@ func gaps(j *JSON) string {
 			}
 		}
 	}
-	if longest != "" && back != "" {
-		return longest + "; " + back
-	}
-	return longest + back
+	return slices.DeleteFunc([]string{longest, back}, func(phrase string) bool { return phrase == "" })
 }
 
 func lookups(j *JSON) (made, failed int) {
