@@ -99,14 +99,15 @@ func TestDev(t *testing.T) {
 		for range 2 { // the second run reuses the certificates
 			d := startDev(t, "--secure", "--bin-dir", bin, "--data-dir", dir)
 			d.expect(`nsqlookupds require certificates`)
-			admin := d.expect(`nsqadmin +(http://\S+) +log in as (\S+), password (\S+)$`)
-			for _, password := range []string{"", admin[3]} {
+			admin := d.expect(`nsqadmin +(http://\S+)$`)
+			login := d.expect(`log in as (\S+), password (\S+)$`)
+			for _, password := range []string{"", login[2]} {
 				req, err := http.NewRequest(http.MethodGet, admin[1]+"/api/topics", nil)
 				if err != nil {
 					t.Fatal(err)
 				}
 				if password != "" {
-					req.SetBasicAuth(admin[2], password)
+					req.SetBasicAuth(login[1], password)
 				}
 				resp, err := http.DefaultClient.Do(req)
 				if err != nil {
@@ -119,7 +120,7 @@ func TestDev(t *testing.T) {
 				}
 			}
 			env := make(map[string]string)
-			for _, pattern := range []string{`(NSQ_LOOKUPD_HTTP_ADDRESSES)=(\S+)`, `(NSQ_TLS_ROOT_CA_FILE)='(.*)'`, `(NSQ_TLS_CERT)='(.*)' `} {
+			for _, pattern := range []string{`(NSQ_LOOKUPD_HTTP_ADDRESSES)=(\S+)`, `(NSQ_TLS_ROOT_CA_FILE)='(.*)'`, `(NSQ_TLS_CERT)='(.*)'`} {
 				m := d.expect(pattern)
 				env[m[1]] = strings.ReplaceAll(m[2], `'\''`, "'")
 			}

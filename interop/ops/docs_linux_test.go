@@ -40,7 +40,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	dev := r.background("make", "exec unshare --pid --fork --kill-child --mount-proc make -C '"+top+"' run <keys")
-	r.wantLogged(dev, started[:len(started)-1]) // the last line is printed only on a terminal
+	r.wantLogged(dev, started[:len(started)-2]) // the keys are printed only on a terminal
 	r.quickStart()
 	r.env = regexp.MustCompile(`export .*`).FindString(strings.Join(started, "\n"))
 	tail := r.background("tail", "exec ./bin/nsqctl tail greetings")
@@ -225,7 +225,7 @@ func (r *sandbox) quickStart() {
 	if len(commands) != 3 {
 		r.t.Fatalf("README.md shows %q; want a publish, a lookup and a consumer", commands)
 	}
-	if out := r.run(commands[0]); out != "OK" {
+	if out := r.run(commands[0]); out != "OK\n" {
 		r.t.Fatalf("%s\n%s", commands[0], out)
 	}
 	harness.Eventually(r.t, docsLimit, commands[1], func() error { // registration is asynchronous
@@ -551,7 +551,7 @@ func (r *sandbox) openNetwork() {
 }
 
 // machine runs a page's command on a simulated host with the address 10.0.0.i and its own /var/lib.
-// ssh reaches the host by name.
+// ssh reaches the host by name, by its address, or as nsqI.example.com.
 func (r *sandbox) machine(name string, i int, command string) {
 	r.t.Helper()
 	r.write(name, "exec "+command+"\n")
@@ -566,7 +566,9 @@ func (r *sandbox) machine(name string, i int, command string) {
 		sleep infinity & wait $!'`, name, i))
 	harness.Eventually(r.t, docsLimit, host.Name, host.Logs("it is up", 0))
 	r.run(fmt.Sprintf("ip link add to%d type veth peer name eth0 netns %d && ip link set to%[1]d master net up", i, host.PID()))
-	r.write(name+".pid", fmt.Sprint(host.PID()))
+	for _, alias := range []string{name, fmt.Sprint("10.0.0.", i), fmt.Sprintf("nsq%d.example.com", i)} {
+		r.write(alias+".pid", fmt.Sprint(host.PID()))
+	}
 }
 
 // press sends a key to the development cluster.

@@ -58,7 +58,7 @@ func (o Options) config() localcluster.Config {
 // Commands is the help text for the interactive commands.
 const Commands = `  k, kill [NAME]        kill -9 the leader, or the named process
   p, partition [NAME]   partition the leader, or another member; repeat to heal
-  w, wipe [NAME]        kill -9 an nsqd and delete its data, as if its host were lost
+  w, wipe [NAME]        kill -9 an nsqd and delete its data (a lost host)
   s, stop NAME          stop a process gracefully with SIGTERM
   r, restart [NAME]     start all stopped processes, or the named process
   l, logs [NAME]        show the last lines of the logs
@@ -109,7 +109,7 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 		return err
 	}
 	defer in.close()
-	s := &session{cluster: cluster, out: in.out, keys: in.keys, secrets: cfg.Secure}
+	s := &session{cluster: cluster, out: in.out, terminal: stdout, keys: in.keys, secrets: cfg.Secure}
 	s.printBanner(took, filepath.Clean(cfg.Dir), o.DataDir != "")
 	s.run(ctx, in.input)
 	return nil
@@ -136,14 +136,15 @@ func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Clu
 	}
 }
 
-// bannerText returns the text of the banner.
+// bannerText returns the warnings of the banner, in lines for a terminal of 80 columns.
 func bannerText(dir string, kept, secure bool) string {
 	access := "without authentication"
 	if secure {
-		access = "nsqlookupds require certificates, nsqadmin requires a password, nsqds are unauthenticated"
+		access = "and the nsqds are unauthenticated.\nThe nsqlookupds require certificates, and nsqadmin requires a password"
 	}
+	data := "deleted on exit"
 	if kept {
-		return fmt.Sprintf("For development only: on loopback, %s. The data is kept in %s.", access, dir)
+		data = "kept in " + dir
 	}
-	return fmt.Sprintf("For development only: on loopback, %s. The data is deleted on exit.", access)
+	return fmt.Sprintf("For development only: on loopback, %s.\nThe data is %s.", access, data)
 }

@@ -13,8 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"charm.land/lipgloss/v2"
-
+	"nsqraft/cmd/internal/wrap"
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/localcluster"
@@ -23,10 +22,11 @@ import (
 
 // A session is an interactive session with a running development cluster.
 type session struct {
-	cluster *localcluster.Cluster
-	out     io.Writer
-	keys    bool   // input is single keys instead of lines
-	secrets string // localcluster.Config.Secure
+	cluster  *localcluster.Cluster
+	out      io.Writer
+	terminal io.Writer // the destination of out, which gives the width of the lines
+	keys     bool      // input is single keys instead of lines
+	secrets  string    // localcluster.Config.Secure
 
 	choosing []*localcluster.Process // menu that the next key selects from; nil if no menu is open
 }
@@ -39,22 +39,24 @@ const recoveryTimeout = 30 * time.Second
 
 // printBanner prints the banner, the addresses and the first steps.
 func (s *session) printBanner(took time.Duration, dir string, kept bool) {
-	box := lipgloss.NewStyle().Border(lipgloss.RoundedBorder()).Padding(0, 1)
-	fmt.Fprintf(s.out, "%s\n\n", box.Render(bannerText(dir, kept, s.secrets != "")))
+	fmt.Fprintf(s.out, "%s\n\n", bannerText(dir, kept, s.secrets != ""))
 	for _, moved := range s.cluster.Moved() {
-		fmt.Fprintln(s.out, "  "+moved)
+		fmt.Fprintln(s.out, moved)
 	}
 
 	lookupds, nsqds := s.cluster.Lookupds(), s.cluster.NSQDs()
-	fmt.Fprintf(s.out, "  Ready in %.1f s: a write is committed and replicated to every member.\n\n", took.Seconds())
+	fmt.Fprintf(s.out, "Ready in %.1f s: a write is committed and replicated to every member.\n", took.Seconds())
 	if admin := s.cluster.Admin(); admin != nil {
-		fmt.Fprintf(s.out, "  nsqadmin      http://%s%s\n", admin.HTTP, s.login())
+		fmt.Fprintf(s.out, "  nsqadmin      http://%s\n", admin.HTTP)
+		if s.secrets != "" {
+			fmt.Fprintf(s.out, "  %-13s %s\n", "", s.login())
+		}
 	}
 	for _, p := range lookupds {
-		fmt.Fprintf(s.out, "  %-13s lookups at %s   nsqds register at %s\n", "member "+p.Name, s.cluster.URL(p), p.TCP)
+		fmt.Fprintf(s.out, "  %-13s lookups at %s   TCP %s\n", "member "+p.Name, s.cluster.URL(p), p.TCP)
 	}
 	for _, p := range nsqds {
-		fmt.Fprintf(s.out, "  %-13s publish at http://%s   consumers connect to %s\n", p.Name, p.HTTP, p.TCP)
+		fmt.Fprintf(s.out, "  %-13s publish at http://%s   TCP %s\n", p.Name, p.HTTP, p.TCP)
 	}
 	fmt.Fprintf(s.out, "  %-13s %s\n\n", "data, logs", dir)
 
@@ -63,35 +65,32 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	for _, p := range lookupds {
 		all = append(all, strings.TrimPrefix(s.cluster.URL(p), "http://"))
 	}
-	fmt.Fprintf(s.out, "  Try   export NSQ_LOOKUPD_HTTP_ADDRESSES=%s\n", strings.Join(all, ","))
+	fmt.Fprintf(s.out, "Try in another terminal:\n  export NSQ_LOOKUPD_HTTP_ADDRESSES=%s\n", strings.Join(all, ","))
 	if s.secrets != "" {
 		file := func(name string) string { return format.Word(filepath.Join(s.secrets, name)) }
-		fmt.Fprintf(s.out, "        export NSQ_TLS_ROOT_CA_FILE=%s\n        export NSQ_TLS_CERT=%s NSQ_TLS_KEY=%s\n",
+		fmt.Fprintf(s.out, "  export NSQ_TLS_ROOT_CA_FILE=%s\n  export NSQ_TLS_CERT=%s\n  export NSQ_TLS_KEY=%s\n",
 			file("ca.pem"), file(localcluster.OperatorName+".pem"), file(localcluster.OperatorName+".key"))
 	}
-	fmt.Fprintf(s.out, "        %s tail greetings\n", ownName())
+	fmt.Fprintf(s.out, "  %s tail greetings\n", ownName())
 	if len(nsqds) > 0 {
-		fmt.Fprintf(s.out, "        curl -d hello 'http://%s/pub?topic=greetings'\n", nsqds[0].HTTP)
+		fmt.Fprintf(s.out, "  curl -d hello 'http://%s/pub?topic=greetings'\n", nsqds[0].HTTP)
 	}
 
 	if s.keys {
-		fmt.Fprintf(s.out, "\n  Keys  k kill leader   p partition leader   w wipe an nsqd   "+
-			"s stop a process   r restart   l logs   ? help   q quit\n\n")
+		fmt.Fprintf(s.out, "\nKeys  k kill leader   p partition leader   w wipe an nsqd   s stop a process\n"+
+			"      r restart       l logs               ? help           q quit\n\n")
 	} else {
-		fmt.Fprintf(s.out, "\n  Commands on stdin: kill, partition, wipe, stop NAME, restart, logs, help, quit\n\n")
+		fmt.Fprintf(s.out, "\nCommands on stdin: kill, partition, wipe, stop NAME, restart, logs, help, quit\n\n")
 	}
 }
 
-// login returns the nsqadmin credentials for display, or "" if the cluster is not secured.
+// login returns the nsqadmin credentials of a secured cluster, for display.
 func (s *session) login() string {
-	if s.secrets == "" {
-		return ""
-	}
 	password, err := os.ReadFile(filepath.Join(s.secrets, passwordFile))
 	if err != nil {
-		return fmt.Sprintf("   cannot read the password: %v", err)
+		return fmt.Sprintf("cannot read the password: %v", err)
 	}
-	return fmt.Sprintf("   log in as %s, password %s", localcluster.OperatorName, bytes.TrimSpace(password))
+	return fmt.Sprintf("log in as %s, password %s", localcluster.OperatorName, bytes.TrimSpace(password))
 }
 
 // ownName returns a command that runs this executable from the working directory.
@@ -115,7 +114,8 @@ func (s *session) help() { fmt.Fprintf(s.out, "%s\n\n", Commands) }
 
 // report prints a line with a timestamp.
 func (s *session) report(format string, args ...any) {
-	fmt.Fprintf(s.out, "  %s %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+	stamp := time.Now().Format("  15:04:05.000 ")
+	fmt.Fprintln(s.out, wrap.Line(stamp, fmt.Sprintf(format, args...), wrap.Width(s.terminal)))
 }
 
 // run executes commands from said until the user quits or ctx is cancelled.
@@ -127,7 +127,8 @@ func (s *session) run(ctx context.Context, said <-chan string) {
 				return
 			}
 		case e := <-s.cluster.Exits():
-			s.report("%s exited unexpectedly: %s; r restarts it. Last log lines:\n%s", e.Process.Name, e.How, indent(e.LogEnd))
+			s.report("%s exited unexpectedly: %s; r restarts it. Last log lines:", e.Process.Name, e.How)
+			fmt.Fprintln(s.out, indent(e.LogEnd))
 		case <-ctx.Done():
 		}
 	}
@@ -207,7 +208,8 @@ func (s *session) choose() {
 	for i, p := range s.choosing {
 		menu = append(menu, fmt.Sprintf("%d %s", i+1, p.Name))
 	}
-	s.report("stop which process? %s; any other key cancels", strings.Join(menu, "  "))
+	s.report("stop which process? Any other key cancels.")
+	fmt.Fprintln(s.out, indent(strings.Join(menu, "   ")))
 }
 
 func (s *session) chosen(ctx context.Context, words []string) {
