@@ -27,8 +27,8 @@ import (
 // busy.
 const docsLimit = 3 * time.Minute
 
-// TestDocsOnGettingStarted runs the commands of README.md, docs/getting-started/tutorial.md, docs/reference/nsqctl.md and the end
-// of docs/reference/nsqd.md on the documented ports, and compares their output with the pages.
+// TestDocsOnGettingStarted runs the commands of README.md, docs/getting-started/tutorial.md, docs/reference/nsqctl.md and
+// docs/reference/http-api.md on the documented ports, and compares their output with the pages.
 func TestDocsOnGettingStarted(t *testing.T) {
 	r := newSandbox(t)
 	tour := blocks(t, "docs/getting-started/tutorial.md")
@@ -64,8 +64,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	r.press("p")
 	r.wantLogged(dev, cut[3:])
 
-	waiting := blocks(t, "docs/reference/nsqd.md")
-	r.follow(waiting[len(waiting)-1])
+	r.follow(blocks(t, "docs/reference/http-api.md")[0])
 
 	r.env += "; PATH=$PWD/bin:$PATH" // these pages are for installed programs
 	r.run("nsqctl channel create orders billing")

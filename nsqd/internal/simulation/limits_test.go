@@ -45,7 +45,7 @@ const (
 )
 
 // guaranteePages are the page with the guarantees, and the reference pages that have its details.
-var guaranteePages = []string{"concepts/guarantees.md", "reference/failure-modes.md", "reference/replication-details.md"}
+var guaranteePages = []string{"concepts/guarantees.md", "reference/storage.md", "reference/replication-details.md"}
 
 // documented has the words in which guaranteePages state each limit.
 var documented = map[limit]string{
