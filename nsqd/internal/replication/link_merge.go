@@ -199,6 +199,7 @@ func (l *Link) distrust() error {
 func (l *Link) applyFinishes() error {
 	p := l.p
 	finished := make(map[string]*idset.Set)
+	var discarded int64 // omits the messages that this nsqd's ledger never listed
 	p.mu.Lock()
 	for _, queue := range l.remote.ledger.names() {
 		// After a power failure on both sides, the topic may have the last copy of a message that
@@ -208,11 +209,18 @@ func (l *Link) applyFinishes() error {
 		}
 		if keys := l.remote.ledger[queue].finished.Without(&p.ledger.account(queue).finished); !keys.Empty() {
 			finished[queue] = keys
+			discarded += keys.Intersect(&p.ledger[queue].unfinished).Count()
 			p.finish(queue, slices.Collect(keys.All()))
 		}
 	}
 	p.discarding++
+	holder := l.holder.Address
 	p.mu.Unlock()
+
+	if discarded > 0 {
+		p.o.Log.Warn("discarding messages that another nsqd has recorded as finished; they were consumed, deleted or taken over",
+			"replica", holder, "messages", discarded)
+	}
 
 	queues := slices.Sorted(maps.Keys(finished))
 	for _, queue := range queues {
