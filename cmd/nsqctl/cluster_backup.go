@@ -20,6 +20,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/fsutil"
 )
@@ -189,6 +190,7 @@ func (cc *clusterCommands) restore(ctx context.Context, file string, yes, dry, f
 		plan.Backup.Time.Format(time.DateTime+" MST"), format.CompactDuration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 	cc.console.note("to restore: %s", summarizeRestored(plan))
 	cc.noteSkipped(plan.Skipped)
+	cc.noteDifferingPolicies(plan.DifferingPolicies)
 	if len(plan.Policies) > 0 {
 		cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
 	}
@@ -290,7 +292,7 @@ func summarizeRestored(r *cluster.Restored) string {
 		parts = append(parts, format.Count(r.Incidents, "absence or loss record"))
 	}
 
-	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
+	if len(parts) == 0 && (r.Skipped != (cluster.Skipped{}) || len(r.DifferingPolicies) > 0) {
 		return "nothing"
 	}
 	if len(parts) == 0 {
@@ -367,6 +369,15 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 		if kind.count > 0 {
 			cc.console.note("skipping %s: %s", format.Count(kind.count, kind.noun), kind.reason)
 		}
+	}
+}
+
+// noteDifferingPolicies reports the policies of a backup that a restore does not apply, each with the
+// command that applies it.
+func (cc *clusterCommands) noteDifferingPolicies(saved []policy.Policy) {
+	for _, p := range saved {
+		cc.console.note("warning: the policy %s keeps its current settings; to apply those of the backup, run: nsqctl policy set %s %s",
+			p.Selector, selectorArguments(p.Selector), policy.Flags(&p))
 	}
 }
 

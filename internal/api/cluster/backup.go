@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"nsqraft/internal/api/policy"
 )
 
 // A Backup is the header of a registry backup. The file begins with two lines of text, so that "head
@@ -51,6 +53,10 @@ type Restored struct {
 	// CreatedPaused lists the entries of Topics and Channels that are created paused. It is nil if the
 	// member's version does not report them.
 	CreatedPaused []string `json:"created_paused,omitzero"`
+
+	// DifferingPolicies has the backup's version of each policy that the registry has with other settings,
+	// sorted by selector. They are not restored.
+	DifferingPolicies []policy.Policy `json:"differing_policies,omitempty"`
 }
 
 // Skipped counts the records of a backup that the registry lacks and that are not restored.

@@ -10,19 +10,26 @@ import (
 )
 
 // restorePolicies adds the policies of then whose selectors now lacks. It restores all or none, in one
-// mutation, because a pattern without its exemptions could discard messages.
+// mutation, because a pattern without its exemptions could discard messages. It only reports the policies
+// that now has with other settings.
 //
 // None is restored if the result would be invalid. A cluster that still has policies and has changed
 // them since its own backup gets none either, because the missing ones were deleted.
 func (l *restorePlan) restorePolicies(now, then *fsm.View, elsewhere bool, commandSet uint32) {
 	current := policies.Of(now)
-	missing := slices.DeleteFunc(policies.Of(then), func(p policy.Policy) bool {
-		_, found := slices.BinarySearchFunc(current, p, func(a, b policy.Policy) int { return a.Compare(b.Selector) })
-		return found
-	})
+	var missing []policy.Policy
+	for _, p := range policies.Of(then) {
+		i, found := slices.BinarySearchFunc(current, p, func(a, b policy.Policy) int { return a.Compare(b.Selector) })
+		if !found {
+			missing = append(missing, p)
+		} else if current[i] != p {
+			l.DifferingPolicies = append(l.DifferingPolicies, p)
+		}
+	}
 	if len(missing) == 0 {
 		return
 	}
+
 	deleted := !elsewhere && len(current) > 0 && now.PoliciesChanged() >= then.PoliciesChanged()
 	unsupported := commandSet < policies.CommandSet(missing...)
 	if _, err := policy.NewSet(slices.Concat(current, missing)); err != nil || deleted || unsupported {
