@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import tarfile
 from pathlib import Path
 
@@ -36,6 +37,7 @@ class Cluster:
             self._check_groups(host)
         package.require_own_planner()
         self._check_authority(directory / "tls")
+        self._check_renamed_hosts(directory / "tls")
         self.added: list[str] = []  # the hosts that have no number yet
         self.topology = Topology({daemon: self._number(daemon) for daemon in CLUSTER_DAEMONS})
 
@@ -61,6 +63,18 @@ class Cluster:
             return self.reader.values(daemon, host.state.text("/etc/default/" + daemon))
         except Refusal as refusal:
             raise Refusal(f"{host.name}: {refusal}") from None
+
+    def members_are_empty(self) -> bool:
+        """Reports whether all members are known to be stopped and without data, so that there is no cluster to join."""
+        def empty(host: Host) -> bool:
+            unit, path = host.state.units["nsqlookupd"], "NSQLOOKUPD_DATA_PATH"
+            if unit.running or unit.has_data:
+                return False
+            # The inspection does not see the data in another directory.
+            return self.configured(host, "nsqlookupd").get(path) == self.reader.values("nsqlookupd", "").get(path)
+
+        members = self.inventory.units("nsqlookupd")
+        return self.is_new or (len(members) == len(self.inventory.groups["nsqlookupd"]) and all(map(empty, members)))
 
     def recipe_files(self, path: str, archive: str = "") -> list[str]:
         """Returns the versions of a file that configure.sh has written, optionally only to one archive."""
@@ -119,11 +133,29 @@ class Cluster:
         if not self.is_new:
             access.require_current(self.authority, trusting, str(directory))
 
+    def _missing_hosts(self, daemon: str) -> list[str]:
+        """Returns the hosts that have a certificate for daemon, but are neither in its group nor retired."""
+        known = self.authority.numbers(CERTIFICATE_PREFIXES[daemon])
+        return sorted(set(known) - set(self.inventory.groups[daemon]) - Authority.retired_hosts(self.authority.directory))
+
+    def _check_renamed_hosts(self, directory: Path) -> None:
+        """Refuses to rebuild a cluster under new names until the operator confirms that the old hosts are lost.
+
+        The directory may instead belong to a running cluster. retire.yml is no alternative, because it needs the members.
+        """
+        listed = {name for names in self.inventory.groups.values() for name in names} | set(self.inventory.hosts)
+        lost = sorted({name for daemon in CLUSTER_DAEMONS for name in self._missing_hosts(daemon)} - listed)
+        if lost and self.members_are_empty():
+            retired = directory / "retired"
+            raise Refusal(f"no member has data, and {directory} belongs to a cluster with other hosts: {', '.join(lost)}. "
+                          "For a separate cluster, use another directory. If those hosts are permanently lost, "
+                          f"run: mkdir -p {shlex.quote(str(retired))} && touch {shlex.join(str(retired / name) for name in lost)}")
+
     def _number(self, daemon: str) -> dict[str, int]:
         """Returns the number of each host of daemon. A host keeps its number, whatever the inventory's order."""
         names, prefix = self.inventory.groups[daemon], CERTIFICATE_PREFIXES[daemon]
         known = self.authority.numbers(prefix)
-        for name in sorted(set(known) - set(names) - Authority.retired_hosts(self.authority.directory)):
+        for name in self._missing_hosts(daemon):
             raise Refusal(f"{name} has the certificate {prefix}{known[name]}, but is missing from the group {GROUPS[daemon]}; "
                           "add it again. Only retire.yml removes a host")
 

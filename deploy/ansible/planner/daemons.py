@@ -109,10 +109,10 @@ def _variables(cluster: Cluster, host: Host, daemon: str) -> dict[str, str]:
 
 
 def _has_initial_members(cluster: Cluster, initial: str) -> bool:
-    """Reports whether the members are those that formed the cluster. Later ones can only use --join."""
+    """Reports whether the members have formed the cluster, or must form it now. Later ones can only use --join."""
     members = [host for host in cluster.inventory.units("nsqlookupd") if host.state.units["nsqlookupd"].in_use]
     lists = {cluster.configured(host, "nsqlookupd").get("NSQLOOKUPD_INITIAL_CLUSTER") for host in members}
-    return cluster.is_new or lists == {initial}
+    return cluster.members_are_empty() or lists == {initial}
 
 
 def _validate(cluster: Cluster, host: Host, daemon: str, text: str) -> None:

@@ -5,10 +5,11 @@ import json
 import shutil
 import unittest
 
+import yaml
 from cryptography import x509
 
 import state
-from fakesite import NODES, Refused, Site
+from fakesite import DEPLOY, NODES, Refused, Site, run
 
 NSQD = "/etc/default/nsqd"
 STOP_DELAY = "NSQD_TAKEOVER_AFTER_STOP"
@@ -218,7 +219,73 @@ class AdoptionTest(Scenario):
         self.assert_refused(site, f"differs from the playbook's in {STOP_DELAY}. Restore config/nsq1.test.tar")
 
 
+class RestoreTest(Scenario):
+    def with_emptied_members(self, settings=None):
+        """Returns a cluster whose members have --join, are stopped, and have nothing in the default data directory."""
+        site = Site() if settings else installed()
+        if settings:
+            site.variables["nsqlookupd"] = settings
+            site.converge()
+        site.groups["nsq_members"].append("nsq4.test")
+        site.converge()
+        for host in site.groups["nsq_members"]:
+            site.state(host)["units"]["nsqlookupd"].update(running=False, ready=False, has_data=False, environment={})
+        return site
+
+    def assert_initial_members(self, site, want):
+        for host in site.groups["nsq_members"]:
+            text = site.text(host, "/etc/default/nsqlookupd")
+            self.assertEqual(["NSQLOOKUPD_INITIAL_CLUSTER=" in text, "NSQLOOKUPD_JOIN=" in text], [want, not want], host)
+
+    def test_the_printed_command_permits_new_host_names(self):
+        site = installed()
+        (site.tls / "lookup1.pem").unlink()
+        site.converge()
+        self.assertTrue(any(site.tls.glob("previous/lookup1.*")))
+
+        site.groups["nsq_members"] = site.groups["nsq_nsqds"] = ["new1.test", "new2.test", "new3.test"]
+        refusal = self.assert_refused(site, "other hosts: nsq1.test, nsq2.test, nsq3.test")
+        run("sh", "-c", refusal.partition("run: ")[2])
+        site.converge()
+        self.assert_initial_members(site, True)
+        self.assertIn("new1.test", names(site, "new1.test", "lookup4"))
+        self.assert_settled(site)
+
+    def test_a_running_cluster_still_needs_a_retirement(self):
+        site = installed()
+        site.groups["nsq_members"] = site.groups["nsq_nsqds"] = [*NODES[:2], "new3.test"]
+        self.assert_refused(site, "Only retire.yml removes a host")
+
+    def test_emptied_members_form_a_new_cluster(self):
+        site = self.with_emptied_members()
+        self.assertFalse(site.converge()["set_policies"])
+        self.assert_initial_members(site, True)
+        self.assertEqual([change for host in site.plan()["hosts"].values() for change in host["changes"]], [])
+
+    def test_members_join_if_one_may_have_data(self):
+        emptied = self.with_emptied_members()
+        survivor = emptied.clone()
+        survivor.state("nsq2.test")["units"]["nsqlookupd"]["has_data"] = True
+        for name, site, without in [
+            ("one member has data", survivor, []),
+            ("one member is not inspected", emptied, ["nsq2.test"]),
+            ("the data is elsewhere", self.with_emptied_members({"args": "--data-path=/mnt/raft"}), []),
+        ]:
+            with self.subTest(name):
+                site.converge(without=without)
+                self.assert_initial_members(site, False)
+
+
 class SettingsTest(Scenario):
+    def test_the_example_of_the_manual_sets_each_zone(self):
+        section = (DEPLOY.parent / "docs/operations/playbook.md").read_text().partition("### Set the zone of each host")[2]
+        example = yaml.safe_load(section.split("```")[1].removeprefix("yaml").replace(".example.com", ".test"))
+        site = installed()
+        site.host_variables = {host: {"nsqd": own["nsqraft_nsqd"]} for host, own in example["nsq_nsqds"]["hosts"].items()}
+        site.converge()
+        self.assertEqual([site.setting(host, "NSQD_TOPOLOGY_ZONE") for host in NODES], ["zone-a", "zone-b", "zone-c"])
+        self.assert_settled(site)
+
     def test_a_mapping_that_hides_the_common_one_is_refused(self):
         site = installed()
         site.variables["nsqd"] = {"max_msg_size": "2MiB"}
