@@ -224,8 +224,11 @@ on nsq4 'systemctl disable --now nsqd' 2>/dev/null
 
 for section in Upgrade Downgrade; do follow docs/operations/upgrades.md "$section"; done
 for section in "Restart or reboot a host" "Replace a member" "Add or remove a member" "Change a member's address" \
-    "Backup and restore" "Back up or move an nsqd" "Stop and start the whole cluster"; do
+    "Stop and start the whole cluster"; do
     follow docs/operations/cluster-operations.md "$section"
+done
+for section in "Back up the registry" "Back up an nsqd" "Restore the registry" "Restore or move an nsqd"; do
+    follow docs/reference/backups.md "$section"
 done
 eventually 10 "nsqd has its message after the restore of its data directory" holds
 for host in nsq2 nsq3; do on "$host" 'systemctl kill --signal=KILL nsqlookupd; systemctl stop nsqlookupd; rm -rf /var/lib/nsqlookupd/*'; done

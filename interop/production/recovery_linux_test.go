@@ -17,16 +17,26 @@ func (s *site) startWithBacklogs() (admin *machine) {
 	admin.run("touch " + packageFile)
 	s.followAll(recipePage, recipeSteps[:3]...)
 	admin.run("nsqctl channel create orders billing")
-	for i := range 3 {
-		admin.run(fmt.Sprintf("seq %d %d | nsqctl pub orders --nsqd-http-address=nsq%d.example.com:4151", i*backlogSize+1, (i+1)*backlogSize, i+1))
-	}
+	s.publishBacklogs("orders", 1)
 	return admin
 }
 
+// publishBacklogs publishes consecutive numbers from first, backlogSize to each nsqd.
+func (s *site) publishBacklogs(topic string, first int) {
+	for n := 1; n <= 3; n++ {
+		s.machines["admin"].run(fmt.Sprintf("seq %d %d | nsqctl pub %s --nsqd-http-address=nsq%d.example.com:4151", first, first+backlogSize-1, topic, n))
+		first += backlogSize
+	}
+}
+
 // wantBacklogsOnce checks that the channel has each message of startWithBacklogs, and no other.
-func (s *site) wantBacklogsOnce() {
-	const bodies = "nsqctl peek orders billing -n 1000 | grep -xE '[0-9]+' | sort -n"
-	s.machines["admin"].await(fmt.Sprintf("%s | diff - <(seq %d) && echo equal", bodies, 3*backlogSize), "(?m)^equal$")
+func (s *site) wantBacklogsOnce() { s.wantQueued("orders billing", 1, 3*backlogSize) }
+
+// wantQueued checks that a channel, given as "TOPIC CHANNEL", has each number from first to last once, and no other.
+func (s *site) wantQueued(channel string, first, last int) {
+	s.t.Helper()
+	const compare = "nsqctl peek %s -n 1000 | grep -xE '[0-9]+' | sort -n | diff - <(seq %d %d) && echo equal"
+	s.machines["admin"].await(fmt.Sprintf(compare, channel, first, last), "(?m)^equal$")
 }
 
 // onClusterHosts runs a command on the three hosts in turn.
@@ -55,33 +65,5 @@ func TestLostHostIsReplacedOrRemoved(t *testing.T) {
 		admin.run("nsqctl cluster wait --members=2 --nsqds=2")
 		s.wantBacklogsOnce()
 		admin.await("nsqctl status", `(?s)Data safety +healthy.*note: nsqd nsq1\S+ is down, and nsqd \S+ has taken over`)
-	})
-}
-
-// This test takes the steps of "Restore a whole cluster" in reference/backups.md. Each nsqd's archive is
-// restored on another host.
-func TestWholeClusterIsRestoredFromBackups(t *testing.T) {
-	isolated(t, func(s *site) {
-		admin := s.startWithBacklogs()
-		admin.run("nsqctl cluster backup registry.backup")
-		for n := 1; n <= 3; n++ {
-			s.machines[fmt.Sprint("nsq", n)].run(fmt.Sprintf(`systemctl stop nsqd
-				tar -C /var/lib -czf own.tar.gz --exclude='*.reserve' nsqd
-				systemctl start nsqd
-				ssh nsq%d.example.com 'cat >nsqd.tar.gz' <own.tar.gz`, n%3+1))
-			admin.run(awaitCluster)
-		}
-		s.onClusterHosts("systemctl kill --signal=KILL nsqd nsqlookupd && rm -r /var/lib/nsqd /var/lib/nsqlookupd")
-
-		s.onClusterHosts("systemctl start nsqlookupd")
-		admin.run("nsqctl cluster wait --members=3")
-		admin.run("nsqctl cluster restore registry.backup --other-cluster --yes")
-		s.onClusterHosts("tar -C /var/lib -xzf nsqd.tar.gz")
-		s.onClusterHosts("systemctl start nsqd")
-		admin.run(awaitCluster)
-
-		admin.expect(true, []expectation{{"nsqctl policy ls", "max-attempts=5"}})
-		s.wantBacklogsOnce()
-		admin.await("nsqctl status", `Data safety +healthy +3 of 3`)
 	})
 }

@@ -312,11 +312,12 @@ func revocation(s *site) {
 
 func runbooks(s *site) {
 	s.prepareMember(4)
-	s.followAll("operations/cluster-operations.md", "Add or remove a member", "Backup and restore")
+	s.follow("operations/cluster-operations.md", "Add or remove a member")
+	s.followAll(backupsPage, "Back up the registry", "Restore the registry")
 	admin := s.machines["admin"]
 	admin.run("nsqctl channel create parcels send")
 	admin.run("nsqctl pub parcels -m archived --nsqd-http-address=nsq1.example.com:4151")
-	s.follow("operations/cluster-operations.md", "Back up or move an nsqd")
+	s.followAll(backupsPage, "Back up an nsqd", "Restore or move an nsqd")
 	s.follow("operations/cluster-operations.md", "Stop and start the whole cluster")
 	admin.await("nsqctl peek parcels --channel=send --queued", "archived")
 	admin.await("nsqctl nsqd replication", `(?m)^nsq1\S+ .* in sync`)
