@@ -242,7 +242,6 @@ done
 
 on nsq1 'nsqctl topic empty greetings --yes' >/dev/null 2>&1
 while read -r command; do
-    [[ $command != "nsqctl redrive" ]] || command+=" --help" # a version note names it without its arguments
     on nsq1 "$command" >"$work/log" 2>&1 || die "$command: $(cat "$work/log")"
 done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
 restore="nsqctl cluster restore /root/registry.backup --yes"

@@ -7,4 +7,5 @@
 //
 // Run needs Linux, root, HAProxy, ip, iptables and loop devices. It uses private network, mount
 // and PID namespaces, so it neither changes the machine nor leaves a process behind.
+// No other package may run beside it, because HAProxy's health checks time out after one second.
 package outage

@@ -21,6 +21,27 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
+// This file runs a cluster with clients under testing/synctest. It injects crashes of one or all members,
+// partitions, leadership transfers and disk loss, also while a member lags. The test checks these invariants:
+//
+//   - Each topic and each registration is linearizable (Porcupine). An unfinished search is a failure.
+//   - Consistent reads never lose, invent or delay an nsqd.
+//   - Committed reads are monotonic across restarts, and X-Nsq-Stale-Ms never understates staleness.
+//   - Members at the same index have the same hash.
+//   - A command with an unknown outcome may apply at any later time. A rejected command never applies.
+//
+// lookupd/internal/overlay/linearizability_test.go adds sessions and the overlay: registrations that receive
+// PENDING, disconnects and deletions. Its model also forbids a pending command to take effect after a later
+// deletion.
+//
+// These commands run more histories, more overlay scenarios, and every pattern of broken links among three members
+// together with random ones among five:
+//
+//	go test -run Histories -drill.seeds=100 ./lookupd/replica
+//	go test ./lookupd/internal/overlay -run NamesAreLinearizable -name-seeds=100
+//	go test ./lookupd/internal/overlay -run OverlayInvariants -overlay-seeds=200
+//	go test ./lookupd/replica -run ConnectedMajority -links.all -links.seeds=100
+
 // A drill runs a cluster under load and faults, and records its history.
 type drill struct {
 	*testCluster
