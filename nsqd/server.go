@@ -27,6 +27,13 @@ import (
 	"nsqraft/nsqd/internal/tcp"
 )
 
+const (
+	// finishTimeout bounds a shutdown's wait for consumers. It covers a handler of 1 s and a round trip.
+	finishTimeout = 1200 * time.Millisecond
+	// finishInterval is the interval at which that wait looks for messages in flight.
+	finishInterval = 5 * time.Millisecond
+)
+
 // A Server is one nsqd. It creates its components, connects them, and starts and stops them in order.
 type Server struct {
 	// Read-only after New.
@@ -202,7 +209,7 @@ func (s *Server) Failed() <-chan error { return s.failed }
 
 // Close stops everything that Open started, in reverse order. All remaining messages are on disk
 // when it returns. It may be called more than once, and always returns the result of the first
-// call.
+// call. With message replication, consumers have up to 1.2 s to finish the messages in flight.
 func (s *Server) Close() error {
 	s.closed.Do(func() { s.closeErr = s.close() })
 	return s.closeErr
@@ -216,6 +223,9 @@ func (s *Server) close() error {
 
 	// Unregister first, so that no new clients are directed here.
 	s.lookupd.Close()
+	if s.opts.Copies > 1 && !s.replication.diskFailed {
+		errs = append(errs, s.awaitConsumers())
+	}
 	errs = append(errs, s.tcp.Close())
 	s.http.Close()
 
@@ -241,6 +251,28 @@ func (s *Server) close() error {
 
 	s.log.Info("NSQ: bye")
 	return errors.Join(errs...)
+}
+
+// awaitConsumers ends the deliveries, and waits up to finishTimeout for the messages in flight, which
+// the next start would repeat.
+//
+// Publishers are disconnected first, because their messages would wait for this nsqd's return. The listeners
+// are closed, so that a proxy selects another nsqd without waiting for a health check.
+func (s *Server) awaitConsumers() error {
+	s.queues.EndDeliveries()
+	if !s.queues.AwaitsConsumers() {
+		return nil
+	}
+
+	s.log.Info("waiting for consumers to finish the messages in flight", "timeout", finishTimeout)
+	deadline := time.Now().Add(finishTimeout)
+	err := s.tcp.DisconnectPublishers()
+	s.http.Close()
+
+	for s.queues.AwaitsConsumers() && time.Now().Before(deadline) {
+		time.Sleep(finishInterval)
+	}
+	return err
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients whose

@@ -49,7 +49,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			return batch
 		}
 		e := c.backlog.enforcer.Load()
-		if c.closing || c.paused || c.env.gate.closed() || (e != nil && e.saturatedLocked()) {
+		if c.closing || c.paused || c.env.gate.closedTo(c) || (e != nil && e.saturatedLocked()) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}

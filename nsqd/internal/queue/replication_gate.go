@@ -11,12 +11,35 @@ import (
 type deliveryGate struct {
 	held     atomic.Bool
 	quiesced atomic.Bool               // for a hand-over
+	ended    atomic.Bool               // see Broker.EndDeliveries
 	until    atomic.Pointer[time.Time] // see replication.Queues.DeliverUntil; nil without a limit
 	consumed atomic.Bool               // a consumer has sent a command since replicationQueues.Consumed
 }
 
 func (g *deliveryGate) closed() bool {
 	return g.held.Load() || g.quiesced.Load() || hasPassed(g.until.Load())
+}
+
+// closedTo reports whether c must not deliver messages to its consumers.
+func (g *deliveryGate) closedTo(c *Channel) bool {
+	return g.closed() || (g.ended.Load() && !c.ephemeral)
+}
+
+// EndDeliveries permanently stops the deliveries of durable channels, for a shutdown. Ephemeral channels
+// continue, because they lose the messages that they have not delivered.
+func (b *Broker) EndDeliveries() { b.env.gate.ended.Store(true) }
+
+// AwaitsConsumers reports whether a connected consumer of a durable channel has a message in flight.
+func (b *Broker) AwaitsConsumers() bool {
+	return slices.ContainsFunc(b.topics.sorted(), func(t *Topic) bool {
+		return slices.ContainsFunc(t.sorted(), (*Channel).awaitsConsumers)
+	})
+}
+
+func (c *Channel) awaitsConsumers() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.ephemeral && slices.ContainsFunc(c.consumers, func(co *Consumer) bool { return co.inFlight > 0 })
 }
 
 func hasPassed(deadline *time.Time) bool { return deadline != nil && time.Until(*deadline) <= 0 }

@@ -89,6 +89,7 @@ type client struct {
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
 	answered      atomic.Int64                  // when the pipeline last wrote responses, in nanoseconds after connected
 	pipelines     atomic.Bool                   // it has published while a publish was pending, and is no consumer
+	replicates    atomic.Bool                   // it has sent REPLICATE
 	done          chan struct{}                 // closed when the client has run its last command
 	closed        chan struct{}                 // closed when nsqd no longer uses the connection
 	outbox        *outbox                       // created by SUB
@@ -160,6 +161,13 @@ func (c *client) shutDown() {
 	} else {
 		c.disconnect(queue.ErrClosing)
 	}
+}
+
+// consumesOrReplicates reports whether the client has sent SUB or REPLICATE. Any goroutine may call it.
+func (c *client) consumesOrReplicates() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.info.consumer != nil || c.replicates.Load()
 }
 
 // stoppedReading returns the argument of stopReading, or nil.

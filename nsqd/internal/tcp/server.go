@@ -112,6 +112,18 @@ func (s *Server) Accept(ln net.Listener) {
 	})
 }
 
+// DisconnectPublishers closes the listener, and begins to disconnect all clients except the consumers and the
+// primaries that replicate to this nsqd. It does not block. The server must be open, and Close must follow.
+func (s *Server) DisconnectPublishers() error {
+	err := s.conns.StopAccepting()
+	for _, c := range s.clients.list() {
+		if !c.consumesOrReplicates() {
+			c.shutDown()
+		}
+	}
+	return err
+}
+
 // Close closes the listener, and disconnects the clients after their received commands have been
 // processed and their stored publishes answered. It does nothing if the server was not opened.
 func (s *Server) Close() error {
