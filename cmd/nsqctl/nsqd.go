@@ -279,7 +279,7 @@ func newDrainCommand(p *program) *cobra.Command {
 		"wait until the nsqd has exited; with --hand-over, fail unless a replica has taken over its messages")
 	cmd.Flags().BoolVar(&o.scaledIn, "if-scaled-in", false,
 		"for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, "+
-			"otherwise do nothing; NSQD must be an HTTP address")
+			"otherwise wait for pending replication; NSQD must be an HTTP address")
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The test serves StatefulSets as the Kubernetes API does.
@@ -24,6 +25,8 @@ func TestScaledInComparesThePodWithItsStatefulSet(t *testing.T) {
 		set, ok := map[string]string{
 			"nsqd":  `{"kind":"StatefulSet","spec":{"replicas":2}}`,
 			"later": `{"kind":"StatefulSet","spec":{"replicas":2,"ordinals":{"start":5}}}`,
+			"slow":  `{"spec":{"replicas":1,"template":{"spec":{"terminationGracePeriodSeconds":300}}}}`,
+			"going": `{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"},"spec":{"replicas":1}}`,
 			"none":  `{"kind":"StatefulSet","spec":{"replicas":0}}`,
 		}[strings.TrimPrefix(r.URL.Path, "/apis/apps/v1/namespaces/queues/statefulsets/")]
 		if !ok {
@@ -41,6 +44,7 @@ func TestScaledInComparesThePodWithItsStatefulSet(t *testing.T) {
 		value, ok := map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}[name]
 		return value, ok
 	}})
+	p.daemons.timeout = time.Minute
 	give := func(token string) {
 		t.Helper()
 		ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})
@@ -50,8 +54,8 @@ func TestScaledInComparesThePodWithItsStatefulSet(t *testing.T) {
 			}
 		}
 	}
-	if _, err := p.scaledIn(t.Context(), account, "nsqd-1"); err == nil {
-		t.Error("scaledIn succeeded without a service account")
+	if _, err := p.statefulSetOf(t.Context(), account, "nsqd-1"); err == nil {
+		t.Error("statefulSetOf succeeded without a service account")
 	}
 	give("secret")
 	for _, tt := range []struct{ pod, want string }{
@@ -66,13 +70,18 @@ func TestScaledInComparesThePodWithItsStatefulSet(t *testing.T) {
 		{"nsqd", `false "nsqd" is not the name of a StatefulSet pod`},
 		{"nsqd-x", `false "nsqd-x" is not the name of a StatefulSet pod`},
 	} {
-		gone, err := p.scaledIn(t.Context(), account, tt.pod)
-		if got := fmt.Sprint(gone, " ", err); got != tt.want {
+		set, err := p.statefulSetOf(t.Context(), account, tt.pod)
+		if got := fmt.Sprint(set.scaledIn, " ", err); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.pod, got, tt.want)
 		}
 	}
+	for pod, want := range map[string]statefulSet{"slow-0": {grace: 5 * time.Minute}, "going-0": {deleted: true}, "deleted-0": {deleted: true}} {
+		if got, err := p.statefulSetOf(t.Context(), account, pod); got != want || err != nil {
+			t.Errorf("%s: %+v, %v; want %+v", pod, got, err, want)
+		}
+	}
 	give("another")
-	if gone, err := p.scaledIn(t.Context(), account, "nsqd-2"); gone || err == nil || !strings.Contains(err.Error(), "403") {
-		t.Errorf("without permission: %v, %v; want false and a 403 error", gone, err)
+	if set, err := p.statefulSetOf(t.Context(), account, "nsqd-2"); set != (statefulSet{deleted: true}) || err == nil || !strings.Contains(err.Error(), "403") {
+		t.Errorf("without permission: %+v, %v; want only deleted and a 403 error", set, err)
 	}
 }

@@ -136,8 +136,8 @@ replication:
   # its return. Keep it longer than a restart or rescheduling, because a failover moves them permanently.
   # nsqd uses failoverDelay if that is longer, or if this is "". "0" disables the failover after a stop.
   failoverDelayAfterStop: 10m
-  # How long a pod may take to hand its messages over on scale-down. Raise it for a backlog of
-  # several gigabytes.
+  # How long a pod may take to hand its messages over on scale-down. An evicted pod waits up to 30 s
+  # longer for pending replication. Raise it for a backlog of several gigabytes.
   handOverTimeoutSeconds: 240
 
 # The names of existing Secrets with the keys tls.crt, tls.key and ca.crt, as cert-manager creates

@@ -107,7 +107,8 @@ spec:
             timeoutSeconds: 2
           lifecycle:
             # The hook waits 5 s, until the Service stops routing here. On scale-down, it then
-            # drains the nsqd. On a restart, the messages stay on the volume.
+            # drains the nsqd. On a restart or eviction, the messages stay on the volume, and the
+            # hook waits for pending replication.
             preStop:
               exec:
                 command: [/nsqctl, nsqd, drain, --if-scaled-in, "127.0.0.1:4151"]

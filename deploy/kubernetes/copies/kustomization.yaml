@@ -10,7 +10,8 @@ patches:
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=5s}
       # After SIGTERM, messages wait for the pod to return, because a failover moves them permanently.
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=10m}
-      # A restarted pod is ready before it is in sync. This gives it time before the next one stops.
+      # A restarted pod is ready before it is in sync. The preStop hook of the next pod waits for that,
+      # but the hook of version 0.9.0 or earlier does not. This delay protects the rollouts of such pods.
       - {op: add, path: /spec/minReadySeconds, value: 30}
       # On scale-down, hand the remaining messages over to another nsqd.
       - {op: add, path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command/-, value: --hand-over}
