@@ -31,6 +31,8 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 			}
 		}
 	}
+	p.prepared.Store(true)
+
 	for _, c := range w.channels() {
 		if c == eventsIdle {
 			w.tasks.Go(func() { w.consumeIdle(p) })

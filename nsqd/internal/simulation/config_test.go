@@ -37,6 +37,10 @@ type config struct {
 	HugeBodies     bool // a few bodies have up to hugeBody bytes
 	Tenants        int  // further topics, with one channel each
 
+	Locations   []location      // by host; nil without zones; see zones_test.go
+	StartDelays []time.Duration // likewise
+	RoundTrip   time.Duration   // of the network, during the opening of a run with zones
+
 	CompactThreshold, ParkThreshold int   // see queue.Probe
 	RedoSize                        int64 // likewise
 
@@ -126,6 +130,9 @@ func (c *config) vary(seed uint64) opening {
 	}
 
 	o := openings[seed%uint64(len(openings))]
+	if hasZones(seed) {
+		o = zoneOpening(rand.New(rand.NewPCG(seed, 18)))
+	}
 	if o.run != nil {
 		c.Opening = o.name
 		o.configure(c)

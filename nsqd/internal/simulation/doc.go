@@ -1,7 +1,7 @@
 // Package simulation tests whole nsqds under random faults. It has only tests, which need the build tag
 // "invariants".
 //
-// A run starts an nsqlookupd and two to four nsqds in a testing/synctest bubble, on a simulated network and
+// A run starts an nsqlookupd and two to six nsqds in a testing/synctest bubble, on a simulated network and
 // simulated disks. Publishers and consumers speak the TCP protocol, and an operator uses the client of
 // nsqctl. A ledger accounts for each acknowledged body in each channel.
 //

@@ -26,7 +26,7 @@ type action struct {
 	run func(w *world, h *host, rng *rand.Rand) bool
 }
 
-var actions = slices.Concat(plainActions, aimedActions, redoActions)
+var actions = slices.Concat(plainActions, aimedActions, redoActions, zoneActions)
 
 var plainActions = []action{
 	{"restart", false, (*world).restart},
@@ -404,10 +404,14 @@ func (w *world) beginDataLoss(h *host, f fault, what string) bool {
 	}
 	h.faultUntilRepaired(f)
 	w.record("%s on %v", what, h)
+	w.noteDataLoss()
+	return true
+}
+
+func (w *world) noteDataLoss() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.dataLoss = time.Now()
-	return true
 }
 
 // awaitReplacement returns when a retired host gets a new disk: soon, or only at the end of the run.

@@ -15,9 +15,12 @@ import (
 // slowRate is the speed of a slow route, in bytes per second.
 const slowRate = 200 << 10
 
+// networkLatency is the delay in each direction, without jitter.
+const networkLatency = 100 * time.Microsecond
+
 func newNetwork(rng *rand.Rand) *nsqtest.Network {
 	n := nsqtest.NewNetwork()
-	n.Slow(100*time.Microsecond, 0)
+	n.Slow(networkLatency, 0)
 	n.Jitter(func() time.Duration { return upTo(rng, time.Millisecond) })
 	return n
 }

@@ -79,6 +79,7 @@ type process struct {
 	end      func()
 	serving  atomic.Bool               // from the end of Open to the start of Close
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
+	prepared atomic.Bool               // its channels exist
 
 	followsStop bool // read-only; see host.stopping
 
@@ -88,6 +89,9 @@ type process struct {
 
 // supervise restarts nsqd until the run ends.
 func (h *host) supervise(rng *rand.Rand) {
+	if h.w.StartDelays != nil {
+		ctxtime.Sleep(h.w.running, h.w.StartDelays[h.number])
+	}
 	for ; h.w.running.Err() == nil; time.Sleep(250 * time.Millisecond) {
 		h.mu.Lock()
 		var p *process
@@ -116,7 +120,9 @@ func (h *host) newProcess() *process {
 	p.followsStop = h.stopping.Load() != nil
 
 	o := w.baseOptions()
-	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = simdisk.Root, h.ip.String(), h.name, int64(h.number)
+	o.DataPath, o.BroadcastAddress, o.NodeID = simdisk.Root, h.ip.String(), int64(h.number)
+	at := h.location()
+	o.TopologyRegion, o.TopologyZone, o.FailureDomain = at.Region, at.Zone, at.Domain
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)

@@ -19,7 +19,7 @@ type opening struct {
 }
 
 // openings is indexed by the seed modulo its length. Those at a multiple of three must keep the production settings;
-// see profileOf.
+// see profileOf. A seed with zones runs zoneOpening instead.
 var openings = [24]opening{
 	1:  {"rescue", configureRescue, (*world).openWithRescue},
 	2:  {"inspection", configureInspection, once((*world).openWithInspection)},

@@ -196,6 +196,7 @@ func simulate(seed uint64) (*world, error) {
 			endPartial()
 			return w.await(2*time.Minute, w.checkRecovered)
 		},
+		w.checkPlacement,
 		w.checkPublishes,
 		func() error { return w.await(10*time.Second, w.checkDelivered) },
 		w.checkNoAlarm,
