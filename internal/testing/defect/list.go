@@ -49,6 +49,10 @@ const (
 	NoStartHold       Defect = "no-start-hold"
 	EarlyConfirmation Defect = "early-confirmation"
 
+	// nsqd: the placement of replicas.
+	StayInZone Defect = "stay-in-zone"
+	AbruptMove Defect = "abrupt-move"
+
 	// nsqd: pipelined publishes.
 	EarlyAcknowledgement Defect = "early-acknowledgement"
 	ReorderedResponse    Defect = "reordered-response"
@@ -105,6 +109,8 @@ var Simulated = []Description{
 	{IgnoreFailover, "a returning primary keeps the messages that its replica has taken over"},
 	{NoStartHold, "a starting primary delivers before it knows whether its messages have failed over"},
 	{EarlyConfirmation, "a replica confirms imported messages before they are replicated again"},
+	{StayInZone, "a replica moves only out of its primary's failure domain, and not out of its zone or region"},
+	{AbruptMove, "a move of a replica fails the publishes that the old replica has not acknowledged"},
 	{EarlyAcknowledgement, "a publish that is stored during an fsync is acknowledged together with the earlier ones"},
 	{ReorderedResponse, "a refusal overtakes the responses of pending publishes"},
 	{TruncatedCopies, "a compaction omits the last byte of each body"},

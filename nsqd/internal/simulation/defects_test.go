@@ -34,6 +34,10 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "duplicates|deferral|attempts"
 	case defect.EarlyConfirmation:
 		checks = "loss|status"
+	case defect.StayInZone:
+		checks = "placement"
+	case defect.AbruptMove:
+		checks = "availability"
 	case defect.EarlyAcknowledgement, defect.UnsyncedLog:
 		checks = "acknowledgement"
 	case defect.ReorderedResponse:
@@ -68,6 +72,10 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "reboots"
 	case defect.On(defect.EarlyConfirmation):
 		return c.Opening == "lost heir"
+	case defect.On(defect.StayInZone):
+		return c.Opening == "zones"
+	case defect.On(defect.AbruptMove):
+		return c.Opening == "zones" && c.Required
 	case defect.On(defect.EarlyAcknowledgement), defect.On(defect.ReorderedResponse):
 		return c.Pipelining && c.SyncEvery == 1
 	case defect.On(defect.CountRecovered):

@@ -106,6 +106,11 @@ var patches = []patch{
 	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
 		`replicated = replicated || defect.On(defect.EarlyConfirmation)`),
 
+	before("nsqd/internal/replication", `current := self.Distance(l.node)`,
+		`if !l.sameDomain && defect.On(defect.StayInZone) { return nil }`),
+	before("nsqd/internal/replication", `old.end(errMoved)`,
+		`if defect.On(defect.AbruptMove) { p.endSwitchover() }`),
+
 	after("nsqd/internal/tcp", `err := first.publish.Sync()`,
 		`if defect.On(defect.EarlyAcknowledgement) { p.mu.Lock(); group, p.added = append(group, p.added...), nil; p.mu.Unlock() }`),
 	after("nsqd/internal/tcp", `func (p *pipeline) post(frames []byte) {`,
