@@ -147,6 +147,7 @@ interop-production: ## run the manual's procedures and host failures on secured 
 	$(INTEROP) -parallel 2 -run '^TestHostFailure' ./outage -all-faults
 	$(INTEROP) ./internal/capped
 	$(INTEROP) -tags long -run '^TestCapped' ./outage
+	$(INTEROP) -tags long -run '^TestZoneFailure' ./outage
 
 interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients of a production cluster (as interop-production; SITUATIONS=REGEXP)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 40m -tags long -v -run '^TestOperatorSituations$$' ./production

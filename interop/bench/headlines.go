@@ -28,7 +28,7 @@ var headlines = map[string]headline{
 	"production-shared": {"production/shared", productionThroughput},
 	"production":        {"production/separate", productionThroughput},
 	"services-memory":   {"services/separate", throughputInMemory},
-	"outage":            {"outage", longestOutage},
+	"outage":            {"outage/hosts", longestOutage},
 	"kill":              {"kill", nextCommit},
 }
 

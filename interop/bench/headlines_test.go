@@ -21,7 +21,7 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 	production := func(group, goal string) row {
 		return row{Group: group, What: productionFigures[0].what, Ours: "10.0k/s", Ratio: "2.50 (2.40 to 2.60)", Goal: goal}
 	}
-	hostFailures := []row{{Group: "outage", PublishPause: 4, DeliveryDelay: 1}, {Group: "outage", PublishPause: 1, DeliveryDelay: 14}}
+	hostFailures := []row{{Group: "outage/hosts", PublishPause: 4, DeliveryDelay: 1}, {Group: "outage/hosts", PublishPause: 1, DeliveryDelay: 14}}
 
 	const old = "old"
 	for _, c := range []struct {
@@ -55,7 +55,7 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		},
 		{headline: "kill", rows: []row{{Group: "kill", Verdict: notMeasured}}, want: old},
 		{headline: "outage", rows: hostFailures, want: "Publishers pause for up to 4.0 s; messages arrive within 14.0 s"},
-		{headline: "outage", rows: []row{hostFailures[0], {Group: "outage", Verdict: notMeasured}}, want: old},
+		{headline: "outage", rows: []row{hostFailures[0], {Group: "outage/hosts", Verdict: notMeasured}}, want: old},
 		{headline: "unknown", rows: hostFailures, want: old},
 	} {
 		r := &report{Rows: c.rows}

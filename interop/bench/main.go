@@ -168,7 +168,9 @@ var groups = []group{
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
 	{"copies", "message replication: --copies=2 compared with --copies=1", measureCopies},
 	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
-	{"outage", "host failures as an application sees them, with HAProxy and the recommended go-nsq settings", measureOutages},
+	{"outage/hosts", "host failures as an application sees them, with HAProxy and the recommended go-nsq settings", measureOutages},
+	{"outage/zones", "the loss of each of three zones, with round trips of 2 and 60 ms between them", measureZoneLosses},
+	{"outage/restarts", "a reboot and a rolling restart, with a large backlog and busy handlers", measurePlannedRestarts},
 	{"untuned", "host failures with the default go-nsq settings and no proxy", measureUntunedOutages},
 	{"growth", "growth of the log and snapshots; costs at 1, 10 and 100 times the workload size", measureGrowth},
 }

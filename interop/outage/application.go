@@ -114,13 +114,13 @@ func (a *application) publish(topic int, producers []*nsq.Producer) {
 }
 
 func (a *application) startConsumer(topic int) error {
-	var members []string
-	for i := range a.machines {
-		members = append(members, a.machines[(topic+i)%len(a.machines)].memberURL())
+	var urls []string
+	for i := range members {
+		urls = append(urls, a.machines[(topic+i)%members].memberURL())
 	}
 	// A consumer that starts before its topic would wait for a whole poll interval.
 	err := a.await("the topic is registered", func() error {
-		_, err := a.get(members[0] + "/lookup?topic=" + topicName(topic))
+		_, err := a.get(urls[0] + "/lookup?topic=" + topicName(topic))
 		return err
 	})
 	if err != nil {
@@ -131,12 +131,13 @@ func (a *application) startConsumer(topic int) error {
 		return err
 	}
 	consumer.SetLogger(nil, nsq.LogLevelError)
-	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+	consumer.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		a.ledger.deliver(topic, m.Body)
+		time.Sleep(a.HandlerTime)
 		return nil
-	}))
+	}), a.config.MaxInFlight)
 	a.consumers = append(a.consumers, consumer)
-	return consumer.ConnectToNSQLookupds(members)
+	return consumer.ConnectToNSQLookupds(urls)
 }
 
 func (a *application) pauseConsumers() {
@@ -200,6 +201,11 @@ func (a *application) finish() error {
 	a.stopPublishers()
 	if a.pipelines != nil {
 		if err := a.pipelines.finish(); err != nil {
+			return err
+		}
+	}
+	if !a.Defaults { // a max-in-flight of 1 would need minutes to visit each nsqd
+		if err := a.await("all duplicates are delivered", a.checkDrained); err != nil {
 			return err
 		}
 	}

@@ -21,8 +21,8 @@ type backlog struct {
 	*cluster
 	filled []*machine
 
-	mu         sync.Mutex // needed only during consume
-	delivered  []bool     // by number
+	mu         sync.Mutex
+	delivered  []bool // by number
 	deliveries int
 }
 
@@ -33,7 +33,7 @@ func (b *backlog) clientConfig() *nsq.Config {
 	return config
 }
 
-// fill queues Scenario.Backlog on m, unless it has done so before.
+// fill queues Scenario.Backlog on m, unless it has done so since the last consume.
 func (b *backlog) fill(m *machine) error {
 	if b.Backlog == 0 || slices.Contains(b.filled, m) {
 		return nil
@@ -57,15 +57,22 @@ func (b *backlog) fill(m *machine) error {
 	bodies := slices.Collect(slices.Chunk(make([]byte, backlogBatch*backlogBody), backlogBody))
 	for left := b.Backlog / backlogBody; left > 0; left -= backlogBatch {
 		batch := bodies[:min(left, backlogBatch)]
-		for _, body := range batch {
-			binary.BigEndian.PutUint64(body, uint64(len(b.delivered)))
-			b.delivered = append(b.delivered, false)
-		}
+		b.number(batch)
 		if err := producer.MultiPublish(backlogTopic, batch); err != nil {
 			return fmt.Errorf("queue the backlog on %s: %w", m.queue, err)
 		}
 	}
 	return nil
+}
+
+// number writes the next numbers into the bodies.
+func (b *backlog) number(bodies [][]byte) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, body := range bodies {
+		binary.BigEndian.PutUint64(body, uint64(len(b.delivered)))
+		b.delivered = append(b.delivered, false)
+	}
 }
 
 func (b *backlog) subscribe(maxInFlight int, m *machine) (*nsq.Consumer, error) {
@@ -90,15 +97,19 @@ func (b *backlog) HandleMessage(m *nsq.Message) error {
 }
 
 // consume empties the topic on all hosts, and returns the number of duplicates. A lost message is an error.
-func (b *backlog) consume() (duplicates int, err error) {
-	for _, m := range b.machines {
+func (b *backlog) consume() (duplicates int, err error) { return b.consumeFrom(b.machines) }
+
+// consumeFrom is consume for a cluster in which only the given machines run.
+func (b *backlog) consumeFrom(machines []*machine) (duplicates int, err error) {
+	b.filled = nil
+	for _, m := range machines {
 		consumer, err := b.subscribe(2500, m)
 		if err != nil {
 			return 0, err
 		}
 		defer consumer.Stop()
 	}
-	for _, m := range b.machines {
+	for _, m := range machines {
 		if err := b.await("the backlog is consumed", func() error { return b.checkConsumed(m) }); err != nil {
 			return 0, err
 		}
@@ -120,6 +131,14 @@ func (b *backlog) checkChannel(m *machine) error {
 	depths, err := b.depths(m)
 	if _, exists := depths[backlogTopic]; err == nil && !exists {
 		return fmt.Errorf("%s has no channel of the topic", m.queue)
+	}
+	return err
+}
+
+func (b *backlog) checkFilled(m *machine) error {
+	depths, err := b.depths(m)
+	if n := depths[backlogTopic]; err == nil && int64(n) < b.Backlog/backlogBody {
+		return fmt.Errorf("%s has only %d queued messages", m.queue, n)
 	}
 	return err
 }

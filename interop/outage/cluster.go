@@ -22,7 +22,7 @@ const (
 	proxyHTTP    = "127.0.0.1:4141"
 )
 
-// A cluster is the three machines and the application's HAProxy. It exists only in the child
+// A cluster is the machines and the application's HAProxy. It exists only in the child
 // process, and ends with it.
 type cluster struct {
 	Scenario
@@ -43,17 +43,15 @@ func (c *cluster) start() error {
 		return err
 	}
 
-	for n := 1; n <= 3; n++ {
+	for n := 1; n <= c.hosts(); n++ {
 		m, err := newMachine(c.Scenario, settings, n)
 		if err != nil {
 			return err
 		}
 		c.machines = append(c.machines, m)
 	}
-	for _, m := range c.machines {
-		if err := m.start(); err != nil {
-			return err
-		}
+	if err := c.startMachines(); err != nil {
+		return err
 	}
 	if err := c.await("the cluster is ready", c.checkHealthy); err != nil {
 		return err
@@ -64,7 +62,11 @@ func (c *cluster) start() error {
 		}
 	}
 
-	proxy := &host.Process{Name: "haproxy", Bin: "haproxy", Args: []string{"-f", proxyConfigs + "haproxy-tls.cfg"}, Log: filepath.Join(c.Dir, "haproxy.log")}
+	config, err := c.proxyConfig()
+	if err != nil {
+		return err
+	}
+	proxy := &host.Process{Name: "haproxy", Bin: "haproxy", Args: []string{"-f", config}, Log: filepath.Join(c.Dir, "haproxy.log")}
 	if err := proxy.Start(); err != nil {
 		return err
 	}
@@ -72,6 +74,47 @@ func (c *cluster) start() error {
 		_, err := c.get("http://" + proxyHTTP + "/ping")
 		return err
 	})
+}
+
+func (c *cluster) startMachines() error {
+	if c.Fault == ZoneLoss {
+		if err := c.connectZones(); err != nil {
+			return err
+		}
+		return c.startByZone()
+	}
+	for _, m := range c.machines {
+		if err := m.start(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// proxyConfig returns the path of HAProxy's configuration. That is the shipped file, or a copy
+// whose lists of servers also have the machines after the third.
+func (c *cluster) proxyConfig() (string, error) {
+	const original = proxyConfigs + "haproxy-tls.cfg"
+	if len(c.machines) == members {
+		return original, nil
+	}
+	text, err := os.ReadFile(original)
+	if err != nil {
+		return "", err
+	}
+
+	var extended []byte
+	for line := range strings.Lines(string(text)) {
+		extended = append(extended, line...)
+		if !strings.Contains(line, "server queue3") {
+			continue
+		}
+		for n := members + 1; n <= len(c.machines); n++ {
+			extended = append(extended, strings.ReplaceAll(line, "queue3", fmt.Sprint("queue", n))...)
+		}
+	}
+	path := filepath.Join(c.Dir, "haproxy.cfg")
+	return path, os.WriteFile(path, extended, 0o644)
 }
 
 // setPolicy sets a policy with the first member's certificate, and waits until the nsqds enforce it.

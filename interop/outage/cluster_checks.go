@@ -48,13 +48,14 @@ type replication struct {
 }
 
 // checkHealthy fails unless all daemons are ready and each nsqd is in sync with a replica.
-func (c *cluster) checkHealthy() error {
+func (c *cluster) checkHealthy() error { return c.checkInSync(c.machines) }
+
+// checkInSync is checkHealthy for a cluster in which only the given machines run.
+func (c *cluster) checkInSync(machines []*machine) error {
 	connected := 0
-	for _, m := range c.machines {
-		for _, url := range []string{m.memberURL(), m.nsqdURL()} {
-			if _, err := c.get(url + "/readyz"); err != nil {
-				return err
-			}
+	for _, m := range machines {
+		if err := c.checkReady(m); err != nil {
+			return err
 		}
 		state, err := getJSON[replication](c, m.nsqdURL()+"/copies")
 		if err != nil {
@@ -70,10 +71,18 @@ func (c *cluster) checkHealthy() error {
 		}
 	}
 	// A primary that was frozen may not have noticed yet that its link is closed.
-	if connected < len(c.machines) {
+	if connected < len(machines) {
 		return fmt.Errorf("the replicas have only %d connected primaries", connected)
 	}
 	return nil
+}
+
+func (c *cluster) checkReady(m *machine) error {
+	_, err := c.get(m.nsqdURL() + "/readyz")
+	if err == nil && m.member != nil {
+		_, err = c.get(m.memberURL() + "/readyz")
+	}
+	return err
 }
 
 // checkFailedOver fails while another nsqd is connected to victim or has a copy of its messages.
@@ -144,6 +153,22 @@ func (c *cluster) checkBacklog(m *machine) error {
 	}
 	if depth < topics {
 		return fmt.Errorf("%s has only %d queued messages", m.queue, depth)
+	}
+	return nil
+}
+
+// checkDrained fails while any host has queued messages of the application.
+func (c *cluster) checkDrained() error {
+	for _, m := range c.machines {
+		depths, err := c.depths(m)
+		if err != nil {
+			return err
+		}
+		for topic := range topics {
+			if n := depths[topicName(topic)]; n > 0 {
+				return fmt.Errorf("%s has %d messages left in %s", m.queue, n, topicName(topic))
+			}
+		}
 	}
 	return nil
 }

@@ -24,10 +24,14 @@ const (
 	RollingRestart Fault = "restarted, then the others"   // each after the cluster is in sync again
 )
 
+// ZoneLoss runs six hosts in three zones. Each zone in turn is killed while all its packets are dropped.
+// It returns when the other zones have delivered its messages. Leader, Pipelining and Volumes do not apply.
+const ZoneLoss Fault = "lost with its zone"
+
 // rebootTime is how long a rebooting host is down. It exceeds the failover delay after a crash.
 const rebootTime = 15 * time.Second
 
-// Faults lists all faults.
+// Faults lists all faults of a single host.
 var Faults = []Fault{Kill, Freeze, Partition, Split, Restart, Reboot, HangDisk, RollingRestart}
 
 // BacklogFaults lists the faults that are measured with a backlog.
@@ -35,20 +39,18 @@ var BacklogFaults = []Fault{Kill, Freeze, Reboot, HangDisk, RollingRestart}
 
 // inject applies f to m, and returns the function that ends it.
 func (f Fault) inject(m *machine) (repair func() error, err error) {
-	reconnect := func() error { return m.shell("iptables -w -F") }
 	switch f {
 	case Kill:
-		m.nsqd.Kill()
-		m.member.Kill()
+		m.kill()
 		return m.start, nil
 	case Freeze:
 		return func() error { return m.signal(syscall.SIGCONT) }, m.signal(syscall.SIGSTOP)
 	case Partition:
-		return reconnect, m.drop(siteNetwork)
+		return m.reconnect, m.drop(siteNetwork)
 	case Split:
-		return reconnect, m.drop(clusterNetwork)
+		return m.reconnect, m.drop(clusterNetwork)
 	case Reboot:
-		return func() error { return errors.Join(reconnect(), m.start()) }, errors.Join(m.stop(), m.drop(siteNetwork))
+		return func() error { return errors.Join(m.reconnect(), m.start()) }, errors.Join(m.stop(), m.drop(siteNetwork))
 	case HangDisk:
 		return host.Freeze(m.disk)
 	case Restart, RollingRestart:

@@ -20,12 +20,17 @@ const (
 	applicationAddress = "10.0.0.254/24"
 )
 
-// A machine is a network namespace with a member and an nsqd.
+// members is the number of machines that run a member. They come first.
+const members = 3
+
+// A machine is a network namespace with an nsqd, and usually a member.
 type machine struct {
 	queue, lookup string // the DNS names of the nsqd and the member
 	namespace     string // the file that keeps the namespace alive
 	disk          string // the parent of the daemons' data directories
-	nsqd, member  *host.Process
+	zone          string // empty except in a ZoneLoss
+	nsqd          *host.Process
+	member        *host.Process // nil if it has none
 }
 
 // newMachine creates machine n and its certificates, but starts no daemon.
@@ -37,9 +42,15 @@ func newMachine(s Scenario, settings shipped.Settings, n int) (*machine, error) 
 		return nil, err
 	}
 
-	m.member = m.daemon(s, lookup, s.NSQLookupd, settings.NSQLookupd.OnHost(n, s.tlsFile("")), s.MemberFlags)
+	if n <= members {
+		m.member = m.daemon(s, lookup, s.NSQLookupd, settings.NSQLookupd.OnHost(n, s.tlsFile("")), s.MemberFlags)
+	}
 	m.nsqd = m.daemon(s, queue, s.NSQD, settings.NSQD.OnHost(n, s.tlsFile("")), nil)
 	m.nsqd.Args = append(m.nsqd.Args, fmt.Sprint("--node-id=", n)) // the machines share the host name that yields the default
+	if s.Fault == ZoneLoss {
+		m.zone = zones[(n-1)%len(zones)]
+		m.nsqd.Args = append(m.nsqd.Args, "--topology-zone="+m.zone)
+	}
 
 	return m, shell(`nsqctl=$1 dir=$2 n=$3 namespace=$4 disk=$5
 		"$nsqctl" tls issue lookup$n lookup$n.example.com 127.0.0.1 --role=member --dir="$dir/tls"
@@ -61,14 +72,32 @@ func (m *machine) daemon(s Scenario, name, program string, flags, overrides []st
 	return &host.Process{Name: name, Bin: "nsenter", Args: slices.Concat(args, flags, overrides), Log: filepath.Join(s.Dir, name+".log")}
 }
 
-func (m *machine) start() error { return errors.Join(m.member.Start(), m.nsqd.Start()) }
+func (m *machine) daemons() []*host.Process {
+	if m.member == nil {
+		return []*host.Process{m.nsqd}
+	}
+	return []*host.Process{m.member, m.nsqd}
+}
+
+func (m *machine) start() (err error) {
+	for _, p := range m.daemons() {
+		err = errors.Join(err, p.Start())
+	}
+	return err
+}
+
+func (m *machine) kill() {
+	for _, p := range slices.Backward(m.daemons()) {
+		p.Kill()
+	}
+}
 
 // stop stops both daemons at once, as a shutdown of the host does.
 func (m *machine) stop() error {
 	if err := m.signal(syscall.SIGTERM); err != nil {
 		return err
 	}
-	for _, p := range []*host.Process{m.member, m.nsqd} {
+	for _, p := range m.daemons() {
 		code, err := p.Wait(time.Minute)
 		if err != nil {
 			return err
@@ -80,14 +109,20 @@ func (m *machine) stop() error {
 	return nil
 }
 
-func (m *machine) signal(sig syscall.Signal) error {
-	return errors.Join(m.nsqd.Signal(sig), m.member.Signal(sig))
+func (m *machine) signal(sig syscall.Signal) (err error) {
+	for _, p := range slices.Backward(m.daemons()) {
+		err = errors.Join(err, p.Signal(sig))
+	}
+	return err
 }
 
 // drop discards all packets between m and the other hosts in network.
 func (m *machine) drop(network string) error {
 	return m.shell(fmt.Sprintf("iptables -w -A INPUT -i eth0 -s %s -j DROP; iptables -w -A OUTPUT -o eth0 -d %[1]s -j DROP", network))
 }
+
+// reconnect undoes drop.
+func (m *machine) reconnect() error { return m.shell("iptables -w -F") }
 
 // shell runs a script on m.
 func (m *machine) shell(script string) error {

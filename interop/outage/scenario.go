@@ -9,7 +9,7 @@ import (
 	"nsqraft/interop/internal/capped"
 )
 
-// A Scenario is one fault of one host.
+// A Scenario is one fault of one host, or of each zone.
 type Scenario struct {
 	Fault  Fault
 	Leader bool // the host is the Raft leader's, and otherwise a follower's
@@ -18,6 +18,11 @@ type Scenario struct {
 	Defaults bool
 	// Backlog is the size in bytes of the bodies that wait in another topic on each affected host.
 	Backlog int64
+	// HandlerTime is how long a consumer works on each message. If it is set, the fault of a host meets busy
+	// handlers. Otherwise the consumers are paused before the fault.
+	HandlerTime time.Duration
+	// RoundTrip is the network delay between two zones in a ZoneLoss.
+	RoundTrip time.Duration
 	// Pipelining adds publishers that send bursts on one connection, partly to a full queue. A response that
 	// does not match the deliveries is an error. It cannot be combined with Defaults.
 	Pipelining bool
@@ -30,10 +35,21 @@ type Scenario struct {
 }
 
 func (s Scenario) String() string {
+	if s.Fault == ZoneLoss {
+		return fmt.Sprintf("Each zone lost in turn, round trip %d ms", s.RoundTrip.Milliseconds())
+	}
 	if s.Leader {
 		return "Leader's host " + string(s.Fault)
 	}
 	return "Follower's host " + string(s.Fault)
+}
+
+// hosts returns the number of machines.
+func (s Scenario) hosts() int {
+	if s.Fault == ZoneLoss {
+		return 2 * len(zones)
+	}
+	return members
 }
 
 // A Result describes the time from the fault until the host has rejoined the cluster.
@@ -77,6 +93,10 @@ func (c *cluster) run() (Result, error) {
 	if err := app.start(); err != nil {
 		return Result{}, err
 	}
+	if c.Fault == ZoneLoss {
+		return c.loseEachZone(app, queued)
+	}
+
 	victim, err := c.prepareVictim(app, queued)
 	if err != nil {
 		return Result{}, err
@@ -146,7 +166,8 @@ func (c *cluster) observeFault(m *machine, app *application) error {
 	}
 }
 
-// prepareVictim pauses the consumers, and returns the host to fail once it has a replicated backlog.
+// prepareVictim returns the host to fail once it has a replicated backlog. Without a HandlerTime,
+// it pauses the consumers.
 func (c *cluster) prepareVictim(app *application, queued *backlog) (victim *machine, err error) {
 	var fillErr error
 	err = c.await("the host has a replicated backlog", func() error {
@@ -159,9 +180,11 @@ func (c *cluster) prepareVictim(app *application, queued *backlog) (victim *mach
 			}
 		}
 
-		app.pauseConsumers()
-		if err := c.checkBacklog(victim); err != nil {
-			return err
+		if c.HandlerTime == 0 {
+			app.pauseConsumers()
+			if err := c.checkBacklog(victim); err != nil {
+				return err
+			}
 		}
 		return c.checkHealthy()
 	})
