@@ -1,7 +1,7 @@
 #!/bin/sh
-# Copies a report's summary into docs/reference/drills.md, and its screenshot into docs/pictures. The argument is
-# the report directory of nsqdrill run --against=both. Run it on the machine that wrote the report,
-# because the summary names the number of cores. Requires Chromium.
+# Copies a report's summary into docs/operations/fault-injection.md, and its screenshot into docs/pictures.
+# The argument is the report directory of nsqdrill run --against=both. Run it on the machine that
+# wrote the report, because the summary names the number of cores. Requires Chromium.
 #
 #	make drill-figures REPORT=artefacts/drill/standard
 set -eu
@@ -26,11 +26,34 @@ between() {
 	cat "$work/new" >"$1"
 }
 
-# report.md is read by position, so that its wording can change: the paragraphs between the
-# title and the first section are the verdicts, and the last line is the command.
+# The paragraphs between the title and the first section of report.md are nsqraft's verdict,
+# upstream's verdict and their comparison. The last line is the command.
+awk '/^## / { exit } NR > 1 && NF' "$report/report.md" | sed "s/&#39;/'/g; s| (see repeated/report.html)||" >"$work/verdicts"
 command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
+
+# row TITLE PATTERN [DEFAULT] prints a table row with the first group of PATTERN in each verdict.
+row() {
+	printf '| %s |' "$1"
+	for line in 1 2; do
+		cell=$(sed -nE "${line}s/.* $2.*/\\1/p" "$work/verdicts")
+		test -n "$cell${3:-}" || { echo "verdict $line of $report/report.md does not match '$2'" >&2; exit 1; }
+		printf ' %s |' "${cell:-$3}"
+	done
+	echo
+}
+
 {
-	printf 'Results of `%s` on %s cores:\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
-	awk '/^## / { exit } NR > 1 && NF { print "- " $0 }' "$report/report.md" | sed "s/&#39;/'/g; s| (see repeated/report.html)||"
+	printf '\nResults of `%s` on %s cores:\n\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
+	printf '| | nsqraft | Upstream NSQ |\n|---|---|---|\n'
+	row 'Drills' '([0-9]+) drills injected'
+	row 'Longest write outage' 'longest write outage was ([^;]*)'
+	row 'Time until writes resume after quorum loss' 'writes resumed within ([^;]*)'
+	row 'Failed lookups' '([0-9,]+ of [0-9,]+ lookups failed[^;]*)'
+	row 'Incomplete lookups' '([0-9,]+ responses? omitted[^;]*)' 'none'
+	row 'Lost registrations' '([a-z]+ of [0-9,]+) acknowledged registrations' 'not tested'
+	row 'Lost messages' '([a-z]+ of [0-9,]+ acknowledged messages[^;.]*)'
+	echo
+	sed -E '1s/ [0-9]+ drills injected.*//; 2d; s/\*\*//g' "$work/verdicts"
+	echo
 } >"$work/with"
-between "$docs/reference/drills.md"
+between "$docs/operations/fault-injection.md"

@@ -283,8 +283,8 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 		}
 	}
 
-	// The flags of docs/operations/live-cluster-drills.md for ssh and systemd.
-	flags := blocks(t, "docs/operations/live-cluster-drills.md")[2]
+	// The flags of docs/operations/fault-injection.md for ssh and systemd.
+	flags := blocks(t, "docs/operations/fault-injection.md")[5]
 	out := r.drill("PATH=$PWD:$PWD/bin:$PATH; nsqdrill run leader-kill leader-stop leader-isolated --yes-break-it --nsqd-http-address=10.0.0.4:4151 " +
 		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 \\\n" +
 		strings.Join(flags, "\n"))
@@ -293,7 +293,7 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	}
 }
 
-// TestDocsOnTLS uses tokens and the drills of docs/operations/live-cluster-drills.md on a secured cluster.
+// TestDocsOnTLS uses tokens and the drills of docs/operations/fault-injection.md on a secured cluster.
 // Package production runs the procedures of docs/operations/tls-and-access-control.md.
 func TestDocsOnTLS(t *testing.T) {
 	r := newSandbox(t)
@@ -343,27 +343,27 @@ func TestDocsOnTLS(t *testing.T) {
 			return nil
 		})
 	}
-	drillPage := blocks(t, "docs/operations/live-cluster-drills.md")
-	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(drillPage[3], "\n")+" \\\n"+strings.Join(drillPage[2], "\n")+"\n")
+	drillPage := blocks(t, "docs/operations/fault-injection.md")
+	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(drillPage[6], "\n")+" \\\n"+strings.Join(drillPage[5], "\n")+"\n")
 	if out := r.drill("unshare --mount bash drill.sh"); !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
 // TestDocsOnDrills runs the drills of docs/operations/fault-injection.md. It then drills a second cluster as
-// docs/operations/live-cluster-drills.md describes, using that page's start script.
+// "Live cluster drills" describes, using that section's start script.
 func TestDocsOnDrills(t *testing.T) {
 	r := newSandbox(t)
-	page := blocks(t, "docs/operations/live-cluster-drills.md")
+	page := blocks(t, "docs/operations/fault-injection.md")
 	r.env = "PATH=$PWD/bin:$PATH"
-	if out := r.drill(blocks(t, "docs/operations/fault-injection.md")[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
+	if out := r.drill(page[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
-	custom := r.drill(strings.Join(blocks(t, "docs/operations/fault-injection.md")[1], "\n"))
+	custom := r.drill(strings.Join(page[1], "\n"))
 	if !strings.Contains(custom, "custom, 1 time") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", custom)
 	}
-	r.write("run/start", strings.Join(page[1], "\n")+"\n")
+	r.write("run/start", strings.Join(page[4], "\n")+"\n")
 	for i := 1; i <= 3; i++ {
 		r.write(fmt.Sprintf("run/n%d.command", i), fmt.Sprintf("nsqlookupd --node-id=n%d --data-path=run/n%[1]d --broadcast-address=127.0.0.1 "+
 			"--tcp-address=127.0.0.1:14%d60 --http-address=127.0.0.1:14%[2]d61 --raft-address=127.0.0.1:14%[2]d62 "+
@@ -377,7 +377,7 @@ func TestDocsOnDrills(t *testing.T) {
 	r.write("drill.sh", "chmod +x run/start; mkdir run/nsqd1 run/nsqd2\n"+
 		"for name in n1 n2 n3 nsqd1 nsqd2; do run/start $name; done\n"+
 		"nsqctl --lookupd-http-address=127.0.0.1:14161 cluster wait\n"+
-		strings.Join(page[0], "\n")+"\n")
+		strings.Join(page[3], "\n")+"\n")
 	// The PID namespace ends all processes that the script starts.
 	out := r.drill("unshare --pid --fork --kill-child --mount-proc bash drill.sh")
 	if !strings.Contains(out, "2 drills injected faults 2 times") {

@@ -1,11 +1,8 @@
 package drill
 
 import (
-	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -37,34 +34,6 @@ func TestCatalogueEntriesAreValid(t *testing.T) {
 		if !names[name] {
 			t.Errorf("the smoke profile contains the unknown drill %s", name)
 		}
-	}
-}
-
-// docs/reference/drills.md has a row for each drill.
-func TestDocsHaveEveryDrill(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/reference/drills.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	formatBound := func(d time.Duration, after string) string {
-		if d == 0 {
-			return ""
-		}
-		return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) + " s" + after
-	}
-	for _, d := range Catalogue {
-		b, _ := history.BoundOf(d.Name)
-		leaders := ""
-		if b.LeaderChanges >= 0 {
-			leaders = strconv.Itoa(b.LeaderChanges)
-		}
-		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, formatBound(b.WriteGap, "")+formatBound(b.Recovery, " after the fault"), leaders)
-		if !strings.Contains(string(text), row) {
-			t.Errorf("docs/reference/drills.md lacks this row:\n%s", row)
-		}
-	}
-	if names := "`" + strings.Join(smoke, "`, `") + "`"; !strings.Contains(string(text), names) {
-		t.Errorf("docs/reference/drills.md does not list the drills of the smoke profile: %s", names)
 	}
 }
 

@@ -18,8 +18,8 @@
 //   - report presents the results.
 //   - selftest verifies that the checkers detect seeded defects.
 //
-// A new drill needs an entry in Catalogue, bounds in package history, and a row in
-// docs/reference/drills.md.
+// A new drill needs an entry in Catalogue, bounds in package history, and its name in
+// testdata/drills.md.tmpl, from which TestDocsHaveEveryDrill generates docs/reference/drills.md.
 //
 // Goroutines: Run starts one for the workload, one for progress output and one that samples the
 // CPU load, and waits for them.

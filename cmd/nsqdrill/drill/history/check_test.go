@@ -456,7 +456,7 @@ func TestSmallHistories(t *testing.T) {
 			if c.Status == Violated || c.Status == Missed {
 				failed[genericID(c.ID)] = true
 			}
-			// "Busy machines" in docs/reference/drills.md: a saturated machine explains a recovery that timed out.
+			// "Busy machines" in docs/operations/fault-injection.md: a saturated machine explains a recovery that timed out.
 			timedOut := tt.id == "faults/healed" && strings.Contains(text, NotWell)
 			if c.Status == Violated && !timedOut && claims(starvedThroughout(tt.run.done()))[tt.id].Status != Violated {
 				t.Errorf("a busy machine excuses the violation of %s", tt.id)

@@ -21,7 +21,7 @@ const (
 )
 
 // A starvation is time that the cluster and its clients lost to other programs on the machine. See
-// "Busy machines" in docs/reference/drills.md.
+// "Busy machines" in docs/operations/fault-injection.md.
 type starvation struct {
 	span  interval
 	lost  time.Duration
