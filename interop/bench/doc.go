@@ -3,13 +3,13 @@
 // met.
 //
 //	make bench                                  the workloads: about ten minutes on two cores
-//	go run -C interop ./bench -rows=all         all groups: about an hour
+//	go run -C interop ./bench -rows=all         all groups: about two hours
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -rows=production  the production cluster and its peers, as root
 //	go run -C interop ./bench -list             the groups
 //	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release
 //	go run -C interop ./bench -recheck          measure the losses against that release again
-//	go run -C interop ./bench -publish          copy the last results into the benchmark page and the README
+//	go run -C interop ./bench -publish          copy the last results into the benchmark pages and the README
 //
 // Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
 // with status 1 only if a measurement could not be taken.

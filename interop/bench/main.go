@@ -86,7 +86,7 @@ func parseFlags() *options {
 	flag.BoolVar(&o.recheck, "recheck", false, "compare only the losses in bench.json with the baseline again, for -turns rounds, and write recheck.md and recheck.json")
 	flag.BoolVar(&o.merge, "merge", false, "keep the results of the other groups in bench.json")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
-	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and README.md, and exit; with -rows, copy only those groups")
+	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md, docs/reference/benchmark-results.md and README.md, and exit; with -rows, copy only those groups")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
 	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")

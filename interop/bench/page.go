@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -11,14 +13,25 @@ import (
 	"time"
 )
 
-// pagePath is the manual's benchmark page, relative to the interop module.
-const pagePath = "../docs/reference/benchmarks.md"
+// The manual's benchmark pages, relative to the interop module. Each group has its table on one of them.
+const (
+	pagePath    = "../docs/reference/benchmarks.md"        // written by hand, except for its generated blocks
+	resultsPath = "../docs/reference/benchmark-results.md" // generated from resultsTemplate
+)
 
-// generated matches a generated block of the page. Its opening comment lists the groups whose rows
+// resultsTemplate is the text of the results page, with empty generated blocks.
+//
+//go:embed results.md.tmpl
+var resultsTemplate string
+
+// updateResultsText is the command that applies a change of resultsTemplate without new measurements.
+const updateResultsText = "go test -C interop ./bench -run TestResultsPageIsCurrent -update"
+
+// generated matches a generated block of a page. Its opening comment lists the groups whose rows
 // form the table, or holds the word "machine".
 var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,/]+) -->\n.*?<!-- end -->`)
 
-// publishResults copies the results in bench.json into the benchmark page and the README. With -rows,
+// publishResults copies the results in bench.json into the benchmark pages and the README. With -rows,
 // it copies only those groups.
 func publishResults(o *options) error {
 	r, err := readReport(o.out)
@@ -37,17 +50,35 @@ func publishResults(o *options) error {
 	}
 
 	page, errPage := os.ReadFile(pagePath)
+	results, errResults := os.ReadFile(resultsPath)
 	readme, errReadme := os.ReadFile(readmePath)
-	if err := errors.Join(errPage, errReadme); err != nil {
+	if err := errors.Join(errPage, errResults, errReadme); err != nil {
 		return err
 	}
 
-	filled, err := r.fill(string(page), only, os.Stderr)
-	if err != nil {
+	newPage, errPage := r.fill(string(page), only, os.Stderr)
+	newResults, errResults := r.fill(resultsPage(string(results)), only, os.Stderr)
+	if err := errors.Join(errPage, errResults); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(pagePath, []byte(filled), 0o644),
+	return errors.Join(os.WriteFile(pagePath, []byte(newPage), 0o644),
+		os.WriteFile(resultsPath, []byte(newResults), 0o644),
 		os.WriteFile(readmePath, []byte(r.fillHeadlines(string(readme), only, os.Stderr)), 0o644))
+}
+
+// resultsPage returns the results page with the text of resultsTemplate and the tables of published,
+// which is an earlier version of that page. A block that published lacks stays empty.
+func resultsPage(published string) string {
+	tables := make(map[string]string)
+	for _, block := range generated.FindAllStringSubmatch(published, -1) {
+		tables[block[1]] = block[0]
+	}
+
+	const notice = "<!-- Generated from interop/bench/results.md.tmpl by make bench BENCH=-publish; do not edit. " +
+		"To update only the text: " + updateResultsText + " -->\n\n"
+	return notice + generated.ReplaceAllStringFunc(resultsTemplate, func(empty string) string {
+		return cmp.Or(tables[generated.FindStringSubmatch(empty)[1]], empty)
+	})
 }
 
 // fill returns page with its generated blocks replaced, and reports omitted rows to warnings. The page

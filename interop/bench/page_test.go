@@ -1,13 +1,17 @@
 package main
 
 import (
+	"flag"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 )
+
+var update = flag.Bool("update", false, "write the text of the results page instead of checking it")
 
 func TestFillReplacesGeneratedBlocks(t *testing.T) {
 	r := &report{
@@ -80,12 +84,9 @@ This table was measured on 2026-01-02, with changes made after nsqraft 1.2.3.
 }
 
 func TestPageHasEveryGroup(t *testing.T) {
-	page, err := os.ReadFile("../" + pagePath)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pages := readPage(t, "../"+pagePath) + resultsTemplate
 	var got []string
-	for _, block := range generated.FindAllStringSubmatch(string(page), -1) {
+	for _, block := range generated.FindAllStringSubmatch(pages, -1) {
 		got = append(got, strings.Split(block[1], ",")...)
 	}
 	want := []string{"machine"}
@@ -95,6 +96,70 @@ func TestPageHasEveryGroup(t *testing.T) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("the page has blocks for %v; want %v", got, want)
+		t.Errorf("the pages have blocks for %v; want %v", got, want)
+	}
+}
+
+func TestResultsPageIsCurrent(t *testing.T) {
+	const path = "../" + resultsPath
+	want := resultsPage(readPage(t, path))
+	if *update {
+		writePage(t, path, want)
+	}
+	if readPage(t, path) != want {
+		t.Errorf("the results page differs from results.md.tmpl; run %s", updateResultsText)
+	}
+}
+
+func TestPublishWritesBothPagesAndKeepsOtherResults(t *testing.T) {
+	r := &report{
+		Complete: []string{"idle", "copies", "resync"},
+		Rows:     []row{{Group: "idle", What: "new idle"}, {Group: "copies", What: "new copies"}, {Group: "resync", What: "new resync"}},
+	}
+	dir := filepath.Join(t.TempDir(), "interop")
+	if err := r.write(dir, "bench"); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Chdir(dir)
+	old := func(group string) string { return "<!-- bench: " + group + " -->\nold " + group + "\n<!-- end -->\n" }
+	writePage(t, pagePath, old("idle"))
+	writePage(t, resultsPath, "edited by hand\n"+old("copies")+old("resync"))
+	writePage(t, readmePath, "")
+
+	if err := publishResults(&options{out: dir}); err == nil || readPage(t, pagePath) != old("idle") {
+		t.Fatalf("publishing all groups returned %v; want an error and no change, because most have no results", err)
+	}
+	if err := publishResults(&options{out: dir, rows: "idle,copies"}); err != nil {
+		t.Fatal(err)
+	}
+
+	pages := readPage(t, pagePath) + readPage(t, resultsPath)
+	for text, want := range map[string]int{
+		"# Benchmark results": 1, "new idle": 1, "new copies": 1, "old resync": 1,
+		"edited by hand": 0, "old idle": 0, "old copies": 0, "new resync": 0,
+	} {
+		if got := strings.Count(pages, text); got != want {
+			t.Errorf("the pages contain %q %d times, want %d", text, got, want)
+		}
+	}
+}
+
+func readPage(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func writePage(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }
