@@ -20,9 +20,12 @@
 // also in the kernel's writeback. A fault that destroys data waits until the last one is repaired; all others
 // overlap. Many faults aim at a host that is catching up or importing, because these states are brief.
 //
-// Mixed faults excuse most duplicates, so a quarter of the production seeds have only graceful stops and excuse
+// Mixed faults excuse most duplicates, so a fifth of the production seeds have only graceful stops and excuse
 // none. Half of these seeds reboot one host at a time with --takeover-after-stop=5s. The others stop two or all
 // hosts together with the shipped delay, and must not fail over.
+//
+// A tenth of the seeds start five or six nsqds one after another, in two or three zones. A whole zone then loses
+// power, is partitioned or is permanently lost, at a round trip of 2 or 60 ms.
 //
 // In half of all seeds, each publisher has up to 16 commands in flight on one connection. An OK does not name its
 // command, so the publisher mixes in commands that nsqd must refuse.
@@ -52,7 +55,7 @@
 //     power failure reaches back to the last commit of the journal, and a failover to the last time in sync.
 //   - Damage: A kill or a power failure leaves no .bad file and no count of damaged messages.
 //   - Statistics: After each start and failover, pauses equal the acknowledged commands, and the depth and the
-//     deferred count each cover the undelivered messages. For a channel without consumers, an eighth of the seeds
+//     deferred count each cover the undelivered messages. For a channel without consumers, a ninth of the seeds
 //     compare exact counts.
 //   - Deletion: A channel that was deleted without a warning does not return.
 //   - Idle: max-idle deletes a channel only if no nsqd had a consumer, a pause or a restart within the period, and
@@ -61,6 +64,10 @@
 //     of each copy.
 //   - Progress: Two minutes after the faults, all messages are delivered without the lost hosts. After their
 //     replacement, all nsqds are healthy and in sync.
+//   - Placement: A minute after the recovery, each replica is as distant as the running nsqds allow, and then stays
+//     there. A move refuses no publish.
+//   - Zone loss: Once the placement has settled, the permanent loss of a zone loses no acknowledged message, and a
+//     failed zone delays a publish in another zone by at most 5 s.
 //   - Status: Data safety is not healthy while the working nsqds lack messages. After a healthy verdict, any host
 //     may be lost.
 //
