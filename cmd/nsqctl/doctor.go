@@ -107,6 +107,7 @@ func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string, 
 		d.addProblems(v)
 		d.checkBroadcast(ctx, v)
 		d.checkClocks(ctx, v)
+		d.checkZones(v)
 		d.checkAccess(ctx, v, nsqadmins)
 		d.addPassed(v)
 	}
