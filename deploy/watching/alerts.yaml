@@ -248,6 +248,18 @@ groups:
           description: Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.
           manual: docs/reference/health-checks.md#nsqd-gone
 
+      - alert: NSQDMessagesLost # a new nsqd at the same address does not end it
+        expr: |
+          label_replace(label_replace(
+            max by (job, address) (nsqlookupd_unrecovered_nsqds and on (job, instance) nsq:registry_member),
+            "job", "nsqd$1", "job", "nsqlookupd(.*)"), "instance", "$1", "address", "(.*)")
+        for: 1m
+        labels: {severity: degraded, problem: messages-lost}
+        annotations:
+          summary: Messages of nsqd {{ $labels.instance }} may be lost.
+          description: If its previous data directory or that of its replica still exists, start an nsqd with that --data-path. Otherwise, acknowledge the loss with `nsqctl silence --for=0`, or in nsqadmin with a silence that never expires.
+          manual: docs/reference/health-checks.md#messages-lost
+
       - alert: NSQDSilent # it is not known to hold messages, or its replica has them
         expr: |
           ((up == 0 and on (job, instance) nsq:nsqd_missing) or on (job, instance) nsq:nsqd_missing)
@@ -305,7 +317,7 @@ groups:
         labels: {severity: down, problem: publishes-refused, reason: not_replicated, cause: not-ready}
         annotations:
           summary: nsqd {{ $labels.instance }} is refusing publishes. It runs with --copies-required=2, and no replica has all of its messages.
-          description: Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica.
+          description: Run `nsqctl nsqd replication` to see why it has no replica in sync. A replica must be another nsqraft nsqd that is reachable and has disk space.
           manual: docs/reference/health-checks.md#publishes-refused
 
       - alert: NSQDRefusesAllPublishes

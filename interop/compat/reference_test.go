@@ -290,6 +290,7 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 		return harness.Get(members[1].HTTP, "/lookup?topic=stranded", new(struct{}))
 	})
 	killed.Kill()
+	harness.ReplaceCrashedNSQD(t, members[0])
 
 	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(endpoint.Close)

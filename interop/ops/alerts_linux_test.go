@@ -51,6 +51,10 @@ func TestAlerts(t *testing.T) {
 		"hung primary": alertsOnHungPrimary,
 		"reboot":       alertsOnReboot,
 		"disks":        alertsOnDisks,
+
+		"replaced after a complete failover":    alertsOnReplacementAfterCompleteFailover,
+		"replaced after an incomplete failover": alertsOnReplacementAfterIncompleteFailover,
+		"replaced after the loss of two hosts":  alertsOnTwoLostHosts,
 	}
 	for name, run := range scenarios {
 		t.Run(name, func(t *testing.T) {

@@ -49,6 +49,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 		return harness.Get(c.Nodes[0].HTTP, "/lookup?topic=stranded", new(struct{}))
 	})
 	killed.Kill()
+	harness.ReplaceCrashedNSQD(t, c.Nodes[0])
 
 	trouble := map[string]nsq.HandlerFunc{
 		"failing": func(*nsq.Message) error { return errors.New("the handler fails") },

@@ -22,7 +22,8 @@ func TestAlertsMatchProblemTexts(t *testing.T) {
 	}
 	situations := string(text)
 	for name, a := range alerts(t) {
-		if strings.Contains(a.Annotations["description"], "nsqctl silence") && a.Labels["problem"] != "nsqd-gone" {
+		writesOff := a.Labels["problem"] == "nsqd-gone" || a.Labels["problem"] == "messages-lost"
+		if strings.Contains(a.Annotations["description"], "nsqctl silence") && !writesOff {
 			t.Errorf("%s advises nsqctl silence, which cannot resolve an alert", name)
 		}
 		if strings.Contains(a.Annotations["description"], "scrape target") { // only Prometheus has that problem

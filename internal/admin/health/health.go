@@ -46,6 +46,9 @@ type Problem struct {
 	Bytes   int64         // size of the affected backlog, which ranks before Size; 0 if unknown
 	Age     time.Duration // of the oldest affected message; 0 if unknown
 
+	// Unconfirmed marks a possible loss that the registry reports. Size is then not a number of lost messages.
+	Unconfirmed bool
+
 	member string // ID of the only member that a problem of the cluster concerns; see plannedKeys
 	reason string // of refused publishes
 }

@@ -94,6 +94,7 @@ func (e *evaluation) nsqds() {
 		}
 	}
 
+	e.unrecoveredDirectories()
 	e.awaitedNSQDs()
 	e.unfinishedFailovers()
 	e.undeliveredReplicas()
@@ -131,7 +132,7 @@ func (e *evaluation) departed(n *clusterinfo.Node) bool {
 	}
 	left, known := remainingMessages(n)
 	switch notice := e.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
-	case e.moved(n), notice.permanent() && e.isSilenced(n), e.exitedEmpty(n):
+	case e.moved(n), notice.permanent() && e.isSilenced(n), e.exitedEmpty(n), e.retiredSuccessor(n):
 		return true
 	case e.delivered(n):
 		return n.Failover.HandedOver
@@ -145,6 +146,18 @@ func (e *evaluation) exitedEmpty(n *clusterinfo.Node) bool {
 	f := n.Failover
 	left, known := remainingMessages(n)
 	return f != nil && f.Stopped && f.Imported && f.Messages == 0 && f.Backlog == 0 && known && left == 0 && !e.absent(n)
+}
+
+// retiredSuccessor reports whether the departed nsqd n exited without messages, and the absences at its
+// address concern only its predecessors.
+func (e *evaluation) retiredSuccessor(n *clusterinfo.Node) bool {
+	if !n.Stale() || !e.absent(n) || n.Failover != nil {
+		return false
+	}
+	left, _ := remainingMessages(n)
+	_, crashed := n.Record(e.cluster.Disconnected)
+	own := slices.ContainsFunc(e.cluster.Absent, func(a cluster.Absence) bool { return n.Is(a.ID, a.NSQD) })
+	return left == 0 && !crashed && !own && e.cluster.NSQDIDs[n.Address] == n.DataID()
 }
 
 // exiting reports whether n may be in the middle of a graceful exit. It and the nsqlookupds are polled at
@@ -428,7 +441,7 @@ func (e *evaluation) gone(n *clusterinfo.Node) {
 	case succeeded && (!e.isRegistered(heir) || e.holdsReplica(n)):
 		// Reported for the failover target, or for the primaries that n is the replica of.
 		return
-	case e.exitedEmpty(n):
+	case e.exitedEmpty(n), e.retiredSuccessor(n):
 		return
 	case succeeded:
 		if !e.failedOver(&p, n, heir) {

@@ -2,12 +2,10 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 )
 
@@ -57,7 +55,6 @@ func (e *evaluation) losses() {
 			continue
 		}
 		if n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
-			e.lostWithReplica(n)
 			continue
 		}
 
@@ -85,28 +82,6 @@ func (e *evaluation) losses() {
 	}
 
 	e.checker.counters, e.checker.lost = accounts, lost
-}
-
-// lostWithReplica reports the messages that the registry recorded for the predecessor of n, if they have not
-// failed over and the replica's data directory was replaced too.
-func (e *evaluation) lostWithReplica(n *clusterinfo.Node) {
-	a, _ := clusterinfo.LatestAbsence(e.cluster, n.Address)
-	if a.Messages == 0 || a.WrittenOff || n.Is(a.ID, a.NSQD) || e.view.At.Sub(a.Since) >= lossReportedFor {
-		return
-	}
-	replaced := slices.ContainsFunc(e.cluster.Kept, func(c cluster.Copy) bool {
-		keeper := e.view.Node(c.Keeper)
-		return c.ID == a.ID && !c.Taken && keeper != nil && !keeper.Is(c.KeeperID, c.Keeper)
-	})
-	if !replaced || slices.ContainsFunc(e.disconnectedCopies(), func(c heldCopy) bool { return c.ID == a.ID }) {
-		return
-	}
-	e.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: a.Since, Size: a.Messages,
-		What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
-		Why: "It and its replica have new data directories, and there was no failover. " +
-			"It last reported " + format.Count(a.Messages, "message") + ".",
-		Do: "Check that both use the same --data-path as before. " +
-			"This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 }
 
 // inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a

@@ -23,7 +23,8 @@ var publishCauses = map[string]cause{
 			"Common causes are an invalid topic name, an empty message and a connection without TLS."},
 	progress.Unauthorized: {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
 	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands",
-		"Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
+		"Run `nsqctl nsqd replication` to see why it has no replica in sync. " +
+			"A replica must be another nsqraft nsqd that is reachable and has disk space."},
 	progress.WriteFailed: {"the messages could not be written",
 		"Check the free space and the health of the disk that holds its --data-path."},
 }

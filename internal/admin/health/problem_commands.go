@@ -6,6 +6,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/progress"
 )
 
 // defaultLookupd is the address that nsqctl uses without --lookupd-http-address.
@@ -44,7 +45,7 @@ func (e *evaluation) defaultCommand(p *Problem) string {
 		return e.nsqctl("topic "+verb, p.Topic)
 	case p.Kind == reloadFailed, p.Kind == restartRequired, p.OfClients():
 		return e.nsqctl("doctor")
-	case p.Kind == "no-copies":
+	case p.Kind == "no-copies", p.reason == progress.NotReplicated:
 		return e.nsqctl("nsqd replication")
 	case p.Kind == "nsqd-gone", p.Subject() == "nsqds":
 		return e.nsqctl("nsqd ls")

@@ -15,7 +15,8 @@ import (
 const (
 	deleteRegistryOnly = "If the channel is no longer needed, delete it in nsqadmin or with `nsqctl channel delete`. " +
 		"Otherwise, start its consumer."
-	registerAgain = "To register the topic again, restart those nsqds one at a time. " +
+	registerAgain = "Check /readyz on those nsqds, which reports a broken connection to the nsqlookupds. " +
+		"If they are ready, restart them one at a time to register the topic again. " +
 		"To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
 )
 
@@ -130,8 +131,9 @@ func (e *evaluation) unlistedTopics() {
 		if nsqds := confirmed[t.Name]; nsqds != nil {
 			e.add(Problem{Kind: "topic-unlisted", Severity: Degraded, Topic: t.Name,
 				What: fmt.Sprintf("Topic %s is on nsqd %s, but the registry does not list it there.", t.Name, format.List(nsqds)),
-				Why:  "New consumers cannot discover its messages. This happens when a topic is deleted only on the nsqlookupds.",
-				Do:   registerAgain})
+				Why: "New consumers cannot discover its messages. " +
+					"Either the nsqd cannot reach the nsqlookupds, or the topic was deleted only on the nsqlookupds.",
+				Do: registerAgain})
 		}
 	}
 }

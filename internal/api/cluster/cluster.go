@@ -58,6 +58,9 @@ type Status struct {
 	Kept []Copy `json:"kept,omitempty"`
 	// Disconnected is like Kept, for primaries that disconnected unexpectedly and are not Absent yet.
 	Disconnected []Copy `json:"disconnected,omitempty"`
+	// Unrecovered lists the data directories whose messages may be lost, oldest first. It omits those that are
+	// written off, and an Absent nsqd that is still the latest at its address. Versions up to 0.9.0 omit it.
+	Unrecovered []Unrecovered `json:"unrecovered,omitempty"`
 	// Strays has the sorted addresses of Orphans that expired in the last 30 days and have not returned.
 	// They may be running but undiscoverable.
 	Strays []string `json:"strays,omitempty"`

@@ -353,3 +353,14 @@ func (d *NSQD) Take(topic, channel string, n int) []string {
 	out := RunTool(d.T, ToolTimeout, "nsq_tail", "--nsqd-tcp-address="+d.TCP, "--topic="+topic, "--channel="+channel, fmt.Sprint("-n=", n))
 	return strings.Split(strings.TrimSuffix(out, "\n"), "\n")
 }
+
+// ReplaceCrashedNSQD registers an nsqd with n, kills it, and starts an empty one at its address.
+// The registry then reports a possible loss.
+func ReplaceCrashedNSQD(t testing.TB, n *Node) {
+	t.Helper()
+	d := StartNSQDOf(t, "ours", n.TCP)
+	d.Publish("replaced", "x")
+	Eventually(t, ReadyTimeout, "the nsqd is registered", Listed([]string{n.HTTP}, "replaced", d.HTTP))
+	d.Kill()
+	d.Restart("--data-path=" + t.TempDir())
+}

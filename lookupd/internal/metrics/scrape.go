@@ -35,6 +35,8 @@ var (
 		"address", "state")
 	descAbsent         = describe("absent_nsqds", "nsqds that crashed or exited with messages, and have not returned.")
 	descAbsentMessages = describe("absent_nsqd_messages", "Messages on an absent nsqd, as last reported; 0 if unknown.", "address")
+	descUnrecovered    = describe("unrecovered_nsqds",
+		"Missing data directories whose messages may be lost and are not written off, by their last HTTP address.", "address")
 
 	descPolicies       = describe("policies", "Queue policies in the registry.")
 	descPolicyRevision = describe("policy_revision", "Log index of the last change of the queue policies; 0 if there was none.")
@@ -74,7 +76,7 @@ var (
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
-		descPolicies, descPolicyRevision, descNSQDState, descAbsent, descAbsentMessages,
+		descPolicies, descPolicyRevision, descNSQDState, descAbsent, descAbsentMessages, descUnrecovered,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
 		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descElections,
 		descLinkBroken, descMismatches,
@@ -115,6 +117,14 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	gauge(descAbsent, float64(absent))
+
+	unrecovered := make(map[string]int)
+	for _, u := range presence.Unrecovered(view, time.Now()) {
+		unrecovered[u.NSQD]++
+	}
+	for address, count := range unrecovered {
+		gauge(descUnrecovered, float64(count), address)
+	}
 
 	stats := s.stats()
 	if stats.DataBytes > 0 {

@@ -24,7 +24,7 @@ type Sweeper struct {
 	candidates map[string]bool
 }
 
-// Sweep returns at most maxRemovals mutations. Each has no effect if its record changes first.
+// Sweep returns at most maxRemovals mutations. A removal has no effect if its record changes first.
 func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation) {
 	previous, candidates := s.candidates, make(map[string]bool)
 	s.candidates = candidates
@@ -42,9 +42,10 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 			slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
 	}
 
+	lost := Unrecovered(v, now)
 	for set := range v.ReplicaSets() {
 		if c := stored.Load(v, set.Primary.Id); c.Expired(now, func(id string) bool { return recent(id, "") }) {
-			consider(fmt.Sprint("set ", c.Primary.ID, " ", c.Epoch), stored.Mutation(c.Primary.ID, c.Epoch, replicaset.Config{}))
+			consider(fmt.Sprint("set ", c.Primary.ID, " ", c.Epoch), expire(v, c, lost, now))
 		}
 	}
 
@@ -61,4 +62,17 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 		}
 	}
 	return removals
+}
+
+// expire returns the removal of the expired record c, unless c is the only trace of an element of lost.
+// That loss may be recent, so expire then records an absence, which keeps c for the retention period.
+func expire(v *fsm.View, c replicaset.Config, lost []cluster.Unrecovered, now time.Time) *fsmpb.Mutation {
+	id := c.Primary.ID
+	dated := slices.ContainsFunc(v.Incidents(), func(i *fsmpb.Incident) bool { return i.DataId == id }) ||
+		slices.ContainsFunc(v.Strays(), func(s fsm.Stray) bool { return s.Producer.GetDataId() == id })
+	if dated || !slices.ContainsFunc(lost, func(u cluster.Unrecovered) bool { return u.ID == id }) {
+		return stored.Mutation(id, c.Epoch, replicaset.Config{})
+	}
+	absence := &fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, DataId: id, Address: c.Primary.Address, Since: now.UnixNano()}
+	return fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{absence}})
 }

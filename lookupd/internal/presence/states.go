@@ -77,12 +77,12 @@ func absentState(st *cluster.Status, roster Roster, a cluster.Absence) State {
 	return stateUnknown
 }
 
-// silencedAsLost reports whether the problem nsqd-gone or nsqd-awaited of a has a silence without an expiry
-// or a limit. Package health defines the keys and the fields.
+// silencedAsLost reports whether the problem nsqd-gone, nsqd-awaited or messages-lost of a has a silence
+// without an expiry or a limit. Package health defines the keys and the fields.
 func silencedAsLost(v *fsm.View, a cluster.Absence) bool {
 	// sameAbsence is the tolerated difference between the times that the registry and an observer recorded.
 	const sameAbsence = 10 * time.Second
-	keys := []string{"nsqd-gone|||" + a.NSQD + "|", "nsqd-awaited|||" + a.NSQD + "|"}
+	keys := []string{"nsqd-gone|||" + a.NSQD + "|", "nsqd-awaited|||" + a.NSQD + "|", "messages-lost|||" + a.NSQD + "|"}
 	return slices.ContainsFunc(v.Notices(), func(n fsm.Note) bool {
 		var silence struct {
 			Since       time.Time `json:"since"`

@@ -18,7 +18,7 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept, Disconnected and NSQDIDs of st.
+// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept, Disconnected, NSQDIDs and Unrecovered of st.
 // missing is the result of Missing, plus any absences that are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
 	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
@@ -54,6 +54,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		st.Absent = append(st.Absent, a)
 	}
 	st.NSQDIDs = latestIDs(st, v, roster)
+	st.Unrecovered = unrecovered(st, v, roster, missing, now)
 }
 
 // Awaited returns the absent nsqds that may return; see cluster.MayReturn.

@@ -188,6 +188,7 @@ func TestProblemIsRecordedOnce(t *testing.T) {
 	since := now.Add(-time.Minute)
 	found := []health.Problem{
 		{Severity: health.Degraded, Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7},
+		{Severity: health.Degraded, Kind: "messages-lost", NSQD: "uncounted:1", Since: since, Unconfirmed: true},
 		{Severity: health.Down, Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9},
 	}
 	viewOf := func(c *clusterinfo.Cluster) *clusterinfo.View {

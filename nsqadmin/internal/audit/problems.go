@@ -30,7 +30,7 @@ func (w *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, n
 		}
 		var e *Event
 		switch {
-		case p.Kind == "messages-lost":
+		case p.Kind == "messages-lost" && !p.Unconfirmed:
 			e = lossEvent(&p, c)
 		case p.Kind == "nsqd-gone" && p.Severity == health.Down:
 			e = absenceEvent(&p, v.Node(p.NSQD), c, now)
