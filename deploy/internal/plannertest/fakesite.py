@@ -11,7 +11,6 @@ import hashlib
 import json
 import os
 import re
-import re
 import shutil
 import subprocess
 import sys
