@@ -39,7 +39,7 @@ func measureZoneLosses(b *bench) error {
 func measurePlannedRestarts(b *bench) error {
 	var scenarios []outage.Scenario
 	for _, fault := range []outage.Fault{outage.Reboot, outage.RollingRestart} {
-		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true, Backlog: 1e9, HandlerTime: 500 * time.Millisecond})
+		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true, Backlog: 1e9, HandlerTime: 500 * time.Millisecond, DNS: true})
 	}
 	return b.hostFailures(scenarios)
 }

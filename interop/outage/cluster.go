@@ -62,6 +62,16 @@ func (c *cluster) start() error {
 		}
 	}
 
+	return c.startProxy()
+}
+
+func (c *cluster) startProxy() error {
+	if c.DNS {
+		if err := c.serveDNS(); err != nil {
+			return err
+		}
+	}
+
 	config, err := c.proxyConfig()
 	if err != nil {
 		return err

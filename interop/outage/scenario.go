@@ -21,6 +21,9 @@ type Scenario struct {
 	// HandlerTime is how long a consumer works on each message. If it is set, the fault of a host meets busy
 	// handlers. Otherwise the consumers are paused before the fault.
 	HandlerTime time.Duration
+	// DNS lists the nsqds in DNS as well as in /etc/hosts. Without it, HAProxy uses its static entries, and
+	// waits 1 s after a refused connection before it tries another nsqd.
+	DNS bool
 	// RoundTrip is the network delay between two zones in a ZoneLoss.
 	RoundTrip time.Duration
 	// Pipelining adds publishers that send bursts on one connection, partly to a full queue. A response that
