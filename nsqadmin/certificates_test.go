@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -99,6 +100,7 @@ func TestClientCertificateAndCAAreReloaded(t *testing.T) {
 	var has atomic.Pointer[tls.Config]
 	has.Store(&tls.Config{Certificates: []tls.Certificate{a.Pair("queue")}, ClientAuth: tls.RequireAnyClientCert})
 	queue.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return has.Load(), nil }}
+	queue.Config.ErrorLog = log.New(t.Output(), "", 0)
 	queue.StartTLS()
 	defer queue.Close()
 	trusted := filepath.Join(t.TempDir(), "ca.pem")

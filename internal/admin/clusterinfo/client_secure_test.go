@@ -73,7 +73,9 @@ func TestMembersUseTLSAccordingToTheirDiscovery(t *testing.T) {
 
 // Once an nsqlookupd has required TLS, the token is never sent to it without TLS.
 func TestTokenIsNotSentInPlaintextAfterTLS(t *testing.T) {
-	secure := httptest.NewTLSServer(daemon{"/topics": `{"topics":[]}`})
+	secure := httptest.NewUnstartedServer(daemon{"/topics": `{"topics":[]}`})
+	secure.Config.ErrorLog = log.New(t.Output(), "", 0)
+	secure.StartTLS()
 	defer secure.Close()
 	var tokens []string
 	plain := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -113,6 +114,7 @@ func TestOriginNeedsACertificateForTheAdvertisedName(t *testing.T) {
 		config.RootCAs.AddCert(ca.Pair(host).Leaf)
 		secure := httptest.NewUnstartedServer(loopbackNSQD(host, host, port))
 		secure.TLS = &tls.Config{Certificates: []tls.Certificate{ca.Pair(host)}}
+		secure.Config.ErrorLog = log.New(t.Output(), "", 0)
 		secure.StartTLS()
 		t.Cleanup(secure.Close)
 		network[host+":4151"] = serve(t, daemon{"/info": `403 {"https_port":4152}`})

@@ -3,6 +3,7 @@ package credentials
 import (
 	"crypto/tls"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,6 +23,7 @@ func TestReadBuildsTLSConfiguration(t *testing.T) {
 	a.Leaf("client")
 	daemon := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, `{"topics":["orders"]}`) }))
 	daemon.TLS = &tls.Config{Certificates: []tls.Certificate{a.Pair("server")}, ClientAuth: tls.RequireAnyClientCert}
+	daemon.Config.ErrorLog = log.New(t.Output(), "", 0)
 	daemon.StartTLS()
 	t.Cleanup(daemon.Close)
 	damaged := filepath.Join(t.TempDir(), "damaged.pem")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -98,7 +99,9 @@ func TestLookupsAreSharedBoundedAndCanceled(t *testing.T) {
 }
 
 func TestDialTLSVerifiesTheHostName(t *testing.T) {
-	server := httptest.NewTLSServer(nil)
+	server := httptest.NewUnstartedServer(nil)
+	server.Config.ErrorLog = log.New(t.Output(), "", 0)
+	server.StartTLS()
 	defer server.Close()
 	ip, port, _ := net.SplitHostPort(server.Listener.Addr().String())
 	d := &Dialer{lookupHost: func(context.Context, string) ([]string, error) { return []string{ip}, nil }}
