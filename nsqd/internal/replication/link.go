@@ -61,11 +61,12 @@ type Link struct {
 	phase       phase
 	holder      replicaset.Member // its ID is known after the greeting at the latest
 	out         outbox
-	waiting     time.Time // when the current wait for a response began
-	heard       time.Time // zero until the holder has accepted the greeting
-	syncedAt    time.Time // when the link was first synced
-	suspected   time.Time // the value of waiting when a response was last overdue
-	reply       []byte    // the payload of the response that Work waits for; nil until it arrives
+	waiting     time.Time     // when the current wait for a response began
+	idleBefore  time.Duration // the silence before that wait, up to heartbeatInterval
+	heard       time.Time     // zero until the holder has accepted the greeting
+	syncedAt    time.Time     // when the link was first synced
+	suspected   time.Time     // the value of waiting when a response was last overdue
+	reply       []byte        // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
 	assigned    bool              // see Assign
 	start       int64             // Primary.position when the stream began
@@ -108,7 +109,7 @@ func (l *Link) Next() []byte {
 	now := l.p.o.Now()
 	data := l.out.next(now)
 	if data != nil && len(l.out.sent) == 1 {
-		l.waiting = now
+		l.waiting, l.idleBefore = now, min(now.Sub(l.heard), heartbeatInterval)
 	}
 	return data
 }
@@ -119,7 +120,7 @@ func (l *Link) Progress() {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
 	if l.out.groupCommit || !l.out.heartbeatDelaysMessages() {
-		l.waiting = l.p.o.Now()
+		l.waiting, l.idleBefore = l.p.o.Now(), 0
 	}
 }
 
@@ -148,7 +149,7 @@ func (l *Link) Receive(response []byte) {
 
 	flags, payload, wasProvisional := response[8], response[responseHeader:], l.provisional
 	l.heard = p.o.Now()
-	l.waiting, l.position = l.heard, max(l.position, req.position)
+	l.waiting, l.idleBefore, l.position = l.heard, 0, max(l.position, req.position)
 	l.provisional, req.replicated = flags&flagProvisional != 0, l.recorded()
 	if l == p.streaming() {
 		p.confirmLink(l, req.sent)
@@ -194,7 +195,7 @@ func (l *Link) Tick() {
 	now := l.p.o.Now()
 	switch {
 	case l.phase == ended:
-	case len(l.out.sent) > 0 && now.Sub(l.waiting) > responseTimeout:
+	case len(l.out.sent) > 0 && l.silence(now) > responseTimeout:
 		l.end(errNoResponse)
 	case l.out.bytes-l.out.bodies > maxBehind+l.markSize:
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
@@ -208,6 +209,18 @@ func (l *Link) Tick() {
 	if l.reverificationDue() {
 		signal(l.workable)
 	}
+}
+
+// silence returns how long the holder has owed a response. p.mu is held.
+//
+// While required publishes wait, the idle time before the request counts too. Otherwise, an idle primary would
+// be the last to notice a lost zone, and that zone's publishers would wait for it. This applies only to a
+// holder that syncs each message, because no other reports its progress.
+func (l *Link) silence(now time.Time) time.Duration {
+	if p := l.p; p.o.Required && l == p.streaming() && l.out.groupCommit && l.position < p.position {
+		return now.Sub(l.waiting) + l.idleBefore
+	}
+	return now.Sub(l.waiting)
 }
 
 // send queues a request of its own. p.mu is held.

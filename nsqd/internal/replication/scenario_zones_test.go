@@ -145,6 +145,17 @@ func TestLossOfAZoneRefusesNoPublishElsewhere(t *testing.T) {
 	}
 }
 
+func TestIdlePrimaryIsReadyForThePublishersOfALostZone(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "b", "c")
+	s.syncWrites = true
+	s.restartAll()
+	s.publishAndWait(s.a.process) // the next heartbeat is as late as possible
+
+	s.b.isolated = true
+	s.advance(responseTimeout) // a proxy needs about that long
+	s.publishFor(time.Second, 3*tickInterval)
+}
+
 func TestRestartOfTheReplicaPausesPublishesBriefly(t *testing.T) {
 	for name, then := range map[string]func(*scenario){
 		"its host falls silent": func(*scenario) {},
