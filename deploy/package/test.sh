@@ -290,6 +290,7 @@ on nsq3 "$(block docs/getting-started/installation.md 1) && $(block docs/getting
 on nsq1 'nsqctl cluster wait --members=3' >/dev/null || die "the member does not rejoin after a reinstallation"
 for page in docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md; do
     while IFS= read -r section; do
+        [[ $section != "Host failure" ]] || continue # TestLostHostIsReplacedOrRemoved takes its steps
         [[ $section == "Version notes" || $section == "Differences from upstream NSQ" || $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
     done < <(sed -n 's/^## //p' "$page")
 done

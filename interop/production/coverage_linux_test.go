@@ -20,6 +20,10 @@ var excused = map[string]string{
 	"nsqctl dev": "it starts its own cluster on loopback",
 	"operations/cluster-operations.md#Restart or reboot a host": onRealSystemd,
 	"operations/cluster-operations.md#Replace a member":         onRealSystemd,
+
+	"operations/cluster-operations.md#Host failure":                 "it only introduces its subsections",
+	"operations/cluster-operations.md#The host is permanently lost": "TestLostHostIsReplacedOrRemoved takes its steps",
+	"operations/cluster-operations.md#Two of three hosts are down":  "it has no commands, and refers to Disaster recovery",
 }
 
 // checkCoverage fails for each nsqctl command, nsqadmin action and runbook that has neither succeeded

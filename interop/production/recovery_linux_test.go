@@ -46,8 +46,8 @@ func (s *site) onClusterHosts(command string) {
 	}
 }
 
-// This test takes the steps of operations/host-failure.md. The hosts are lost after a graceful stop, so
-// no automatic failover can stand in for a step.
+// This test takes the steps of "Host failure" in operations/cluster-operations.md. The hosts are lost after
+// a graceful stop, so no automatic failover can stand in for a step.
 func TestLostHostIsReplacedOrRemoved(t *testing.T) {
 	isolated(t, func(s *site) {
 		const lose = "systemctl stop nsqd nsqlookupd && rm -r /var/lib/nsqd /var/lib/nsqlookupd"

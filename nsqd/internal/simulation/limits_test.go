@@ -44,47 +44,45 @@ const (
 	lostUncommitted limit = "write lost before its commit"
 )
 
-// guaranteePages are the page with the guarantees, and the reference pages that have its details.
-var guaranteePages = []string{"concepts/guarantees.md", "reference/storage.md", "reference/replication-details.md"}
+const (
+	guaranteesPage  = "concepts/guarantees.md"
+	replicationPage = "concepts/message-replication.md"
+	channelsPage    = "concepts/channels.md"
+	storagePage     = "reference/storage.md"
+)
 
-// documented has the words in which guaranteePages state each limit.
-var documented = map[limit]string{
-	removed:        "until their queue is emptied or deleted",
-	dropped:        "or a [policy](queue-policies.md) removes it",
-	inMemory:       "*Messages in memory* are",
-	unflushed:      "If the disk fails, the messages in memory are lost",
-	unsynced:       "*Unsynced writes* cover up to `--sync-timeout`",
-	oneCopy:        "rows apply to messages acknowledged while",
-	releasedCopy:   "a replica that runs out of disk space can",
-	tornBody:       "a body that is partly zeroed",
-	repeated:       "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
-	inFlight:       "A graceful restart repeats only the messages that were in flight",
-	lostDeadline:   "Without `--sync-every=1`, a power failure can end the delay early",
-	recentChange:   "After a process crash, nsqd has forgotten the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
-	uncommitted:    "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
-	outdatedCopy:   "A failover also undoes the changes since replication was last in sync",
-	lostState:      "A full, failing or corrupt disk can undo changes of any age",
-	unsavedPause:   "a crash can undo a pause or unpause that was made on a full disk",
-	badFile:        "nsqd keeps the damaged data in a file with the suffix `.bad`. Without `--sync-every=1`, a failed fsync also leaves such a file",
-	longStop:       "A longer stop causes a [failover](message-replication.md#restarts-and-reboots), which can repeat the whole backlog",
-	unheardPrimary: "Until it hears from that primary, it uses the longer of the two delays",
-
-	lostUncommitted: "If the kernel discards a write that was not committed yet, nsqd reports that part of the file as damaged",
+// documented has the section of the manual that states each limit.
+var documented = map[limit]struct{ page, heading string }{
+	removed:         {guaranteesPage, "Retention and backpressure"},
+	dropped:         {guaranteesPage, "Message delivery"},
+	inMemory:        {guaranteesPage, "Durability"},
+	unflushed:       {guaranteesPage, "Durability"},
+	unsynced:        {guaranteesPage, "Durability"},
+	oneCopy:         {guaranteesPage, "Durability"},
+	releasedCopy:    {guaranteesPage, "Durability"},
+	tornBody:        {guaranteesPage, "Damaged messages"},
+	repeated:        {guaranteesPage, "Duplicates"},
+	inFlight:        {guaranteesPage, "Duplicates"},
+	lostDeadline:    {guaranteesPage, "Deferred messages"},
+	recentChange:    {guaranteesPage, "Duplicates after a crash"},
+	uncommitted:     {guaranteesPage, "Duplicates after a crash"},
+	outdatedCopy:    {guaranteesPage, "Duplicates after a crash"},
+	lostState:       {guaranteesPage, "Duplicates after a crash"},
+	longStop:        {replicationPage, "Restarts and reboots"},
+	unheardPrimary:  {replicationPage, "Failover delays"},
+	unsavedPause:    {channelsPage, "Pauses"},
+	badFile:         {storagePage, "Damaged files"},
+	lostUncommitted: {storagePage, "Temporary write errors"},
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
-	var text []byte
-	for _, path := range guaranteePages {
-		page, err := os.ReadFile("../../../docs/" + path)
+	for name, section := range documented {
+		text, err := os.ReadFile("../../../docs/" + section.page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		text = append(text, page...)
-	}
-
-	for name, words := range documented {
-		if !bytes.Contains(text, []byte(words)) {
-			t.Errorf("the simulation allows %q, but none of %v says %q", name, guaranteePages, words)
+		if !bytes.Contains(text, []byte("## "+section.heading+"\n")) {
+			t.Errorf("the simulation allows %q, but %s has no section %q", name, section.page, section.heading)
 		}
 	}
 }
