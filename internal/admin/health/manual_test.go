@@ -11,8 +11,8 @@ import (
 func TestManualHasASectionForEachProblemKind(t *testing.T) {
 	sections, kinds := manualSections(t), problemKinds(t)
 	for kind := range kinds {
-		if !strings.Contains(sections[kind], "**What to do:**") {
-			t.Errorf("%s does not exist, or does not say what to do", Manual(kind))
+		if sections[kind] == "" {
+			t.Errorf("%s does not exist, or is empty", Manual(kind))
 		}
 	}
 	for kind := range sections {
@@ -32,16 +32,30 @@ func TestEachAlertRefersToASectionThatNamesIt(t *testing.T) {
 		if !strings.Contains(sections[kind], "`"+a.Alert+"`") {
 			t.Errorf("%s does not name the alert %s", Manual(kind), a.Alert)
 		}
+		if !strings.Contains(sections[kind], "**Fix:**") {
+			t.Errorf("%s does not say what to do after the alert %s", Manual(kind), a.Alert)
+		}
 	}
 }
 
-// manualSections returns the third-level sections of manualPage by heading.
+// manualSections returns the third-level sections of manualPage by heading. Consecutive headings share
+// the text that follows them.
 func manualSections(t *testing.T) map[string]string {
 	t.Helper()
 	sections := make(map[string]string)
+	var headings []string
 	for _, section := range strings.Split(fileText(t, "../../../"+manualPage), "\n### ")[1:] {
 		heading, text, _ := strings.Cut(section, "\n")
-		sections[heading], _, _ = strings.Cut(text, "\n## ")
+		headings = append(headings, heading)
+		if text == "" {
+			continue
+		}
+
+		text, _, _ = strings.Cut(text, "\n## ")
+		for _, h := range headings {
+			sections[h] = strings.TrimSpace(text)
+		}
+		headings = nil
 	}
 	return sections
 }
