@@ -101,6 +101,9 @@ type silenceOptions struct {
 // runSilence sets or removes the silence of the subject in args. Without a subject, it lists the silences.
 func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions) error {
 	if len(args) == 0 {
+		if cmd.Flags().Changed("for") { // hints name this flag, and leave the subject to the operator
+			p.console.note("nothing was silenced; add the problem's subject, such as: nsqd queue1:4151")
+		}
 		return p.console.show(cmd.Context(), p.silencesPage)
 	}
 	if o.span < 0 {
