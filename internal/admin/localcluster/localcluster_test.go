@@ -484,10 +484,19 @@ func TestClientProxies(t *testing.T) {
 		t.Errorf("traffic is %+v, want some that passed", before)
 	}
 	c.Shape(map[Link]Shape{there: {Cut: true}, back: {Cut: true}})
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if err := c.Write(ctx, p); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("write through a cut proxy = %v, want a timeout", err)
+	written := make(chan error, 1)
+	go func() { written <- c.Write(ctx, p) }()
+	eventually(t, "the write has reached the proxy", func() error {
+		if c.Traffic(there).Stopped == before.Stopped {
+			return errors.New("the proxy has stopped no traffic")
+		}
+		return nil
+	})
+	time.AfterFunc(200*time.Millisecond, cancel)
+	if err := <-written; !errors.Is(err, context.Canceled) {
+		t.Errorf("write through a cut proxy = %v, want it to wait until it is canceled", err)
 	}
 	if now := c.Traffic(there); now.Passed != before.Passed || now.Stopped == before.Stopped {
 		t.Errorf("traffic changed from %+v to %+v, want only Stopped to increase", before, now)
