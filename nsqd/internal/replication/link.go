@@ -66,7 +66,8 @@ type Link struct {
 	heard       time.Time     // zero until the holder has accepted the greeting
 	syncedAt    time.Time     // when the link was first synced
 	suspected   time.Time     // the value of waiting when a response was last overdue
-	reply       []byte        // the payload of the response that Work waits for; nil until it arrives
+	spare       spare
+	reply       []byte // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
 	assigned    bool              // see Assign
 	start       int64             // Primary.position when the stream began
@@ -203,6 +204,7 @@ func (l *Link) Tick() {
 		// A member may have failed with the holder. This read finds a working one before the link times out.
 		l.suspected, l.p.refreshed = l.waiting, time.Time{}
 		signal(l.p.wakeConfig)
+		signal(l.p.wakeLinks)
 	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil || l.p.hasStalled(now)):
 		l.send(requestRecords, nil)
 	}

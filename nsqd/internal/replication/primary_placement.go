@@ -33,6 +33,7 @@ type placement struct {
 	failures    map[string]failure // of links since the last sync, by TCP address
 	sideAfter   time.Time          // earliest time of the next search for a former replica
 	warnedNear  bool               // the last link was to an nsqd in the same failure domain
+	timedOut    *Link              // see takeSpare
 	linkProblem string
 
 	alone         bool      // there is no candidate, or each has refused
@@ -61,8 +62,10 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	relaying := p.main != nil && p.main.relayed
 	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.toVisit()) > 0
 	mayMove := p.searchDue(self)
+	overdue := p.overdue()
+	successor, hasSpare := p.takeSpare()
 	var replica *Link
-	if !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
+	if overdue == nil && !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
 		replica = p.streaming()
 	}
 	p.mu.Unlock()
@@ -70,18 +73,25 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	if early {
 		return retryInterval
 	}
+	if hasSpare {
+		p.connect(self, successor, p.copySize())
+		return time.Second
+	}
 	if replica != nil && !idle {
 		p.checkListed(ctx, replica)
 	}
-	if idle || (!needsMain && !needsSide && !mayMove && !relaying) {
+	if idle || (!needsMain && !needsSide && !mayMove && !relaying && overdue == nil) {
 		return time.Second
 	}
 
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
-	if relaying {
+	switch {
+	case relaying:
 		p.leaveRelay(self, nodes)
-	} else if mayMove {
+	case overdue != nil:
+		p.selectSpare(ctx, self, overdue, nodes)
+	case mayMove:
 		p.beginMove(ctx, self, nodes)
 	}
 	if needsMain {
@@ -155,12 +165,16 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	if len(best) > 1 {
 		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, the link finds the reason
 	}
+	p.connect(self, node, bytes)
+	return time.Second
+}
 
-	// The state may have changed while mu was released.
+// connect starts the main link for a copy of that many bytes, unless this nsqd no longer needs one.
+func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 	p.mu.Lock()
 	if p.left || p.cloned || p.failure != nil {
 		p.mu.Unlock()
-		return time.Second
+		return
 	}
 	p.endVisit(node)
 
@@ -171,7 +185,6 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	p.main, p.warnedNear = l, l.sameDomain
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
-	return time.Second
 }
 
 // failedRecently reports whether it is too early for another link to n. A holder without disk space
@@ -271,6 +284,9 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	p.abandonMove()
 	if p.left || errors.Is(err, errMoved) {
 		return
+	}
+	if errors.Is(err, errNoResponse) {
+		p.timedOut = l
 	}
 	if was == synced {
 		p.lostAt = l.heard

@@ -145,6 +145,16 @@ func TestLossOfAZoneRefusesNoPublishElsewhere(t *testing.T) {
 	}
 }
 
+func TestSuccessorIsSelectedBeforeTheLinkTimesOut(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "b", "c", "d")
+	s.b.isolated = true
+	lost := s.now
+	s.publishFor(6*time.Second, responseTimeout+time.Second)
+	if after := s.a.process.probed.Sub(lost); after <= 0 || after > responseTimeout-time.Second {
+		t.Errorf("the last probe came %v after the loss, want it well before the timeout", after)
+	}
+}
+
 func TestIdlePrimaryIsReadyForThePublishersOfALostZone(t *testing.T) {
 	s := newZoneScenario(t, true, "a", "b", "c")
 	s.syncWrites = true

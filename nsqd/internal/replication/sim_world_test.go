@@ -197,6 +197,7 @@ type process struct {
 	stopping  bool
 	unhealthy error
 	thaw      time.Time // it is frozen until then
+	probed    time.Time // when it last asked for loads
 	dead      bool
 	fuse      int    // disk operations until it dies; 0 if none is set
 	blow      func() // kills it then
@@ -447,6 +448,7 @@ func (p *process) Connect(l *Link) {
 }
 
 func (p *process) Loads(_ context.Context, probes []Probe, _ bool) []int {
+	p.probed = p.world.now
 	loads := p.world.rng.Perm(len(probes))
 	for i, probe := range probes {
 		if p.reach(probe.Address) == nil {
