@@ -70,13 +70,23 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 	// The publishers' wait matters more than the cost of a new copy, but only a quorum can record another replica.
 	replaceable := p.o.Required && !p.holding && !p.registryFails() &&
 		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.failures[n.TCP].refused })
-	hurried := replaceable && p.config.State != replicaset.InSync // the registry has recorded the loss
+	hurried := replaceable && p.lossRecorded()
 
 	switch {
 	case listed >= 0:
-		if f := p.failures[all[listed].TCP]; p.inGrace() && (!hurried || (!f.refused && !f.loading)) {
-			return []candidate{{Node: all[listed]}}, true
+		f := p.failures[all[listed].TCP]
+		declined := f.refused || f.loading
+		if !p.inGrace() || (hurried && declined) {
+			break
 		}
+		best = []candidate{{Node: all[listed], holds: true}}
+		if replaceable && !declined { // its registration can outlast its host, so a probe precedes the dial
+			for _, c := range p.sample(self, slices.DeleteFunc(all, isReplica)) {
+				c.tier++
+				best = append(best, c)
+			}
+		}
+		return best, true
 	case hurried, slices.ContainsFunc(nodes, isReplica):
 	case p.lastReplica.ID == replica && !replaceable && (registryDown || p.inGrace()):
 		// The replica can be reachable although the registry does not list it. The greeting verifies its ID.
@@ -85,6 +95,11 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return nil, true
 	}
 	return p.sample(self, all), false
+}
+
+// lossRecorded reports whether a working quorum knows that the replica is not in sync. mu is held.
+func (p *Primary) lossRecorded() bool {
+	return p.config.State != replicaset.InSync && !p.registryFails()
 }
 
 func (p *Primary) inGrace() bool {

@@ -153,7 +153,8 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 		}
 	}
 	urgent := p.switchover != nil
-	recent := len(best) > 0 && p.failedRecently(best[0].Node)
+	probesReplica := awaited && len(best) > 1
+	recent := len(best) > 0 && !probesReplica && p.failedRecently(best[0].Node)
 	p.mu.Unlock()
 	if len(best) == 0 && !awaited {
 		return time.Second / 2
@@ -164,6 +165,13 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	node, bytes := best[0].Node, p.copySize()
 	if len(best) > 1 {
 		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, the link finds the reason
+	}
+
+	p.mu.Lock()
+	premature := probesReplica && node != best[0].Node && !p.lossRecorded()
+	p.mu.Unlock()
+	if premature {
+		return retryInterval / 4
 	}
 	p.connect(self, node, bytes)
 	return time.Second

@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -172,6 +173,10 @@ func TestRestartOfTheReplicaPausesPublishesBriefly(t *testing.T) {
 		"its host falls silent during an election": func(s *scenario) {
 			s.readOnly = true
 			s.after(400*time.Millisecond, func() { s.readOnly = false })
+		},
+		"its host falls silent, and a member on that host has kept the registration": func(s *scenario) {
+			s.registered = append(s.registered, &process{host: s.b, node: s.a.process.primary.lastReplica})
+			s.registered = slices.DeleteFunc(s.registered, func(p *process) bool { return p.dead })
 		},
 		"it is back at once, and reads a large copy": func(s *scenario) {
 			s.boot(s.b)
