@@ -18,7 +18,7 @@ func Unrecovered(v *fsm.View, now time.Time) []cluster.Unrecovered {
 	return st.Unrecovered
 }
 
-// A departure is what the registry knows about a data directory that is not registered.
+// A departure holds the registry's records of a data directory that is not registered.
 type departure struct {
 	cluster.Absence                   // derived from record if the registry has no absence
 	record          replicaset.Config // zero without message replication

@@ -31,7 +31,7 @@ const (
 // A candidate is an nsqd that may become the replica.
 type candidate struct {
 	replicaset.Node
-	tier  int  // 0 for the best candidates; those of one tier are equally good
+	tier  int  // 0 for the best candidates; candidates of one tier are equally good
 	holds bool // it is the recorded or the joining replica
 }
 

@@ -135,7 +135,7 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
 	s.syncWrites = seed%5 < 2
 	for i, h := range s.hosts {
-		if seed%11 < 5 { // the replicas then move while the faults go on
+		if seed%11 < 5 { // the replicas then move during the faults
 			h.zone = fmt.Sprint("zone", i/2)
 		}
 		s.boot(h)
