@@ -1,4 +1,4 @@
-// Package version holds the release version that all programs share.
+// Package version holds the release version that all programs share, and orders versions.
 package version
 
 // Version is a semantic version that clients and nsqadmin compare. The part before the plus

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/version"
 )
 
 // NSQDState returns the health of an nsqd at the given time.
@@ -114,9 +115,10 @@ func (e *evaluation) nsqds() {
 	}
 
 	if len(versions) > 1 {
+		oldestFirst := func(a, b string) int { return cmp.Or(version.Compare(a, b), cmp.Compare(a, b)) }
 		var names []string
-		for _, version := range slices.Sorted(maps.Keys(versions)) {
-			names = append(names, fmt.Sprintf("%s on %s", version, format.Count(versions[version], "nsqd")))
+		for _, v := range slices.SortedFunc(maps.Keys(versions), oldestFirst) {
+			names = append(names, fmt.Sprintf("%s on %s", v, format.Count(versions[v], "nsqd")))
 		}
 		e.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.",
 			Why: format.List(names) + ".",

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/go-chi/chi/v5"
-	"golang.org/x/mod/semver"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/version"
 	"nsqraft/nsqadmin/internal/backend"
 )
 
@@ -45,6 +45,19 @@ type nodeJSON struct {
 	Finished  *float64          `json:"finished_per_second"`
 }
 
+// markOutOfDate marks the nodes whose version is unknown, or older than that of another node.
+func markOutOfDate(nodes []*nodeJSON) {
+	newest := "0.0.0"
+	for _, n := range nodes {
+		if version.Compare(n.Version, newest) > 0 {
+			newest = n.Version
+		}
+	}
+	for _, n := range nodes {
+		n.OutOfDate = version.Compare(n.Version, newest) < 0
+	}
+}
+
 // listNodes responds with the nsqds, except those that no nsqlookupd lists any more.
 func (h *API) listNodes(r *http.Request) (any, error) {
 	v, message, err := h.backend.Current(r)
@@ -59,16 +72,7 @@ func (h *API) listNodes(r *http.Request) (any, error) {
 		}
 	}
 
-	newest := "v0.0.0"
-	for _, n := range nodes {
-		if v := "v" + n.Version; semver.Compare(v, newest) > 0 {
-			newest = v
-		}
-	}
-	for _, n := range nodes {
-		n.OutOfDate = semver.Compare("v"+n.Version, newest) < 0
-	}
-
+	markOutOfDate(nodes)
 	slices.SortStableFunc(nodes, func(a, b *nodeJSON) int { return strings.Compare(a.Hostname, b.Hostname) })
 	return struct {
 		Nodes   []*nodeJSON `json:"nodes"`

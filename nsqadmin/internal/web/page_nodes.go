@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/version"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/series"
@@ -53,7 +54,7 @@ var nodeColumns = []column[nodeRow]{
 	{Key: "disk", Title: "Disk free", Number: true,
 		compare: func(a, b nodeRow) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) }},
 	{Key: "uptime", Title: "Uptime", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Uptime, b.Uptime) }},
-	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return compareVersions(a.Version, b.Version) }},
+	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return version.Compare(a.Version, b.Version) }},
 }
 
 // TopicCount is the number of topics that the nsqd has.
@@ -85,13 +86,13 @@ func (p *Pages) nodes(w http.ResponseWriter, r *http.Request) (*page, error) {
 	data := &nodesPage{Lookupds: len(v.Lookupds)}
 	newest := ""
 	for _, n := range v.Nodes {
-		if compareVersions(n.Version, newest) > 0 {
+		if version.Compare(n.Version, newest) > 0 {
 			newest = n.Version
 		}
 	}
 	for _, n := range v.Nodes {
 		row := p.nodeRow(n, v.At)
-		row.Older = n.Version != "" && compareVersions(n.Version, newest) < 0
+		row.Older = n.Version != "" && version.Compare(n.Version, newest) < 0
 		if worst := verdict.OfNSQD(n.Address); len(worst) > 0 && worst[0].Level.Rank() > row.State.Level.Rank() {
 			row.State.Level, row.State.Why = worst[0].Level, worst[0].What
 		}

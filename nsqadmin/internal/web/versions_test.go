@@ -1,21 +1,9 @@
 package web
 
 import (
-	"cmp"
 	"strings"
 	"testing"
 )
-
-func TestCompareVersions(t *testing.T) {
-	ascending := []string{"", "1.2.1", "1.3.0-alpha", "1.3.0", "1.3.0+raft.0.9.0", "1.3.0+raft.0.10.0-rc.1", "1.3.0+raft.0.10.0", "1.9.0", "1.10.0"}
-	for i, a := range ascending {
-		for j, b := range ascending {
-			if got, want := compareVersions(a, b), cmp.Compare(i, j); got != want {
-				t.Errorf("compareVersions(%q, %q) = %d, want %d", a, b, got, want)
-			}
-		}
-	}
-}
 
 func TestNodesPageComparesVersionsNumerically(t *testing.T) {
 	for _, tt := range []struct{ older, newer string }{{"1.3.0+raft.0.9.0", "1.3.0+raft.0.10.0"}, {"1.9.0", "1.10.0"}} {
