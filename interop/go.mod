@@ -41,6 +41,8 @@ require (
 	nsqraft v0.0.0
 )
 
+require golang.org/x/mod v0.43.0 // indirect
+
 require (
 	github.com/BurntSushi/toml v1.6.0 // indirect
 	github.com/antithesishq/antithesis-sdk-go v0.9.0-default-no-op // indirect
