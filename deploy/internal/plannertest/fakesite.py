@@ -20,6 +20,7 @@ from pathlib import Path
 
 TESTDATA = Path(__file__).parent / "testdata"
 DEPLOY = Path(__file__).parents[2]
+VERSION = "1.3.0+raft.0.10.0"  # of every fake package
 NODES = ["nsq1.test", "nsq2.test", "nsq3.test"]
 DAEMONS = ["nsqlookupd", "nsqd", "nsqadmin"]
 
@@ -53,7 +54,7 @@ def package(release):
     (root / "usr/bin/nsqctl").symlink_to(Path(os.environ["NSQCTL"]).resolve())
     (root / "DEBIAN").mkdir(mode=0o755)
     (root / "DEBIAN/md5sums").write_text(release)
-    (root / "DEBIAN/control").write_text("Package: nsqraft\nVersion: 1\nArchitecture: amd64\nMaintainer: test\nDescription: test\n")
+    (root / "DEBIAN/control").write_text(f"Package: nsqraft\nVersion: {VERSION}\nArchitecture: amd64\nMaintainer: test\nDescription: test\n")
     run("dpkg-deb", "-Znone", "--build", root, root.parent / "nsqraft.deb")
     return root
 
@@ -148,7 +149,7 @@ class Site:
 
     def _install(self, host):
         self.state(host).update(build=hashlib.sha256(self.release.encode()).hexdigest(), has_playbook=True)
-        self.state(host)["packages"]["nsqraft"] = {"status": "installed", "version": "1"}
+        self.state(host)["packages"]["nsqraft"] = {"status": "installed", "version": VERSION}
 
     def _apply(self, host, plan):
         state = self.state(host)

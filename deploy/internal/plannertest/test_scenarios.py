@@ -64,6 +64,21 @@ def contents(directory):
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
+class Versions(unittest.TestCase):
+    def plan_over(self, version):
+        site = installed()
+        site.state(NODES[0])["packages"]["nsqraft"]["version"] = version
+        site.state(NODES[0])["build"] = "another"
+        return site.plan()["hosts"][NODES[0]]
+
+    def test_version_with_fewer_digits_is_upgraded(self):
+        self.assertTrue(self.plan_over("1.3.0+raft.0.9.0")["install"])
+
+    def test_later_version_is_not_downgraded(self):
+        with self.assertRaisesRegex(Refused, "does not downgrade"):
+            self.plan_over("1.3.0+raft.0.11.0")
+
+
 class Scenario(unittest.TestCase):
     def assert_refused(self, site, pattern):
         before = contents(site.directory)
