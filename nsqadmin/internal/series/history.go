@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
 )
 
 // A Metric is a quantity whose history is recorded.
@@ -60,6 +61,10 @@ const (
 	maxGap = 15 * time.Second
 	// deletedRetention is how long the history of a deleted topic or channel is kept.
 	deletedRetention = 10 * time.Minute
+	// maxDeletedEphemeral limits the deleted ephemeral keys whose history is kept. Clients can create
+	// such names at any rate, and most never return. Other keys have no such limit, because all keys
+	// of an nsqd can be missing while it restarts.
+	maxDeletedEphemeral = 200
 )
 
 // A History stores time series of topics and channels, sampled from Views.
@@ -139,6 +144,7 @@ func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 		}
 	}
 
+	h.trimEphemeral()
 	if now.Sub(h.lastSweep) > time.Minute {
 		h.sweep()
 	}
@@ -216,6 +222,27 @@ func (h *History) evict() bool {
 	}
 	h.allocated -= len(resting)
 	return len(resting) > 0
+}
+
+// trimEphemeral removes the tracks of deleted ephemeral keys, except the maxDeletedEphemeral newest.
+func (h *History) trimEphemeral() {
+	var deleted []Key
+	for k, t := range h.tracks {
+		if (wire.Ephemeral(k.Topic) || wire.Ephemeral(k.Channel)) && t.seen.Before(h.at) {
+			deleted = append(deleted, k)
+		}
+	}
+	if len(deleted) <= maxDeletedEphemeral {
+		return
+	}
+
+	slices.SortFunc(deleted, func(a, b Key) int { return h.tracks[b].seen.Compare(h.tracks[a].seen) })
+	for _, k := range deleted[maxDeletedEphemeral:] {
+		if h.tracks[k].rings != nil {
+			h.allocated--
+		}
+		delete(h.tracks, k)
+	}
 }
 
 // sweep removes the tracks of deleted topics and channels, and frees the rings of keys that

@@ -371,6 +371,48 @@ func TestDeletedTopicsAreDropped(t *testing.T) {
 	}
 }
 
+// Without a limit, the deleted keys would fill maxSeries, and evict the history of the idle topic.
+func TestChurnOfEphemeralQueuesKeepsLittleHistory(t *testing.T) {
+	const rounds, perRound = 120, 50
+	for name, key := range map[string]func(n int) Key{
+		"channels": func(n int) Key { return Key{fmt.Sprint("t", n%perRound), fmt.Sprintf("c%d#ephemeral", n)} },
+		"topics":   func(n int) Key { return Key{fmt.Sprintf("t%d#ephemeral", n), "c"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t, "a", "idle", "restarting")
+			for depth := range int64(2) {
+				for _, node := range s.names[1:] {
+					s.answer(node, &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: node, Depth: depth}}})
+				}
+				s.observe()
+			}
+			s.answer("restarting", new(clusterinfo.NodeStats))
+
+			for second := range 2 * rounds { // each queue is seen with two depths
+				stats := new(clusterinfo.NodeStats)
+				for i := range perRound {
+					k := key(second/2*perRound + i)
+					channels := []*clusterinfo.ChannelStats{{Name: k.Channel, Depth: int64(second)}}
+					stats.Topics = append(stats.Topics, &clusterinfo.TopicStats{Name: k.Topic, Channels: channels})
+				}
+				s.answer("a", stats)
+				s.observe()
+			}
+
+			lasting := []Key{{}, {Topic: "idle"}, {Topic: "restarting"}}
+			if want := len(lasting) + 2*perRound + maxDeletedEphemeral; len(s.h.tracks) != want || s.h.allocated != want {
+				t.Errorf("%d keys are kept and %d are allocated, want %d", len(s.h.tracks), s.h.allocated, want)
+			}
+			justDeleted := key((rounds-1)*perRound - 1)
+			for _, k := range append(lasting, justDeleted) {
+				if track := s.h.tracks[k]; track == nil || track.rings == nil {
+					t.Errorf("%v has lost its history", k)
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkObserve samples 10,000 topics, of which a tenth are active.
 func BenchmarkObserve(b *testing.B) {
 	h, now := NewHistory(), time.Unix(1_700_000_000, 0)
