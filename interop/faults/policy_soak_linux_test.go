@@ -28,10 +28,11 @@ var (
 	soakSeed     = flag.Uint64("soak-seed", 0, "seed that selects the faults of TestSoak (default: a random one)")
 )
 
-// A soak is a policyWorkload with consumer churn and faults. Its first nsqd and its first member are never
-// restarted, so that their leaks accumulate.
+// A soak is a policyWorkload with consumer churn and faults. Its first nsqd, its first member and its
+// nsqadmin are never restarted, so that their leaks accumulate.
 type soak struct {
 	*policyWorkload
+	admin   *adminLoad
 	rng     *rand.Rand
 	samples []map[series]float64
 	churns  int
@@ -105,6 +106,7 @@ func TestSoak(t *testing.T) {
 		s.runUntil(begun.Add(*soakDuration * time.Duration(round) / time.Duration(rounds)))
 	}
 	t.Logf("%d faults, %d policy changes, %d consumer changes", rounds, rounds, s.churns)
+	s.admin.finish()
 	s.wantLevel()
 	s.balance()
 }
@@ -119,8 +121,11 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	workload := newPolicyWorkload(t, settings.NSQD.Portable(), settings.Policies)
 	return &soak{
-		policyWorkload: newPolicyWorkload(t, settings.NSQD.Portable(), settings.Policies),
+		policyWorkload: workload,
+		admin:          startAdminLoad(t, workload.registry),
 		rng:            rand.New(rand.NewPCG(seed, 0)),
 		failoverDelay:  delay,
 	}
@@ -141,10 +146,11 @@ func (s *soak) changePolicy(round int) {
 	}
 }
 
-// runUntil changes a consumer and takes a sample every two seconds, and at least once.
+// runUntil changes a consumer, replaces ephemeral channels and takes a sample every two seconds, and at least once.
 func (s *soak) runUntil(end time.Time) {
 	for again := true; again; again = time.Now().Before(end) {
 		s.churn()
+		s.admin.step(s.running()[0])
 		time.Sleep(min(2*time.Second, time.Until(end)))
 		s.wantWithinLimit()
 		s.sample()
@@ -198,6 +204,7 @@ const (
 	allMembers  = "all members"
 	firstNSQD   = "first nsqd"
 	firstMember = "first member"
+	nsqadmin    = "nsqadmin"
 )
 
 func (s *soak) sample() {
@@ -218,6 +225,7 @@ func (s *soak) sample() {
 	for i, n := range s.registry.Nodes {
 		add(n.HTTP, n.Data, i == 0, allMembers, firstMember)
 	}
+	add(s.admin.address, "", false, nsqadmin, "") // it has no data directory
 	s.samples = append(s.samples, sample)
 }
 
@@ -263,14 +271,14 @@ func (s *soak) levels(of series) (thirds [3]float64, peak float64) {
 func (s *soak) wantLevel() {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	groups := []string{allNSQDs, firstNSQD, allMembers, firstMember}
+	groups := []string{allNSQDs, firstNSQD, allMembers, firstMember, nsqadmin}
 	io.WriteString(table, "\t"+strings.Join(groups, "\t"))
 	for _, r := range resources {
 		io.WriteString(table, "\n"+r.name)
 		for _, group := range groups {
 			level, peak := s.levels(series{group, r.name})
 			fmt.Fprintf(table, "\t%.0f %.0f %.0f (%.0f)", level[0], level[1], level[2], peak)
-			isSum := group == allNSQDs || group == allMembers
+			isSum := group != firstNSQD && group != firstMember
 			if limit := level[1]*r.growth + r.slack; isSum && *soakDuration >= 3*r.warmUp && level[2] > limit {
 				s.t.Errorf("%s of %s has not levelled off: %.1f in the last third, limit %.1f", r.name, group, level[2], limit)
 			}
