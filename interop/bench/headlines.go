@@ -26,7 +26,7 @@ type headline struct {
 // headlines are the figures of the README, which has at most five.
 var headlines = map[string]headline{
 	"production-shared": {"production/shared", productionThroughput},
-	"production":        {"production/separate", productionThroughput},
+	"production-capped": {"production/capped", cappedThroughput},
 	"services-memory":   {"services/separate", throughputInMemory},
 	"outage":            {"outage/hosts", longestOutage},
 	"kill":              {"kill", nextCommit},
@@ -60,6 +60,18 @@ func productionThroughput(rows []row) string {
 	for _, r := range rows {
 		if r.What == productionFigures[0].what && r.Goal != "" {
 			return fmt.Sprintf("%s deliveries/s, %s times the faster of RabbitMQ and JetStream", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
+		}
+	}
+	return ""
+}
+
+// cappedThroughput adds the p99 with stopped consumers, which is the weakest result on a capped volume.
+func cappedThroughput(rows []row) string {
+	throughput := productionThroughput(rows)
+	suffix := fmt.Sprintf(" %s stopped channels: %s", count(stoppedChannels), publishLatencyMetrics[1].what)
+	for _, r := range rows {
+		if throughput != "" && strings.HasSuffix(r.What, suffix) && !r.Detail {
+			return fmt.Sprintf("%s. With %s stopped channels, the p99 publish latency is %s (%s).", throughput, count(stoppedChannels), r.Ours, r.Peer)
 		}
 	}
 	return ""

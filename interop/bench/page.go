@@ -106,7 +106,7 @@ func (r *report) fill(page string, only []string, warnings io.Writer) (string, e
 			text = table(rows)
 		}
 		if only != nil {
-			text += fmt.Sprintf("\nThis table was measured on %s, with changes made after nsqraft %s.\n", r.Begun.Format(time.DateOnly), r.Version)
+			text += fmt.Sprintf("\nThis table was measured on %s with nsqraft %s.\n", r.Begun.Format(time.DateOnly), r.Version)
 		}
 		return fmt.Sprintf("<!-- bench: %s -->\n\n%s\n<!-- end -->", names, text)
 	})

@@ -71,7 +71,7 @@ func TestFillOfSomeGroupsKeepsTheOtherTablesAndDatesItsOwn(t *testing.T) {
 |---|---|
 | first | 1/s |
 
-This table was measured on 2026-01-02, with changes made after nsqraft 1.2.3.
+This table was measured on 2026-01-02 with nsqraft 1.2.3.
 
 <!-- end -->
 `
