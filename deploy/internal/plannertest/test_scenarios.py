@@ -64,21 +64,6 @@ def contents(directory):
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-class Versions(unittest.TestCase):
-    def plan_over(self, version):
-        site = installed()
-        site.state(NODES[0])["packages"]["nsqraft"]["version"] = version
-        site.state(NODES[0])["build"] = "another"
-        return site.plan()["hosts"][NODES[0]]
-
-    def test_version_with_fewer_digits_is_upgraded(self):
-        self.assertTrue(self.plan_over("1.3.0+raft.0.9.0")["install"])
-
-    def test_later_version_is_not_downgraded(self):
-        with self.assertRaisesRegex(Refused, "does not downgrade"):
-            self.plan_over("1.3.0+raft.0.11.0")
-
-
 class Scenario(unittest.TestCase):
     def assert_refused(self, site, pattern):
         before = contents(site.directory)
@@ -200,6 +185,21 @@ class UpgradeTest(Scenario):
         self.assertIn("issue queue1.pem, because it lacks the name localhost", site.converge()["changes"])
         self.assertEqual(names(site, "nsq1.test", "queue1"), {"queue1", "nsq1.test", "127.0.0.1", "localhost", "10.0.0.1"})
         self.assert_settled(site)
+
+
+class VersionOrderTest(Scenario):
+    def plan_over(self, version):
+        site = installed()
+        site.state(NODES[0])["packages"]["nsqraft"]["version"] = version
+        site.state(NODES[0])["build"] = "another"
+        return site.plan()["hosts"][NODES[0]]
+
+    def test_version_with_fewer_digits_is_upgraded(self):
+        self.assertTrue(self.plan_over("1.3.0+raft.0.9.0")["install"])
+
+    def test_later_version_is_not_downgraded(self):
+        with self.assertRaisesRegex(Refused, "does not downgrade"):
+            self.plan_over("1.3.0+raft.0.11.0")
 
 
 class AdoptionTest(Scenario):
