@@ -55,7 +55,7 @@ var operationCommands = []string{
 
 // operationKeys returns the JSON keys of the commands and routes for messages, dead letters, policies,
 // silences and the audit log.
-func (s *daemonSet) operationKeys(t *testing.T, _ []string) (lines []string) {
+func (s *daemonSet) operationKeys(t *testing.T) (lines []string) {
 	for _, command := range operationCommands {
 		s.awaitDeadLetter(t)
 		lines = append(lines, s.commandKeys(t, command)...)

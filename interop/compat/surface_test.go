@@ -34,7 +34,10 @@ func TestSurface(t *testing.T) {
 	if released, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(released) != now+"\n") {
 		t.Errorf("testdata/surface records version %q, %v, but the programs are %q; record the new interfaces with -record-surface", released, err, now)
 	}
-	s, operated := startDaemonSet(t), startOperatedSet(t)
+	s, operated, recovery := startDaemonSet(t), startOperatedSet(t), startRecoverySet(t)
+	operations := func(t *testing.T, _ []string) []string {
+		return append(operated.operationKeys(t), recovery.entries(t)...)
+	}
 	for name, list := range map[string]func(*testing.T, []string) []string{
 		"flags":      flags,
 		"config":     configKeys,
@@ -43,7 +46,7 @@ func TestSurface(t *testing.T) {
 		"metrics":    s.metrics,
 		"nsqctl":     s.nsqctlKeys,
 		"go":         exported,
-		"operations": operated.operationKeys,
+		"operations": operations,
 		"csv":        operated.csvColumns,
 	} {
 		t.Run(name, func(t *testing.T) {
