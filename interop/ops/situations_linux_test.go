@@ -416,7 +416,7 @@ func upstreamPeer(s *situation) {
 	d := s.nsqd("--copies=2", "--copies-required=2")
 	s.consume(d, succeed)
 	s.traffic(d, 500*time.Millisecond, "x")
-	s.expect("Upstream nsqd cannot be a replica", "down publishes-refused", "degraded no-copies")
+	s.expect("A replica must be another nsqraft nsqd", "down publishes-refused", "degraded no-copies")
 	s.nsqd()
 	s.expect("")
 }
