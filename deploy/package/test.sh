@@ -35,25 +35,26 @@ trap 'exit 130' INT TERM
 say "building the packages"
 busybox=$(compat_busybox)
 export "BUSYBOX_$(go env GOARCH)=$busybox"
-make --no-print-directory package TARGETS="linux/$(go env GOARCH)" >"$work/log" 2>&1 || die "make package: $(tail -n 5 "$work/log")"
-deploy/package/test-files.sh dist
+dist=$work/dist # the checkout's dist/ can hold the files of other versions
+deploy/package/package.sh "$dist" "linux/$(go env GOARCH)" >"$work/log" 2>&1 || die "package.sh: $(tail -n 5 "$work/log")"
+deploy/package/test-files.sh "$dist"
 if git diff --quiet HEAD; then
     git clone --quiet . "$work/another clone"
     (umask 077 && TZ=Asia/Tokyo make --no-print-directory -C "$work/another clone" package TARGETS="linux/$(go env GOARCH)") >"$work/log" 2>&1 ||
         die "make package in another directory: $(tail -n 5 "$work/log")"
-    diff dist/SHA256SUMS "$work/another clone/dist/SHA256SUMS" || die "the release files depend on the directory, the umask or the time zone"
+    diff "$dist/SHA256SUMS" "$work/another clone/dist/SHA256SUMS" || die "the release files depend on the directory, the umask or the time zone"
     rm -rf "$work/another clone"
 else
     say "there are uncommitted changes: skipping the reproducibility check"
 fi
-image=nsqraft:$(dpkg-deb -f dist/*.deb Version | tr + -)
+image=nsqraft:$(dpkg-deb -f "$dist"/*.deb Version | tr + -)
 existing=$(docker image ls --quiet "$image") latest=$(docker image ls --quiet nsqraft:latest)
-docker load --quiet --input dist/*.image.tar >/dev/null
+docker load --quiet --input "$dist"/*.image.tar >/dev/null
 version=$(docker run --rm "$image" /nsqlookupd --version)
 # Loading has replaced nsqraft:latest, which may be the developer's image.
 if [[ $latest ]]; then docker tag "$latest" nsqraft:latest; else docker image rm nsqraft:latest >/dev/null; fi
 [[ $existing ]] || docker image rm "$image" >/dev/null
-[[ $version == "nsqlookupd v$(dpkg-deb -f dist/*.deb Version) "* ]] || die "the image has $version, which is not the package's version"
+[[ $version == "nsqlookupd v$(dpkg-deb -f "$dist"/*.deb Version) "* ]] || die "the image has $version, which is not the package's version"
 CGO_ENABLED=0 go build -C interop -trimpath -o "$work/stock/" github.com/nsqio/nsq/apps/{nsqd,nsqlookupd,nsq_tail}
 
 say "creating a clean Debian system"
@@ -69,7 +70,7 @@ begin() {
     remove_hosts
     for host; do
         docker run --detach --name "$run-$host" --hostname "$host" --network "$run" --network-alias "$host.example.com" \
-            --cap-add SYS_ADMIN --security-opt seccomp=unconfined --security-opt apparmor=unconfined --volume "$PWD/dist:/dist:ro" \
+            --cap-add SYS_ADMIN --security-opt seccomp=unconfined --security-opt apparmor=unconfined --volume "$dist:/dist:ro" \
             --tmpfs /run --tmpfs /run/lock --volume /disk \
             --cgroupns=host --volume /sys/fs/cgroup:/sys/fs/cgroup --env container=docker "$run" /lib/systemd/systemd >/dev/null
     done
