@@ -62,6 +62,7 @@ func TestDataOfThePreviousReleaseOpensAfterSIGKILL(t *testing.T) {
 }
 
 // upgradeAfter ends all daemons of the previous release under load, and starts the current ones on their data.
+// It then returns to the previous release in the same way.
 func upgradeAfter(t *testing.T, end string) {
 	requireDebianServices(t)
 	previous := previousRelease(t)
@@ -73,12 +74,15 @@ func upgradeAfter(t *testing.T, end string) {
 		u.awaitLoad()
 		before := admin.run(registry)
 
-		s.onClusterHosts(end + " nsqd nsqlookupd")
-		s.install(currentRelease())
-		s.onClusterHosts("systemctl start nsqlookupd nsqd")
-		u.awaitRunning(currentRelease())
-		if after := admin.run(registry); after != before {
-			s.t.Errorf("the registry had\n%s\nand has\n%s", before, after)
+		for _, r := range []release{currentRelease(), previous} {
+			s.onClusterHosts(end + " nsqd nsqlookupd")
+			s.install(r)
+			s.onClusterHosts("systemctl start nsqlookupd nsqd")
+			u.awaitRunning(r)
+			if after := admin.run(registry); after != before {
+				s.t.Errorf("the registry had\n%s\nand has\n%s", before, after)
+			}
+			u.awaitLoad()
 		}
 
 		stopConsumer()
