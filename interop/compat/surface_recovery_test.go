@@ -12,7 +12,7 @@ import (
 )
 
 // A recoverySet is a member that reports a loss, and a backup whose policy has changed since. It is
-// separate, because a loss changes what the other sets report.
+// separate, because a loss would change the responses of the other sets.
 type recoverySet struct {
 	daemonSet
 	nsqdTCP, backup string

@@ -16,7 +16,7 @@ const (
 	openTails    = 3 * tailsPerStep // a channel lives for three steps, so that nsqadmin sees its depth change
 )
 
-// An adminLoad runs an nsqadmin, and gives it ephemeral channels that come and go, like those of nsq_tail.
+// An adminLoad runs an nsqadmin, and creates short-lived ephemeral channels, as nsq_tail does.
 type adminLoad struct {
 	t       *testing.T
 	address string              // of nsqadmin
