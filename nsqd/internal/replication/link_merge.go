@@ -430,7 +430,6 @@ func (l *Link) restore(reply []byte) error {
 	}
 
 	p := l.p
-	var batches []Batch
 	p.mu.Lock()
 	if len(records) == 0 { // the holder has finished or lost them since its summary
 		for queue, a := range l.fetching {
@@ -438,25 +437,7 @@ func (l *Link) restore(reply []byte) error {
 		}
 	}
 
-	lost := make(map[string]map[string]*idset.Set) // by topic
-	for _, r := range records {
-		queue, keys := r.queues[0], idset.Of(r.keys...)
-		l.want.account(queue).unfinished.RemoveAll(keys)
-		missing := map[string]*idset.Set{queue: p.ledger.account(queue).unknown(keys)}
-		if isTopic(queue) {
-			if lost[queue] == nil {
-				lost[queue] = p.ledger.lostIn(queue)
-			}
-			maps.Copy(missing, lost[queue])
-		}
-		for _, to := range slices.Sorted(maps.Keys(missing)) {
-			if p.ledger.account(to).deletedHere {
-				p.finish(to, r.keys)
-			} else if frames := selectFrames(r.frames, keys, missing[to]); len(frames) > 0 {
-				batches = append(batches, r.batch([]string{to}, frames))
-			}
-		}
-	}
+	batches := l.selectMissing(records)
 	closed := p.closedQueues(batches)
 	p.mu.Unlock()
 
@@ -477,6 +458,45 @@ func (l *Link) restore(reply []byte) error {
 	}
 	p.mu.Unlock()
 	return nil
+}
+
+// selectMissing returns the fetched messages that this nsqd lacks, at most once for each queue, and removes
+// the records from l.want. A topic's record also replaces a message that a channel has lost. p.mu is held.
+func (l *Link) selectMissing(records []record) (batches []Batch) {
+	// A channel's own record takes precedence, because it has the attempts and the deadline.
+	var ofChannels, ofTopics []record
+	for _, r := range records {
+		if isTopic(r.queues[0]) {
+			ofTopics = append(ofTopics, r)
+		} else {
+			ofChannels = append(ofChannels, r)
+		}
+	}
+
+	p := l.p
+	lost := make(map[string]map[string]*idset.Set) // by topic
+	selected := make(ledger)                       // p.ledger lists these messages only once they are queued
+	for _, r := range append(ofChannels, ofTopics...) {
+		queue, keys := r.queues[0], idset.Of(r.keys...)
+		l.want.account(queue).unfinished.RemoveAll(keys)
+		missing := map[string]*idset.Set{queue: p.ledger.account(queue).unknown(keys)}
+		if isTopic(queue) {
+			if lost[queue] == nil {
+				lost[queue] = p.ledger.lostIn(queue)
+			}
+			maps.Copy(missing, lost[queue])
+		}
+
+		for _, to := range slices.Sorted(maps.Keys(missing)) {
+			if p.ledger.account(to).deletedHere {
+				p.finish(to, r.keys)
+			} else if needed := selected.account(to).unknown(keys.Intersect(missing[to])); !needed.Empty() {
+				selected[to].unfinished.AddAll(needed)
+				batches = append(batches, r.batch([]string{to}, selectFrames(r.frames, keys, needed)))
+			}
+		}
+	}
+	return batches
 }
 
 // closedQueues returns the queues of the batches that do not exist here. p.mu is held.

@@ -1,12 +1,15 @@
 package replication
 
 import (
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 func TestMergeLogsHowManyOfItsOwnMessagesItDiscards(t *testing.T) {
@@ -41,6 +44,56 @@ func TestMergeLogsHowManyOfItsOwnMessagesItDiscards(t *testing.T) {
 			}
 			if got := strings.Join(counts, " "); got != c.want {
 				t.Errorf("logged %q discarded messages, want %q:\n%s", got, c.want, &log)
+			}
+		})
+	}
+}
+
+// A restoreRecorder records the restored batches instead of queueing them.
+type restoreRecorder struct {
+	Queues
+	batches []Batch
+}
+
+func (r *restoreRecorder) Restore(batches []Batch) error {
+	r.batches = append(r.batches, batches...)
+	return nil
+}
+
+// A copy has a message in both the topic and the channel until it receives the topic's finish.
+func TestRepairRestoresALostMessageToItsChannelOnce(t *testing.T) {
+	published := simMessage{id: [16]byte([]byte("0000000000000001"))}
+	requeued := published
+	requeued.attempts = 3
+	ofTopic, ofChannel := published.batch("orders"), requeued.batch("orders:a")
+
+	for name, c := range map[string]struct {
+		fetched []Batch
+		want    Batch
+	}{
+		"only the topic has it":         {[]Batch{ofTopic}, published.batch("orders:a")},
+		"only the channel has it":       {[]Batch{ofChannel}, ofChannel},
+		"the topic's record is first":   {[]Batch{ofTopic, ofChannel}, ofChannel},
+		"the channel's record is first": {[]Batch{ofChannel, ofTopic}, ofChannel},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newScenario(t, 2).a.process.primary
+			queues := &restoreRecorder{Queues: p.o.Queues}
+			p.o.Queues = queues
+			p.ledger.account("orders:a").lost.AddAll(idset.Of(published.keys()...))
+
+			var reply []byte
+			for _, b := range c.fetched {
+				r := putRecord(b)
+				reply = r.appendTo(reply)
+			}
+			l := &Link{p: p, merge: merge{want: make(ledger)}}
+			if err := l.restore(reply); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := ByQueue(queues.batches)["orders:a"]; !reflect.DeepEqual(got, []Batch{c.want}) {
+				t.Errorf("restored %v to the channel, want only %v", got, c.want)
 			}
 		})
 	}
