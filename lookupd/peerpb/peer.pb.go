@@ -1476,6 +1476,7 @@ type StatusResponse struct {
 	Hashes             map[uint64]uint64 `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
 	IgnoredFlags       []string          `protobuf:"bytes,40,rep,name=ignored_flags,json=ignoredFlags,proto3" json:"ignored_flags,omitempty"`                                             // names of the flags that had no effect
 	DataPathLost       bool              `protobuf:"varint,41,opt,name=data_path_lost,json=dataPathLost,proto3" json:"data_path_lost,omitempty"`                                          // its data path was deleted or replaced
+	Blocked            []string          `protobuf:"bytes,42,rep,name=blocked,proto3" json:"blocked,omitempty"`                                                                           // on the leader: server IDs of the followers that cannot store new entries
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1795,6 +1796,13 @@ func (x *StatusResponse) GetDataPathLost() bool {
 		return x.DataPathLost
 	}
 	return false
+}
+
+func (x *StatusResponse) GetBlocked() []string {
+	if x != nil {
+		return x.Blocked
+	}
+	return nil
 }
 
 // An UnappliedFile is a file that a node could not reload.
@@ -2348,7 +2356,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\x98\v\n" +
+	"\x10RelocateResponse\"\xb2\v\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -2395,7 +2403,8 @@ const file_peer_proto_rawDesc = "" +
 	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\x12C\n" +
 	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x12#\n" +
 	"\rignored_flags\x18( \x03(\tR\fignoredFlags\x12$\n" +
-	"\x0edata_path_lost\x18) \x01(\bR\fdataPathLost\x1a9\n" +
+	"\x0edata_path_lost\x18) \x01(\bR\fdataPathLost\x12\x18\n" +
+	"\ablocked\x18* \x03(\tR\ablocked\x1a9\n" +
 	"\vHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +

@@ -2,12 +2,13 @@
 // It decorates the transport and the stores that are passed to Raft, and does not modify Raft
 // itself. #n refers to an issue of hashicorp/raft.
 //
-// [Transport] changes how requests are sent:
+// [Transport] changes how requests are sent and received:
 //
 //   - Heartbeats are handled in order with other requests (#695), and there is no pipelining (#612).
 //   - A leader with a stalled disk stops its heartbeats, so that it is replaced (#503, #666).
 //   - A returning follower catches up without backoff.
 //   - Request sizes, timeouts and the leader lease adapt to slow links and disks.
+//   - The transfer of a snapshot does not block its receiver, and is not repeated after a lost response.
 //   - Identical empty requests are suppressed.
 //   - A change of a peer's address causes no data race (#681).
 //
@@ -30,7 +31,7 @@
 //
 // The layers must be raft.NewLogCache on top of Store on top of the files; see Store.
 //
-// NewTransport starts forwardRPCs, and Close waits for it. Heartbeats to slow peers run in the
-// background, and Wait waits for them. The measurements of Transport and Store may be read from
-// any goroutine.
+// NewTransport starts forwardRPCs, and Close waits for it. Heartbeats to slow peers and the readers
+// of snapshots run in the background, and Wait waits for them. The measurements of Transport and
+// Store may be read from any goroutine.
 package raftguard

@@ -2,7 +2,6 @@ package raftguard
 
 import (
 	"errors"
-	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,6 +33,7 @@ var (
 //   - It records which requests each peer has acknowledged, and when they were sent.
 //   - It waits for unreachable peers instead of letting Raft back off.
 //   - It sends nothing to followers while the local disk is stalled.
+//   - It passes a snapshot to Raft only after all of its data has arrived.
 //   - It can start an election, or delay one.
 //
 // It also implements the optional interfaces of the embedded NetworkTransport (pre-votes, Close).
@@ -58,7 +58,12 @@ type Transport struct {
 	nominated     atomic.Bool   // the last TimeoutNow request came from a peer, not from Campaign
 	transferTerm  atomic.Uint64 // the last term that such a request began
 
-	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
+	checkSnapshot  atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
+	rewriteEntries atomic.Pointer[func(*raft.AppendEntriesRequest)]         // nil changes no request
+
+	buffers   snapshotBuffers
+	receivers sync.WaitGroup        // the calls of receiveSnapshot
+	received  chan receivedSnapshot // from receiveSnapshot to forwardRPCs
 
 	requests      chan raft.RPC // to Raft
 	done          chan struct{} // closed by Close
@@ -85,6 +90,7 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 			succeeded: make(map[raft.ServerID]raft.ServerAddress),
 		},
 
+		received:      make(chan receivedSnapshot),
 		requests:      make(chan raft.RPC), // unbuffered, as Campaign promises
 		done:          make(chan struct{}),
 		forwarderDone: make(chan struct{}),
@@ -108,29 +114,6 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 // Attach sets the Raft that uses the transport. Until then, failed requests return immediately;
 // see waitForPeer.
 func (t *Transport) Attach(r *raft.Raft) { t.raft.Store(r) }
-
-// CheckSnapshots sets a function that is called for each snapshot from a leader, before Raft
-// receives it. If check returns an error, the snapshot is discarded and the leader retries.
-func (t *Transport) CheckSnapshots(check func(*raft.InstallSnapshotRequest) error) {
-	t.checkSnapshot.Store(&check)
-}
-
-// rejectSnapshot rejects rpc and returns true if it is a snapshot that fails the check.
-func (t *Transport) rejectSnapshot(rpc raft.RPC) bool {
-	req, ok := rpc.Command.(*raft.InstallSnapshotRequest)
-	check := t.checkSnapshot.Load()
-	if !ok || check == nil {
-		return false
-	}
-	err := (*check)(req)
-	if err == nil {
-		return false
-	}
-	t.gate.log.Error("rejected a snapshot from the leader", "index", req.LastLogIndex, "size", req.Size, "err", err)
-	io.Copy(io.Discard, rpc.Reader) // the next request follows the snapshot on this connection
-	rpc.Respond(&raft.InstallSnapshotResponse{}, err)
-	return true
-}
 
 // SetHeartbeatHandler ignores the handler, so that heartbeats reach Raft through Consumer and are
 // handled on its main goroutine like every other request.
@@ -171,7 +154,19 @@ func (t *Transport) AppendEntries(
 		t.waitForPeer(id, req.Term)
 		return err
 	}
+	if failedToStore(req, resp) {
+		// Raft would treat the response as a mismatch, and go back through its log to the snapshot.
+		return errNotStored
+	}
 	return t.addresses.succeed(id, target)
+}
+
+var errNotStored = errors.New("the peer cannot store log entries; check its disk")
+
+// failedToStore reports whether the peer has the previous entry of req, but could not store the new ones.
+// Raft sets NoRetryBackoff if the previous entry does not match.
+func failedToStore(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	return len(req.Entries) > 0 && req.PrevLogEntry > 0 && resp.Term == req.Term && !resp.Success && !resp.NoRetryBackoff
 }
 
 // send performs one AppendEntries RPC and records its outcome.
@@ -184,7 +179,7 @@ func (t *Transport) send(
 	}
 	err := by.AppendEntries(id, addressOf(id, target), req, resp)
 	t.sizeLimits.adapt(id, req, time.Since(sent), err)
-	t.progress.record(id, req, err)
+	t.progress.record(id, req, resp, err)
 	if err != nil {
 		return err
 	}
@@ -196,21 +191,6 @@ func (t *Transport) send(
 		t.latencies.recordResponse(id, entriesRPC, sent)
 	}
 	return nil
-}
-
-// InstallSnapshot sends a snapshot. Like AppendEntries, it fails while the local disk is stalled,
-// and calls waitForPeer after a failure.
-func (t *Transport) InstallSnapshot(
-	id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
-) error {
-	err := t.gate.check()
-	if err == nil {
-		if err = t.bulk.InstallSnapshot(id, addressOf(id, target), req, resp, snapshotReader{data, &t.progress, id}); err == nil {
-			return nil
-		}
-	}
-	t.waitForPeer(id, req.Term)
-	return err
 }
 
 // RequestVote asks peer id for its vote, which needs two writes to the peer's disk. After a
@@ -272,4 +252,11 @@ func (t *Transport) Close() error {
 	t.CloseStreams()
 	t.bulk.CloseStreams()
 	return err
+}
+
+// Wait waits for background heartbeats and for the readers of snapshots. Call it after Raft has shut down
+// and the inbound connections are closed.
+func (t *Transport) Wait() {
+	t.lease.calls.Wait()
+	t.receivers.Wait()
 }

@@ -7,36 +7,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Consumer implements raft.Transport. The channel carries the requests of peers and of Campaign.
-func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
-
-// forwardRPCs forwards the peers' requests to Raft until done is closed. The closing NetworkTransport
-// answers any request that Raft has not received by then.
-func (t *Transport) forwardRPCs() {
-	defer close(t.forwarderDone)
-	for {
-		select {
-		case rpc := <-t.NetworkTransport.Consumer():
-			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
-				t.latencies.recordHeartbeat(req.Term)
-			}
-			if _, ok := rpc.Command.(*raft.TimeoutNowRequest); ok {
-				t.nominated.Store(true)
-			}
-			if t.rejectSnapshot(rpc) || t.rejectPreVote(rpc) {
-				continue
-			}
-			select {
-			case t.requests <- rpc:
-			case <-t.done:
-				return
-			}
-		case <-t.done:
-			return
-		}
-	}
-}
-
 // Campaign makes this server, which must be a voter, start an election immediately. It injects
 // the TimeoutNow request of a leadership transfer, so there is no pre-vote, and servers vote even
 // if they still have a leader. Campaign returns when Raft has received the request. If ctx is

@@ -34,9 +34,6 @@ type heartbeatCall struct {
 // nothing; use WaitAcked.
 func (t *Transport) ExtendLease(base time.Duration) { t.lease.base = base }
 
-// Wait waits for background heartbeats. Call it after Raft has shut down.
-func (t *Transport) Wait() { t.lease.calls.Wait() }
-
 // take removes and returns the pending heartbeat of term to the peer id, or nil.
 func (l *leaseExtension) take(id raft.ServerID, term uint64) *heartbeatCall {
 	l.mu.Lock()

@@ -1,7 +1,6 @@
 package raftguard
 
 import (
-	"io"
 	"sync"
 	"time"
 
@@ -24,6 +23,12 @@ type Progress struct {
 	// BusyUntil is in the future while bulk data flows: the peer has just answered a large request,
 	// or a part of a snapshot has just been sent.
 	BusyUntil time.Time
+	// Blocked means that the peer cannot store new entries, although it may answer heartbeats: it needs a
+	// snapshot first, or its last append failed. The next request that it accepts clears Blocked.
+	Blocked bool
+
+	snapshots    int  // transfers in flight
+	snapshotSent bool // a transfer has ended, and the peer has accepted no request since
 }
 
 type progressTable struct {
@@ -47,28 +52,23 @@ func (p *progressTable) update(id raft.ServerID, change func(*Progress)) {
 }
 
 // record records the outcome of req.
-func (p *progressTable) record(id raft.ServerID, req *raft.AppendEntriesRequest, err error) {
+func (p *progressTable) record(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	size := 0
 	for _, entry := range req.Entries {
 		size += len(entry.Data)
 	}
-	switch {
-	case err != nil:
-		p.update(id, func(peer *Progress) { peer.Failed = time.Now() })
-	case size > bulkBytes:
-		p.update(id, func(peer *Progress) { peer.BusyUntil = time.Now().Add(entriesGap) })
-	}
-}
-
-// A snapshotReader records each read of a snapshot as progress. The transport reads the next part
-// only after the connection has accepted the previous one.
-type snapshotReader struct {
-	data     io.Reader
-	progress *progressTable
-	peer     raft.ServerID
-}
-
-func (r snapshotReader) Read(b []byte) (int, error) {
-	r.progress.update(r.peer, func(peer *Progress) { peer.BusyUntil = time.Now().Add(snapshotGap) })
-	return r.data.Read(b)
+	p.update(id, func(peer *Progress) {
+		switch {
+		case err != nil:
+			peer.Failed = time.Now()
+			return
+		case failedToStore(req, resp):
+			peer.Blocked = true
+		case resp.Success && !isHeartbeat(req):
+			peer.Blocked, peer.snapshotSent = false, false
+		}
+		if size > bulkBytes {
+			peer.BusyUntil = time.Now().Add(entriesGap)
+		}
+	})
 }

@@ -39,6 +39,9 @@ type testCluster struct {
 	disk         func(id string) *storage.Store // creates a member's store; nil means storage.Memory
 	logged       logLines                       // the log of all members
 	allowedFatal string                         // text of a fatal error that does not fail the test; "" allows none
+
+	reopen bool                                               // each start calls disk, not only the first
+	wrap   func(conn net.Conn, from, address string) net.Conn // decorates dialled connections; may be nil
 }
 
 type testNode struct {
@@ -136,7 +139,7 @@ func (c *testCluster) start(id string) *testNode {
 		n = &testNode{id: id}
 		c.nodes[id] = n
 	}
-	if n.store == nil && c.disk != nil {
+	if (n.store == nil || c.reopen) && c.disk != nil {
 		n.store = c.disk(id)
 	} else if n.store == nil {
 		n.store = storage.Memory(id)
@@ -155,8 +158,14 @@ func (c *testCluster) start(id string) *testNode {
 	n.listener = ln
 	env := Environment{
 		Listener: ln,
-		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.net.Dial(ctx, id, addr) },
-		Store:    newStorage(n.store),
+		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := c.net.Dial(ctx, id, addr)
+			if err == nil && c.wrap != nil {
+				conn = c.wrap(conn, id, addr)
+			}
+			return conn, err
+		},
+		Store: newStorage(n.store),
 		Fatal: func(err error) {
 			select {
 			case failed <- err:

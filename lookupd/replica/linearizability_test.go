@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -38,6 +39,7 @@ import (
 // together with random ones among five:
 //
 //	go test -run Histories -drill.seeds=100 ./lookupd/replica
+//	go test -run CatchUpBySnapshot -snapshot.seeds=100 ./lookupd/replica
 //	go test ./lookupd/internal/overlay -run NamesAreLinearizable -name-seeds=100
 //	go test ./lookupd/internal/overlay -run OverlayInvariants -overlay-seeds=200
 //	go test ./lookupd/replica -run ConnectedMajority -links.all -links.seeds=100
@@ -57,7 +59,16 @@ type drill struct {
 	reuseInstance bool
 	// fsync is the approximate maximum duration of a log append.
 	fsync time.Duration
+	// members is the size of the cluster; 0 means three.
+	members int
+	// files, if set, stores the state in real files and prepares the cluster for snapshotFault.
+	files LogStore
+	// think is added to the maximum pause between a client's operations.
+	think time.Duration
+	// oneRound ends the drill when each fault has occurred once.
+	oneRound bool
 
+	tap         *snapshotTap
 	processesMu sync.Mutex
 	processes   map[string]*process // the running processes, by node ID
 	started     time.Time
@@ -105,11 +116,15 @@ func (d *drill) newDisk(id string) *storage.Store {
 // run runs the drill and returns the violations in its history.
 func (d *drill) run(t *testing.T) []string {
 	t.Helper()
-	c := newTestCluster(t, 3)
+	c := newTestCluster(t, cmp.Or(d.members, 3))
 	if d.fsync == 0 {
 		d.fsync = 2 * time.Millisecond
 	}
 	c.disk = d.newDisk
+	if d.files != "" {
+		c.useFiles(d.files)
+		d.tap = c.tapSnapshots()
+	}
 	c.tweak = func(o *Options) {
 		o.SessionGrace = time.Hour // no session expires
 		if d.slowStepDown && o.NodeID == "n1" {
@@ -125,11 +140,16 @@ func (d *drill) run(t *testing.T) []string {
 			d.start(id)
 		}
 		c.leader()
+		if d.files != "" {
+			c.net.Slow(time.Millisecond, 0) // a loop of requests must not stop the simulated clock
+			c.addBallast(ballastBytes)
+		}
 		d.started = time.Now()
 		over, end := context.WithTimeout(c.t.Context(), d.length)
+		var clients sync.WaitGroup
+		defer clients.Wait()
 		defer end()
 		d.over = over
-		var clients sync.WaitGroup
 		for i := range 6 {
 			clients.Go(func() { d.toggle(rand.New(rand.NewPCG(d.seed, uint64(i))), i) })
 		}
@@ -138,6 +158,7 @@ func (d *drill) run(t *testing.T) []string {
 			clients.Go(func() { d.readElements(rand.New(rand.NewPCG(d.seed, uint64(200+i)))) })
 		}
 		d.injectFaults(rand.New(rand.NewPCG(d.seed, 300)))
+		end()
 		clients.Wait()
 		d.finalReads()
 	})
@@ -257,7 +278,7 @@ func (p *process) read(consistent bool) (*fsm.View, Freshness, error) {
 func (d *drill) toggle(rng *rand.Rand, i int) {
 	var s *toggler
 	for d.over.Err() == nil {
-		sleep(d.over, time.Duration(rng.Int64N(int64(20*time.Millisecond))))
+		sleep(d.over, time.Duration(rng.Int64N(int64(20*time.Millisecond+d.think))))
 		now := int(time.Since(d.started) / generation)
 		if s != nil && (s.generation != now || !s.p.alive() || rng.IntN(100) == 0) {
 			s.leave()
@@ -391,7 +412,7 @@ func (d *drill) addElements(rng *rand.Rand, id string) {
 	var leaving sync.WaitGroup
 	defer leaving.Wait()
 	for d.over.Err() == nil {
-		sleep(d.over, time.Duration(rng.Int64N(int64(100*time.Millisecond))))
+		sleep(d.over, time.Duration(rng.Int64N(int64(100*time.Millisecond+d.think))))
 		p := d.at(id)
 		if p == nil {
 			continue
@@ -444,7 +465,7 @@ func (d *drill) leave(e *element, p *process, closes bool) {
 // consistent reads.
 func (d *drill) readElements(rng *rand.Rand) {
 	for d.over.Err() == nil {
-		sleep(d.over, time.Duration(rng.Int64N(int64(25*time.Millisecond))))
+		sleep(d.over, time.Duration(rng.Int64N(int64(25*time.Millisecond+d.think))))
 		if p := d.at(d.ids[rng.IntN(len(d.ids))]); p != nil {
 			// Also read the previous topic, whose elements are still leaving.
 			at := time.Now().Add(-time.Duration(rng.IntN(2)) * 3 * time.Second)
@@ -576,7 +597,7 @@ var allFaults = []fault{leaderKilled, leaderKilledAtOK, anyKilled, twoKilled, al
 // once, in random order.
 func (d *drill) injectFaults(rng *rand.Rand) {
 	d.faults = slices.Clone(d.faults) // it is shuffled
-	for i := 0; d.over.Err() == nil; i++ {
+	for i := 0; d.over.Err() == nil && !(d.oneRound && i == len(d.faults)); i++ {
 		sleep(d.over, 200*time.Millisecond+time.Duration(rng.Int64N(int64(time.Second))))
 		if len(d.faults) == 0 || d.over.Err() != nil {
 			continue
@@ -594,8 +615,12 @@ func (d *drill) injectFaults(rng *rand.Rand) {
 	}
 }
 
+// pause lets a fault last for a random time. With files, a member that lags afterwards needs a snapshot.
 func (d *drill) pause(rng *rand.Rand, most time.Duration) {
 	time.Sleep(time.Duration(rng.Int64N(int64(most))))
+	if d.files != "" {
+		d.compactLogs(rng.IntN(4))
+	}
 }
 
 func (d *drill) any(rng *rand.Rand) string { return d.ids[rng.IntN(len(d.ids))] }

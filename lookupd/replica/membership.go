@@ -222,7 +222,7 @@ func (m *membership) promote(ctx context.Context) {
 // caughtUp reports whether s has responded to this leader recently and lags by at most promoteLag
 // entries.
 func (m *membership) caughtUp(s raft.Server) bool {
-	contact, ok := m.quorum.transport.Contact(s.ID)
+	contact, ok := m.quorum.contact(s)
 	return ok && contact.Within(recentContact) && contact.LastLog+promoteLag >= m.quorum.raft.LastIndex()
 }
 

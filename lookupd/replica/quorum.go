@@ -218,17 +218,34 @@ func (q *quorum) voter(id string) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// responding reports whether s has responded to this leader within contactTimeout, and returns its
+// contact returns the latest response of s to this leader. ok is false if there is none, or if s cannot
+// store new entries. Such a member answers heartbeats, but can neither help to commit nor lead.
+func (q *quorum) contact(s raft.Server) (contact raftguard.Contact, ok bool) {
+	contact, ok = q.transport.Contact(s.ID)
+	return contact, ok && !q.transport.Progress(s.ID).Blocked
+}
+
+// responding reports whether this leader has had contact with s within contactTimeout, and returns its
 // last log index at that time.
 func (q *quorum) responding(s raft.Server) (last uint64, ok bool) {
-	contact, ok := q.transport.Contact(s.ID)
+	contact, ok := q.contact(s)
 	return contact.LastLog, ok && contact.Within(q.contactTimeout())
 }
 
-// live reports whether s is this leader or has responded to it within recentContact.
+// live reports whether s is this leader or has had contact with it within recentContact.
 func (q *quorum) live(s raft.Server) bool {
-	contact, ok := q.transport.Contact(s.ID)
+	contact, ok := q.contact(s)
 	return s.ID == q.self || ok && contact.Within(recentContact)
+}
+
+// blocked returns the server IDs of this leader's followers that cannot store new entries.
+func (q *quorum) blocked() (ids []string) {
+	for _, s := range q.linkPeers() {
+		if q.transport.Progress(s.ID).Blocked {
+			ids = append(ids, string(s.ID))
+		}
+	}
+	return ids
 }
 
 // liveVoters returns how many voters are live and have no broken link with this leader, which is

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -52,8 +51,15 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if m.opts.Clustered() { // a standalone member has no followers to catch up
 		m.logs.trailing.Store(trailingLogs)
 	}
+	if err := m.logs.resume(); err != nil {
+		return fmt.Errorf("match the raft log with the newest snapshot: %w", err)
+	}
+	m.transport.RewriteEntries(m.logs.skipCovered)
 	m.transport.CheckSnapshots(func(offered *raft.InstallSnapshotRequest) error {
-		return errors.Join(m.logs.offer(offered), m.store.Dir.CheckSpace(offered.Size))
+		if err := m.logs.offer(offered); err != nil {
+			return err
+		}
+		return m.store.Dir.CheckSpace(offered.Size)
 	})
 
 	machine := m.local.marked(m.store, m.logs, env.Metrics.Snapshot)

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -38,8 +37,10 @@ type raftLog struct {
 	snapshots raft.SnapshotStore
 	trailing  atomic.Int64 // maximum number of entries kept after a snapshot; see compactionLimit
 
-	// offered is the snapshot that the leader sent last.
-	offered atomic.Pointer[raft.InstallSnapshotRequest]
+	offered atomic.Pointer[logPosition] // the last entry of the snapshot that Raft received last
+	// base is an entry that a snapshot covers, and after which the log lacks no entry. It is nil if there
+	// is none.
+	base atomic.Pointer[logPosition]
 }
 
 // DeleteRange implements raft.LogStore. Raft deletes a suffix that conflicts with the leader's
@@ -58,6 +59,10 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 		if last, err = l.compactionLimit(first, last); err != nil || last < first {
 			return err
 		}
+		var entry raft.Log
+		if l.GetLog(last, &entry) == nil { // an entry in a gap precedes the base
+			l.advanceBase(logPosition{entry.Index, entry.Term})
+		}
 	}
 	return l.LogCache.DeleteRange(first, last)
 }
@@ -69,55 +74,4 @@ func (l *raftLog) contradicted(index, applied uint64) error {
 		l.path, index, applied, oldCopyCause, divergedAdvice)
 	l.fatal(err)
 	return err
-}
-
-// offer records a snapshot that the leader is about to send. It fails if the snapshot conflicts
-// with an applied entry.
-func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
-	l.offered.Store(snapshot)
-	applied := l.applied()
-	if snapshot.LastLogIndex > applied {
-		return nil
-	}
-	var own raft.Log
-	err := l.GetLog(snapshot.LastLogIndex, &own)
-	if err == nil && own.Term != snapshot.LastLogTerm {
-		return l.contradicted(snapshot.LastLogIndex, applied)
-	}
-	return nil // the entry matches, or was already compacted
-}
-
-// installed must be called after the state machine has restored the last offered snapshot. It
-// deletes the whole log unless the log contains the snapshot's last entry. Otherwise the entries
-// are not the cluster's and must never be replicated, but Raft would keep them
-// (hashicorp/raft#697).
-func (l *raftLog) installed() error {
-	snapshot := l.offered.Load()
-	var own raft.Log
-	switch err := l.GetLog(snapshot.LastLogIndex, &own); {
-	case err == nil && own.Term == snapshot.LastLogTerm:
-		return nil
-	case err != nil && !errors.Is(err, raft.ErrLogNotFound):
-		return err
-	}
-	first, err := l.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := l.LastIndex()
-	if err != nil || last == 0 {
-		return err
-	}
-	if err := l.LogCache.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("delete the log entries replaced by a snapshot: %w", err)
-	}
-	if last > snapshot.LastLogIndex {
-		// Raft still treats the deleted entry as its last one, and would reject all further
-		// entries.
-		err := fmt.Errorf("a snapshot replaced uncommitted log entries up to index %d, "+
-			"and Raft cannot continue from it without a restart (hashicorp/raft#697); restart this member", last)
-		l.fatal(err)
-		return err
-	}
-	return nil
 }

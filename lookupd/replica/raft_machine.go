@@ -61,12 +61,11 @@ func (m *markedMachine) advanceMark(index uint64) {
 
 // Restore implements raft.FSM, for a snapshot that the leader has sent.
 func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
-	before := m.log.applied()
 	err := m.Machine.Restore(snapshot)
 	if errors.Is(err, fsm.ErrSnapshotVersion) {
 		m.fatal(storage.Unusable("the snapshot received from the leader", err))
 	}
-	if err != nil || m.log.applied() == before {
+	if err != nil {
 		return err
 	}
 	return m.log.installed()
@@ -74,14 +73,17 @@ func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
 
 func (m *markedMachine) Snapshot() (raft.FSMSnapshot, error) {
 	snapshot, err := m.Machine.Snapshot()
-	return measuredSnapshot{snapshot, m}, err
+	return measuredSnapshot{snapshot, m, m.log.base.Load()}, err
 }
 
 // A measuredSnapshot checks for free disk space before it writes, and records its duration.
 type measuredSnapshot struct {
 	raft.FSMSnapshot
 	machine *markedMachine
+	base    *logPosition // of the log when the snapshot was taken
 }
+
+var errSnapshotOvertaken = errors.New("a newer snapshot has arrived from the leader")
 
 func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 	begun := time.Now()
@@ -94,7 +96,14 @@ func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("cannot compact the Raft log until a snapshot succeeds: %w", err), sink.Cancel())
 	}
-	return s.FSMSnapshot.Persist(sink)
+
+	err = s.FSMSnapshot.Persist(sink)
+	if err == nil && s.machine.log.base.Load() != s.base {
+		// Raft would record this snapshot as its newest one. As a leader, it could then not continue from
+		// the snapshot that it sends.
+		return errSnapshotOvertaken
+	}
+	return err
 }
 
 // A sizeSink is a snapshot sink that counts the bytes and discards them.

@@ -8,9 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file detects open hashicorp/raft bugs that disable a member until it restarts. The member
-// recognizes their symptoms and exits.
-
 // transferWatch detects a leadership transfer that never finishes (hashicorp/raft#696). One of
 // Raft's goroutines blocks forever, and the transfer-in-progress flag stays set, even in later
 // terms. The member then rejects every write whenever it is the leader.

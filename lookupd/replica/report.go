@@ -74,6 +74,9 @@ func (r *report) status() *peerpb.StatusResponse {
 			})
 		}
 	}
+	if r.quorum.leads() {
+		st.Blocked = r.quorum.blocked()
+	}
 	if d := r.duties.term.Load(); d != nil {
 		st.LeaderSince, st.CommitP99 = d.since.UnixMilli(), int64(r.metrics.Apply.recent.p99())
 	}

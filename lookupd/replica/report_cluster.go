@@ -57,11 +57,14 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		st.RecoveredBy = by.address
 	}
 
-	var healthy []string
+	var healthy, blocked []string
 	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
 	commit := own.CommitIndex
-	for _, a := range answers {
+	for i, a := range answers {
 		commit = max(commit, a.GetCommitIndex())
+		if servers[i].ID == leader {
+			blocked = a.GetBlocked()
+		}
 	}
 	for i, s := range servers {
 		if s.Suffrage == raft.Voter {
@@ -74,7 +77,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		switch {
 		case s.Suffrage == raft.Nonvoter && keptFor(s, servers):
 			m.Voter, m.Healthy = true, false
-		case m.Voter && m.Healthy:
+		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
 			healthy = append(healthy, m.ID)
 		}
 		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {

@@ -118,7 +118,7 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 		}
 		_, ok = s.quorum.responding(target)
 		if !ok && s.quorum.leads() {
-			return Conflict("NO_SUCCESSOR: " + to + " does not respond")
+			return Conflict("NO_SUCCESSOR: " + to + " does not respond, or cannot store new log entries yet")
 		}
 	}
 	if !ok && s.quorum.leads() {

@@ -13,11 +13,12 @@ import (
 	"nsqraft/fsm"
 )
 
-// testDisk is an in-memory log and stable store that can hang or be slow.
+// testDisk is an in-memory log and stable store that can hang, fail or be slow.
 type testDisk struct {
 	*raft.InmemStore
-	slow atomic.Int64                  // the duration of each write
-	hung atomic.Pointer[chan struct{}] // closed when the disk resumes
+	slow    atomic.Int64                  // the duration of each write
+	hung    atomic.Pointer[chan struct{}] // closed when the disk resumes
+	failure atomic.Pointer[error]         // of each StoreLogs
 }
 
 // hang makes each StoreLogs wait until the returned function is called.
@@ -30,6 +31,9 @@ func (d *testDisk) hang() (resume func()) {
 func (d *testDisk) StoreLogs(logs []*raft.Log) error {
 	if hung := d.hung.Load(); hung != nil {
 		<-*hung
+	}
+	if err := d.failure.Load(); err != nil {
+		return *err
 	}
 	time.Sleep(time.Duration(d.slow.Load()))
 	return d.InmemStore.StoreLogs(logs)

@@ -19,7 +19,7 @@ import (
 
 const (
 	// maxMessage limits one gRPC message, in bytes. The largest batch restores all queue policies at
-	// once, in up to 2.5 MB.
+	// once, in less than 3 MB.
 	maxMessage = 4 << 20
 
 	// flowWindow is gRPC's flow control window, in bytes. It is fixed, because gRPC would otherwise

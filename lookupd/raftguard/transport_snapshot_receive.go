@@ -1,0 +1,113 @@
+package raftguard
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft reads a snapshot from the connection on its main goroutine, without a deadline. A silent sender
+// would keep this server from voting until TCP gives up. The transport therefore receives the whole
+// snapshot first, while Raft continues to handle other requests.
+
+// maxSnapshotBytes limits the size of a received snapshot. It corresponds to more than 30 million
+// registrations.
+const maxSnapshotBytes = 1 << 30
+
+// ErrSnapshotRedundant is returned by the function of CheckSnapshots if this server already has every
+// entry that the snapshot covers.
+var ErrSnapshotRedundant = errors.New("this server already has the entries of the snapshot")
+
+// CheckSnapshots sets a function that is called for each snapshot from a leader, after Raft has handled
+// all earlier requests and before it receives the snapshot. If check returns an error, the snapshot is
+// discarded. After ErrSnapshotRedundant, the leader continues with the next entry. After any other
+// error, it retries.
+func (t *Transport) CheckSnapshots(check func(*raft.InstallSnapshotRequest) error) {
+	t.checkSnapshot.Store(&check)
+}
+
+// A receivedSnapshot is an InstallSnapshot request whose data has arrived.
+type receivedSnapshot struct {
+	rpc    raft.RPC
+	req    *raft.InstallSnapshotRequest
+	buffer *snapshotBuffer
+}
+
+// receiveSnapshot reads the data of rpc and passes it to forwardRPCs, or rejects it. It can block until
+// the connection closes.
+func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	// The data is read in every case, because the connection would otherwise treat it as requests.
+	if term := t.currentTerm(); req.Term < term {
+		io.Copy(io.Discard, rpc.Reader)
+		rpc.Respond(&raft.InstallSnapshotResponse{Term: term}, nil)
+		return
+	}
+	if req.Size < 0 || req.Size > maxSnapshotBytes {
+		io.Copy(io.Discard, rpc.Reader)
+		t.rejectSnapshot(rpc, req, fmt.Errorf("the snapshot has %d bytes, and the limit is %d", req.Size, maxSnapshotBytes))
+		return
+	}
+
+	t.gate.log.Info("receiving a snapshot from the leader", "index", req.LastLogIndex, "size", req.Size)
+	buffer := t.buffers.open(req.Size)
+	if n, err := io.CopyN(buffer, rpc.Reader, req.Size); err != nil {
+		buffer.discard()
+		t.rejectSnapshot(rpc, req, fmt.Errorf("the transfer ended after %d bytes: %w", n, err))
+		return
+	}
+
+	select {
+	case t.received <- receivedSnapshot{rpc, req, buffer}:
+	case <-t.done:
+		buffer.discard()
+	}
+}
+
+// forwardSnapshot checks s and delivers it to Raft. It runs in forwardRPCs, so no other request of a
+// peer changes the log between the check and the installation.
+func (t *Transport) forwardSnapshot(s receivedSnapshot) {
+	defer s.buffer.discard()
+	r := t.raft.Load()
+	if r != nil && !t.awaitRaft() {
+		return
+	}
+
+	data, err := s.buffer.take()
+	if check := t.checkSnapshot.Load(); err == nil && check != nil {
+		err = (*check)(s.req)
+	}
+	term := t.currentTerm()
+	switch {
+	case errors.Is(err, ErrSnapshotRedundant):
+		s.rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: true}, nil)
+		return
+	case err != nil:
+		t.rejectSnapshot(s.rpc, s.req, err)
+		return
+	}
+
+	// Raft would discard the snapshot after an election, and a transfer that saturates a link can cause
+	// one at every attempt. A snapshot holds only committed entries, which every later leader has too,
+	// so it is installed on behalf of the current leader. The response deposes the sender.
+	if s.req.Term < term {
+		address, id := r.LeaderWithID()
+		s.req.Term, s.req.ID, s.req.Addr, s.req.Leader = term, []byte(id), []byte(address), []byte(address)
+	}
+	s.rpc.Reader = data
+	t.deliver(s.rpc)
+}
+
+func (t *Transport) rejectSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest, err error) {
+	t.gate.log.Error("rejected a snapshot from the leader", "index", req.LastLogIndex, "size", req.Size, "err", err)
+	rpc.Respond(&raft.InstallSnapshotResponse{}, err)
+}
+
+// currentTerm returns Raft's term, or 0 before Attach.
+func (t *Transport) currentTerm() uint64 {
+	if r := t.raft.Load(); r != nil {
+		return r.CurrentTerm()
+	}
+	return 0
+}
