@@ -245,7 +245,7 @@ func (s *Server) serveSessions() error {
 		return fmt.Errorf("build the IDENTIFY response: %w", err)
 	}
 	s.nsqds = session.NewServer(session.Config{
-		Registry: s.member, Table: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
+		Registry: s.member, Membership: s.member.Membership, Table: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
 		IdentifyResponse: identifyResponse, InactiveTimeout: s.opts.InactiveProducerTimeout, Grace: s.opts.SessionGrace,
 	})
 	if !s.opts.CommittedReadsOnly {

@@ -12,6 +12,7 @@ import (
 // newLookupClient returns the client of the configured nsqlookupds.
 func (s *Server) newLookupClient(queues *queue.Broker) *lookup.Client {
 	config := lookup.Config{
+		Fallback:       true,
 		Addresses:      s.opts.LookupdTCPAddresses,
 		Follow:         s.opts.LookupdFollow,
 		Channels:       lookup.ChannelModes[s.opts.FollowChannels],

@@ -692,6 +692,7 @@ type LinkReport struct {
 	Voters        uint32                 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`                            // number of voters in the sender's configuration
 	Confirmed     uint32                 `protobuf:"varint,5,opt,name=confirmed,proto3" json:"confirmed,omitempty"`                      // voters with steady links to and from the sender, including the sender
 	Possible      uint32                 `protobuf:"varint,6,opt,name=possible,proto3" json:"possible,omitempty"`                        // voters without a broken link to or from the sender, including the sender
+	TcpAddress    string                 `protobuf:"bytes,7,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`   // at which the sender accepts fallback connections of nsqds; empty up to 0.10.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,6 +767,13 @@ func (x *LinkReport) GetPossible() uint32 {
 		return x.Possible
 	}
 	return 0
+}
+
+func (x *LinkReport) GetTcpAddress() string {
+	if x != nil {
+		return x.TcpAddress
+	}
+	return ""
 }
 
 type ProbeRequest struct {
@@ -2305,7 +2313,7 @@ const file_peer_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
 	"\x0eElectionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc0\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xe1\x01\n" +
 	"\n" +
 	"LinkReport\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
@@ -2313,7 +2321,9 @@ const file_peer_proto_rawDesc = "" +
 	"\x04link\x18\x03 \x01(\x0e2\x1a.nsqraft.lookupd.LinkStateR\x04link\x12\x16\n" +
 	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1c\n" +
 	"\tconfirmed\x18\x05 \x01(\rR\tconfirmed\x12\x1a\n" +
-	"\bpossible\x18\x06 \x01(\rR\bpossible\"\x96\x01\n" +
+	"\bpossible\x18\x06 \x01(\rR\bpossible\x12\x1f\n" +
+	"\vtcp_address\x18\a \x01(\tR\n" +
+	"tcpAddress\"\x96\x01\n" +
 	"\fProbeRequest\x123\n" +
 	"\x06report\x18\x01 \x01(\v2\x1b.nsqraft.lookupd.LinkReportR\x06report\x12\x18\n" +
 	"\apadding\x18\x02 \x01(\fR\apadding\x127\n" +

@@ -174,6 +174,12 @@ func (ls *links) outbound(id raft.ServerID) (state peerpb.LinkState) {
 	return state
 }
 
+// tcpAddress returns the address for nsqds that id has last reported, or "".
+func (ls *links) tcpAddress(id raft.ServerID) (address string) {
+	ls.with(id, func(l *link, _ time.Time) { address = l.report.GetTcpAddress() })
+	return address
+}
+
 // broken reports whether the link to id, or the link from id, is broken.
 func (ls *links) broken(id raft.ServerID) (broken bool) {
 	ls.with(id, func(l *link, now time.Time) { broken = l.brokenEitherWay(now) })

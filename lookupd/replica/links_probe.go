@@ -47,6 +47,7 @@ type linkProber struct {
 	sessions   Sessions
 	epoch      func() uint64 // of this member's sessions
 	started    time.Time
+	tcp        string // this member's address for nsqds
 	log        hclog.Logger
 }
 
@@ -222,5 +223,6 @@ func (p *linkProber) reportFor(id raft.ServerID) *peerpb.LinkReport {
 	return &peerpb.LinkReport{
 		Server: string(p.quorum.self), Started: p.started.UnixNano(), Link: p.quorum.links.outbound(id),
 		Voters: uint32(len(p.quorum.voterIDs())), Confirmed: uint32(own.confirmed), Possible: uint32(own.possible),
+		TcpAddress: p.tcp,
 	}
 }

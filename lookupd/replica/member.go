@@ -195,7 +195,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
 	m.backoff = &backoff{base: m.opts.HeartbeatTimeout}
-	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, sessions: sessions, started: started, log: m.log}
+	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, sessions: sessions, started: started, tcp: env.TCP, log: m.log}
 
 	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
 	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)

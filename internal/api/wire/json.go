@@ -27,6 +27,9 @@ type Identity struct {
 	// FrequentPings offers to send a PING every FrequentPingInterval instead of every 15 s. An
 	// nsqlookupd accepts by repeating the key in its response.
 	FrequentPings bool `json:"frequent_pings,omitempty"`
+	// FallsBack announces that the nsqd registers with other members while its configured ones fail, and
+	// asks for the Membership.
+	FallsBack bool `json:"falls_back,omitempty"`
 }
 
 // FrequentPingInterval is the interval between PINGs if both sides have agreed on Identity.FrequentPings.

@@ -121,6 +121,7 @@ type Facts struct {
 
 	// Ended.
 	Close           Close
+	Detached        bool // the nsqd has stated that it keeps running without this fallback connection
 	HasTopics       bool // the session has registrations, committed or not
 	Draining        bool // according to the registry or to the last PING
 	ReturnedBriefly bool // the session cancelled an absence, and closed before its first PING
@@ -183,9 +184,9 @@ type Decision struct {
 	Exited  bool // it has probably exited
 	Missing bool // it may have left messages behind
 
-	// In the stage Ended: the nsqd has given up on a response and is probably running, so its sessions
-	// on other members stay listed even if this member cannot commit.
-	TimedOut bool
+	// In the stage Ended: the nsqd has detached or given up on a response, and is probably running. Its
+	// sessions on other members stay listed even if this member cannot commit.
+	Running bool
 
 	// In the stage Missing: this member's status reports the absence, although it is not recorded.
 	ShowAbsent bool
@@ -251,6 +252,10 @@ func Decide(f Facts) (d Decision) {
 
 	case Ended:
 		d.Action = End
+		if f.Detached {
+			d.Running = true
+			break
+		}
 		d.Missing = f.SendsBye && (f.HasTopics || f.Draining || f.ReturnedBriefly)
 		if f.Nsqraft || f.AcceptsPending {
 			// If it is running, it reconnects before the first check.
@@ -259,9 +264,9 @@ func Decide(f Facts) (d Decision) {
 			// An upstream nsqd also closes a connection when a response times out, and then needs up to
 			// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
 			// have been stalled. The socket does: an nsqd that gave up never read the last response.
-			d.TimedOut = f.Close.Reset || f.Close.EOF && f.Close.Unacknowledged
+			d.Running = f.Close.Reset || f.Close.EOF && f.Close.Unacknowledged
 			// A proxy acknowledges the response in place of the nsqd, so a close soon after it proves no exit.
-			d.Exited = f.Close.EOF && !d.TimedOut && f.Close.Idle >= upstreamTimeout
+			d.Exited = f.Close.EOF && !d.Running && f.Close.Idle >= upstreamTimeout
 		}
 
 	case Exited:

@@ -39,7 +39,7 @@ func (s *session) closeFacts(stage liveness.Stage) liveness.Facts {
 	}
 	v := s.reg.View()
 	own := v.Session(s.id)
-	f.Close = s.close
+	f.Close, f.Detached = s.close, s.detached
 	f.HasTopics = s.registered && s.deferring() || own != nil && own.Topics > 0
 	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
 	f.Draining = s.state == cluster.Draining || own != nil && v.Producer(own.Producer).State == cluster.Draining
@@ -91,7 +91,7 @@ func (s *session) recordDeparture() {
 // commitEnd removes the session from the registry. It does not wait for the commit.
 func (s *session) commitEnd() {
 	if s.tracked != nil {
-		s.tracked.End(liveness.Decide(s.closeFacts(liveness.Ended)).TimedOut)
+		s.tracked.End(liveness.Decide(s.closeFacts(liveness.Ended)).Running)
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -44,6 +44,10 @@ func (s *session) exec(line []byte) (response, error) {
 		return s.unregister(args)
 	case "BYE":
 		return s.bye(args)
+	case "FALLBACK":
+		return s.beginFallback(args)
+	case wire.DetachCommand:
+		return s.detach()
 	}
 	return response{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}
 }
@@ -69,7 +73,7 @@ func (s *session) identify() (response, error) {
 		return response{}, err
 	}
 	p.RemoteAddress = s.remote
-	s.info, s.sendsBye, s.token = p, peer.Farewell, peer.Token
+	s.info, s.sendsBye, s.token, s.fallsBack = p, peer.Farewell, peer.Token, peer.FallsBack
 	s.cancelledAbsence = s.absent.recordIdentify(p)
 	s.sessions.probePredecessors(p)
 	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",

@@ -36,6 +36,11 @@ func (s *session) open(older []*session) response {
 	}
 	s.beginRound()
 	for _, o := range older {
+		// A configured address, such as a load balancer's, may lead to a member that has a fallback
+		// connection. Neither connection then replaces the other.
+		if o.isFallback != s.isFallback && fsm.SameProcess(o.info, s.info) {
+			continue
+		}
 		facts := liveness.Facts{
 			Stage: liveness.Superseded, SameNSQD: mayBeSameNSQD(o.info, s.info),
 			OutlivedARival: o.activeSinceRival.Load(), RivalIsDeferred: s.round.deferred,

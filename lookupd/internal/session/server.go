@@ -27,13 +27,15 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// Config holds the dependencies and settings of a Server. All fields are required.
+// Config holds the dependencies and settings of a Server. All fields except Membership are required.
 type Config struct {
 	Registry replica.Registry
 	Table    *Table // the table that the member was opened with
 	Rules    *security.Rules
 	Metrics  *metrics.Metrics
 	Log      hclog.Logger
+
+	Membership func() *wire.Membership // see replica.Member.Membership
 
 	IdentifyResponse []byte        // from EncodeIdentifyResponse
 	InactiveTimeout  time.Duration // --inactive-producer-timeout
@@ -44,6 +46,7 @@ type Config struct {
 type Server struct {
 	// Read-only after NewServer.
 	reg              replica.Registry
+	membership       func() *wire.Membership
 	sessions         *Table
 	rules            *security.Rules
 	metrics          *metrics.Metrics
@@ -61,7 +64,7 @@ type Server struct {
 // NewServer returns a Server. The caller passes each connection to Handle, and must call Run.
 func NewServer(c Config) *Server {
 	return &Server{
-		reg: c.Registry, sessions: c.Table, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
+		reg: c.Registry, membership: c.Membership, sessions: c.Table, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
 		identifyResponse: c.IdentifyResponse, inactive: c.InactiveTimeout, grace: c.Grace,
 	}
 }

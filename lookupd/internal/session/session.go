@@ -79,6 +79,9 @@ type session struct {
 	token string          // from IDENTIFY, for CloseRefused
 	// cancelledAbsence is true if IDENTIFY cancelled a pending absence of the nsqd.
 	cancelledAbsence bool
+	// fallsBack is wire.Identity.FallsBack. isFallback is true if the connection began with FALLBACK. Both
+	// are read-only once the session is live.
+	fallsBack, isFallback bool
 	// sendsBye is true if the nsqd sends BYE when it exits without messages.
 	sendsBye         bool
 	rival            atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after recordActivity
@@ -97,6 +100,7 @@ type session struct {
 	rejectsPending bool             // the nsqd disconnects when it reads PENDING
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
+	sentMembership []byte           // the last one, as JSON
 
 	silentAfter      time.Duration     // the idle time that means two missed PINGs
 	inactiveAt       time.Time         // when markInactive is due; zero: never
@@ -110,6 +114,7 @@ type session struct {
 	notCommitted bool
 	responseTime time.Duration
 	gotPending   bool
+	detached     bool
 	close        liveness.Close
 }
 
@@ -315,6 +320,7 @@ func (s *session) writeResponse(unanswered []response) error {
 		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
 			a.text = pendingText
 		}
+		a.text = s.withMembership(a.text)
 	}
 
 	if s.mustReconnect() {

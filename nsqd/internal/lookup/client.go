@@ -26,6 +26,7 @@ type Registration struct{ Topic, Channel string }
 type Config struct {
 	Addresses []string           // TCP addresses of the nsqlookupds
 	Follow    bool               // also connect to the other members of their cluster
+	Fallback  bool               // connect to the other members while the configured ones fail; ignored with Follow or Token
 	Channels  ChannelMode        // which of the registry's channels are copied
 	DataPath  string             // directory in which Follow stores the members
 	FS        datadir.FS         // holds DataPath
@@ -60,6 +61,7 @@ type Client struct {
 	topics   *topics
 	policies *policyFeed
 	trust    *trust
+	fallback *fallback
 	secured  *securedConns
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
@@ -68,6 +70,7 @@ type Client struct {
 	configured []string       // by SetAddresses
 	lastHurry  time.Time      // see hurry
 	links      []*link        // the given ones in order, then the members that follow found
+	fallbacks  []*link        // see fallback
 	closed     bool           // no link is added
 	wg         sync.WaitGroup // Add only under mu while !closed
 }
@@ -82,6 +85,7 @@ func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 	l := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
 	l.policies = &policyFeed{store: config.Policies, links: l.list, log: log}
 	l.trust = &trust{client: l, ignored: make(map[ignoredSetting]bool)}
+	l.fallback = newFallback(l)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -113,6 +117,9 @@ func (l *Client) Open() {
 		if l.config.Follow {
 			l.wg.Go(l.follow)
 		}
+		if l.config.fallsBack() {
+			l.wg.Go(l.fallback.run)
+		}
 	}
 }
 
@@ -142,12 +149,14 @@ const Unlisted = "this nsqd is not registered with any nsqlookupd, so consumers 
 
 // SetAddresses replaces the list of nsqlookupds. Those that remain keep their connections. Removed
 // ones are disconnected, which unregisters this nsqd immediately. Duplicate addresses are ignored.
-// It does nothing after Close.
+// A changed list also ends a fallback. It does nothing after Close.
 func (l *Client) SetAddresses(addrs []string) {
 	l.mu.Lock()
 	l.configured = addrs
 	l.mu.Unlock()
-	l.connectTo(addrs)
+	if l.connectTo(addrs) {
+		l.fallback.forget()
+	}
 	l.reconsiderTrust() // a discovered member may now be configured
 }
 
@@ -158,8 +167,9 @@ func (l *Client) configuredAddresses() []string {
 	return l.configured
 }
 
-// connectTo replaces the links without changing the configured addresses.
-func (l *Client) connectTo(addrs []string) {
+// connectTo replaces the links without changing the configured addresses. It reports whether it has
+// added or removed a link.
+func (l *Client) connectTo(addrs []string) (changed bool) {
 	added, removed := l.replace(addrs)
 	for _, addr := range added {
 		l.log.Info("LOOKUP(" + addr + "): adding peer")
@@ -170,6 +180,7 @@ func (l *Client) connectTo(addrs []string) {
 	if len(removed) > 0 {
 		l.reconsiderTrust()
 	}
+	return len(added)+len(removed) > 0
 }
 
 func (l *Client) replace(addrs []string) (added, removed []string) {
@@ -202,26 +213,32 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 		}
 	}
 
-	sources := make([]*source, len(l.links))
-	for i, k := range l.links {
-		sources[i] = k.source
+	l.updateSources()
+	return added, removed
+}
+
+// updateSources passes the current links to the topics. mu is held.
+func (l *Client) updateSources() {
+	var sources []*source
+	for _, k := range slices.Concat(l.links, l.fallbacks) {
+		sources = append(sources, k.source)
 	}
 	l.topics.setSources(sources)
-	return added, removed
 }
 
 // find returns the link to addr, or nil if there is none.
 func find(all []*link, addr string) *link {
-	if i := slices.IndexFunc(all, func(k *link) bool { return k.addr == addr }); i >= 0 {
+	if i := slices.IndexFunc(all, func(k *link) bool { return k.dialled() == addr }); i >= 0 {
 		return all[i]
 	}
 	return nil
 }
 
-// Addresses returns the nsqlookupds in the order of SetAddresses.
+// Addresses returns the nsqlookupds in the order of SetAddresses. It omits the members of a fallback.
 func (l *Client) Addresses() []string {
 	addrs := []string{}
-	for _, k := range l.list() {
+	regular, _ := l.linksByKind()
+	for _, k := range regular {
 		addrs = append(addrs, k.addr)
 	}
 	return addrs
@@ -252,7 +269,7 @@ func (l *Client) Committed() bool {
 func (l *Client) list() []*link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.links)
+	return slices.Concat(l.links, l.fallbacks)
 }
 
 // Notify reports the creation or deletion of a channel, or of the topic if channel is empty, to
@@ -306,7 +323,7 @@ func (l *Client) hurry(k *link) {
 		return
 	}
 	l.lastHurry = time.Now()
-	for _, other := range l.links {
+	for _, other := range slices.Concat(l.links, l.fallbacks) {
 		select {
 		case other.hurry <- struct{}{}: // k itself is not waiting yet
 		default:

@@ -7,6 +7,9 @@
 // It receives the registry's settings from a stream, or by polling an nsqlookupd that offers none. With
 // access control, the nsqd ignores the settings of an nsqlookupd that it does not trust.
 //
+// While no configured member of a cluster commits the registrations, the fallback adds a link to each other
+// member. Such a link confirms the member's identity before IDENTIFY, and otherwise works like any other.
+//
 // Each topic has a reconciler, which selects the valid responses and derives the topic's changes from them.
 // It performs no I/O and reads no clock. The policyFeed decides which registry's queue policies apply.
 //
@@ -14,5 +17,5 @@
 // reconciler.apply.
 //
 // Client.Close waits for all goroutines. The locks are ordered policyFeed.mu, trust.mu, Client.mu,
-// then link.mu or topics.mu. None is held while a Topic is called.
+// then link.mu or topics.mu. fallback.mu precedes Client.mu. None is held while a Topic is called.
 package lookup

@@ -90,8 +90,8 @@ func (k *link) httpAddressLocked() string {
 		return ""
 	}
 	host := k.peer.BroadcastAddress
-	if host == "" || net.ParseIP(host).IsUnspecified() || k.fallback {
-		host, _, _ = net.SplitHostPort(k.addr)
+	if host == "" || net.ParseIP(host).IsUnspecified() || k.viaDialled {
+		host, _, _ = net.SplitHostPort(k.dialled())
 	}
 	return net.JoinHostPort(host, strconv.Itoa(k.peer.HTTPPort))
 }
@@ -102,7 +102,7 @@ func (k *link) unreachable(addr string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if addr == k.httpAddressLocked() {
-		k.fallback = !k.fallback
+		k.viaDialled = !k.viaDialled
 	}
 }
 

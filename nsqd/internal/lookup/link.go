@@ -59,8 +59,8 @@ const (
 	// maxNotices bounds the changes that are queued for a slow nsqlookupd.
 	maxNotices = 4096
 
-	// maxAnswer is the maximum size of a response, in bytes. The longest is the IDENTIFY response,
-	// with two host names.
+	// maxAnswer is the maximum size of a response, in bytes. The longest is a response to PING
+	// with a wire.Membership.
 	maxAnswer = 16 << 10
 
 	// listedFor is how long after its last response an nsqlookupd is assumed to still list this
@@ -89,10 +89,12 @@ type notice struct {
 type link struct {
 	offer    offer // guarded by policyFeed.mu
 	standing standing
+	contact  contact
 
 	// Read-only after newLink.
 	client     *Client
 	addr       string
+	target     *target // nil unless it is a fallback link
 	log        hclog.Logger
 	ctx        context.Context
 	cancel     context.CancelFunc
@@ -110,7 +112,7 @@ type link struct {
 	overflowed   bool                    // notices overflowed; new ones are dropped until the next take
 	peer         peerInfo                // from the last IDENTIFY response
 	lastResponse time.Time               // time of the last response, starting with IDENTIFY's; zero if there was none
-	fallback     bool                    // HTTP requests go to the dialled host, not to the announced one
+	viaDialled   bool                    // HTTP requests go to the dialled host, not to the announced one
 	pending      bool                    // the last answer was not committed
 	live         bool                    // the current connection has received a response
 	end          context.CancelCauseFunc // closes the connection; nil before the first one
@@ -183,6 +185,7 @@ func (k *link) setPending(pending bool) {
 	}
 	k.wakeWriter()
 	if pending {
+		k.client.fallback.pending(k)
 		k.log.Warn("LOOKUPD(" + k.addr + "): registrations are pending; this member serves them but cannot commit them yet")
 	} else {
 		k.log.Info("LOOKUPD(" + k.addr + "): registrations are committed")
@@ -215,6 +218,7 @@ func (k *link) run() {
 		k.log.Log(level, "LOOKUP connecting to "+k.addr)
 
 		err := k.runConnection()
+		k.client.fallback.disconnected(k)
 		k.client.topics.disconnected(k.source)
 		if k.httpAddress() == "" {
 			k.client.topics.failed(k.source)
@@ -231,7 +235,7 @@ func (k *link) run() {
 		if time.Since(begun) >= steadyTime {
 			backoff, k.lastLoggedStep = minBackoff, ""
 		}
-		if denied(err) {
+		if denied(err) || errors.Is(err, errOtherMember) {
 			backoff = deniedBackoff
 			k.mu.Lock()
 			k.lastResponse = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
@@ -244,6 +248,8 @@ func (k *link) run() {
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		case <-k.hurry:
+		case <-k.detached():
+			return
 		case <-k.ctx.Done():
 			return
 		}
@@ -290,9 +296,7 @@ func (k *link) logFailure(err error) {
 // runConnection opens one connection and keeps the nsqlookupd up to date until it closes. It
 // returns the reason why it closed.
 func (k *link) runConnection() error {
-	dialing, cancel := context.WithTimeout(k.ctx, dialTimeout)
-	conn, err := k.client.connect(dialing, k.addr)
-	cancel()
+	conn, preamble, err := k.dial(k.ctx)
 	if err != nil {
 		return &stepError{"connect", err}
 	}
@@ -303,6 +307,7 @@ func (k *link) runConnection() error {
 	c := &connection{
 		link:  k,
 		conn:  conn,
+		out:   []byte(preamble),
 		slots: make(chan struct{}, maxOutstanding),
 		known: make(map[string]map[string]bool),
 
@@ -329,6 +334,8 @@ type connection struct {
 
 	frequentPings chan struct{} // receives one element if the nsqlookupd accepts wire.Identity.FrequentPings
 
+	membership *wire.Membership // the last one received, or nil; owned by the goroutine in read
+
 	// Owned by the goroutine in write.
 	out   []byte
 	state string                     // the state sent with the last PING
@@ -349,14 +356,15 @@ type command struct {
 // write sends IDENTIFY, the registrations, and then changes and heartbeats, until ctx is done or
 // the connection fails.
 func (c *connection) write(ctx context.Context) error {
-	body, err := json.Marshal(c.link.client.config.Identity())
+	self := c.link.client.config.Identity()
+	self.FallsBack = c.link.client.config.fallsBack()
+	body, err := json.Marshal(self)
 	if err != nil {
 		return &stepError{"IDENTIFY", err}
 	}
 
 	// Discard the queued notices, because catchUp sends the current state.
 	c.link.take()
-	c.out = append(c.out, magicV1...)
 	if err := c.send(ctx, []command{{"IDENTIFY", body}}); err != nil {
 		return err
 	}
@@ -372,6 +380,7 @@ func (c *connection) write(ctx context.Context) error {
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
 	var recheck <-chan time.Time
+	detached := c.link.detached()
 	for {
 		if recheck == nil && c.link.isPending() {
 			recheck = time.After(pendingInterval)
@@ -382,6 +391,9 @@ func (c *connection) write(ctx context.Context) error {
 			if c.link.isPending() {
 				err = c.ping(ctx)
 			}
+		case <-detached:
+			detached = nil
+			err = c.send(ctx, []command{{line: wire.DetachCommand}}) // its response ends the link
 		case <-c.frequentPings:
 			c.sendsCount = true
 			ping.Reset(wire.FrequentPingInterval)
@@ -614,11 +626,7 @@ func explainReadError(err error) error {
 // check validates body as the response to cmd, and records its content in the link.
 func (c *connection) check(cmd command, body []byte) error {
 	if cmd.body == nil {
-		if string(body) != "OK" && string(body) != wire.Pending {
-			return &stepError{cmd.line, errors.New(shortened(body))}
-		}
-		c.link.setPending(string(body) == wire.Pending)
-		return nil
+		return c.checkStatus(cmd, body)
 	}
 	if len(body) > 2 && string(body[:2]) == "E_" {
 		return &stepError{cmd.line, errors.New(shortened(body))}
@@ -650,13 +658,39 @@ func (c *connection) check(cmd command, body []byte) error {
 	return nil
 }
 
+// checkStatus is check for the commands other than IDENTIFY.
+func (c *connection) checkStatus(cmd command, body []byte) error {
+	name, _, _ := strings.Cut(cmd.line, " ")
+	status, membership, extended := strings.Cut(string(body), " ")
+	if (status != "OK" && status != wire.Pending) || (extended && name != "PING") {
+		return &stepError{cmd.line, errors.New(shortened(body))}
+	}
+	if extended {
+		c.membership = new(wire.Membership)
+		if err := json.Unmarshal([]byte(membership), c.membership); err != nil {
+			return &stepError{"parsing response", errors.New(shortened(body))}
+		}
+	}
+
+	k := c.link
+	if name == wire.DetachCommand {
+		k.cancel()
+		return nil
+	}
+	k.setPending(status == wire.Pending)
+	if name == "PING" && k.client.config.fallsBack() {
+		k.client.fallback.pinged(k, c.membership, status == "OK")
+	}
+	return nil
+}
+
 // setPeer records an IDENTIFY response and wakes subscribe. Rejections repeat rapidly, so an
 // unchanged one is ignored.
 func (k *link) setPeer(peer peerInfo, accepted bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if accepted || peer != k.peer {
-		k.peer, k.fallback = peer, false
+		k.peer, k.viaDialled = peer, false
 		signal(k.identified)
 	}
 }

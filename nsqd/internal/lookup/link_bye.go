@@ -21,7 +21,7 @@ const farewellTimeout = 500 * time.Millisecond
 // support this command.
 func (l *Client) Farewell() {
 	self := l.config.Identity()
-	bye := fmt.Sprintf("%sBYE %s %s", magicV1, net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort)), self.Instance)
+	bye := fmt.Sprintf("BYE %s %s", net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort)), self.Instance)
 	if l.config.Token != "" {
 		bye += " " + l.config.Token
 	}
@@ -31,7 +31,7 @@ func (l *Client) Farewell() {
 	var all sync.WaitGroup
 	for _, k := range l.list() {
 		if k.isNsqraft() {
-			all.Go(func() { l.sendLine(ctx, k.addr, bye) })
+			all.Go(func() { k.sendLine(ctx, bye) })
 		}
 	}
 	all.Wait()
@@ -39,14 +39,14 @@ func (l *Client) Farewell() {
 
 // sendLine sends a line and waits for any response. Errors are ignored, because a lost BYE only
 // causes an unnecessary report of an absent nsqd.
-func (l *Client) sendLine(ctx context.Context, addr, line string) {
-	conn, err := l.connect(ctx, addr)
+func (k *link) sendLine(ctx context.Context, line string) {
+	conn, preamble, err := k.dial(ctx)
 	if err != nil {
 		return
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(farewellTimeout))
-	if _, err := conn.Write([]byte(line)); err == nil {
+	if _, err := conn.Write([]byte(preamble + line)); err == nil {
 		wire.ReadBody(bufio.NewReader(conn), maxAnswer) // only waits for the response
 	}
 }

@@ -121,7 +121,7 @@ func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
 	}
 
 	// Anyone can add a member to an unprotected cluster, and that member can state anything. A member
-	// that --lookupd-follow has found needs a certificate, or a configured member of its cluster.
+	// that the nsqd has discovered needs a certificate, or a configured member of its cluster.
 	vouched := t.client.config.TLS != nil
 	configured := t.client.configuredAddresses()
 	for _, other := range append([]*link{k}, t.client.list()...) {

@@ -1,0 +1,251 @@
+package lookup
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"nsqraft/internal/api/wire"
+)
+
+const (
+	// fallbackDelay is how long all configured members of a cluster must have failed before the fallback
+	// begins. A connection that was merely closed is replaced sooner.
+	fallbackDelay = 500 * time.Millisecond
+	// fallbackOverlap is how long a configured member must have worked before the fallback ends. A member
+	// that was frozen first reads the nsqd's abandoned connections, which can set the current one aside
+	// until its next PING.
+	fallbackOverlap = 10 * time.Second
+	// handoverTime is how long the fallback links of a forgotten cluster stay open. The nsqd thus stays
+	// listed if an operator replaces the address of a failed member with that of a working one.
+	handoverTime = 2 * time.Second
+)
+
+// A memberID names one member of one cluster.
+type memberID struct{ cluster, node string }
+
+// A contact is the state of one link in fallback. fallback.mu guards it.
+type contact struct {
+	member   memberID         // the member that a configured link stands for; zero if there is none
+	reported *wire.Membership // on the current connection, or nil
+	working  bool             // the nsqlookupd has committed all registrations, and is not isolated
+	since    time.Time        // when working last changed, or when the link first responded or failed
+
+	forgotten time.Time // when the cluster of a fallback link was forgotten; zero while it is known
+}
+
+// set reports whether it has changed the state.
+func (c *contact) set(working bool) bool {
+	if c.working == working && !c.since.IsZero() {
+		return false
+	}
+	c.working, c.since = working, time.Now()
+	return true
+}
+
+// fallback keeps the nsqd registered with the other members of a cluster while none of its configured
+// members works. The links report facts, and run derives the fallback links from them.
+type fallback struct {
+	// Read-only.
+	client *Client
+	wake   chan struct{} // holds one element after a fact has changed
+
+	mu       sync.Mutex
+	clusters map[string]memberAddresses // by ID; those of the configured links
+}
+
+func newFallback(l *Client) *fallback {
+	return &fallback{client: l, wake: make(chan struct{}, 1), clusters: make(map[string]memberAddresses)}
+}
+
+// fallsBack reports whether the nsqd may fall back. With Follow, it is already connected to all members.
+// A token must not reach an address that the operator has not chosen.
+func (c Config) fallsBack() bool { return c.Fallback && !c.Follow && c.Token == "" }
+
+// pinged records a response to PING, which follows the responses to all earlier registrations. m is the
+// last membership on that connection, or nil.
+func (f *fallback) pinged(k *link, m *wire.Membership, committed bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if changed := k.contact.set(committed && (m == nil || !m.Isolated)); changed || m != k.contact.reported {
+		k.contact.reported = m
+		f.learn(k)
+		signal(f.wake)
+	}
+}
+
+// pending records that k's nsqlookupd has not committed a command.
+func (f *fallback) pending(k *link) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if k.contact.set(false) {
+		signal(f.wake)
+	}
+}
+
+// disconnected records that k has lost its connection, or has failed to connect.
+func (f *fallback) disconnected(k *link) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	k.contact.reported = nil
+	if k.contact.set(false) {
+		signal(f.wake)
+	}
+}
+
+// learn applies the membership that k has reported. mu is held.
+func (f *fallback) learn(k *link) {
+	c := &k.contact
+	var m wire.Membership
+	if c.reported != nil {
+		m = *c.reported
+	}
+
+	// A configured address changes its cluster only by working for another registry. Until then, it may
+	// be a member that has lost its data.
+	if k.target == nil && (c.working || c.member.cluster == "" || c.member.cluster == m.Cluster) {
+		c.member = memberID{m.Cluster, m.Node}
+	}
+	if known, ok := f.clusters[m.Cluster]; ok || (m.Cluster != "" && m.Cluster == c.member.cluster) {
+		f.clusters[m.Cluster] = known.updated(m.Members, c.working)
+	}
+}
+
+// forget is called after the configured addresses have changed. It keeps only the facts that the open
+// connections to those addresses have reported.
+func (f *fallback) forget() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.clusters)
+	configured, _ := f.client.linksByKind()
+	for _, k := range configured {
+		k.contact.member = memberID{}
+		f.learn(k)
+	}
+	signal(f.wake)
+}
+
+// run opens and ends fallback links until the Client is closed.
+func (f *fallback) run() {
+	for {
+		f.client.dropEndedFallbacks()
+		p := f.plan()
+		for _, k := range p.detach {
+			k.target.detach()
+		}
+		for _, k := range p.disconnect {
+			k.cancel()
+		}
+		for _, t := range p.connect {
+			f.client.addFallback(t)
+		}
+
+		var due <-chan time.Time
+		if !p.next.IsZero() {
+			due = time.After(time.Until(p.next))
+		}
+		select {
+		case <-due:
+		case <-f.wake:
+		case <-f.client.ctx.Done():
+			return
+		}
+	}
+}
+
+// A fallbackPlan lists the changes of fallback links that are due.
+type fallbackPlan struct {
+	connect    []*target
+	detach     []*link   // the nsqd remains in their cluster
+	disconnect []*link   // the nsqd leaves their cluster
+	next       time.Time // when to plan again; zero: only after a fact has changed
+}
+
+// elapsed reports whether d has passed since start. Otherwise, it schedules another plan for that time.
+func (p *fallbackPlan) elapsed(start time.Time, d time.Duration) bool {
+	end := start.Add(d)
+	if !time.Now().Before(end) {
+		return true
+	}
+	if p.next.IsZero() || end.Before(p.next) {
+		p.next = end
+	}
+	return false
+}
+
+// plan forgets the clusters without a configured link, and returns the changes that are due.
+func (f *fallback) plan() (p fallbackPlan) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	configured, extra := f.client.linksByKind()
+	contacts := make(map[string][]contact) // by cluster
+	for _, k := range configured {
+		contacts[k.contact.member.cluster] = append(contacts[k.contact.member.cluster], k.contact)
+	}
+	maps.DeleteFunc(f.clusters, func(id string, _ memberAddresses) bool { return contacts[id] == nil })
+
+	recovered := func(c contact) bool { return c.working && p.elapsed(c.since, fallbackOverlap) }
+	for _, k := range extra {
+		if members, known := f.clusters[k.target.cluster]; known {
+			k.contact.forgotten = time.Time{}
+			if !slices.Equal(members[k.target.node], k.target.addresses) || slices.ContainsFunc(contacts[k.target.cluster], recovered) {
+				p.detach = append(p.detach, k)
+			}
+			continue
+		}
+		if k.contact.forgotten.IsZero() {
+			k.contact.forgotten = time.Now()
+		}
+		if len(configured) == 0 || k.contact.reported == nil || p.elapsed(k.contact.forgotten, handoverTime) {
+			p.disconnect = append(p.disconnect, k)
+		}
+	}
+
+	usable := func(c contact) bool { return c.working || !p.elapsed(c.since, fallbackDelay) }
+	for cluster, members := range f.clusters {
+		if !slices.ContainsFunc(contacts[cluster], usable) {
+			p.connect = append(p.connect, unlinked(cluster, members, slices.Concat(configured, extra))...)
+		}
+	}
+	return p
+}
+
+// unlinked returns the members that have an address and none of the links. fallback.mu is held.
+func unlinked(cluster string, members memberAddresses, links []*link) (targets []*target) {
+	for _, node := range slices.Sorted(maps.Keys(members)) {
+		id, addresses := memberID{cluster, node}, members[node]
+		linked := slices.ContainsFunc(links, func(k *link) bool {
+			if k.target != nil {
+				return k.target.memberID == id
+			}
+			return k.contact.member == id || (k.contact.member.cluster == "" && slices.Contains(addresses, k.addr))
+		})
+		if len(addresses) > 0 && !linked {
+			targets = append(targets, newTarget(id, addresses))
+		}
+	}
+	return targets
+}
+
+// memberAddresses has the TCP addresses of a cluster's members, by node ID.
+type memberAddresses map[string][]string
+
+// updated returns the members after a report. A current report replaces them, except for the addresses
+// that its sender does not know. Any other report may be outdated, so it only fills gaps.
+func (known memberAddresses) updated(reported memberAddresses, current bool) memberAddresses {
+	next := make(memberAddresses)
+	if !current {
+		maps.Copy(next, known)
+	}
+	for _, node := range slices.Sorted(maps.Keys(reported)) {
+		addresses := reported[node]
+		if len(addresses) == 0 {
+			addresses = known[node]
+		}
+		if len(next[node]) == 0 && len(next) < wire.MaxMembers {
+			next[node] = addresses[:min(len(addresses), wire.MaxMemberAddresses)]
+		}
+	}
+	return next
+}

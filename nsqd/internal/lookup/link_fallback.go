@@ -1,0 +1,113 @@
+package lookup
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"nsqraft/internal/api/wire"
+)
+
+// errOtherMember means that a discovered address does not lead to the member that advertised it.
+var errOtherMember = errors.New("the server is not the expected member of this nsqd's cluster")
+
+// A target is the member to which a fallback link connects.
+type target struct {
+	// Read-only.
+	memberID
+	addresses []string      // at least one
+	detached  chan struct{} // closed by detach
+	detach    func()        // makes the link send wire.DetachCommand and end
+
+	current atomic.Int32 // the index of the address that last led to the member
+}
+
+func newTarget(id memberID, addresses []string) *target {
+	detached := make(chan struct{})
+	return &target{memberID: id, addresses: addresses, detached: detached, detach: sync.OnceFunc(func() { close(detached) })}
+}
+
+func newFallbackLink(l *Client, t *target) *link {
+	k := newLink(l, t.addresses[0])
+	// The topics store the names of their sources, and a discovered address must stay in memory.
+	k.target, k.source = t, newSource(t.cluster+"/"+t.node)
+	return k
+}
+
+// detached returns a channel that is closed when the link is no longer needed. It is nil unless k is a
+// fallback link.
+func (k *link) detached() <-chan struct{} {
+	if k.target == nil {
+		return nil
+	}
+	return k.target.detached
+}
+
+// dialled returns the address of the link's current or last connection.
+func (k *link) dialled() string {
+	if k.target == nil {
+		return k.addr
+	}
+	return k.target.addresses[k.target.current.Load()]
+}
+
+// dial connects to the nsqlookupd. The caller must send preamble before its first command.
+func (k *link) dial(ctx context.Context) (conn net.Conn, preamble string, err error) {
+	t := k.target
+	if t == nil {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		conn, err = k.client.connect(ctx, k.addr)
+		return conn, magicV1, err
+	}
+
+	first := int(t.current.Load())
+	for n := range t.addresses {
+		i := (first + n) % len(t.addresses)
+		if conn, err = k.client.connectToMember(ctx, t.addresses[i], t.memberID); err == nil {
+			t.current.Store(int32(i))
+			return conn, "", nil
+		}
+	}
+	return nil, "", err
+}
+
+// connectToMember returns a connection to addr on which the given member has confirmed its identity. The
+// check must precede IDENTIFY, with which any other nsqlookupd would list this nsqd.
+func (l *Client) connectToMember(ctx context.Context, addr string, id memberID) (net.Conn, error) {
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := l.connect(dialing, addr)
+	if err != nil {
+		return nil, err
+	}
+
+	asking, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	keep := context.AfterFunc(asking, func() { conn.Close() })
+	err = confirmMember(conn, id)
+	if !keep() {
+		err = asking.Err()
+	}
+	if err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("confirm member %q at %s: %w", id.node, addr, err)
+	}
+	return conn, nil
+}
+
+func confirmMember(conn net.Conn, id memberID) error {
+	if _, err := io.WriteString(conn, magicV1+wire.FallbackCommand(id.cluster, id.node)+"\n"); err != nil {
+		return err
+	}
+	body, err := wire.ReadBody(bufio.NewReader(conn), maxAnswer)
+	if err == nil && string(body) != "OK" {
+		return errOtherMember
+	}
+	return err
+}
