@@ -96,7 +96,9 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 		s.req.Term, s.req.ID, s.req.Addr, s.req.Leader = term, []byte(id), []byte(address), []byte(address)
 	}
 	s.rpc.Reader = data
-	t.deliver(s.rpc)
+	if t.deliver(s.rpc) && r != nil {
+		t.awaitRaft() // the function of RewriteEntries must see the log that the snapshot leaves
+	}
 }
 
 func (t *Transport) rejectSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest, err error) {

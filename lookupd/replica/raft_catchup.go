@@ -14,6 +14,11 @@ import (
 // A logPosition identifies a log entry. Two logs that have the same position are equal up to it.
 type logPosition struct{ index, term uint64 }
 
+// excludes reports whether a log that has the entry p cannot have other, which is no later than p.
+func (p logPosition) excludes(other logPosition) bool {
+	return other.term > p.term || other.index == p.index && other.term != p.term
+}
+
 // advanceBase records that a snapshot covers the entries up to p.
 func (l *raftLog) advanceBase(p logPosition) {
 	for {
@@ -45,13 +50,18 @@ func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 		last = logPosition{req.Entries[covered-1].Index, req.Entries[covered-1].Term}
 	}
 
-	// A request that ends before the base cannot be compared. Every leader has these committed entries,
+	// A request that ends before the base cannot be verified. Every leader has these committed entries,
 	// unless old copies of the data were restored. For that case, the response must not help to commit.
 	couldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
 	switch {
 	case last == *base:
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	case last.index < base.index && !couldCommit:
+	case base.excludes(last):
+		if last.index <= req.LeaderCommitIndex { // otherwise, the sender may be a deposed leader
+			l.contradicted(last.index, l.applied())
+		}
+		return
+	case !couldCommit:
 		req.LeaderCommitIndex = 0
 	default:
 		return
@@ -67,10 +77,12 @@ func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	var own raft.Log
 	err := l.GetLog(end.index, &own)
 	applied := l.applied()
-	switch base := l.base.Load(); {
-	case err == nil && own.Term != end.term && end.index <= applied:
+	base := l.base.Load()
+	covered := base != nil && end.index <= base.index
+	switch {
+	case err == nil && own.Term != end.term && end.index <= applied, covered && base.excludes(end):
 		return l.contradicted(end.index, applied)
-	case err == nil && own.Term == end.term, base != nil && end.index <= base.index:
+	case err == nil && own.Term == end.term, covered:
 		return raftguard.ErrSnapshotRedundant
 	}
 	l.offered.Store(&end)

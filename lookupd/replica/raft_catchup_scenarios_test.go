@@ -286,3 +286,32 @@ func TestMemberWithAFullDiskAddsNoFailureTolerance(t *testing.T) {
 		c.awaitTolerance(2*time.Second, 1)
 	})
 }
+
+// A request that was compared with the old log could store entries that precede the snapshot.
+func TestRequestDuringAnInstallationIsComparedWithTheNewSnapshot(t *testing.T) {
+	t.Parallel()
+	withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+		leader, n := c.leader(), c.followers()[0]
+		c.kill(n.id)
+		c.outrun(0)
+		h := tap.arm(n.id, midTransfer)
+		c.start(n.id).faultySnapshots().delay.Store(int64(100 * time.Millisecond))
+		h.await(t)
+		h.release()
+		time.Sleep(1500 * time.Microsecond) // the installation has begun
+
+		req := &raft.AppendEntriesRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: 1, PrevLogEntry: 1,
+		}
+		var installed atomic.Bool
+		n.transport.RewriteEntries(func(req *raft.AppendEntriesRequest) {
+			if req.Term == 1 {
+				installed.Store(n.logs.base.Load() != nil)
+			}
+		})
+		err := leader.transport.AppendEntries(n.quorum.self, raft.ServerAddress(n.opts.address()), req, new(raft.AppendEntriesResponse))
+		if err != nil || !installed.Load() {
+			t.Errorf("the request was compared before the installation had ended; %v", err)
+		}
+	})
+}

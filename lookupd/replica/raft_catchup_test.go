@@ -50,8 +50,8 @@ func TestSkipCoveredRemovesOnlyEntriesOfTheSnapshot(t *testing.T) {
 		{"comes from a leader that has committed nothing yet", request{5, 1, 6, 8, 0}, &request{}},
 		{"follows a stored entry", request{11, 2, 12, 13, 12}, nil},
 		{"follows a missing entry", request{15, 2, 16, 17, 12}, nil},
-		{"follows another entry than the snapshot's", request{10, 1, 11, 13, 12}, nil},
-		{"has another entry than the snapshot's", request{7, 1, 8, 13, 12}, nil},
+		{"follows another entry than the snapshot's", request{10, 1, 11, 13, 7}, nil},
+		{"has another entry than the snapshot's", request{7, 1, 8, 13, 7}, nil},
 		{"reuses indexes of the snapshot", request{5, 2, 6, 8, 5}, nil},
 	} {
 		got, want := build(tt.sent), build(tt.sent)
@@ -75,6 +75,20 @@ func TestLateSnapshotIsRedundant(t *testing.T) {
 	} {
 		if err := logAfterSnapshot(t).offer(&raft.InstallSnapshotRequest{LastLogIndex: end.index, LastLogTerm: end.term}); !errors.Is(err, want) {
 			t.Errorf("a snapshot at %+v: %v, want %v", end, err, want)
+		}
+	}
+}
+
+// Only a cluster that was restored from old copies can commit these entries.
+func TestCommittedEntryThatConflictsWithTheSnapshotIsFatal(t *testing.T) {
+	for _, p := range []logPosition{{10, 1}, {10, 3}, {5, 3}} {
+		l, failures := logAfterSnapshot(t), 0
+		l.fatal = func(error) { failures++ }
+		req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: p.index, PrevLogTerm: p.term, LeaderCommitIndex: p.index}
+		l.skipCovered(req)
+		err := l.offer(&raft.InstallSnapshotRequest{LastLogIndex: p.index, LastLogTerm: p.term})
+		if failures != 2 || req.PrevLogEntry != p.index || err == nil || errors.Is(err, raftguard.ErrSnapshotRedundant) {
+			t.Errorf("entry %+v: %d fatal errors, request %+v, snapshot: %v; want both rejected as fatal", p, failures, req, err)
 		}
 	}
 }

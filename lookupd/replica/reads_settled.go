@@ -65,7 +65,8 @@ func (d *duties) uncommitted() bool {
 func (r *reads) othersSettled() bool {
 	term := r.readTerm.Load()
 	for _, s := range r.quorum.servers() {
-		if s.ID != r.quorum.self && r.quorum.live(s) && !r.settling.reported(term, nodeOf(s.ID)) {
+		contact, ok := r.quorum.transport.Contact(s.ID) // a member that cannot store entries still has nsqds
+		if ok && contact.Within(recentContact) && !r.settling.reported(term, nodeOf(s.ID)) {
 			return false
 		}
 	}
