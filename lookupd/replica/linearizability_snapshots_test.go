@@ -225,6 +225,11 @@ type mishap struct {
 	do   func(d *drill, rng *rand.Rand, h *hold)
 }
 
+var silentSender = mishap{"a silent sender", func(d *drill, _ *rand.Rand, h *hold) {
+	d.net.Isolate(h.conn.from)
+	d.commitWithoutSender(h)
+}}
+
 var mishaps = []mishap{
 	{"a closed connection", func(_ *drill, _ *rand.Rand, h *hold) { h.conn.Close() }},
 	{"a delay", func(_ *drill, rng *rand.Rand, _ *hold) {
@@ -239,10 +244,7 @@ var mishaps = []mishap{
 		d.nodes[h.receiver].Snapshot(d.t.Context())
 		h.conn.Close()
 	}},
-	{"a silent sender", func(d *drill, _ *rand.Rand, h *hold) {
-		d.net.Isolate(h.conn.from)
-		d.commitWithoutSender(h)
-	}},
+	silentSender,
 	{"a killed sender", func(d *drill, _ *rand.Rand, h *hold) {
 		d.net.Kill(h.conn.from)
 		h.release()
@@ -386,5 +388,14 @@ func TestCatchUpBySnapshotSurvivesFaults(t *testing.T) {
 				reportProblems(t, d.run(t))
 			})
 		}
+	}
+}
+
+func TestSilentSenderOfASnapshotBlocksNoElection(t *testing.T) {
+	t.Parallel()
+	for _, members := range []int{3, 5} {
+		d := &drill{members: members, files: LogStoreWAL, length: time.Hour, oneRound: true, think: 400 * time.Millisecond}
+		d.faults = []fault{snapshotFault(silentSender, midTransfer)}
+		reportProblems(t, d.run(t))
 	}
 }
