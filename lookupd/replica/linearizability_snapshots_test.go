@@ -90,6 +90,7 @@ func (h *hold) await(t *testing.T) {
 	t.Helper()
 	select {
 	case <-h.reached:
+		time.Sleep(5 * time.Millisecond) // the data before the hold arrives
 	case <-time.After(20 * time.Second):
 		t.Fatalf("the catch-up of %s did not stop %s", h.receiver, h.at)
 	}
