@@ -274,13 +274,9 @@ func kinds(all ...env.Kind) []env.Kind { return all }
 // stormClients is the number of simulated nsqds in reconnect-storm.
 const stormClients = 5000
 
-const (
-	// A client uses one file descriptor for its connection and two in the member's proxy.
-	filesOfClient = 3
-	// filesBesides is the number of file descriptors reserved for the rest of the workload,
-	// the proxies and the logs.
-	filesBesides = 2000
-)
+// filesBesides is the number of file descriptors reserved for the normal workload, the proxies and
+// the logs. Each extra client needs one more.
+const filesBesides = 2000
 
 // Missing returns the reason why d cannot run, or "" if it can. kind returns the reason why a
 // fault kind is unavailable, like env.Env.Missing.
@@ -292,7 +288,7 @@ func (d *Drill) missing(kind func(env.Kind) string, files uint64) string {
 			return why
 		}
 	}
-	if need := uint64(d.Clients*filesOfClient + filesBesides); d.Clients > 0 && files > 0 && files < need {
+	if need := uint64(d.Clients + filesBesides); d.Clients > 0 && files > 0 && files < need {
 		return fmt.Sprintf("%d clients need about %d open files, but the limit is %d; raise it with: ulimit -n %d",
 			d.Clients, need, files, need)
 	}

@@ -172,6 +172,7 @@ func (c *Cluster) prepare(secure *tls.Config) error {
 
 	for _, p := range c.processes {
 		at := behind[p]
+		p.DirectTCP = at.TCP
 		if p.Raft != at.Raft {
 			between := newProxy(p.Name, p.Raft, at.Raft, c.net)
 			between.secure = secure

@@ -55,6 +55,8 @@ type Process struct {
 	Log  string // log file; each start appends to it
 	Data string // data directory; "" for nsqadmin and unreplicated nsqlookupds
 
+	DirectTCP string // where the process itself listens; it differs from TCP with Config.ClientProxies
+
 	path    string // changed only by Run
 	args    []string
 	begin   func(*exec.Cmd) error

@@ -79,6 +79,7 @@ type Fault struct {
 type Node struct {
 	Name      string
 	TCP, HTTP string // where clients connect; through a proxy where the environment has one
+	DirectTCP string // like TCP, but never through a proxy; "" means TCP
 	Log       string // path of the log file; "" if it is not readable
 	PID       int    // 0 if unknown or not running
 

@@ -158,7 +158,7 @@ func nodesOf(processes []*localcluster.Process) []Node {
 }
 
 func nodeOf(p *localcluster.Process) Node {
-	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, Log: p.Log, PID: p.PID()}
+	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, DirectTCP: p.DirectTCP, Log: p.Log, PID: p.PID()}
 }
 
 // An Exit describes an unexpected process exit.

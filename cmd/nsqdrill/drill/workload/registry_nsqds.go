@@ -1,9 +1,11 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"time"
 
@@ -236,9 +238,15 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 	}
 
 	storm := int(w.storms.Add(1))
-	here, end := context.WithCancel(run)
 	var guests sync.WaitGroup
-	leave = func() { end(); guests.Wait() }
+	var ends []context.CancelFunc
+	leave = func() {
+		for _, end := range ends {
+			end()
+			runtime.Gosched() // the Raft proxies must not queue behind thousands of runnable goroutines
+		}
+		guests.Wait()
+	}
 
 	window, registered := make(chan struct{}, stormWindow), make(chan struct{}, max(0, n))
 	in := 0
@@ -249,6 +257,8 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 		}
 		select {
 		case let <- struct{}{}:
+			here, end := context.WithCancel(run)
+			ends = append(ends, end)
 			s, stock := w.stormNSQD(here, storm, i, topics), i%2 == 0
 			s.tried, s.ready = func() { <-window }, func() { registered <- struct{}{} }
 			guests.Add(1)
@@ -270,10 +280,12 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 
 // stormNSQD returns nsqd i of a storm, which stays connected until ctx is done.
 func (w *Workload) stormNSQD(ctx context.Context, storm, i, topics int) *simulated {
-	at := i % len(w.nodes)
+	// Proxying thousands of connections would delay the Raft traffic, which crosses the same process.
+	member := *w.nodes[i%len(w.nodes)]
+	member.TCP = cmp.Or(member.DirectTCP, member.TCP)
 	s := &simulated{
 		w: w, here: ctx, host: w.names.producer(fmt.Sprintf("w%d.", storm), i),
-		nodes: w.nodes[at : at+1], rng: w.rng(kindStorm, storm<<20|i),
+		nodes: []*daemon{&member}, rng: w.rng(kindStorm, storm<<20|i),
 	}
 	for k := range topics {
 		topic := fmt.Sprintf("%sw%d.%d", w.names.tag, storm, (i+k)%max(topics, stormTopics))
