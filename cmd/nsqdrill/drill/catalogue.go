@@ -23,6 +23,7 @@ type Drill struct {
 	Clients int        // number of concurrent extra clients
 
 	twoNSQDs bool // requires at least two real nsqds
+	local    bool // requires a localCluster
 	backsOff bool // may make the members extend their Raft timeouts
 	script   func(inj *injector)
 }
@@ -115,11 +116,14 @@ var Catalogue = []*Drill{
 		script:  onAll(env.Fault{Kind: env.Delay, Amount: 50 * time.Millisecond, Jitter: 30 * time.Millisecond}, long)},
 	{Name: "thin-link", Needs: kinds(env.Thin, env.Wipe),
 		Explain: "restart a follower with an empty disk on a 1 Mbit/s link; it fetches 30,000 topics without affecting the other members",
-		script:  slowCatchUp(env.Fault{Kind: env.Thin, Rate: 1_000_000})},
+		script:  slowCatchUp(env.Fault{Kind: env.Thin, Rate: thinRate})},
 	{Name: "far-node", Needs: kinds(env.Delay, env.Wipe), backsOff: true,
 		Explain: "restart a follower with an empty disk and a 250 ms round trip; " +
 			"it fetches 30,000 topics without affecting the other members",
 		script: slowCatchUp(env.Fault{Kind: env.Delay, Amount: 125 * time.Millisecond})},
+	{Name: "snapshot-interrupted", Needs: kinds(env.Thin, env.Kill, env.Isolate), local: true, backsOff: true,
+		Explain: "partition the leader while it sends a snapshot to a follower; the other members commit within 5 s",
+		script:  interruptedSnapshot},
 	{Name: "lossy-link", Needs: kinds(env.Loss), backsOff: true,
 		Explain: "drop 30 % of the packets that the leader sends to the other members",
 		script:  onLeader(env.Fault{Kind: env.Loss, Percent: 30}, long)},
@@ -219,6 +223,10 @@ var Catalogue = []*Drill{
 	{Name: "hung-lookupd", Needs: kinds(env.Unreach), Stock: true,
 		Explain: "make a healthy follower unreachable for clients; nsqds and consumers use the other members",
 		script:  onFollower(env.Fault{Kind: env.Unreach}, long)},
+	{Name: "single-address", Needs: kinds(env.Kill), NSQD: true, local: true,
+		Explain: "kill -9 the only member that an nsqd names; the other members list the nsqd's new topic within 2 s, " +
+			"and keep listing it while that member returns",
+		script: singleAddress},
 	{Name: "nsqd-crash", Needs: kinds(env.Kill), Stock: true, NSQD: true,
 		Explain: "kill -9 an nsqd; all members immediately stop listing it, and the report shows how many messages it may have lost",
 		script:  onNSQD(env.Fault{Kind: env.Kill}, brief)},

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
 // lateClock starts two followers with wrong clocks, corrects the clocks, and then creates
@@ -104,72 +103,6 @@ const removalObservation = 10 * time.Second
 func removeNode(inj *injector) {
 	x := inj.begin(env.Fault{Kind: env.Remove}, inj.follower())
 	inj.awaitStableLeader(removalObservation)
-	inj.endAll(x)
-}
-
-// defaultCrowd is a number of topics that produces a snapshot larger than 2 MB.
-const defaultCrowd = 30_000
-
-// registerExtraTopics registers the given number of extra topics, which remain until leave is called.
-func (inj *injector) registerExtraTopics(topics int) (leave func()) {
-	leave = func() {}
-	inj.do(func(ctx context.Context) (err error) {
-		leave, err = inj.load.Crowd(ctx, topics)
-		return err
-	})
-	return leave
-}
-
-// slowCatchUp returns a script that wipes a follower and makes it fetch a large registry under
-// the fault slow.
-func slowCatchUp(slow env.Fault) func(*injector) {
-	return func(inj *injector) {
-		node := inj.follower()
-		// At 500 ms per fsync, a follower stores at most 512 log entries per second. It needs most of them to catch up.
-		defer inj.load.ReduceWrites()()
-		defer inj.registerExtraTopics(inj.crowd)()
-		empty := inj.begin(env.Fault{Kind: env.Wipe}, node)
-		var x *injectedFault
-		if slow.Kind == env.SlowFsync { // strace needs a running process
-			inj.end(empty)
-			x = inj.begin(slow, node)
-		} else {
-			x = inj.begin(slow, node)
-			inj.end(empty)
-		}
-		inj.awaitPromotion(x, node, recoveryTimeout*time.Duration(1+inj.crowd/defaultCrowd))
-		inj.endAll(x)
-	}
-}
-
-// awaitPromotion waits up to limit until node is a voter again, and records the wait with x.
-func (inj *injector) awaitPromotion(x *injectedFault, node string, limit time.Duration) {
-	inj.do(func(ctx context.Context) error {
-		probe := history.Probe{Name: node + " promoted to voter", CatchUp: true, Bound: limit, Begin: inj.rec.Now()}
-		if !await(ctx, limit, func(ctx context.Context) bool { return inj.health.promoted(ctx, node) }) {
-			probe.Error = "the member is not a ready voter"
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-
-		probe.End = inj.rec.Now()
-		x.record.Probes = append(x.record.Probes, probe)
-		inj.rec.Fault(x.record)
-		return nil
-	})
-}
-
-// snapshotRoom requests a snapshot of a large registry when the leader's disk has too little
-// space for it.
-func snapshotRoom(inj *injector) {
-	leader := inj.leader()
-	defer inj.registerExtraTopics(defaultCrowd)()
-	x := inj.begin(env.Fault{Kind: env.Cramped}, leader)
-	inj.hold(long)
-	if disks, ok := inj.env.(interface{ Unfinished(node string) int64 }); ok && !inj.stopped() {
-		x.record.Unfinished = disks.Unfinished(leader)
-	}
 	inj.endAll(x)
 }
 

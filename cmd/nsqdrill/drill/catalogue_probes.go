@@ -2,6 +2,8 @@ package drill
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,17 +39,22 @@ func (p prober) await(name string, begin, bound time.Duration, topic string, wan
 
 // measure completes and records probe when want accepts the producers of topic, or limited is done.
 func (p prober) measure(limited context.Context, probe history.Probe, topic string, want func([]string) bool) {
-	p.do(func(ctx context.Context) error {
-		err := p.load.AwaitProducers(limited, p.member, topic, want)
+	p.probe(p.fault, probe, func() error { return p.load.AwaitProducers(limited, p.member, topic, want) })
+}
+
+// probe calls wait, completes probe with its result, and records it with x.
+func (inj *injector) probe(x *injectedFault, probe history.Probe, wait func() error) {
+	inj.do(func(ctx context.Context) error {
+		err := wait()
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		probe.End = p.rec.Now()
+		probe.End = inj.rec.Now()
 		if err != nil {
 			probe.Error = err.Error()
 		}
-		p.fault.record.Probes = append(p.fault.record.Probes, probe)
-		p.rec.Fault(p.fault.record)
+		x.record.Probes = append(x.record.Probes, probe)
+		inj.rec.Fault(x.record)
 		return nil
 	})
 }
@@ -120,6 +127,35 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 		for _, topic := range []string{known, fresh} {
 			inj.do(func(ctx context.Context) error { return inj.load.DeleteTopic(ctx, nsqd, topic) })
 		}
+	}
+}
+
+// singleAddress configures an nsqd with one follower, and kills that follower. A new topic shows
+// whether the nsqd falls back, long before its other registrations would expire.
+func singleAddress(inj *injector) {
+	leader, others := inj.leaderAndOthers()
+	nsqd, known, fresh := inj.nsqd(), inj.load.NewTopic(), inj.load.NewTopic()
+	defer func() { inj.err = errors.Join(inj.err, inj.load.SetLookupds(inj.ctx, nsqd, inj.nodes()...)) }()
+	inj.do(func(ctx context.Context) error { return inj.load.SetLookupds(ctx, nsqd, others[0]) })
+	inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, known) })
+	inj.listedEverywhere(known)
+
+	x := inj.begin(env.Fault{Kind: env.Kill}, others[0])
+	inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, fresh) })
+	for _, member := range []string{leader, others[1]} {
+		prober{inj, x, member}.await("new topic listed", x.record.Begin, discoverWithin, fresh, anyProducer)
+	}
+	inj.end(x)
+
+	returning, cancel := context.WithTimeout(inj.ctx, reconnectWithin)
+	defer cancel()
+	if inj.load.AwaitProducers(returning, leader, known, noProducer) == nil {
+		probe := history.Probe{Name: "nsqd listed while its member returns", Bound: reconnectWithin, Begin: x.record.End}
+		inj.probe(x, probe, func() error { return fmt.Errorf("%s omitted %s from %s", leader, nsqd, known) })
+	}
+	inj.awaitRecovery()
+	for _, topic := range []string{known, fresh} {
+		inj.do(func(ctx context.Context) error { return inj.load.DeleteTopic(ctx, nsqd, topic) })
 	}
 }
 

@@ -134,6 +134,7 @@ type load interface {
 	Look(ctx context.Context, topics []string, d time.Duration) error
 	NewTopic() string
 	CreateTopic(ctx context.Context, nsqd, topic string) error
+	SetLookupds(ctx context.Context, nsqd string, members ...string) error
 	StartProducer(ctx context.Context, topic string, reconnect bool) (address string, stop func())
 	AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error
 	DeletePending(ctx context.Context, partitioned, connected string, heal func() error) error
@@ -281,6 +282,11 @@ func remove(ctx context.Context, load load, scr *screen) error {
 	return nil
 }
 
+// A localCluster is an environment whose daemons and links belong to nsqdrill, such as env.Processes.
+type localCluster interface {
+	BytesSent(from, to string) uint64
+}
+
 // missing returns the reason why d is skipped in e with options o, or "" if it can run.
 func missing(e env.Env, d *Drill, o Options) string {
 	if d == Custom && o.Custom == nil {
@@ -300,6 +306,9 @@ func missing(e env.Env, d *Drill, o Options) string {
 	}
 	if d.Copies && !o.Copies {
 		return "message replication drills require a cluster that nsqdrill starts as local processes"
+	}
+	if _, ok := e.(localCluster); d.local && !ok {
+		return "the drill requires a cluster that nsqdrill starts as local processes"
 	}
 	if o.Watch {
 		return "injecting faults into a running cluster requires --yes-break-it"

@@ -28,9 +28,10 @@ type health struct {
 	copies bool // the nsqds replicate their messages
 }
 
-// An asker is the subset of clusterinfo.Client that health uses.
+// An asker is the subset of clusterinfo.Client that drills use.
 type asker interface {
 	Cluster(ctx context.Context, lookupd string) (*clusterinfo.Cluster, error)
+	SnapshotMember(ctx context.Context, lookupd string) error
 	Topics(ctx context.Context, lookupds []string) ([]string, error)
 	Producers(ctx context.Context, lookupds []string) ([]*clusterinfo.Producer, error)
 	Copies(ctx context.Context, nsqd string) (*cluster.Copies, error)

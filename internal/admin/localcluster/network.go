@@ -42,6 +42,7 @@ func (s Shape) holds(t transfer) bool {
 // Traffic counts the chunks sent over a Link since the cluster was opened.
 type Traffic struct {
 	Passed  uint64
+	Bytes   uint64 // total size of the passed chunks
 	Late    uint64 // passed after a delay
 	Stopped uint64 // held back by a partition, now or earlier
 }
@@ -136,11 +137,12 @@ func (n *network) of(l Link) *Traffic {
 	return t
 }
 
-func (n *network) passed(l Link, late bool) {
+func (n *network) passed(l Link, bytes int, late bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := n.of(l)
 	t.Passed++
+	t.Bytes += uint64(bytes)
 	if late {
 		t.Late++
 	}

@@ -74,7 +74,7 @@ func (p *pipe) write(dst net.Conn) {
 		if !wait(time.Until(c.due), p.stop) || !p.net.await(p.stop, data) {
 			return
 		}
-		p.net.passed(p.link.Link, c.late)
+		p.net.passed(p.link.Link, data.size, c.late)
 		if _, err := dst.Write(c.bytes); err != nil {
 			return
 		}

@@ -264,6 +264,7 @@ func (s *packetSwitch) arrive(f frame, b []byte) {
 		return
 	}
 	r.Passed++
+	r.Bytes += uint64(len(b))
 	if f.late {
 		r.Late++
 	}

@@ -23,8 +23,9 @@ type network interface {
 	close() error
 }
 
-// counts are the traffic counters of a path, in packets or in units of payload.
-type counts struct{ Passed, Stopped, Late, Lost, Overtaken uint64 }
+// counts are the traffic counters of a path, in packets or in units of payload. Bytes is the
+// total size of those that passed.
+type counts struct{ Passed, Stopped, Late, Lost, Overtaken, Bytes uint64 }
 
 const (
 	seenWithin = 1500 * time.Millisecond // timeout for observing an effect; members send constantly

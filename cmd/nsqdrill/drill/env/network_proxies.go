@@ -45,7 +45,7 @@ func (n proxies) set(all map[path]effect) error {
 
 func (n proxies) counts(p path) counts {
 	t := n.cluster.Traffic(linkOf(p))
-	return counts{Passed: t.Passed, Late: t.Late, Stopped: t.Stopped}
+	return counts{Passed: t.Passed, Late: t.Late, Stopped: t.Stopped, Bytes: t.Bytes}
 }
 
 func (n proxies) close() error { return nil }

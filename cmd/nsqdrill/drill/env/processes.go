@@ -161,6 +161,9 @@ func nodeOf(p *localcluster.Process) Node {
 	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, DirectTCP: p.DirectTCP, Log: p.Log, PID: p.PID()}
 }
 
+// BytesSent returns the number of bytes that have crossed the link from one member to another.
+func (e *Processes) BytesSent(from, to string) uint64 { return e.net.counts(path{from, to}).Bytes }
+
 // An Exit describes an unexpected process exit.
 type Exit struct {
 	At     time.Time

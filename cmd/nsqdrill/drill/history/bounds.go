@@ -47,6 +47,7 @@ var bounds = map[string]Bound{
 	"slow-link":            {WriteGap: time.Second, LeaderChanges: 0},
 	"thin-link":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"far-node":             {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
+	"snapshot-interrupted": {WriteGap: ConnectedWithin, LeaderChanges: anyNumber},
 	"lossy-link":           {WriteGap: ConnectedWithin, LeaderChanges: 2, RandomLoss: true},
 	"reordering-link":      {WriteGap: time.Second, LeaderChanges: 0},
 	"rolling-restart":      {WriteGap: 150 * time.Millisecond, LeaderChanges: 1},
@@ -76,6 +77,7 @@ var bounds = map[string]Bound{
 	"late-clock":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"soup":                 {WriteGap: 8 * time.Second, LeaderChanges: anyNumber}, // both faults overlap for 3 s, plus 5 s
 	"hung-lookupd":         {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
+	"single-address":       {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-crash":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-stop":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-pause":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},

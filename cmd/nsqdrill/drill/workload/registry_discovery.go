@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -27,6 +28,30 @@ func (w *Workload) CreateTopic(ctx context.Context, nsqd, topic string) error {
 		return err
 	}
 	return w.change(ctx, w.rec.Client(), d, history.CreateTopic, topic)
+}
+
+// SetLookupds replaces the nsqlookupd addresses of a real nsqd with those of the named members,
+// until the nsqd restarts.
+func (w *Workload) SetLookupds(ctx context.Context, nsqd string, members ...string) error {
+	d, err := w.nsqd(nsqd)
+	if err != nil {
+		return err
+	}
+	addresses := []string{}
+	for _, n := range w.nodes {
+		if slices.Contains(members, n.Name) {
+			addresses = append(addresses, n.TCP)
+		}
+	}
+	body, _ := json.Marshal(addresses) // encoding strings cannot fail
+	r, err := d.api.do(ctx, http.MethodPut, "/config/nsqlookupd_tcp_addresses", string(body))
+	if err != nil {
+		return fmt.Errorf("set the nsqlookupds of %s: %w", nsqd, err)
+	}
+	if r.Status != http.StatusOK {
+		return fmt.Errorf("set the nsqlookupds of %s: status %d", nsqd, r.Status)
+	}
+	return nil
 }
 
 // StartProducer starts a simulated upstream nsqd at a new address, which registers topic

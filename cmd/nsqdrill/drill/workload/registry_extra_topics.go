@@ -32,9 +32,9 @@ const (
 )
 
 // Crowd enlarges the registry by registering the given number of ephemeral topics from
-// simulated nsqds. Calling leave disconnects the nsqds, which removes the topics. Only the
-// connections are recorded in the history. No further nsqd starts after one has failed. leave is
-// never nil.
+// simulated nsqds, through the first member. Calling leave disconnects the nsqds, which removes the
+// topics. Only the connections are recorded in the history. No further nsqd starts after one has
+// failed. leave is never nil.
 func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err error) {
 	all := make([]*session, (topics+crowdTopicsPerNSQD-1)/crowdTopicsPerNSQD)
 	registering, fail := context.WithCancelCause(ctx)
