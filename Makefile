@@ -79,7 +79,7 @@ pictures: ## refresh the screenshots in docs/pictures (needs Chromium)
 
 # A comparison with upstream NSQ needs its programs in bin/stock.
 DRILL_STOCK := $(filter --against=both --against=stock,$(DRILL))
-drill: build $(if $(DRILL_STOCK),stock) ## run the standard drills, with a report in artefacts/drill (ten minutes; DRILL=--against=both)
+drill: build $(if $(DRILL_STOCK),stock) ## run the standard drills, with a report in artefacts/drill (13 minutes; DRILL=--against=both)
 	bin/nsqdrill run --profile=standard --out=$(DRILL_OUT)/standard $(if $(DRILL_STOCK),--stock-bin-dir=bin/stock) $(DRILL)
 
 drill-copies: build ## run the message replication drills, with a report in artefacts/drill (two minutes)
@@ -216,7 +216,7 @@ package: ## build the release files into dist/ (needs GNU tar; TARGETS=linux/amd
 # targets above, and .ci/run defines them. As root, it installs the Debian packages that they require.
 CI_STAGES := test-privileged generate-check race-daemons interop-limits-short drill-selftest-short build-darwin \
 	race-rest simulate-seeds simulate-defects interop-playbook-lifecycle interop-playbook-adoption \
-	deploy-test-images deploy-test-packages
+	drill-unprivileged deploy-test-images deploy-test-packages
 .PHONY: $(CI_STAGES)
 $(CI_STAGES):
 	.ci/run $@

@@ -63,6 +63,7 @@ jobs:
           - interop-playbook-adoption
           - interop-race
           - drill-smoke-auto
+          - drill-unprivileged
           - drill-copies
           - drill-selftest
           - deploy-test-images
