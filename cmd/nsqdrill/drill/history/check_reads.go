@@ -187,10 +187,22 @@ func (a *Answer) same(b *Answer) bool {
 	return a.Known == b.Known && slices.Equal(a.Channels, b.Channels) && slices.Equal(a.Producers, b.Producers)
 }
 
-// answeredBeforeJoining reports whether the member lost its data after the lookup before, and answered l
-// without any committed state. "Discovery without a quorum" in docs/reference/nsqlookupd.md allows that.
-func (e *evidence) answeredBeforeJoining(l, before *Op) bool {
-	return l.Answer.Index == 0 && l.Answer.StaleMS < 0 && e.wiped(l.Node, Sample{At: before.Call}, Sample{At: l.Return})
+// answeredBeforeReady reports whether the member lost its data after the lookup before, and answered l
+// before it was ready again: without any committed state, or with the part that it had fetched. The
+// description of X-Nsq-Index in docs/reference/nsqlookupd.md allows a lower index then.
+func (e *evidence) answeredBeforeReady(l, before *Op) bool {
+	if l.Answer.StaleMS >= 0 || !e.wiped(l.Node, Sample{At: before.Call}, Sample{At: l.Return}) {
+		return false
+	}
+	if l.Answer.Index == 0 {
+		return true
+	}
+	for _, s := range slices.Backward(e.run.Samples) {
+		if s.Node == l.Node && s.Answered && s.At <= l.Call {
+			return !s.Ready && s.At > before.Return
+		}
+	}
+	return false
 }
 
 // monotonic checks that no response has a lower index than a response from the same member that
@@ -219,7 +231,7 @@ func (e *evidence) monotonic(f *finding) {
 
 			f.seen++
 			if newest != nil && l.Answer.Index < newest.Answer.Index &&
-				e.nextRollback(newest.Call) > l.Return && !e.answeredBeforeJoining(l, newest) {
+				e.nextRollback(newest.Call) > l.Return && !e.answeredBeforeReady(l, newest) {
 				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s",
 					node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
 			}
