@@ -310,6 +310,14 @@ func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 	checkMessages(t, l)
 }
 
+func TestStormBypassesTheClientProxies(t *testing.T) {
+	c := &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: "proxy:1", DirectTCP: "member:1"}}}
+	w := newWorkload(c, newMemoryRecorder(), noClients)
+	if storm, others := w.stormNSQD(t.Context(), 1, 0, 1).nodes[0].TCP, w.nodes[0].TCP; storm != "member:1" || others != "proxy:1" {
+		t.Errorf("the storm connects to %s and other clients to %s, want the member and its proxy", storm, others)
+	}
+}
+
 func TestStormRegistersAllNSQDs(t *testing.T) {
 	c := clusterOf(t, 1, 0)
 	l := newMemoryRecorder()

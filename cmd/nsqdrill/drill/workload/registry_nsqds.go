@@ -267,6 +267,7 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 				return leave, ErrNotRunning
 			}
 			i++
+			runtime.Gosched() // as in leave
 		case <-registered:
 			in++
 		case <-ctx.Done():
