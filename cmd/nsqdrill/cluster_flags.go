@@ -164,7 +164,7 @@ func (cf *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		if why == "" {
 			return env.OpenNetns(opts)
 		}
-		cf.say("running the cluster as processes on loopback, because " + why)
+		cf.say("using --env=processes, because " + why)
 		return env.OpenProcesses(opts)
 	}
 	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", cf.env)

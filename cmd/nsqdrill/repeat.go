@@ -19,7 +19,7 @@ func (p *program) repeatNarrowMisses(ctx context.Context, t *runFlags, r *report
 		return nil
 	}
 	names := strings.Join(drills, ", ")
-	fmt.Fprintf(p.stderr, "a time bound was missed narrowly or on a busy machine; repeating %s %d times\n", names, report.Repetitions)
+	p.say(fmt.Sprintf("a time bound was missed narrowly or on a busy machine; repeating %s %d times", names, report.Repetitions))
 	again := *t
 	again.opts.Drills, again.opts.Times = drills, report.Repetitions
 	dir := filepath.Join(t.out, report.RepetitionDir)

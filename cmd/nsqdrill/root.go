@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/internal/wrap"
 	"nsqraft/cmd/nsqdrill/drill"
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
@@ -25,7 +26,9 @@ type program struct {
 	code           int // exit code of the verdict
 }
 
-func (p *program) say(text string) { fmt.Fprintln(p.stderr, "nsqdrill:", text) }
+func (p *program) say(text string) {
+	fmt.Fprintln(p.stderr, wrap.Line("nsqdrill: ", text, wrap.Width(p.stderr)))
+}
 
 func (p *program) failed(ctx context.Context, err error) int {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {

@@ -63,7 +63,7 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 	f := cmd.Flags()
 	t.registerCustom(f)
 	f.StringVar(&t.opts.Profile, "profile", "smoke",
-		"set of drills to run if none is named: smoke (one minute), standard (ten minutes), "+
+		"set of drills to run if none is named: smoke (one minute), standard (13 minutes), "+
 			"copies (message replication, two minutes) or long (random drills for --duration)")
 	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill; rolling-upgrade starts a new cluster each time")
 	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")

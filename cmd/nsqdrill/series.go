@@ -36,7 +36,7 @@ func (p *program) runSeries(ctx context.Context, t *runFlags) (*report.Report, e
 		if err != nil {
 			return series.Summary(), fmt.Errorf("upgrade %d of %d: %w", i+1, t.opts.Times, err)
 		}
-		fmt.Fprintln(p.stderr, series.Add(r).Sentence)
+		p.say(series.Add(r).Sentence)
 	}
 	return series.Summary(), nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/cli/suggest"
 )
 
@@ -441,7 +442,8 @@ const (
 // all at once.
 func reconnect(inj *injector) {
 	inj.do(func(ctx context.Context) error {
-		x := inj.loadBegins("storm", strings.Join(inj.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
+		detail := fmt.Sprintf("%s with %d topics each", format.Count(stormClients, "nsqd"), stormTopics)
+		x := inj.loadBegins("storm", strings.Join(inj.nodes(), ","), detail)
 		ctx, cancel := context.WithTimeout(ctx, stormWithin)
 		defer cancel()
 		leave, err := inj.load.Storm(ctx, stormClients, stormTopics)
@@ -452,6 +454,7 @@ func reconnect(inj *injector) {
 		if err == nil {
 			inj.hold(brief)
 		}
+		inj.screen.ends(x.record)
 		return err
 	})
 	inj.awaitRecovery()

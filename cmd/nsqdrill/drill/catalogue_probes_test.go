@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -14,6 +15,11 @@ import (
 func (m *fakeCluster) NewTopic() string { return "t" }
 
 func (m *fakeCluster) CreateTopic(context.Context, string, string) error { return nil }
+
+func (m *fakeCluster) SetLookupds(_ context.Context, _ string, members ...string) error {
+	m.lookupds = append(m.lookupds, strings.Join(members, ","))
+	return nil
+}
 
 func (m *fakeCluster) StartProducer(context.Context, string, bool) (string, func()) {
 	return "p:1", func() {}

@@ -23,7 +23,7 @@ func (s slowCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clust
 	defer s.mu.Unlock()
 	c := &clusterinfo.Cluster{NodeID: node, Ready: true, Role: "follower", Leader: "n1", Term: 1, Voters: 3, CommitIndex: 800, AppliedIndex: 800}
 	for _, n := range s.Nodes() {
-		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: true})
+		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: true, SnapshotIndex: s.snapshot})
 	}
 	if s.isTarget(node) {
 		c.Role, c.AppliedIndex = s.role, 650
@@ -45,6 +45,9 @@ func TestSlowCatchUpChecksRecoveryAfterTheFault(t *testing.T) {
 				})
 				if err != nil {
 					t.Fatal(err)
+				}
+				if len(got.Header.Failed) > 0 {
+					t.Errorf("failed drills: %q", got.Header.Failed)
 				}
 
 				status := make(map[string]history.Status)

@@ -254,7 +254,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 // announce prints the skipped drills, a warning about the custom fault, and any topics left by earlier runs.
 func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 	for _, name := range Skipped(p.skipped) {
-		scr.say("skipping %s: %s", name, p.skipped[name])
+		scr.step("", "skipping "+name+": "+p.skipped[name])
 	}
 	if o.Custom != nil {
 		if warning := o.Custom.NetworkWarning(h.env); warning != "" {

@@ -52,6 +52,8 @@ type fakeCluster struct {
 	term      uint64
 	rec       *history.Recorder
 	removed   bool
+	snapshot  uint64   // the index that every member reports
+	lookupds  []string // the arguments of the calls of SetLookupds
 }
 
 func newFakeCluster() *fakeCluster { return &fakeCluster{leader: "n1", term: 1, since: time.Now()} }
@@ -135,7 +137,7 @@ func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clus
 		c.SimulatedNSQDs = new(m.simulated)
 	}
 	for _, n := range m.Nodes() {
-		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.isTarget(n.Name)})
+		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.isTarget(n.Name), SnapshotIndex: m.snapshot})
 	}
 	if away := time.Since(m.leaderlessFrom); !time.Now().Before(m.since) && (away < 0 || away > 2*recoveryTimeout) {
 		c.Leader = m.leader
@@ -144,6 +146,13 @@ func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clus
 		}
 	}
 	return c, nil
+}
+
+func (m *fakeCluster) SnapshotMember(context.Context, string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.snapshot++
+	return nil
 }
 
 func (m *fakeCluster) Topics(context.Context, []string) ([]string, error) { return nil, nil }
@@ -499,13 +508,16 @@ func TestProgressOutput(t *testing.T) {
 		plain, few := screen(false)
 		live, many := screen(true)
 		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 replaced n1 as leader\n", "  end of kill n1",
-			"n2 is the leader; 12 lookups/s, 100.0 % answered; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
+			"n2 is the leader; 12 lookups/s; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
 			if !strings.Contains(plain, want) {
 				t.Errorf("output lacks %q:\n%s", want, plain)
 			}
 		}
 		if strings.Contains(plain, "\r") || strings.Contains(live, "sessions\n") || !strings.Contains(live, "sessions\r\x1b[K") {
 			t.Errorf("want overwritten lines only on a terminal; plain output:\n%q\nterminal output:\n%q", plain, live)
+		}
+		if strings.Contains(live, "\n") || !strings.Contains(live, "leader-kill: kill n1; ") {
+			t.Errorf("want only status lines on a terminal, which name the drill and its fault:\n%q", live)
 		}
 		if strings.HasSuffix(live, "sessions") {
 			t.Error("the last status line remains, so the next output would continue it")

@@ -10,7 +10,7 @@ import (
 
 	"nsqraft/cmd/internal/wrap"
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/cmd/nsqdrill/drill/workload"
+	"nsqraft/internal/admin/format"
 )
 
 // screenEvery is the interval between status lines on a terminal.
@@ -22,13 +22,14 @@ const (
 // eraseLine clears the current row of a terminal, and moves the cursor to its start.
 const eraseLine = "\r\x1b[K"
 
-// A screen prints progress: the active fault, the leader and the workload's rates.
+// A screen prints progress: the drill, its active fault, the leader and the workload's rates. On a
+// terminal, only warnings and errors remain, because the result has a line for each drill.
 type screen struct {
 	mu       sync.Mutex
 	out      io.Writer // nil disables output
 	terminal bool
 	status   bool   // the last line is a status line to overwrite
-	broken   string // description of the active fault, or ""
+	activity string // the prefix of status lines: the drill and its active fault
 	rec      *history.Recorder
 	load     load
 	health   *health
@@ -63,11 +64,8 @@ func (s *screen) run(ctx context.Context) {
 func (s *screen) progress(leader string) {
 	p := s.load.Progress()
 	s.mu.Lock()
-	text := s.broken
+	text := s.activity
 	s.mu.Unlock()
-	if text != "" {
-		text += "; "
-	}
 	switch {
 	case s.health.stock: // upstream NSQ has no leader
 	case leader == "":
@@ -75,26 +73,10 @@ func (s *screen) progress(leader string) {
 	default:
 		text += leader + " is the leader; "
 	}
-	text += fmt.Sprintf("%.0f lookups/s%s; %.0f registrations/s, p99 %s; %.0f messages/s; %d sessions",
-		p.LookupsPerSecond, answered(p), p.RegistersPerSecond, p.RegisterP99.Round(100*time.Microsecond), p.MessagesPerSecond, p.Sessions)
+	text += fmt.Sprintf("%s lookups/s; %s registrations/s, p99 %s; %s messages/s; %s",
+		format.Integer(int(p.LookupsPerSecond)), format.Integer(int(p.RegistersPerSecond)), p.RegisterP99.Round(100*time.Microsecond),
+		format.Integer(int(p.MessagesPerSecond)), format.Count(p.Sessions, "session"))
 	s.write(text, s.terminal)
-}
-
-// answered formats the percentage of recent lookups that succeeded, including lookups sent to
-// stopped members. It returns "" if there were none.
-func answered(p workload.Progress) string {
-	failed := float64(p.LookupsFailed) / workload.ProgressSpan.Seconds()
-	if p.LookupsPerSecond+failed == 0 {
-		return ""
-	}
-	return fmt.Sprintf(", %.1f %% answered", 100*p.LookupsPerSecond/(p.LookupsPerSecond+failed))
-}
-
-// setActiveFault sets the description of the active fault.
-func (s *screen) setActiveFault(broken string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.broken = broken
 }
 
 // write prints a timestamped line. If over is true, the next line overwrites it.
@@ -144,20 +126,24 @@ func firstClauses(text string, n int) string {
 
 func (s *screen) say(format string, args ...any) { s.write(fmt.Sprintf(format, args...), false) }
 
-func (s *screen) drill(d *Drill) { s.say("%s: %s", d.Name, d.Explain) }
+// step prints a line that a terminal overwrites, and sets the prefix of the following status lines.
+func (s *screen) step(activity, text string) {
+	s.mu.Lock()
+	s.activity = activity
+	s.mu.Unlock()
+	s.write(text, s.terminal)
+}
+
+func (s *screen) drill(d *Drill) { s.step(d.Name+": ", d.Name+": "+d.Explain) }
 
 func (s *screen) begins(f history.Fault) {
-	s.setActiveFault(f.Kind + " " + f.Target)
-	s.say("  %s %s %s", f.Kind, f.Target, f.Detail)
+	s.step(fmt.Sprintf("%s: %s %s; ", f.Drill, f.Kind, f.Target), fmt.Sprintf("  %s %s %s", f.Kind, f.Target, f.Detail))
 }
 
 func (s *screen) succeeds(f history.Fault) {
-	s.say("  %s replaced %s as leader", f.NewLeader, f.OldLeader)
+	s.write(fmt.Sprintf("  %s replaced %s as leader", f.NewLeader, f.OldLeader), s.terminal)
 }
 
-func (s *screen) ends(f history.Fault) {
-	s.setActiveFault("")
-	s.say("  end of %s %s", f.Kind, f.Target)
-}
+func (s *screen) ends(f history.Fault) { s.step(f.Drill+": ", "  end of "+f.Kind+" "+f.Target) }
 
 func (s *screen) failed(d *Drill, err error) { s.say("  %s could not be completed: %v", d.Name, err) }

@@ -72,6 +72,9 @@ func NetnsMissing() string {
 	if err == nil {
 		err = n.close()
 	}
+	if errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
+		return "network namespaces require root"
+	}
 	if err != nil {
 		return "network namespaces require CAP_NET_ADMIN, CAP_SYS_ADMIN, /dev/net/tun and permission to re-execute nsqdrill: " + err.Error()
 	}

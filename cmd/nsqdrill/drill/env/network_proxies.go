@@ -17,9 +17,9 @@ func (n proxies) missing(k Kind) string {
 	case Unreach:
 		return ""
 	case CutOff:
-		return "partitioning an nsqd requires network namespaces (--env=netns)"
+		return "partitioning an nsqd requires --env=netns"
 	case Loss, Reorder:
-		return "packet loss and reordering require network namespaces (--env=netns)"
+		return "packet faults require --env=netns"
 	}
 	if n.stock {
 		return "upstream nsqlookupds do not connect to each other"

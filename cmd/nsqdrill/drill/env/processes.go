@@ -106,6 +106,10 @@ func (e *Processes) openDisks() {
 		e.noDisks = "per-process file systems are disabled by --no-disks"
 		return
 	}
+	if os.Geteuid() != 0 {
+		e.noDisks = "per-process file systems require root"
+		return
+	}
 
 	guard, err := newGuardian(e.opts.Dir)
 	if err != nil {
@@ -213,7 +217,7 @@ func (e *Processes) Missing(k Kind) string {
 		return e.ctlMissing()
 	case Upgrade:
 		if e.opts.OlderBinDir == "" {
-			return "an upgrade requires --older-bin-dir, the directory of an older nsqlookupd"
+			return "an upgrade requires --older-bin-dir"
 		}
 		return ""
 	case PowerCut, Cramped:

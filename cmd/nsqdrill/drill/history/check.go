@@ -203,7 +203,7 @@ func (f *finding) claim() Claim {
 func checkRecord(e *evidence) []*finding {
 	whole := newFinding("record/complete", true, "The recorded history is complete.")
 	whole.seen = len(e.run.Ops)
-	whole.setEvidence("%d ops, %d samples, %d faults", len(e.run.Ops), len(e.run.Samples), len(e.run.Faults))
+	whole.setEvidence("%d ops, %d samples, %s", len(e.run.Ops), len(e.run.Samples), numbered(len(e.run.Faults), "fault"))
 	if n := e.run.Header.Dropped; n > 0 {
 		whole.markInconclusive("%d operations exceeded the recording limit and were dropped", n)
 	}
@@ -258,7 +258,7 @@ func checkRecord(e *evidence) []*finding {
 		}
 	}
 	for _, f := range []*finding{effective, healed} {
-		f.setEvidence("%d faults", len(e.run.Faults))
+		f.Evidence = numbered(len(e.run.Faults), "fault")
 	}
 	for _, f := range []*finding{made, effective, healed} {
 		if len(e.run.Faults) == 0 && f.doubt == "" {

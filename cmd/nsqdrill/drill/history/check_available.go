@@ -59,7 +59,7 @@ func checkAvailable(e *evidence) []*finding {
 	if unknown > 0 {
 		answered.Evidence += fmt.Sprintf("; a lagging member returned 503 for an unknown topic %s", numbered(unknown, "time"))
 	}
-	answered.Observed = fmt.Sprintf("%d failures", failed)
+	answered.Observed = numbered(failed, "failure")
 	if failed > 0 {
 		answered.Observed += fmt.Sprintf(", longest outage %s at %s", seconds(longest.gap), longest.node)
 	}
@@ -155,7 +155,7 @@ func (e *evidence) checkLiveNSQDsListed() *finding {
 		}
 	}
 
-	kept.Observed = fmt.Sprintf("%d lookups omitted a live, previously listed nsqd", kept.violations)
+	kept.Observed = numbered(kept.violations, "lookup") + " omitted a live, previously listed nsqd"
 	if len(e.rollbacks) > 0 {
 		kept.Observed += ", apart from rollbacks of the registry"
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"nsqraft/internal/admin/format"
 )
 
 // minWrites is the minimum number of write attempts on surviving members during a fault for
@@ -40,7 +42,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not fail.")
 
 	var gaps, leaders, recoveries spread
-	mostChanges, failed, lagging, restarting, made := 0, 0, 0, 0, 0
+	mostChanges, afterPauses, failed, lagging, restarting, made := 0, 0, 0, 0, 0, 0
 	for _, i := range times {
 		what, fig := episodes[i], &figures[i]
 		if !what.verified {
@@ -53,7 +55,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		gap.seen++
 		gaps.add(fig.WriteGap)
 		if fig.Writes < minWrites {
-			gap.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
+			gap.markInconclusive("%s: clients attempted only %s on surviving members", what, numbered(fig.Writes, "write"))
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
 			gap.exceedBound(e.starvedOutages(what.gaps, b.WriteGap), fig.WriteGap, b.WriteGap,
@@ -62,7 +64,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 
 		recovery.seen++
 		if fig.Writes < minWrites {
-			recovery.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
+			recovery.markInconclusive("%s: clients attempted only %s on surviving members", what, numbered(fig.Writes, "write"))
 		}
 		if fig.Recovery > 0 {
 			recoveries.add(fig.Recovery)
@@ -76,7 +78,8 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		if !e.sampled(what) {
 			changes.markInconclusive("%s: no member reported its leader during the fault", what)
 		}
-		mostChanges = max(mostChanges, fig.LeaderChanges)
+		mostChanges = max(mostChanges, fig.LeaderChanges-fig.Freezes)
+		afterPauses += fig.Freezes
 		if fig.NewLeader > 0 {
 			leaders.add(fig.NewLeader)
 		}
@@ -95,7 +98,8 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		failed += len(failures)
 		if len(failures) > 0 {
 			lookups.miss(starvedAtLeast(len(failures), failures, e.starvedCall),
-				"failed: %s: %d of %d lookups failed, for up to %s", what, len(failures), fig.Lookups, seconds(fig.LookupGap))
+				"failed: %s: %s of %s failed, for up to %s", what, format.Integer(len(failures)), numbered(fig.Lookups, "lookup"),
+				seconds(fig.LookupGap))
 		}
 	}
 
@@ -104,7 +108,11 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	}
 	lookups.seen = made
 	gap.Observed, recovery.Observed = gaps.String(), recoveries.String()
-	changes.Observed = fmt.Sprintf("at most %d; time to a new leader: %s", mostChanges, &leaders)
+	changes.Observed = "at most " + numbered(mostChanges, "change")
+	if afterPauses > 0 {
+		changes.Observed += fmt.Sprintf("; not counting %s after a machine pause", numbered(afterPauses, "change"))
+	}
+	changes.Observed += "; time to a new leader: " + leaders.String()
 	lookups.Observed = fmt.Sprintf("%d of %d failed", failed, made)
 	if restarting > 0 {
 		lookups.Observed += fmt.Sprintf(", apart from %d while the surviving member restarted", restarting)
@@ -174,12 +182,7 @@ func (e *evidence) sampled(ep *episode) bool {
 }
 
 // numbered formats a count with its noun: "1 time", "2 times".
-func numbered(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
+func numbered(n int, what string) string { return format.Count(n, what) }
 
 func bound(d time.Duration) string { return "≤ " + seconds(d) }
 

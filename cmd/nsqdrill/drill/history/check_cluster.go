@@ -75,7 +75,7 @@ func checkCluster(e *evidence) []*finding {
 	}
 
 	hash.seen = pairs
-	one.setEvidence("%d samples of leaders in %d terms", one.seen, len(leader))
+	one.setEvidence("%d samples of leaders in %s", one.seen, numbered(len(leader), "term"))
 	hash.setEvidence("%d pairs of samples at the same index", pairs)
 	applied.setEvidence("%d samples", applied.seen)
 	forward.setEvidence("%d pairs of samples", forward.seen)

@@ -61,9 +61,9 @@ func checkDeadline(e *evidence) []*finding {
 	stays.seen = len(sessions)
 	inTime.setEvidence("%d commands%s", inTime.seen, e.pauseNote())
 	inTime.Observed = took.String()
-	stays.setEvidence("%d sessions; %d session losses were tolerated "+
+	stays.setEvidence("%d sessions; the loss of %s was tolerated "+
 		"because the member was down, partitioned from the leader or without a quorum, "+
-		"or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.pauseNote())
+		"or because a write outage, slow link or slow disk delayed a command%s", len(sessions), numbered(excused, "session"), e.pauseNote())
 	stays.Observed = numbered(stays.violations+stays.starved, "session") + " lost"
 	return []*finding{inTime, stays}
 }

@@ -31,7 +31,7 @@ func checkExits(e *evidence) []*finding {
 		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s",
 			x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
 	}
-	stays.setEvidence("%d processes; %d exits during a disk fault or a custom fault were tolerated", stays.seen, allowed)
+	stays.setEvidence("%d processes; %s during a disk fault or a custom fault", stays.seen, numbered(allowed, "tolerated exit"))
 	stays.Observed = numbered(stays.violations, "unexpected exit")
 	return []*finding{stays}
 }

@@ -19,7 +19,7 @@ func checkFences(e *evidence) []*finding {
 			}
 		}
 	}
-	f.setEvidence("%d consistent lookups after the deletion of a pending name", f.seen)
+	f.setEvidence("%s after the deletion of a pending name", numbered(f.seen, "consistent lookup"))
 	if f.seen == 0 {
 		f.untested = "no pending name was deleted"
 	}

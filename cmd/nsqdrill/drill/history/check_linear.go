@@ -71,7 +71,7 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 	wide = append(wide, e.verdicts(ctx, tasks, whole, each)...)
 
 	if n := len(unsearched); n > 0 {
-		whole.Evidence += fmt.Sprintf("; %d topics were not checked for linearizability, for example: %s", n, unsearched[0].tooWide)
+		whole.Evidence += fmt.Sprintf("; %s not checked for linearizability, for example: %s", numbered(n, "topic"), unsearched[0].tooWide)
 	}
 	for _, h := range unsearched {
 		if h.onlyRegistrations() {
@@ -83,7 +83,7 @@ func checkLinear(ctx context.Context, e *evidence) []*finding {
 		}
 	}
 	if len(wide) > 0 {
-		whole.Evidence += fmt.Sprintf("; %d topics were checked only per producer, for example: %s", len(wide), wide[0])
+		whole.Evidence += fmt.Sprintf("; %s checked only per producer, for example: %s", numbered(len(wide), "topic"), wide[0])
 	}
 	if each.seen == 0 && each.violations == 0 && each.doubt == "" {
 		each.untested = "no producer registered the same topic more than once"
@@ -317,8 +317,8 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 		}
 	}
 
-	whole.setEvidence("%d topics, %d calls, %d with unknown outcome", whole.seen, calls[0], unknown[0])
-	each.setEvidence("%d producers, %d calls, %d with unknown outcome", each.seen, calls[1], unknown[1])
+	whole.setEvidence("%s, %d calls, %d with unknown outcome", numbered(whole.seen, "topic"), calls[0], unknown[0])
+	each.setEvidence("%s, %d calls, %d with unknown outcome", numbered(each.seen, "producer"), calls[1], unknown[1])
 	if slowest != nil {
 		whole.Observed = fmt.Sprintf("slowest successful check: %s for %s", seconds(slowest.took), slowest.what)
 		if e.limits.Dir != "" {

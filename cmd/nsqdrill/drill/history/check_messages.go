@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"nsqraft/internal/admin/format"
 )
 
 // A channelAt identifies a channel of a topic on one nsqd. life is the number of times that the
@@ -47,7 +49,7 @@ func checkMessages(e *evidence) []*finding {
 		again += n - 1
 	}
 	twice.setEvidence("%d deliveries", times)
-	twice.Observed = fmt.Sprintf("%d duplicates", again)
+	twice.Observed = numbered(again, "duplicate")
 	if times > 0 {
 		twice.Observed += fmt.Sprintf(", %.4f %%", 100*float64(again)/float64(times))
 	}
@@ -250,15 +252,15 @@ func (m *messages) lost(e *evidence, f *finding) {
 	}
 
 	if n := len(missing); n > 0 && e.run.Header.Quiet == 0 {
-		f.markInconclusive("%d deliveries were still outstanding when the run ended", n)
+		f.markInconclusive("the run ended with %s still outstanding", numbered(n, "delivery"))
 		missing = nil
 	}
 	for _, m := range slices.Backward(missing) {
 		f.violate("lost: %s", m)
 	}
 	for name, n := range taken.open {
-		f.markInconclusive("%d missing deliveries may have been in the memory of %s, "+
-			"which did not report its in-memory backlog before the fault", n, name)
+		f.markInconclusive("%s may have been in the memory of %s, "+
+			"which did not report its in-memory backlog before the fault", numbered(n, "missing delivery"), name)
 	}
 
 	stated := taken.stated
@@ -274,10 +276,11 @@ func (m *messages) lost(e *evidence, f *finding) {
 		}
 		slices.Sort(names)
 		f.Stated = total
-		f.Observed += fmt.Sprintf("; %d tolerated losses from the memory of a killed nsqd (%s)", total, strings.Join(names, ", "))
+		f.Observed += fmt.Sprintf("; %d tolerated %s from the memory of a killed nsqd (%s)",
+			total, format.Verb(total, "loss", "losses"), strings.Join(names, ", "))
 	}
 	for key, n := range nobody {
-		f.markInconclusive("%d messages of topic %s at %s had no known channel", n, key.topic, key.node)
+		f.markInconclusive("%s of topic %s at %s had no known channel", numbered(n, "message"), key.topic, key.node)
 	}
 }
 
@@ -328,7 +331,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 		}
 	}
 
-	f.setEvidence("%d messages were finished before a graceful restart of their nsqd", f.seen)
+	f.setEvidence("%s finished before a graceful restart of the nsqd", numbered(f.seen, "message"))
 	f.Observed = fmt.Sprintf("%d redelivered", f.violations)
 	if f.seen == 0 && f.violations == 0 {
 		f.untested = "no nsqd was restarted gracefully after a message was finished"

@@ -49,7 +49,7 @@ func checkOverlay(e *evidence) []*finding {
 	e.marks(unmarked, committed)
 
 	for _, f := range all {
-		f.setEvidence("%d lookups", f.seen)
+		f.Evidence = numbered(f.seen, "lookup")
 		if f.seen == 0 {
 			f.untested = "no lookup involved an uncommitted change"
 		}

@@ -65,18 +65,19 @@ func checkRegistry(e *evidence) []*finding {
 	}
 
 	for _, f := range []*finding{lost, stale} {
-		f.setEvidence("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup",
-			registrations, reads, unread)
+		f.setEvidence("%d acknowledged registrations, %d consistent lookups, %s that ended before any lookup",
+			registrations, reads, numbered(unread, "registration"))
 	}
-	phantom.setEvidence("%d producers in %d consistent lookups; %d lookups after a producer's removal deadline", shown, reads, phantom.seen)
+	phantom.setEvidence("%d producers in %d consistent lookups; %s after a producer's removal deadline",
+		shown, reads, numbered(phantom.seen, "lookup"))
 	if phantom.seen == 0 {
 		phantom.markInconclusive("no lookup was made after a producer's removal deadline")
 	}
-	hidden.setEvidence("%d consistent lookups while a tombstone was active", hidden.seen)
+	hidden.setEvidence("%s while a tombstone was active", numbered(hidden.seen, "consistent lookup"))
 	if hidden.seen == 0 {
 		hidden.untested = "no lookup was made while a tombstone was active"
 	}
-	back.setEvidence("%d consistent lookups after a tombstone expired", back.seen)
+	back.setEvidence("%s after a tombstone expired", numbered(back.seen, "consistent lookup"))
 	if back.seen == 0 {
 		back.untested = "no lookup was made for a live producer after its tombstone expired"
 	}

@@ -23,7 +23,7 @@ func customHistories() []smallHistory {
 		{"custom fault of a member loses a message", lostMessage("n1"), "messages/delivered", Violated, ""},
 		{"custom fault kills its target", exited("n1"), "cluster/no-process-ends-by-itself", Holds, ""},
 		{"custom fault kills another member", exited("n2"), "cluster/no-process-ends-by-itself", Violated, ""},
-		{"custom fault fails a lookup", on("n1").op(2_000, 2_001, Op{Kind: Lookup, Node: "n2", Outcome: Refused}), "available/lookups", NotTested, "measured: 1 failures"},
+		{"custom fault fails a lookup", on("n1").op(2_000, 2_001, Op{Kind: Lookup, Node: "n2", Outcome: Refused}), "available/lookups", NotTested, "measured: 1 failure,"},
 		{"custom fault has no effect", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_004), "faults/effective", NotTested, "no effect was observed"},
 		{"custom fault slows its target", on("n1").see("n1", false, 500, 501).see("n1", false, 2_000, 2_050), "faults/effective", Holds, ""},
 		{"busy machine fails a request during a custom fault", on("n1").contended(2_000, 4_000, 90, 90).op(2_000, 4_000, Op{Kind: Lookup, Node: "n1", Outcome: Unknown}), "faults/effective", NotTested, "no effect"},

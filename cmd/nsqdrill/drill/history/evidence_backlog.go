@@ -53,10 +53,10 @@ func (b *finalBacklog) excuses(c channelAt) bool {
 // report makes f inconclusive if any delivery was excused.
 func (b *finalBacklog) report(f *finding) {
 	if b.open > 0 {
-		f.markInconclusive("%d missing deliveries may still be queued, because the backlog of %v is unknown",
-			b.open, slices.Sorted(maps.Keys(b.unknown)))
+		f.markInconclusive("%s may still be queued, because the backlog of %v is unknown",
+			numbered(b.open, "missing delivery"), slices.Sorted(maps.Keys(b.unknown)))
 	}
 	if b.queued > 0 {
-		f.markInconclusive("%d deliveries were still queued when the run ended", b.queued)
+		f.markInconclusive("the run ended with %s still queued", numbered(b.queued, "delivery"))
 	}
 }

@@ -42,13 +42,13 @@ func TestMachinePausesAreExcluded(t *testing.T) {
 		{"a session lost after writes had stopped", broken(lost()).session(Register, 2, 2_900, 3_690, Done), "deadline/sessions", Holds, ""},
 		{"a session lost after writes had stopped without a fault", lost().session(Register, 2, 2_900, 3_690, Done), "deadline/sessions", Missed, ""},
 		{"a session lost after writes had stopped briefly", broken(lost()).session(Register, 2, 2_900, 3_400, Done), "deadline/sessions", Missed, ""},
-		{"a leader that lost its lease", leads(registered().busy(1_000, 3_000).busy(3_500, 6_000)), "drill/follower-kill/leaders", Holds, ""},
+		{"a leader that lost its lease", leads(registered().busy(1_000, 3_000).busy(3_500, 6_000)), "drill/follower-kill/leaders", Holds, "at most 0 changes; not counting 1 change after a machine pause"},
 		{"a leader that lost its lease before the pause", leads(registered().busy(1_000, 3_700).busy(4_200, 6_000)), "drill/follower-kill/leaders", Missed, ""},
 		{"a leader that lost its lease while publishes succeed", leads(registered().busy(1_000, 6_000)), "drill/follower-kill/leaders", Missed, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := claims(tt.run.done())[tt.id]
-			if c.Status != tt.want || !strings.Contains(c.Evidence, tt.wantText) {
+			if c.Status != tt.want || !strings.Contains(c.Evidence+c.Observed, tt.wantText) {
 				t.Errorf("%s: %s, %s, want %s, %q", c.ID, c.Status, c.Evidence, tt.want, tt.wantText)
 			}
 		})

@@ -84,7 +84,7 @@ func TestTopicTooLargeForAnySearch(t *testing.T) {
 			if each.Status != tt.want {
 				t.Errorf("linear/producer: %s, want %s: %s", each.Status, tt.want, each.Evidence)
 			}
-			want, wantText := Holds, "1 topics were not checked for linearizability, for example: t has 257 sessions"
+			want, wantText := Holds, "1 topic not checked for linearizability, for example: t has 257 sessions"
 			if tt.want == Inconclusive {
 				want = Inconclusive
 			}
@@ -103,7 +103,7 @@ func TestSearchFallsBackToSingleProducers(t *testing.T) {
 		channel string
 		want    string
 	}{
-		{"only producers", "", "1 topics were checked only per producer"},
+		{"only producers", "", "1 topic checked only per producer"},
 		{"with a channel", "x", "exceeded the memory limit"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

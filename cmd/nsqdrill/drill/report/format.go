@@ -100,7 +100,7 @@ var (
 	// seconds matches a duration as package history formats it. many matches a number that
 	// needs thousands separators.
 	seconds = regexp.MustCompile(`\b\d+\.\d{3}s\b`)
-	many    = regexp.MustCompile(`(^|\s)(\d{5,})\b`)
+	many    = regexp.MustCompile(`(^|[\s(])(\d{4,})\b`)
 	// single matches the spread of one duration, whose quantiles are redundant.
 	single = regexp.MustCompile(`p50 \S+ p99 \S+ max (\S+) of 1\b`)
 )
@@ -122,7 +122,7 @@ func formatMeasurement(s string) string {
 // "10,206".
 func formatCounts(s string) string {
 	return many.ReplaceAllStringFunc(oneLine(s), func(n string) string {
-		digits := strings.TrimLeft(n, " ")
+		digits := strings.TrimLeft(n, " (")
 		v, err := strconv.Atoi(digits)
 		if err != nil {
 			return n

@@ -53,6 +53,9 @@ func drillRows(j *JSON) []drillRow {
 		row.Recovery.mark, row.Recovery.Bound = of("recovery")
 		row.Leaders = cell{Value: count(d.LeaderChanges)}
 		row.Leaders.mark, row.Leaders.Bound = of("leaders")
+		if b, _ := history.BoundOf(d.Name); row.Leaders.mark == statusMark(history.Holds) && d.LeaderChanges > b.LeaderChanges {
+			row.Leaders.More = "explained by the machine"
+		}
 		row.Lookups = cell{Value: count(d.LookupsFailed), More: "of " + count(d.Lookups)}
 		row.Lookups.mark, _ = of("lookups")
 		rows = append(rows, row)

@@ -11,109 +11,132 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// Print writes the report for a terminal: the tested invariants, their violations and the
-// skipped drills. The verdict comes at the end, where it stays visible.
-func (r *Report) Print(w io.Writer) {
-	j := r.document()
-	r.printClaims(w)
+// Print writes the result as text. It begins with one line for each drill if w is a terminal, and
+// otherwise with one for each tested invariant. The invariants that did not hold follow. The
+// verdict comes at the end, where it stays visible.
+func (r *Report) Print(w io.Writer) { printer{r, w, wrap.Width(w)}.print() }
 
-	for _, v := range r.violations(nil) {
-		if len(v.Told) == 0 {
-			continue
+// A printer writes a report as text.
+type printer struct {
+	*Report
+	out   io.Writer
+	width int // of the terminal; 0 for a file or pipe
+}
+
+func (p printer) print() {
+	if p.width > 0 {
+		p.table(p.drillResults())
+	} else {
+		p.claims()
+	}
+	p.failures()
+	if p.Broken != "" {
+		p.paragraph("The run did not finish normally: " + plain(p.Broken))
+	}
+	if p.Baseline != nil {
+		p.comparison()
+	}
+
+	p.paragraph(strings.Join(rulingParts(p.Report), "\n"))
+	what, seen := factParts(p.Report, p.document())
+	if len(seen) == 0 {
+		p.line("", what+".")
+	} else {
+		p.line("", what+":")
+		p.line("  - ", strings.Join(seen, "\n"))
+	}
+	if command := p.Run.Header.Command; command != "" {
+		fmt.Fprintf(p.out, "\nTo repeat this run:\n  %s\n", oneLine(command)) // unwrapped, so that it can be copied
+	}
+}
+
+// claims prints the tested invariants, the number of the others, and the skipped drills.
+func (p printer) claims() {
+	var rows []resultRow
+	for _, c := range p.Claims {
+		if c.Status != history.NotTested {
+			rows = append(rows, resultRow{statusMark(c.Status).Word, oneLine(c.ID), observation(c)})
 		}
-		fmt.Fprintf(w, "\n%s: %s\n  expected: %s\n", v.Word, v.ID, v.Title)
+	}
+	p.table(rows)
+	if n := len(p.Claims) - len(rows); n > 0 {
+		p.line("", plural(n, "invariant was", "invariants were")+" not tested; the report gives the reasons.")
+	}
+	for i, skipped := range pairs(p.Run.Header.Skipped) {
+		if i == 0 {
+			p.paragraph("Skipped drills:")
+		}
+		p.line("  "+skipped.Name+": ", skipped.Value)
+	}
+}
+
+// observation returns the measurement of c. The bound follows the first clause, to which it applies.
+func observation(c history.Claim) string {
+	if c.Status == history.Inconclusive {
+		return formatCounts(c.Evidence)
+	}
+	clauses := strings.Split(cmp.Or(c.Observed, c.Evidence), "; ")
+	if c.Bound != "" {
+		clauses[0] += " (" + c.Bound + ")"
+	}
+	return formatMeasurement(strings.Join(clauses, "; "))
+}
+
+// failures prints the invariants that did not hold.
+func (p printer) failures() {
+	for _, v := range p.violations(nil) {
+		p.paragraph(v.Word + ": " + v.ID)
+		p.line("  expected: ", v.Title)
+		if len(v.Told) == 0 {
+			p.line("  ", v.Evidence)
+		}
 		for _, t := range v.Told {
-			fmt.Fprintf(w, "  %s\n", strings.ReplaceAll(t.Text, "\n", "\n  "))
+			p.line("  ", t.Text)
 		}
 		if v.More > 0 {
-			fmt.Fprintf(w, "  and %d more\n", v.More)
+			fmt.Fprintf(p.out, "  and %d more\n", v.More)
 		}
 		if v.Again != "" {
-			fmt.Fprintf(w, "  to reproduce: %s\n", v.Again)
+			fmt.Fprintf(p.out, "  to reproduce: %s\n", v.Again)
 		}
 	}
+}
 
-	if skipped := pairs(j.Run.Skipped); len(skipped) > 0 {
-		fmt.Fprintln(w, "\nSkipped drills:")
-		for _, p := range skipped {
-			printWrapped(w, "  "+p.Name+": ", p.Value)
-		}
-	}
-	if r.Broken != "" {
-		fmt.Fprintf(w, "\nThe run did not finish normally: %s\n", plain(r.Broken))
-	}
-
-	if r.Baseline != nil {
-		fmt.Fprintln(w)
-		printWrapped(w, "", "Upstream NSQ, with the same drills and seed: "+r.stockFacts())
-		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+// comparison prints the results of upstream NSQ. Their table is too wide for a terminal.
+func (p printer) comparison() {
+	p.paragraph("Upstream NSQ, with the same drills and seed: " + p.stockFacts())
+	if p.width == 0 {
+		table := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "\nDRILL\tMEASURE\tNSQRAFT\tUPSTREAM\t")
-		for _, x := range j.Versus {
+		for _, x := range p.document().Versus {
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", x.Drill, x.Measure, x.Ours, x.Stock, ifBad(x.Worse, "WORSE"))
 		}
 		table.Flush() // printing is best effort
-		fmt.Fprintln(w)
-		printWrapped(w, "", r.versusSentence())
 	}
+	p.paragraph(p.versusSentence())
+}
 
-	fmt.Fprintln(w)
-	r.printVerdict(w)
-	if j.Run.Command != "" {
-		fmt.Fprintf(w, "\nTo repeat this run:\n  %s\n", oneLine(j.Run.Command))
+// A resultRow is the result of a drill or an invariant.
+type resultRow struct{ status, name, text string }
+
+func (p printer) table(rows []resultRow) {
+	var statusWidth, nameWidth int
+	for _, row := range rows {
+		statusWidth, nameWidth = max(statusWidth, len(row.status)), max(nameWidth, len(row.name))
+	}
+	for _, row := range rows {
+		p.line(fmt.Sprintf("%-*s  %-*s  ", statusWidth, row.status, nameWidth, row.name), row.text)
 	}
 }
 
-// printClaims prints a table of the tested invariants, and the number of the others.
-func (r *Report) printClaims(w io.Writer) {
-	var tested []history.Claim
-	var statusWidth, idWidth int
-	for _, c := range r.Claims {
-		if c.Status != history.NotTested {
-			tested = append(tested, c)
-			statusWidth = max(statusWidth, len(statusMark(c.Status).Word))
-			idWidth = max(idWidth, len(oneLine(c.ID)))
-		}
-	}
-
-	for _, c := range tested {
-		text := formatMeasurement(cmp.Or(c.Observed, c.Evidence))
-		if c.Status == history.Inconclusive {
-			text = formatCounts(c.Evidence)
-		}
-		if c.Bound != "" {
-			text += " (" + formatMeasurement(c.Bound) + ")"
-		}
-
-		columns := fmt.Sprintf("%-*s  %-*s  ", statusWidth, statusMark(c.Status).Word, idWidth, oneLine(c.ID))
-		limit := 100
-		if space := wrap.Width(w) - len(columns); space > 0 && c.Status == history.Holds {
-			limit = min(limit, space) // only the rows that need attention take several lines
-		}
-		printWrapped(w, columns, cut(oneLine(text), limit))
-	}
-
-	if n := len(r.Claims) - len(tested); n > 0 {
-		fmt.Fprintf(w, "%s not tested; the report gives the reasons.\n", plural(n, "invariant was", "invariants were"))
-	}
+func (p printer) paragraph(text string) {
+	fmt.Fprintln(p.out)
+	p.line("", text)
 }
 
-// printVerdict prints the result and the most important measurements, one on each line.
-func (r *Report) printVerdict(w io.Writer) {
-	for _, part := range rulingParts(r) {
-		printWrapped(w, "", part)
+// line prints each line of text after prefix.
+func (p printer) line(prefix, text string) {
+	for line := range strings.SplitSeq(text, "\n") {
+		fmt.Fprintln(p.out, wrap.Line(prefix, line, p.width))
 	}
-
-	what, seen := factParts(r, r.document())
-	if len(seen) == 0 {
-		printWrapped(w, "", what+".")
-		return
-	}
-	printWrapped(w, "", what+":")
-	for _, effect := range seen {
-		printWrapped(w, "  - ", effect)
-	}
-}
-
-func printWrapped(w io.Writer, prefix, text string) {
-	fmt.Fprintln(w, wrap.Line(prefix, text, wrap.Width(w)))
 }
