@@ -125,6 +125,7 @@ func slowCatchUp(slow env.Fault) func(*injector) {
 		})
 		inj.endAll(x)
 		inj.do(snapshot.verify)
+		inj.hold(history.Aftermath) // removing the extra topics is no effect of the fault
 	}
 }
 

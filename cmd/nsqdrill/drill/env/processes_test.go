@@ -230,6 +230,9 @@ func TestCloseSucceedsWithActiveFaults(t *testing.T) {
 	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n1"}})
 	begin(t, e, Fault{Kind: Isolate, Targets: []string{"n2"}})
+	if want := "per-process file systems require root"; os.Geteuid() != 0 && e.Missing(PowerCut) != want {
+		t.Errorf("an ordinary user is told %q, want %q", e.Missing(PowerCut), want)
+	}
 	if e.noDisks != "" {
 		t.Logf("skipping disk faults: %s", e.noDisks)
 		return
