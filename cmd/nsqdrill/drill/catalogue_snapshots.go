@@ -153,8 +153,10 @@ func interruptedSnapshot(inj *injector) {
 	snapshot := &snapshotWatch{health: inj.health, receiver: node}
 	over := time.Now().Add(partialOutage)
 	inj.awaitNewLeader(silent, electionTimeout)
-	await(inj.ctx, time.Until(over), snapshot.poll)
-	inj.hold(time.Until(over))
+	await(inj.ctx, time.Until(over), func(ctx context.Context) bool {
+		c := inj.health.ask(ctx)[node]
+		return snapshot.poll(ctx) && c != nil && c.Ready // only a leader that commits makes it ready
+	})
 	inj.endAll(silent)
 	inj.do(snapshot.verify)
 }

@@ -282,7 +282,7 @@ func TestBeginRejectsInvalidFaults(t *testing.T) {
 		"requires two targets":       {Kind: Cut, Targets: []string{"n1"}},
 		"must not be a target":       {Kind: Split, Targets: []string{"n1", "n2", "n3"}},
 		"requires a duration":        {Kind: Delay, Targets: []string{"n1"}},
-		"require network namespaces": {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
+		"require --env=netns": {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
 		"between 1 and 100":          {Kind: Reorder, Targets: []string{"n1"}},
 		"none":                       {Kind: PowerCut, Targets: []string{"n1"}},
 	} {
