@@ -18,6 +18,9 @@ const (
 	serveStaleAfter = 10 * time.Second
 	// reconnectWithin is nsqd's longest pause between two attempts to connect to a member.
 	reconnectWithin = 5 * time.Second
+	// learnMembersWithin covers the 3 s that nsqd needs to learn the members after a change, according
+	// to docs/reference/nsqd.md.
+	learnMembersWithin = 3500 * time.Millisecond
 	// probeTimeouts is a probe's timeout as a multiple of its bound. After a member's restart,
 	// this covers the 30 s that an upstream nsqd needs to reconnect.
 	probeTimeouts = 3
@@ -133,6 +136,7 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 // singleAddress configures an nsqd with one follower, and kills that follower. A new topic shows
 // whether the nsqd falls back, long before its other registrations would expire.
 func singleAddress(inj *injector) {
+	inj.hold(learnMembersWithin) // a member may have joined just before the drill
 	leader, others := inj.leaderAndOthers()
 	nsqd, known, fresh := inj.nsqd(), inj.load.NewTopic(), inj.load.NewTopic()
 	defer func() { inj.err = errors.Join(inj.err, inj.load.SetLookupds(inj.ctx, nsqd, inj.nodes()...)) }()
