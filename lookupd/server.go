@@ -127,18 +127,18 @@ func (s *Server) Open() error {
 // backlog.
 func (s *Server) listen() (err error) {
 	if s.tcpListener, err = s.listenTCP(s.opts.TCPAddress); err != nil {
-		return fmt.Errorf("listen for nsqds: %w", err)
+		return fmt.Errorf("listen for nsqds: %w; check --tcp-address", err)
 	}
 	s.cleanups = append(s.cleanups, s.tcpListener.Close)
 	if s.httpListener, err = s.listenTCP(s.opts.HTTPAddress); err != nil {
-		return fmt.Errorf("listen for HTTP: %w", err)
+		return fmt.Errorf("listen for HTTP: %w; check --http-address", err)
 	}
 	s.cleanups = append(s.cleanups, s.httpListener.Close)
 	if s.opts.OperatorHTTPAddress == "" {
 		return nil
 	}
 	if s.operatorHTTP, err = s.listenTCP(s.opts.OperatorHTTPAddress); err != nil {
-		return fmt.Errorf("listen on --operator-http-address: %w", err)
+		return fmt.Errorf("listen for operators: %w; check --operator-http-address", err)
 	}
 	s.cleanups = append(s.cleanups, s.operatorHTTP.Close)
 	return nil
@@ -175,7 +175,7 @@ func (s *Server) openPort() (err error) {
 		return nil
 	}
 	if s.env.Listener, err = s.listenTCP(s.opts.RaftAddress); err != nil {
-		return fmt.Errorf("listen for other members: %w", err)
+		return fmt.Errorf("listen for other members: %w; check --raft-address", err)
 	}
 	s.cleanups = append(s.cleanups, s.env.Listener.Close)
 	return nil

@@ -135,7 +135,7 @@ func (s *Server) Open() (err error) {
 	}
 
 	if s.listener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
-		return fmt.Errorf("listen (%s) failed - %w", s.opts.HTTPAddress, err)
+		return fmt.Errorf("listen (%s) failed - %w; check --http-address", s.opts.HTTPAddress, err)
 	}
 	s.serve(handler)
 	return nil

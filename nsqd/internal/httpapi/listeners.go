@@ -75,12 +75,12 @@ func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error
 
 	if h.opts.HTTPAddress != "" {
 		if h.plain, err = h.Listen(h.opts.HTTPAddress); err != nil {
-			return fmt.Errorf("listen for HTTP: %w", err)
+			return fmt.Errorf("listen for HTTP: %w; check --http-address", err)
 		}
 	}
 	if config != nil && h.opts.HTTPSAddress != "" {
 		if h.secure, err = net.Listen("tcp", h.opts.HTTPSAddress); err != nil {
-			return fmt.Errorf("listen for HTTPS: %w", err)
+			return fmt.Errorf("listen for HTTPS: %w; check --https-address", err)
 		}
 	}
 

@@ -94,7 +94,7 @@ func (s *Server) Producers() []stats.Client { return s.clients.producers() }
 func (s *Server) Open() error {
 	ln, err := s.Listen(s.opts.TCPAddress)
 	if err != nil {
-		return fmt.Errorf("listen (%s) failed - %w", s.opts.TCPAddress, err)
+		return fmt.Errorf("listen (%s) failed - %w; check --tcp-address", s.opts.TCPAddress, err)
 	}
 	s.Accept(ln)
 	return nil
