@@ -70,10 +70,19 @@ func (s *session) end() {
 		return
 	}
 	if d.Action == liveness.End {
+		s.logDeparture()
 		s.recordDeparture()
 	}
 	for _, ended := range ending {
 		ended.commitEnd()
+	}
+}
+
+// logDeparture logs that the nsqd has left this member, unless it has only given up one connection. The
+// message is one of those that upstream nsqlookupd logs.
+func (s *session) logDeparture() {
+	if !s.detached && !s.sessions.connected(fsm.ProducerID(s.info)) {
+		s.logger.Info("DB: client("+s.remote+") UNREGISTER category:client key: subkey:", "nsqd", presence.Address(s.info))
 	}
 }
 

@@ -49,8 +49,13 @@ func (d *departures) recent() map[string]liveness.Facts {
 // reviewDepartures ends the interrupted sessions that have expired, removes the orphaned sessions of
 // nsqds that have exited, and records absences. It reports whether the member has a leader.
 func (v *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
+	logged := make(map[string]bool) // an nsqd can have two interrupted sessions
 	for _, s := range v.sessions.interrupted.releaseExpired(v.sessions.connected) {
 		if !v.sessions.left() {
+			if producer := fsm.ProducerID(s.info); !logged[producer] {
+				logged[producer] = true
+				s.logDeparture()
+			}
 			s.recordDeparture()
 			s.commitEnd()
 		}
