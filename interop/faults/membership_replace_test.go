@@ -53,7 +53,7 @@ func TestNSQDOfARemovedMemberIsReportedAsUnlisted(t *testing.T) {
 	c := harness.StartCluster(t)
 	removed := c.Without(c.Leader())[0]
 	rest := c.Without(removed)
-	d := harness.StartNSQDOf(t, "ours", removed.TCP)
+	d := harness.StartNSQDWith(t, "ours", []string{harness.NoFallback}, removed.TCP)
 	d.CreateTopic("orders")
 	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", d.HTTP))
 

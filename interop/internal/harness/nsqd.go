@@ -99,6 +99,10 @@ func NSQDBin(which string) string {
 // StartTimeout limits the start of one daemon. It is long because the machine may be busy.
 const StartTimeout = time.Minute
 
+// NoFallback is a flag with which nsqraft's nsqd registers only with its configured members. Members
+// without an --auth-file ignore the token.
+const NoFallback = "--lookupd-token=prevents-the-fallback"
+
 // An NSQD is an nsqd process, from upstream NSQ or from nsqraft.
 type NSQD struct {
 	*Process

@@ -31,6 +31,7 @@ type contact struct {
 	reported *wire.Membership // on the current connection, or nil
 	working  bool             // the nsqlookupd has committed all registrations, and is not isolated
 	since    time.Time        // when working last changed, or when the link first responded or failed
+	steady bool // it is working, and has responded at least fallbackOverlap after since
 
 	forgotten time.Time // when the cluster of a fallback link was forgotten; zero while it is known
 }
@@ -40,7 +41,7 @@ func (c *contact) set(working bool) bool {
 	if c.working == working && !c.since.IsZero() {
 		return false
 	}
-	c.working, c.since = working, time.Now()
+	c.working, c.since, c.steady = working, time.Now(), false
 	return true
 }
 
@@ -71,6 +72,11 @@ func (f *fallback) pinged(k *link, m *wire.Membership, committed bool) {
 	if changed := k.contact.set(committed && (m == nil || !m.Isolated)); changed || m != k.contact.reported {
 		k.contact.reported = m
 		f.learn(k)
+		signal(f.wake)
+	}
+	// A timer must not end the fallback, because the member may have frozen since its last response.
+	if c := &k.contact; c.working && !c.steady && time.Since(c.since) >= fallbackOverlap {
+		c.steady = true
 		signal(f.wake)
 	}
 }
@@ -185,7 +191,7 @@ func (f *fallback) plan() (p fallbackPlan) {
 	}
 	maps.DeleteFunc(f.clusters, func(id string, _ memberAddresses) bool { return contacts[id] == nil })
 
-	recovered := func(c contact) bool { return c.working && p.elapsed(c.since, fallbackOverlap) }
+	recovered := func(c contact) bool { return c.steady }
 	for _, k := range extra {
 		if members, known := f.clusters[k.target.cluster]; known {
 			k.contact.forgotten = time.Time{}
