@@ -234,7 +234,7 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 			continue
 		}
 		ok("reach", "nsqd "+n.Address, "answers in %s", format.CompactMillis(ms(n.RoundTrip)))
-		ok("registered", "nsqd "+n.Address, "with %s", format.Count(len(n.Lookupds), "nsqlookupd"))
+		ok("registered", "nsqd "+n.Address, "listed by %s", format.Count(len(n.Lookupds), "nsqlookupd"))
 		if n.DiskFreeBytes > 0 {
 			ok("disk", "nsqd "+n.Address, "%s free", format.CompactSize(n.DiskFreeBytes))
 		}

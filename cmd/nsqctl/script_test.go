@@ -50,7 +50,7 @@ const waitTimeout = 30 * time.Second
 //	http METHOD URL      send a request, and print the response
 //	stub NAME DIR        start a fake nsqlookupd that responds to GET /x with the script's file
 //	                     DIR/x, or with 404; $NAME is its address
-//	solo NAME [LOOKUPD]  start an nsqd that registers only with LOOKUPD, or with none
+//	solo NAME [LOOKUPD [TOKEN]]  start an nsqd that is configured only with LOOKUPD, or with none
 //	down NAME...         stop daemons
 //	publish NAME TOPIC N publish N messages at an nsqd
 //	listed TOPIC CHANNEL wait until every nsqlookupd lists CHANNEL and an nsqd for TOPIC
@@ -196,7 +196,7 @@ func (w *world) stub(ts *testscript.TestScript, args []string) {
 }
 
 func (w *world) nsqd(ts *testscript.TestScript, args []string) {
-	w.nsqdsOf(ts, w.lookupdAddresses(), args)
+	w.nsqdsOf(ts, w.lookupdAddresses(), args, "")
 	w.registered()
 }
 
@@ -227,18 +227,19 @@ func httpRequest(_ *world, ts *testscript.TestScript, args []string) {
 
 func (w *world) solo(ts *testscript.TestScript, args []string) {
 	if len(args) == 1 {
-		w.nsqdsOf(ts, nil, args)
+		w.nsqdsOf(ts, nil, args, "")
 		return
 	}
-	w.nsqdsOf(ts, []string{ts.Getenv(args[1] + "_TCP")}, args[:1])
+	token := strings.Join(args[2:], "")
+	w.nsqdsOf(ts, []string{ts.Getenv(args[1] + "_TCP")}, args[:1], token)
 	w.registered()
 }
 
 // nsqdsOf starts nsqds that register with the nsqlookupds at tcp.
-func (w *world) nsqdsOf(ts *testscript.TestScript, tcp, args []string) {
+func (w *world) nsqdsOf(ts *testscript.TestScript, tcp, args []string, token string) {
 	var started []*nsqdtest.NSQD
 	for range args {
-		started = append(started, nsqdtest.StartWith(w.t, func(o *nsqd.Options) { o.LookupdTCPAddresses = tcp }))
+		started = append(started, nsqdtest.StartWith(w.t, func(o *nsqd.Options) { o.LookupdTCPAddresses, o.LookupdToken = tcp, token }))
 	}
 	// Outputs are sorted by address.
 	slices.SortFunc(started, func(a, b *nsqdtest.NSQD) int { return strings.Compare(a.HTTP, b.HTTP) })

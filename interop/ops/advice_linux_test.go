@@ -21,6 +21,7 @@ func TestAdvice(t *testing.T) {
 		"growing cluster":         adviceOnGrowing,
 		"links and names":         adviceOnNetworks,
 		"nsqds":                   adviceOnNSQDs,
+		"dependent nsqds":         adviceOnDependentNSQDs,
 		"absent nsqds":            adviceOnAbsentNSQDs,
 		"an awaited nsqd":         adviceOnAwaitedNSQD,
 		"a crash and a drain":     adviceOnCrashAndDrain,

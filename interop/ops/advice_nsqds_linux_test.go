@@ -61,7 +61,7 @@ func adviceOnNSQDs(o *harness.Operator) {
 		return output, code == 0
 	})
 
-	lost := harness.StartNSQDOf(o.T, "ours", harness.FreeAddr(o.T))
+	lost := harness.StartNSQDWith(o.T, "ours", []string{harness.NoFallback}, harness.FreeAddr(o.T))
 	o.Flags = []string{"--nsqd-http-address=" + lost.HTTP}
 	o.AwaitProblem("nsqd "+lost.HTTP+" is running, but is not registered with any nsqlookupd.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
 	o.Restart(lost.Process, "--lookupd-tcp-address="+c.Nodes[2].TCP)
@@ -470,4 +470,31 @@ func adviceOnCertificates(o *harness.Operator) {
 	}
 	d.MustSignal(syscall.SIGHUP)
 	o.AwaitHealthy()
+}
+
+func adviceOnDependentNSQDs(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	named, rest := c.Nodes[0], c.Nodes[1:]
+	o.Lookupds = harness.HTTPAddrs(rest)
+	upstream, current := harness.StartNSQD(o.T, named.TCP), harness.StartNSQDOf(o.T, "ours", named.TCP)
+	for _, o.Admin = range []string{harness.StartNSQRaftAdmin(o.T, o.Lookupds...), ""} {
+		o.AwaitProblem("Some nsqds depend on one member. If "+named.ID+" fails, consumers cannot discover "+upstream.HTTP+".",
+			"Give each of them a --lookupd-tcp-address for every member.")
+	}
+	for _, command := range []string{"status", "doctor"} {
+		if code, output, _ := harness.NSQCtl(o.T, o.Lookupds, command); code != 0 || !strings.Contains(output, "depend on one member") {
+			o.T.Errorf("nsqctl %s exited with %d, want 0 and the note:\n%s", command, code, output)
+		}
+	}
+	upstream.UseLookupds(harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+
+	c.MustNSQCtl("cluster remove " + named.ID + " --yes")
+	o.AwaitProblem("nsqd "+current.HTTP+" is registered only through its fallback.", "Set its --lookupd-tcp-address to the current members.")
+	current.UseLookupds(harness.TCPAddrs(rest)...)
+	o.Await("the note is gone", func() (string, bool) {
+		_, output := o.Status()
+		return output, !strings.Contains(output, o.Advice)
+	})
 }

@@ -1215,6 +1215,7 @@ type StatusRequest struct {
 	// Set by a member that compares registries.
 	Server        string            `protobuf:"bytes,5,opt,name=server,proto3" json:"server,omitempty"`                                                                             // server ID of the caller
 	Hashes        map[uint64]uint64 `protobuf:"bytes,6,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // hashes of its registry, by log index
+	Dependence    bool              `protobuf:"varint,7,opt,name=dependence,proto3" json:"dependence,omitempty"`                                                                    // asks for StatusResponse.dependence
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1289,6 +1290,13 @@ func (x *StatusRequest) GetHashes() map[uint64]uint64 {
 		return x.Hashes
 	}
 	return nil
+}
+
+func (x *StatusRequest) GetDependence() bool {
+	if x != nil {
+		return x.Dependence
+	}
+	return false
 }
 
 // A Lineage describes the clusters that recoveries have replaced.
@@ -1479,6 +1487,7 @@ type StatusResponse struct {
 	CertificateExpires int64             `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
 	SlowWrite          int64             `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
 	Lineage            *Lineage          `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Dependence         *Dependence       `protobuf:"bytes,43,opt,name=dependence,proto3" json:"dependence,omitempty"`                      // only on request
 	BrokenLinks        []*BrokenLink     `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
 	UnappliedFiles     []*UnappliedFile  `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
 	Hashes             map[uint64]uint64 `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
@@ -1767,6 +1776,13 @@ func (x *StatusResponse) GetSlowWrite() int64 {
 func (x *StatusResponse) GetLineage() *Lineage {
 	if x != nil {
 		return x.Lineage
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetDependence() *Dependence {
+	if x != nil {
+		return x.Dependence
 	}
 	return nil
 }
@@ -2250,6 +2266,119 @@ func (x *BelongsResponse) GetOut() string {
 	return ""
 }
 
+// A Dependence describes how the nsqds that are connected to a member depend on it.
+type Dependence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`        // of the nsqds that have no other member and cannot fall back
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"` // the first of their HTTP addresses
+	Fallbacks     []*Dependence_Session  `protobuf:"bytes,3,rep,name=fallbacks,proto3" json:"fallbacks,omitempty"` // its sessions on fallback connections
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Dependence) Reset() {
+	*x = Dependence{}
+	mi := &file_peer_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Dependence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Dependence) ProtoMessage() {}
+
+func (x *Dependence) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Dependence.ProtoReflect.Descriptor instead.
+func (*Dependence) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Dependence) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Dependence) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *Dependence) GetFallbacks() []*Dependence_Session {
+	if x != nil {
+		return x.Fallbacks
+	}
+	return nil
+}
+
+type Dependence_Session struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Serial        uint64                 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Dependence_Session) Reset() {
+	*x = Dependence_Session{}
+	mi := &file_peer_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Dependence_Session) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Dependence_Session) ProtoMessage() {}
+
+func (x *Dependence_Session) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Dependence_Session.ProtoReflect.Descriptor instead.
+func (*Dependence_Session) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{33, 0}
+}
+
+func (x *Dependence_Session) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Dependence_Session) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
 var File_peer_proto protoreflect.FileDescriptor
 
 const file_peer_proto_rawDesc = "" +
@@ -2347,7 +2476,7 @@ const file_peer_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\";\n" +
 	"\vAddResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
-	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xad\x02\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xcd\x02\n" +
 	"\rStatusRequest\x12\x1d\n" +
 	"\n" +
 	"goes_alone\x18\x01 \x01(\tR\tgoesAlone\x12\x18\n" +
@@ -2355,7 +2484,10 @@ const file_peer_proto_rawDesc = "" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x122\n" +
 	"\alineage\x18\x04 \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12\x16\n" +
 	"\x06server\x18\x05 \x01(\tR\x06server\x12B\n" +
-	"\x06hashes\x18\x06 \x03(\v2*.nsqraft.lookupd.StatusRequest.HashesEntryR\x06hashes\x1a9\n" +
+	"\x06hashes\x18\x06 \x03(\v2*.nsqraft.lookupd.StatusRequest.HashesEntryR\x06hashes\x12\x1e\n" +
+	"\n" +
+	"dependence\x18\a \x01(\bR\n" +
+	"dependence\x1a9\n" +
 	"\vHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"C\n" +
@@ -2366,7 +2498,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\xb2\v\n" +
+	"\x10RelocateResponse\"\xef\v\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -2408,7 +2540,10 @@ const file_peer_proto_rawDesc = "" +
 	"\x13certificate_expires\x18! \x01(\x03R\x12certificateExpires\x12\x1d\n" +
 	"\n" +
 	"slow_write\x18# \x01(\x03R\tslowWrite\x122\n" +
-	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12>\n" +
+	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12;\n" +
+	"\n" +
+	"dependence\x18+ \x01(\v2\x1b.nsqraft.lookupd.DependenceR\n" +
+	"dependence\x12>\n" +
 	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\x12G\n" +
 	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\x12C\n" +
 	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x12#\n" +
@@ -2440,7 +2575,15 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\"#\n" +
 	"\x0fBelongsResponse\x12\x10\n" +
-	"\x03out\x18\x01 \x01(\tR\x03out*V\n" +
+	"\x03out\x18\x01 \x01(\tR\x03out\"\xbc\x01\n" +
+	"\n" +
+	"Dependence\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\x12A\n" +
+	"\tfallbacks\x18\x03 \x03(\v2#.nsqraft.lookupd.Dependence.SessionR\tfallbacks\x1a7\n" +
+	"\aSession\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06serial\x18\x02 \x01(\x04R\x06serial*V\n" +
 	"\tLinkState\x12\x10\n" +
 	"\fLINK_UNKNOWN\x10\x00\x12\x0f\n" +
 	"\vLINK_STEADY\x10\x01\x12\x14\n" +
@@ -2476,97 +2619,101 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_peer_proto_goTypes = []any{
-	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
-	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
-	(*HelloReply)(nil),        // 2: nsqraft.lookupd.HelloReply
-	(*ProposeRequest)(nil),    // 3: nsqraft.lookupd.ProposeRequest
-	(*ProposeResponse)(nil),   // 4: nsqraft.lookupd.ProposeResponse
-	(*ReadIndexRequest)(nil),  // 5: nsqraft.lookupd.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 6: nsqraft.lookupd.ReadIndexResponse
-	(*Wait)(nil),              // 7: nsqraft.lookupd.Wait
-	(*RenewRequest)(nil),      // 8: nsqraft.lookupd.RenewRequest
-	(*RenewResponse)(nil),     // 9: nsqraft.lookupd.RenewResponse
-	(*LinkReport)(nil),        // 10: nsqraft.lookupd.LinkReport
-	(*ProbeRequest)(nil),      // 11: nsqraft.lookupd.ProbeRequest
-	(*SilentSessions)(nil),    // 12: nsqraft.lookupd.SilentSessions
-	(*BrokenLink)(nil),        // 13: nsqraft.lookupd.BrokenLink
-	(*TransferRequest)(nil),   // 14: nsqraft.lookupd.TransferRequest
-	(*TransferResponse)(nil),  // 15: nsqraft.lookupd.TransferResponse
-	(*RemoveRequest)(nil),     // 16: nsqraft.lookupd.RemoveRequest
-	(*RemoveResponse)(nil),    // 17: nsqraft.lookupd.RemoveResponse
-	(*AddRequest)(nil),        // 18: nsqraft.lookupd.AddRequest
-	(*AddResponse)(nil),       // 19: nsqraft.lookupd.AddResponse
-	(*StatusRequest)(nil),     // 20: nsqraft.lookupd.StatusRequest
-	(*Lineage)(nil),           // 21: nsqraft.lookupd.Lineage
-	(*RelocateRequest)(nil),   // 22: nsqraft.lookupd.RelocateRequest
-	(*RelocateResponse)(nil),  // 23: nsqraft.lookupd.RelocateResponse
-	(*StatusResponse)(nil),    // 24: nsqraft.lookupd.StatusResponse
-	(*UnappliedFile)(nil),     // 25: nsqraft.lookupd.UnappliedFile
-	(*FormRequest)(nil),       // 26: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),      // 27: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),       // 28: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),      // 29: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),     // 30: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),    // 31: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),    // 32: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),   // 33: nsqraft.lookupd.BelongsResponse
-	nil,                       // 34: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                       // 35: nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	nil,                       // 36: nsqraft.lookupd.RenewResponse.ElectionsEntry
-	nil,                       // 37: nsqraft.lookupd.StatusRequest.HashesEntry
-	nil,                       // 38: nsqraft.lookupd.StatusResponse.HashesEntry
+	(LinkState)(0),             // 0: nsqraft.lookupd.LinkState
+	(*Hello)(nil),              // 1: nsqraft.lookupd.Hello
+	(*HelloReply)(nil),         // 2: nsqraft.lookupd.HelloReply
+	(*ProposeRequest)(nil),     // 3: nsqraft.lookupd.ProposeRequest
+	(*ProposeResponse)(nil),    // 4: nsqraft.lookupd.ProposeResponse
+	(*ReadIndexRequest)(nil),   // 5: nsqraft.lookupd.ReadIndexRequest
+	(*ReadIndexResponse)(nil),  // 6: nsqraft.lookupd.ReadIndexResponse
+	(*Wait)(nil),               // 7: nsqraft.lookupd.Wait
+	(*RenewRequest)(nil),       // 8: nsqraft.lookupd.RenewRequest
+	(*RenewResponse)(nil),      // 9: nsqraft.lookupd.RenewResponse
+	(*LinkReport)(nil),         // 10: nsqraft.lookupd.LinkReport
+	(*ProbeRequest)(nil),       // 11: nsqraft.lookupd.ProbeRequest
+	(*SilentSessions)(nil),     // 12: nsqraft.lookupd.SilentSessions
+	(*BrokenLink)(nil),         // 13: nsqraft.lookupd.BrokenLink
+	(*TransferRequest)(nil),    // 14: nsqraft.lookupd.TransferRequest
+	(*TransferResponse)(nil),   // 15: nsqraft.lookupd.TransferResponse
+	(*RemoveRequest)(nil),      // 16: nsqraft.lookupd.RemoveRequest
+	(*RemoveResponse)(nil),     // 17: nsqraft.lookupd.RemoveResponse
+	(*AddRequest)(nil),         // 18: nsqraft.lookupd.AddRequest
+	(*AddResponse)(nil),        // 19: nsqraft.lookupd.AddResponse
+	(*StatusRequest)(nil),      // 20: nsqraft.lookupd.StatusRequest
+	(*Lineage)(nil),            // 21: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),    // 22: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),   // 23: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),     // 24: nsqraft.lookupd.StatusResponse
+	(*UnappliedFile)(nil),      // 25: nsqraft.lookupd.UnappliedFile
+	(*FormRequest)(nil),        // 26: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),       // 27: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),        // 28: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),       // 29: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),      // 30: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),     // 31: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),     // 32: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),    // 33: nsqraft.lookupd.BelongsResponse
+	(*Dependence)(nil),         // 34: nsqraft.lookupd.Dependence
+	nil,                        // 35: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                        // 36: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	nil,                        // 37: nsqraft.lookupd.RenewResponse.ElectionsEntry
+	nil,                        // 38: nsqraft.lookupd.StatusRequest.HashesEntry
+	nil,                        // 39: nsqraft.lookupd.StatusResponse.HashesEntry
+	(*Dependence_Session)(nil), // 40: nsqraft.lookupd.Dependence.Session
 }
 var file_peer_proto_depIdxs = []int32{
 	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	34, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	35, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	35, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	36, // 4: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
+	36, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	37, // 4: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
 	0,  // 5: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
 	10, // 6: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
 	12, // 7: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
 	0,  // 8: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
 	21, // 9: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	37, // 10: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
+	38, // 10: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
 	21, // 11: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	13, // 12: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	25, // 13: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	38, // 14: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
-	3,  // 15: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 16: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 17: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	14, // 18: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	16, // 19: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	18, // 20: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	20, // 21: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 22: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	20, // 23: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	26, // 24: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	28, // 25: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	30, // 26: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	32, // 27: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	22, // 28: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 29: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 30: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 31: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	15, // 32: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	17, // 33: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	19, // 34: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	24, // 35: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 36: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	24, // 37: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	27, // 38: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	29, // 39: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	31, // 40: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	33, // 41: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	23, // 42: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	29, // [29:43] is the sub-list for method output_type
-	15, // [15:29] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	34, // 12: nsqraft.lookupd.StatusResponse.dependence:type_name -> nsqraft.lookupd.Dependence
+	13, // 13: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	25, // 14: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	39, // 15: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
+	40, // 16: nsqraft.lookupd.Dependence.fallbacks:type_name -> nsqraft.lookupd.Dependence.Session
+	3,  // 17: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 18: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 19: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	14, // 20: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	16, // 21: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	18, // 22: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	20, // 23: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 24: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	20, // 25: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	26, // 26: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	28, // 27: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	30, // 28: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	32, // 29: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	22, // 30: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 31: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 32: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 33: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	15, // 34: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	17, // 35: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	19, // 36: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	24, // 37: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 38: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	24, // 39: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	27, // 40: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	29, // 41: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	31, // 42: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	33, // 43: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	23, // 44: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	31, // [31:45] is the sub-list for method output_type
+	17, // [17:31] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2580,7 +2727,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

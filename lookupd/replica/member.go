@@ -237,7 +237,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.report = &report{
 		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
 		store: m.store, opts: m.opts, metrics: env.Metrics,
-		http: env.HTTP, tcp: env.TCP,
+		sessions: sessions, http: env.HTTP, tcp: env.TCP,
 		expiry: env.Expiry, unapplied: env.UnappliedFiles, ignored: env.IgnoredFlags, started: started,
 		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}

@@ -90,6 +90,9 @@ func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.
 func (s *peerService) Status(_ context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
 	st := s.report.status()
 	st.Hashes = s.duties.comparison.handlePoll(req)
+	if req.Dependence {
+		st.Dependence = s.report.dependence()
+	}
 	return st, nil
 }
 

@@ -21,6 +21,7 @@ type report struct {
 	quorum      *quorum
 	local       *localRegistry
 	reads       *reads
+	sessions    Sessions
 	membership  *membership
 	duties      *duties
 	maintenance *maintenance

@@ -25,6 +25,7 @@ const memberTimeout = 500 * time.Millisecond
 func (r *report) cluster(ctx context.Context) *cluster.Status {
 	_, leader := r.quorum.raft.LeaderWithID()
 	own := r.status()
+	own.Dependence = r.dependence()
 	v, now := r.local.view(), time.Now()
 	st := &cluster.Status{
 		ClusterID: r.store.ClusterID(), NodeID: r.quorum.node, Instance: r.quorum.instance,
@@ -47,12 +48,13 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	st.LeftBehind = r.membership.splitMembers.ids()
 
 	servers := r.quorum.servers()
-	answers := r.askMembers(ctx, servers, &peerpb.StatusRequest{})
+	answers := r.askMembers(ctx, servers, &peerpb.StatusRequest{Dependence: true})
 	for i, s := range servers {
 		if s.ID == r.quorum.self {
 			answers[i].StatusResponse = own
 		}
 	}
+	st.FallbackOnly = fallbackOnly(v, answers)
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
@@ -141,6 +143,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.roundTrip), st.skew.Milliseconds(), st.LeaderSince
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
 	m.IgnoredFlags, m.DataPathLost = st.IgnoredFlags, st.DataPathLost
+	m.Dependents = cluster.NSQDList{Count: int(st.Dependence.GetCount()), Addresses: st.Dependence.GetAddresses()}
 	for _, f := range st.UnappliedFiles {
 		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{
 			File:   f.File,
@@ -166,7 +169,8 @@ func (r *report) compareHash(st *peerpb.StatusResponse) string {
 }
 
 // Dependents returns the sorted HTTP addresses of the nsqds that are registered through node and
-// have no live session on another member. They would disappear from lookups without node.
+// have no live session on another member. Without node, they would disappear from lookups, or
+// stay listed through their fallback until they restart.
 func Dependents(v *fsm.View, node string) []string {
 	addresses := []string{}
 	for p := range v.Producers() {

@@ -104,6 +104,7 @@ func (e *evaluation) nsqds() {
 	e.noNSQD()
 	e.allDraining()
 	e.clones()
+	e.dependents()
 
 	if e.cluster != nil {
 		for _, n := range e.cluster.Namesakes {

@@ -227,6 +227,8 @@ func (w *deployment) member(id string, args []string) error {
 		m.BrokenLinks = append(m.BrokenLinks, cluster.BrokenLink{From: id, To: args[1], Kind: cluster.LinkKind(args[2]), DurationMS: 9000})
 	case "misses": // its status requests to that member fail
 		w.misses[id] = args[1]
+	case "dependents": // COUNT ADDRESS...
+		m.Dependents = cluster.NSQDList{Count: int(number(args[1])), Addresses: args[2:]}
 	case "uptime":
 		m.UptimeSeconds = int64(number(args[1]))
 	case "waits": // it has restarted without its data, and cannot join
@@ -291,6 +293,8 @@ func (w *deployment) setCluster(args []string) error {
 		for _, l := range w.lookupds {
 			l.Paused = args[1:]
 		}
+	case "fallback-only":
+		c.FallbackOnly = cluster.ListNSQDs(args[1:])
 	case "orphans":
 		c.Orphans = args[1:]
 	case "voters":

@@ -44,6 +44,8 @@ type Status struct {
 	// Orphans has the sorted HTTP addresses of nsqds not connected to any running member.
 	// They stay listed until --session-grace expires.
 	Orphans []string `json:"orphans,omitempty"`
+	// FallbackOnly lists the nsqds that have fallen back, and are connected to none of their configured members.
+	FallbackOnly NSQDList `json:"fallback_only,omitzero"`
 	// Absent lists the nsqds that disconnected unexpectedly in the last 30 days and have not returned.
 	Absent []Absence `json:"absent,omitempty"`
 	// Lost lists the nsqds that lost messages in a restart during the last day, as observed by nsqadmin.
@@ -160,6 +162,10 @@ type Member struct {
 	// BrokenLinks lists the member's broken links to other members, sorted by To. It is empty if
 	// the member did not respond to the queried member, or if its version does not report links.
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
+
+	// Dependents lists the nsqds that are connected only to this member and cannot fall back to another.
+	// Versions up to 0.10.0 do not report it.
+	Dependents NSQDList `json:"dependents,omitzero"`
 
 	// Behind is set by clients that request the status repeatedly. It is true if the member has still
 	// not applied the entries that another member had applied at the first request.

@@ -216,7 +216,7 @@ func (s *session) handlePing(now time.Time, state string) error {
 
 	p := v.Producer(fsm.ProducerID(s.info))
 	if p != nil {
-		s.hasOtherSessions = len(p.Sessions()) > 1
+		s.hasOtherSessions.Store(len(p.Sessions()) > 1)
 	}
 	if state != s.state || p != nil && p.State != state {
 		s.state = state

@@ -5,12 +5,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
+	"nsqraft/fsm"
 	"nsqraft/internal/api/wire"
 )
 
 // An nsqd whose configured members fail registers with the other members until one of them works again.
 // It learns their addresses from the responses to PING.
+
+// connectTime is the time that a starting nsqd gets to connect to its other members, also with
+// --lookupd-follow.
+const connectTime = 3 * time.Second
 
 // currentMembership returns the result of Config.Membership, or nil if there is none.
 func (v *Server) currentMembership() *wire.Membership {
@@ -63,4 +69,18 @@ func (s *session) detach() (response, error) {
 	}
 	s.detached = true
 	return response{text: okText}, nil
+}
+
+// SoleSessions returns the sessions whose nsqd cannot fall back, and had no other session at its last
+// PING. fallbackPossible reports whether another member accepts fallback connections.
+func (t *Table) SoleSessions(fallbackPossible bool) []fsm.SessionID {
+	settled := time.Now().Add(-connectTime)
+	return t.matching(func(s *session) bool {
+		return (!s.fallsBack || !fallbackPossible) && !s.hasOtherSessions.Load() && s.opened.Before(settled)
+	})
+}
+
+// FallbackSessions returns the sessions of fallback connections.
+func (t *Table) FallbackSessions() []fsm.SessionID {
+	return t.matching(func(s *session) bool { return s.isFallback })
 }

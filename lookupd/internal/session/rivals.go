@@ -89,7 +89,7 @@ func (s *session) handleMissedPings() error {
 	p := s.reg.View().Producer(fsm.ProducerID(s.info))
 	facts := liveness.Facts{
 		Stage: liveness.Silent, HasRival: s.rival.Load() != nil, Unconfirmed: s.tracked != nil && s.tracked.Unconfirmed(),
-		HadOtherSessions: s.hasOtherSessions, OnlySession: p != nil && len(p.Sessions()) == 1, Hidden: s.deactivation != nil,
+		HadOtherSessions: s.hasOtherSessions.Load(), OnlySession: p != nil && len(p.Sessions()) == 1, Hidden: s.deactivation != nil,
 	}
 	switch liveness.Decide(facts).Action {
 	case liveness.CloseReplaced:

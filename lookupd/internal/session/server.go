@@ -115,6 +115,7 @@ func (v *Server) Handle(conn net.Conn) {
 		Server: v,
 		conn:   conn,
 		remote: remote,
+		opened: time.Now(),
 		ctx:    ctx,
 		r:      bufio.NewReader(conn),
 		w:      bufio.NewWriterSize(timedWriter{conn}, 1<<10),

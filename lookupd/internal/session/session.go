@@ -68,12 +68,15 @@ type session struct {
 	*Server // the fields of this group are read-only
 	conn    net.Conn
 	remote  string
+	opened  time.Time
 	ctx     context.Context // ends with the connection
 
 	// Unix nanoseconds of the last PING or IDENTIFY, for /debug.
 	lastUpdate atomic.Int64
 	// The nsqd's message count at its last PING; 0 if it is unknown.
 	messages atomic.Int64
+	// At the last PING, the nsqd had other sessions too.
+	hasOtherSessions atomic.Bool
 
 	info  *fsmpb.Producer // read-only once the session is live
 	token string          // from IDENTIFY, for CloseRefused
@@ -102,13 +105,12 @@ type session struct {
 	state          string           // of the last SetState
 	sentMembership []byte           // the last one, as JSON
 
-	silentAfter      time.Duration     // the idle time that means two missed PINGs
-	inactiveAt       time.Time         // when markInactive is due; zero: never
-	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
-	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
-	missing          bool              // at the last PING, some of its registrations were set aside
-	replayed         *replica.Proposal // the FinishReplay; nil: none yet
-	deactivation     *replica.Proposal // the SetActive{false}; nil: active
+	silentAfter  time.Duration     // the idle time that means two missed PINGs
+	inactiveAt   time.Time         // when markInactive is due; zero: never
+	missedAt     time.Time         // when handleMissedPings is due; zero before IDENTIFY
+	missing      bool              // at the last PING, some of its registrations were set aside
+	replayed     *replica.Proposal // the FinishReplay; nil: none yet
+	deactivation *replica.Proposal // the SetActive{false}; nil: active
 
 	// Recorded for the decisions after the close; see liveness.Facts.
 	notCommitted bool

@@ -92,12 +92,16 @@ func (t *Table) Has(id fsm.SessionID) bool {
 }
 
 // IDs returns the IDs of the live sessions in unspecified order.
-func (t *Table) IDs() []fsm.SessionID {
+func (t *Table) IDs() []fsm.SessionID { return t.matching(func(*session) bool { return true }) }
+
+// matching is IDs for the sessions that match. It calls match under the lock.
+func (t *Table) matching(match func(*session) bool) (ids []fsm.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ids := make([]fsm.SessionID, 0, len(t.live))
-	for id := range t.live {
-		ids = append(ids, id)
+	for id, s := range t.live {
+		if match(s) {
+			ids = append(ids, id)
+		}
 	}
 	return ids
 }

@@ -105,6 +105,7 @@ func (c *Cluster) Start(id string) {
 	}
 	env := replica.Environment{
 		Listener: ln,
+		TCP:      id + ":4160",
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.Net.Dial(ctx, id, addr) },
 		Store:    store, Fatal: func(err error) { c.t.Errorf("%s failed: %v", id, err) }, Metrics: replica.NewMetrics(),
 	}
@@ -115,7 +116,7 @@ func (c *Cluster) Start(id string) {
 		c.t.Fatal(err)
 	}
 
-	f := newFrontEnds(c.t, n, n, table)
+	f := newFrontEnds(c.t, n, n, n.Membership, table)
 	ctx, stop := context.WithCancel(c.t.Context())
 	go f.sessions.EnableOverlay(n, OverlayLimit).Run(ctx)
 	go f.sessions.Run(ctx, f.Maintenance.Step)

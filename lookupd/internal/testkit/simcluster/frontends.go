@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
 	"nsqraft/lookupd/internal/api"
 	"nsqraft/lookupd/internal/maintenance"
@@ -52,13 +53,15 @@ type FrontEnds struct {
 // NewFrontEnds returns front ends for a fake registry. They have no overlay and no background work,
 // and their API must not receive requests that need an api.Member.
 func NewFrontEnds(t *testing.T, reg *testkit.Registry) *FrontEnds {
-	return newFrontEnds(t, reg, nil, new(session.Table))
+	return newFrontEnds(t, reg, nil, nil, new(session.Table))
 }
 
-func newFrontEnds(t *testing.T, reg replica.Registry, member api.Member, table *session.Table) *FrontEnds {
+func newFrontEnds(
+	t *testing.T, reg replica.Registry, member api.Member, membership func() *wire.Membership, table *session.Table,
+) *FrontEnds {
 	rules, m, log := new(security.Rules), metrics.New(), hclog.NewNullLogger()
 	sessions := session.NewServer(session.Config{
-		Registry: reg, Table: table, Rules: rules, Metrics: m, Log: log,
+		Registry: reg, Membership: membership, Table: table, Rules: rules, Metrics: m, Log: log,
 		IdentifyResponse: []byte(testkit.IdentifyResponse), InactiveTimeout: 5 * time.Minute, Grace: replica.DefaultOptions().SessionGrace,
 	})
 	server := api.NewServer(t.Context(), api.Config{
