@@ -48,6 +48,7 @@ func startReplicatedPair(t *testing.T) *replicatedPair {
 	p.replica.TCP = tcp
 	p.primary = harness.StartNSQDWith(t, "ours", []string{
 		"--data-path=" + harness.MemoryDir(t), "--copies=2", "--takeover-after=" + takeoverAfter.String(),
+		harness.NoFallback, // a fallback would bypass the links
 	}, p.toRegistry[0].Addr)
 	p.primary.CreateQueues("orders/c")
 	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", p.primary.ReportsReplication("Own:{Complete:true"))
