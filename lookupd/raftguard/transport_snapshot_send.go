@@ -12,8 +12,7 @@ import (
 func (t *Transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	t.progress.update(id, func(peer *Progress) { peer.Blocked = true })
-	err := t.awaitEarlierSnapshot(id, req.Term)
+	err := t.prepareSnapshot(id, req.Term)
 	if err == nil {
 		err = t.gate.check()
 	}
@@ -34,15 +33,17 @@ func (t *Transport) InstallSnapshot(
 	return err
 }
 
-// awaitEarlierSnapshot waits while a snapshot that this server began in an earlier term still flows to
-// peer id. A second transfer would only slow it down. It fails if the replication of term ends meanwhile.
-func (t *Transport) awaitEarlierSnapshot(id raft.ServerID, term uint64) error {
+// prepareSnapshot marks peer id as blocked, and waits while a snapshot of an earlier term still flows to
+// it. A second transfer would only slow that one down. It fails once the replication of term has ended,
+// because Raft may still retry after it has stepped down.
+func (t *Transport) prepareSnapshot(id raft.ServerID, term uint64) error {
 	for {
+		if t.raft.Load() != nil && !t.replicates(id, term) {
+			return raft.ErrNotLeader
+		}
+		t.progress.update(id, func(peer *Progress) { peer.Blocked = true })
 		if p := t.Progress(id); p.snapshots == 0 || time.Now().After(p.BusyUntil) {
 			return nil
-		}
-		if !t.replicates(id, term) {
-			return raft.ErrNotLeader
 		}
 		select {
 		case <-time.After(peerWaitInterval):
