@@ -40,8 +40,10 @@ var patches = []patch{
 	// The divergence checks would stop a member before nsqdrill could observe some defects.
 	{"lookupd/replica", `last >= end && first <= applied`,
 		`last >= end && first <= applied && !seededDivergence()`},
-	{"lookupd/replica", `if snapshot.LastLogIndex > applied {`,
-		`if snapshot.LastLogIndex > applied || seededDivergence() {`},
+	before("lookupd/replica", `return l.contradicted(end.index, applied)`,
+		`if seededDivergence() { return raftguard.ErrSnapshotRedundant }`),
+	before("lookupd/replica", `l.contradicted(last.index, l.applied())`,
+		`if seededDivergence() { return }`),
 	after("lookupd/replica", `func (c *comparison) checkRenewal(req *peerpb.RenewRequest) error {`,
 		`if seededDivergence() { return nil }`),
 	{"lookupd/replica", `if applied <= d.quorum.raft.LastIndex() {`,
