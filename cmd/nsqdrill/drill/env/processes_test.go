@@ -274,17 +274,17 @@ func TestBeginRejectsInvalidFaults(t *testing.T) {
 	e.cluster = localcluster.New(cfg)
 	e.net, e.noDisks = proxies{e.cluster, false}, "none"
 	for want, f := range map[string]Fault{
-		"unknown target n9":          {Kind: Kill, Targets: []string{"n9"}},
-		"needs a target":             {Kind: Kill},
-		"named twice":                {Kind: Kill, Targets: []string{"n1", "n1"}},
-		`fault kind "melt"`:          {Kind: "melt", Targets: []string{"n1"}},
-		"not an nsqlookupd":          {Kind: Isolate, Targets: []string{"nsqd1"}},
-		"requires two targets":       {Kind: Cut, Targets: []string{"n1"}},
-		"must not be a target":       {Kind: Split, Targets: []string{"n1", "n2", "n3"}},
-		"requires a duration":        {Kind: Delay, Targets: []string{"n1"}},
-		"require --env=netns": {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
-		"between 1 and 100":          {Kind: Reorder, Targets: []string{"n1"}},
-		"none":                       {Kind: PowerCut, Targets: []string{"n1"}},
+		"unknown target n9":    {Kind: Kill, Targets: []string{"n9"}},
+		"needs a target":       {Kind: Kill},
+		"named twice":          {Kind: Kill, Targets: []string{"n1", "n1"}},
+		`fault kind "melt"`:    {Kind: "melt", Targets: []string{"n1"}},
+		"not an nsqlookupd":    {Kind: Isolate, Targets: []string{"nsqd1"}},
+		"requires two targets": {Kind: Cut, Targets: []string{"n1"}},
+		"must not be a target": {Kind: Split, Targets: []string{"n1", "n2", "n3"}},
+		"requires a duration":  {Kind: Delay, Targets: []string{"n1"}},
+		"require --env=netns":  {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
+		"between 1 and 100":    {Kind: Reorder, Targets: []string{"n1"}},
+		"none":                 {Kind: PowerCut, Targets: []string{"n1"}},
 	} {
 		if _, err := e.Begin(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", f, err, want)
