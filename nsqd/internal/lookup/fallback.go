@@ -28,10 +28,11 @@ type memberID struct{ cluster, node string }
 // A contact is the state of one link in fallback. fallback.mu guards it.
 type contact struct {
 	member   memberID         // the member that a configured link stands for; zero if there is none
+	former   memberID         // the member that it stood for in its previous cluster, such as before a forced recovery
 	reported *wire.Membership // on the current connection, or nil
 	working  bool             // the nsqlookupd has committed all registrations, and is not isolated
 	since    time.Time        // when working last changed, or when the link first responded or failed
-	steady bool // it is working, and has responded at least fallbackOverlap after since
+	steady   bool             // it is working, and has responded at least fallbackOverlap after since
 
 	forgotten time.Time // when the cluster of a fallback link was forgotten; zero while it is known
 }
@@ -111,6 +112,9 @@ func (f *fallback) learn(k *link) {
 	// A configured address changes its cluster only by working for another registry. Until then, it may
 	// be a member that has lost its data.
 	if k.target == nil && (c.working || c.member.cluster == "" || c.member.cluster == m.Cluster) {
+		if c.member.cluster != "" && c.member.cluster != m.Cluster {
+			c.former = c.member
+		}
 		c.member = memberID{m.Cluster, m.Node}
 	}
 	if known, ok := f.clusters[m.Cluster]; ok || (m.Cluster != "" && m.Cluster == c.member.cluster) {
@@ -126,7 +130,7 @@ func (f *fallback) forget() {
 	clear(f.clusters)
 	configured, _ := f.client.linksByKind()
 	for _, k := range configured {
-		k.contact.member = memberID{}
+		k.contact.member, k.contact.former = memberID{}, memberID{}
 		f.learn(k)
 	}
 	signal(f.wake)
@@ -225,7 +229,8 @@ func unlinked(cluster string, members memberAddresses, links []*link) (targets [
 			if k.target != nil {
 				return k.target.memberID == id
 			}
-			return k.contact.member == id || (k.contact.member.cluster == "" && slices.Contains(addresses, k.addr))
+			c := &k.contact
+			return c.member == id || c.former == id || (c.member.cluster == "" && slices.Contains(addresses, k.addr))
 		})
 		if len(addresses) > 0 && !linked {
 			targets = append(targets, newTarget(id, addresses))

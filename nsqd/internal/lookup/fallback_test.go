@@ -28,6 +28,7 @@ func TestFallbackScenarios(t *testing.T) {
 		{"two configured members", "a b", "a down; 1m b; b down; 1s c"},
 		{"all members configured", "a b c", "a pending; b pending; c pending; 1m a b c; got FALLBACK"},
 		{"all members configured, one by another name", "lb b c", "a pending; b pending; c pending; 1m a b c; got FALLBACK"},
+		{"all members configured, forced recovery", "lb b c", "b down; c down; a joins new; 1m a; got FALLBACK"},
 		{"standalone", "", "a joins; configure a; 1s a; a down; 1m; got connect a"},
 		{"two clusters", "a d", "a down; 1s b c d; d down; 1s b c e; a up; 14s a e"},
 		{"member added before", "a", "d joins one; 4s a; a down; 1s b c d"},
