@@ -14,7 +14,7 @@ import (
 )
 
 // errOtherMember means that a discovered address does not lead to the member that advertised it.
-var errOtherMember = errors.New("the server is not the expected member of this nsqd's cluster")
+var errOtherMember = errors.New("the server is not the expected member of this nsqd's cluster, or has not rejoined it yet")
 
 // A target is the member to which a fallback link connects.
 type target struct {
