@@ -75,7 +75,7 @@ func TestSnapshotDrillsVerifyTheirFaultsAndTheSnapshot(t *testing.T) {
 				t.Errorf("%s: failures %q and faults %+v, want only verified faults", name, got.Header.Failed, got.Faults)
 			}
 			failed := (&fakeLocal{fakeCluster: newFakeCluster(), ownSnapshots: true}).runDrill(t, name).Header.Failed
-			if len(failed) != 1 || !strings.HasSuffix(failed[0], "without receiving a snapshot") {
+			if len(failed) != 1 || !strings.HasSuffix(failed[0], "has installed no snapshot") {
 				t.Errorf("%s without a transfer: failures %q, want the missing snapshot", name, failed)
 			}
 		})

@@ -87,7 +87,7 @@ func (w *snapshotWatch) poll(ctx context.Context) bool {
 // verify returns an error unless the receiver has installed a snapshot.
 func (w *snapshotWatch) verify(ctx context.Context) error {
 	if !w.poll(ctx) {
-		return fmt.Errorf("%s caught up without receiving a snapshot", w.receiver)
+		return fmt.Errorf("%s has installed no snapshot", w.receiver)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func interruptedSnapshot(inj *injector) {
 	inj.end(thin)
 
 	snapshot := &snapshotWatch{health: inj.health, receiver: node}
-	over := time.Now().Add(partialOutage)
+	over := time.Now().Add(3 * history.ConnectedWithin) // longer than a busy machine could explain
 	inj.awaitNewLeader(silent, electionTimeout)
 	await(inj.ctx, time.Until(over), func(ctx context.Context) bool {
 		c := inj.health.ask(ctx)[node]

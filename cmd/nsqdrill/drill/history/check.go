@@ -193,6 +193,7 @@ func (f *finding) claim() Claim {
 		c.Evidence += "; changes were late, but none was found to be lost or wrong"
 	}
 	if f.violations > maxViolations {
+		c.Unlisted = f.violations - maxViolations
 		c.Evidence += fmt.Sprintf("; %d violations, of which the first %d are listed", f.violations, maxViolations)
 	}
 	return c

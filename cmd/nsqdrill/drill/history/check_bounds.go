@@ -98,7 +98,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		failed += len(failures)
 		if len(failures) > 0 {
 			lookups.miss(starvedAtLeast(len(failures), failures, e.starvedCall),
-				"failed: %s: %s of %s failed, for up to %s", what, format.Integer(len(failures)), numbered(fig.Lookups, "lookup"),
+				"failed: %s: %s of %s failed, for up to %s", what, format.Integer(len(failures)), format.Count(fig.Lookups, "lookup"),
 				seconds(fig.LookupGap))
 		}
 	}
@@ -182,7 +182,12 @@ func (e *evidence) sampled(ep *episode) bool {
 }
 
 // numbered formats a count with its noun: "1 time", "2 times".
-func numbered(n int, what string) string { return format.Count(n, what) }
+func numbered(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}
 
 func bound(d time.Duration) string { return "≤ " + seconds(d) }
 

@@ -60,7 +60,7 @@ func checkDeadline(e *evidence) []*finding {
 
 	stays.seen = len(sessions)
 	inTime.setEvidence("%d commands%s", inTime.seen, e.pauseNote())
-	inTime.Observed = took.String()
+	inTime.Observed = took.String() + "; " + seconds(schedulingAllowance) + " more is allowed for scheduling"
 	stays.setEvidence("%d sessions; the loss of %s was tolerated "+
 		"because the member was down, partitioned from the leader or without a quorum, "+
 		"or because a write outage, slow link or slow disk delayed a command%s", len(sessions), numbered(excused, "session"), e.pauseNote())

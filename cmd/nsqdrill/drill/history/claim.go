@@ -33,4 +33,7 @@ type Claim struct {
 	// Such misses alone make the invariant Inconclusive. The list is empty if it is also
 	// Inconclusive for another reason.
 	Starved []string `json:"starved,omitempty"`
+
+	// Unlisted is the number of further violations that Violations omits.
+	Unlisted int `json:"-"`
 }

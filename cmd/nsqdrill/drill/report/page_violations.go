@@ -66,7 +66,7 @@ func (r *Report) violations(s *scene) []violation {
 			Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
 		for i, text := range c.Violations {
 			if i == maxShownViolations {
-				v.More = len(c.Violations) - maxShownViolations
+				v.More = len(c.Violations) + c.Unlisted - maxShownViolations
 				break
 			}
 			t := shownViolation{Text: plain(text)}

@@ -85,6 +85,9 @@ func observation(c history.Claim) string {
 // failures prints the invariants that did not hold.
 func (p printer) failures() {
 	for _, v := range p.violations(nil) {
+		if v.status == history.Inconclusive && (p.width == 0 || p.Run.Header.Interrupted) {
+			continue // its row or the verdict gives the reason
+		}
 		p.paragraph(v.Word + ": " + v.ID)
 		p.line("  expected: ", v.Title)
 		if len(v.Told) == 0 {

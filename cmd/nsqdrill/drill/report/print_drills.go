@@ -38,6 +38,11 @@ func (r *Report) drillResults() (rows []resultRow) {
 		for i := range c.Violations {
 			fail(drillOf(r.Run, history.Claim{ID: c.ID, Violations: c.Violations[i:]}), c.Status, oneLine(c.ID))
 		}
+		if c.Unlisted > 0 && drillOf(r.Run, history.Claim{ID: c.ID}) == "" {
+			for drill := range results {
+				fail(drill, history.Inconclusive, "possibly "+oneLine(c.ID))
+			}
+		}
 		for _, drill := range c.Starved {
 			fail(drill, history.Inconclusive, oneLine(c.ID))
 		}

@@ -60,3 +60,14 @@ func TestObservationFormatsNumbersAndPlacesTheBound(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlistedViolationsLeaveNoDrillShownAsHolding(t *testing.T) {
+	for id, want := range map[string]bool{"messages/delivered": false, "drill/bridge/lookups": true} {
+		r := &Report{Run: sampleRun(), Claims: []history.Claim{{ID: id, Status: history.Violated, Violations: []string{"lost"}, Unlisted: 100}}}
+		var b strings.Builder
+		printer{r, &b, 80}.print()
+		if got := regexp.MustCompile(`(?m)^holds `).MatchString(b.String()); got != want {
+			t.Errorf("with unlisted violations of %s, a drill holds: %t, want %t:\n%s", id, got, want, &b)
+		}
+	}
+}

@@ -236,6 +236,9 @@ func describe(fields map[string]string, prefix string, typ reflect.Type) {
 	}
 	for i := range typ.NumField() {
 		name, _, _ := strings.Cut(typ.Field(i).Tag.Get("json"), ",")
+		if name == "-" {
+			continue
+		}
 		describe(fields, strings.TrimPrefix(prefix+"."+name, "."), typ.Field(i).Type)
 	}
 }
