@@ -40,12 +40,12 @@ type receivedSnapshot struct {
 func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	// The data is read in every case, because the connection would otherwise treat it as requests.
 	if term := t.currentTerm(); req.Term < term {
-		io.Copy(io.Discard, rpc.Reader) //nolint:errcheck // the request is rejected anyway
+		io.Copy(io.Discard, rpc.Reader) // the request is rejected anyway
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term}, nil)
 		return
 	}
 	if req.Size < 0 || req.Size > maxSnapshotBytes {
-		io.Copy(io.Discard, rpc.Reader) //nolint:errcheck // the request is rejected anyway
+		io.Copy(io.Discard, rpc.Reader) // the request is rejected anyway
 		t.rejectSnapshot(rpc, req, fmt.Errorf("the snapshot has %d bytes, and the limit is %d", req.Size, maxSnapshotBytes))
 		return
 	}

@@ -58,7 +58,7 @@ func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	case base.excludes(last):
 		if last.index <= req.LeaderCommitIndex { // otherwise, the sender may be a deposed leader
-			l.contradicted(last.index, l.applied()) //nolint:errcheck // it reports the error as fatal
+			l.contradicted(last.index, l.applied()) // it reports the error as fatal
 		}
 		return
 	case !couldCommit:
