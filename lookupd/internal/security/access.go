@@ -88,6 +88,8 @@ var commandRoles = access.Table{
 	"REGISTER":   access.NSQD,
 	"UNREGISTER": access.NSQD,
 	"BYE":        access.NSQD,
+	"FALLBACK":   access.Public, // it only confirms the IDs that the client names
+	"DETACH":     access.NSQD,
 }
 
 // Rules enforces --auth-file. The zero value allows all requests, as upstream NSQ does.

@@ -37,7 +37,7 @@ func TestEveryCommandHasARole(t *testing.T) {
 	for command, got := range security.CommandRoles {
 		// A session checks only the role of IDENTIFY, so no command can require a higher one.
 		want := access.NSQD
-		if command == "PING" {
+		if command == "PING" || command == "FALLBACK" {
 			want = access.Public
 		}
 		if got != want {

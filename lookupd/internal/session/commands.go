@@ -46,7 +46,7 @@ func (s *session) exec(line []byte) (response, error) {
 		return s.bye(args)
 	case "FALLBACK":
 		return s.beginFallback(args)
-	case wire.DetachCommand:
+	case "DETACH":
 		return s.detach()
 	}
 	return response{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}

@@ -64,8 +64,8 @@ func (s *session) beginFallback(args []string) (response, error) {
 
 // detach handles wire.DetachCommand.
 func (s *session) detach() (response, error) {
-	if !s.isFallback {
-		return response{}, &wire.Error{Code: "E_INVALID", Text: "DETACH requires a fallback connection"}
+	if !s.isFallback || !s.identified {
+		return response{}, &wire.Error{Code: "E_INVALID", Text: "DETACH requires FALLBACK and IDENTIFY"}
 	}
 	s.detached = true
 	return response{text: okText}, nil

@@ -58,7 +58,7 @@ func TestInvalidFallbackCommandsAreRejected(t *testing.T) {
 		for _, line := range []string{
 			"FALLBACK", wire.FallbackCommand("other", "n1"), wire.FallbackCommand(m.ClusterID(), "n2"), wire.DetachCommand,
 		} {
-			if got := m.Dial().Send("  V1"+line+"\n")[0]; !strings.HasPrefix(got, "E_INVALID") {
+			if got := m.Dial().Send("  V1" + line + "\n")[0]; !strings.HasPrefix(got, "E_INVALID") {
 				t.Errorf("the response to %s is %s, want E_INVALID", line, got)
 			}
 		}
