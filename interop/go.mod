@@ -36,7 +36,7 @@ require (
 	github.com/rabbitmq/amqp091-go v1.17.0
 	go.etcd.io/etcd/api/v3 v3.5.35
 	golang.org/x/sys v0.51.0
-	google.golang.org/grpc v1.85.0
+	google.golang.org/grpc v1.85.1
 	gopkg.in/yaml.v3 v3.0.1
 	nsqraft v0.0.0
 )
