@@ -105,7 +105,8 @@ func (b *bench) hostFailure(s outage.Scenario) {
 	planned := pause < plannedPauseGoal && duplicates == 0
 	switch {
 	case s.Defaults:
-	case s.Fault == outage.Reboot: // messages wait for a rebooting host, so their delay is its downtime
+	case s.Fault == outage.Reboot: // messages wait for a rebooting host, and none of those is timed
+		r.Ours = fmt.Sprintf("pause %.1f s, %s", pause, counted(duplicates, "duplicate"))
 		r.Goal = fmt.Sprintf("pause < %d s, no duplicates", plannedPauseGoal)
 		r.Verdict = verdict(planned)
 	case s.Fault == outage.RollingRestart:
