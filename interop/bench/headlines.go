@@ -26,7 +26,7 @@ type headline struct {
 // headlines are the figures of the README, which has at most five.
 var headlines = map[string]headline{
 	"production-shared": {"production/shared", productionThroughput},
-	"production-capped": {"production/capped", cappedThroughput},
+	"lookup":            {"lookup", lookupRate},
 	"services-memory":   {"services/separate", throughputInMemory},
 	"outage":            {"outage/hosts", longestOutage},
 	"kill":              {"kill", nextCommit},
@@ -65,13 +65,11 @@ func productionThroughput(rows []row) string {
 	return ""
 }
 
-// cappedThroughput adds the p99 with stopped consumers, which is the weakest result on a capped volume.
-func cappedThroughput(rows []row) string {
-	throughput := productionThroughput(rows)
-	suffix := fmt.Sprintf(" %s stopped channels: %s", count(stoppedChannels), publishLatencyMetrics[1].what)
+// lookupRate summarizes the comparison of /lookup with upstream.
+func lookupRate(rows []row) string {
 	for _, r := range rows {
-		if throughput != "" && strings.HasSuffix(r.What, suffix) && !r.Detail {
-			return fmt.Sprintf("%s. With %s stopped channels, the p99 publish latency is %s (%s).", throughput, count(stoppedChannels), r.Ours, r.Peer)
+		if r.Figure == lookupFigure {
+			return fmt.Sprintf("%s lookups/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
 		}
 	}
 	return ""

@@ -21,7 +21,8 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 	production := func(group, goal string) row {
 		return row{Group: group, What: productionFigures[0].what, Ours: "10.0k/s", Ratio: "2.50 (2.40 to 2.60)", Goal: goal}
 	}
-	stopped := row{Group: "production/capped", What: stoppedCase(stoppedChannels).figures[2].what, Ours: "3 ms", Peer: "RabbitMQ 1 ms; JetStream 2 ms"}
+	bare := row{Group: "lookup", Ours: "30.0k/s", Ratio: "0.90 (0.80 to 0.95)"}
+	upstream := row{Group: "lookup", Figure: lookupFigure, Ours: "30.0k/s", Ratio: "1.50 (1.40 to 1.60)"}
 	hostFailures := []row{{Group: "outage/hosts", PublishPause: 4, DeliveryDelay: 1}, {Group: "outage/hosts", PublishPause: 1, DeliveryDelay: 14}}
 
 	const old = "old"
@@ -42,13 +43,8 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		},
 		{headline: "production-shared", rows: []row{production("production/separate", "≥ 1")}, want: old},
 		{headline: "production-shared", rows: []row{production("production/shared", "")}, want: old},
-		{
-			headline: "production-capped", rows: []row{production("production/capped", "≥ 5"), stopped},
-			want: "10.0k deliveries/s, 2.50 times the faster of RabbitMQ and JetStream. " +
-				"With 1,000 stopped channels, the p99 publish latency is 3 ms (RabbitMQ 1 ms; JetStream 2 ms).",
-		},
-		{headline: "production-capped", rows: []row{production("production/capped", "≥ 5")}, want: old},
-		{headline: "production-capped", rows: []row{production("production/capped", ""), stopped}, want: old},
+		{headline: "lookup", rows: []row{bare, upstream}, want: "30.0k lookups/s, 1.50 times upstream's"},
+		{headline: "lookup", rows: []row{bare}, want: old},
 		{
 			headline: "kill", rows: []row{kill(&outages{lookups: lookups{asked: 1600}})},
 			want: "Registrations resume after 1.00 s (median). No registration or lookup failed.",

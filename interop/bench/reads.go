@@ -90,6 +90,9 @@ func (b *bench) reading(what, target string, clients int, nodeOf func(side) (*no
 // lookupTarget is the lookup that the benchmarks request.
 const lookupTarget = "/lookup?topic=topic-7"
 
+// lookupFigure identifies the row that compares the rate of lookups with upstream's.
+const lookupFigure = "lookups"
+
 // lookups measures one /lookup on nsqraft, on upstream, and on a bare handler.
 func (b *bench) lookups(registry string, nodeOf func(side) (*node, error)) error {
 	what := fmt.Sprintf("`/lookup`, %s, %d clients", registry, b.clients)
@@ -115,7 +118,9 @@ func (b *bench) lookups(registry string, nodeOf func(side) (*node, error)) error
 	return b.profile(b.group+"-read", cluster{ours}, nil, func() error {
 		if o, ok := b.try(t); ok {
 			b.addRate(what, o.ours[0], bareHandler, o.peers[0][0], 0.9, "")
-			b.addRate(what, o.ours[0], stockRegistry, o.peers[1][0], 0, "")
+			r := duel{what: what, sides: [2]side{1: stockRegistry}}.row([2]rates{o.ours[0], o.peers[1][0]})
+			r.Group, r.Figure = b.group, lookupFigure
+			b.report.add(r)
 		}
 		return nil
 	})

@@ -51,7 +51,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 
 	r.press("k")
 	r.wantLogged(dev, killed)
-	if out := r.run(blocks(t, "README.md")[2][0]); !strings.Contains(out, `"tcp_port":4150`) {
+	if out := r.run(readREADME(t).lookup); !strings.Contains(out, `"tcp_port":4150`) {
 		t.Errorf("the README's lookup does not list the nsqd after the leader was killed: %s", out)
 	}
 	r.follow(clusterStatus)
@@ -217,29 +217,6 @@ func (r *sandbox) wantListed(topic string, port int) {
 	}
 }
 
-// quickStart runs the README's commands. They precede the tour, as they do for a reader.
-func (r *sandbox) quickStart() {
-	r.t.Helper()
-	commands := blocks(r.t, "README.md")[1]
-	if len(commands) != 3 {
-		r.t.Fatalf("README.md shows %q; want a publish, a lookup and a consumer", commands)
-	}
-	if out := r.run(commands[0]); out != "OK\n" {
-		r.t.Fatalf("%s\n%s", commands[0], out)
-	}
-	harness.Eventually(r.t, docsLimit, commands[1], func() error { // registration is asynchronous
-		if out := r.run(commands[1]); !strings.Contains(out, `"tcp_port":4150`) {
-			return fmt.Errorf("the nsqd is not listed: %s", out)
-		}
-		return nil
-	})
-	consumer := r.background("nsq_tail", "exec "+commands[2])
-	harness.Eventually(r.t, docsLimit, commands[2], consumer.Logs("hello\n", 0))
-	if status, err := consumer.Wait(docsLimit); err != nil || status != 0 {
-		r.t.Fatalf("%s exited with %d, %v", commands[2], status, err)
-	}
-}
-
 // memberCommand returns the command of the first member in docs/getting-started/installation.md.
 func memberCommand(t *testing.T) string {
 	file, err := envfile.Parse(strings.Join(blocks(t, "docs/getting-started/installation.md")[2], "\n"))
@@ -392,6 +369,8 @@ type sandbox struct {
 	dir  string
 	keys *os.File
 	env  string // the command that the page runs first in each terminal
+
+	unprivileged bool // the commands run as the user nobody
 }
 
 func newSandbox(t *testing.T) *sandbox {
@@ -448,7 +427,11 @@ const quietCurl = `curl() { command curl -sS "$@"; }`
 
 // script returns the arguments with which bash runs command in the sandbox.
 func (r *sandbox) script(command string) []string {
-	return []string{"-c", fmt.Sprintf("cd '%s'; %s; %s; %s", r.dir, quietCurl, r.env, command)}
+	script := fmt.Sprintf("cd '%s'; %s; %s; %s", r.dir, quietCurl, r.env, command)
+	if r.unprivileged {
+		return []string{"-c", asNobody, script}
+	}
+	return []string{"-c", script}
 }
 
 // run returns the output of a command. It accepts exit status 1, with which nsqctl reports a
@@ -469,7 +452,9 @@ func (r *sandbox) run(command string) string {
 func (r *sandbox) drill(command string) string {
 	r.t.Helper()
 	out, err := r.try(command)
-	r.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + nsqtest.DrillDir(r.t) + "'; done")
+	root := *r
+	root.unprivileged = false
+	root.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + nsqtest.DrillDir(r.t) + "'; done")
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		err = nil
