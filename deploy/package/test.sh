@@ -224,6 +224,7 @@ eventually 10 "nsqd uses another data directory" elsewhere
 on nsq4 'systemctl disable --now nsqd' 2>/dev/null
 
 for section in Upgrade Downgrade; do follow docs/operations/upgrades.md "$section"; done
+follow docs/reference/version-notes.md Downgrades
 for section in "Restart or reboot a host" "Replace a member" "Add or remove a member" "Change a member's address" \
     "Stop and start the whole cluster"; do
     follow docs/operations/cluster-operations.md "$section"
@@ -244,7 +245,7 @@ done
 on nsq1 'nsqctl topic empty greetings --yes' >/dev/null 2>&1
 while read -r command; do
     on nsq1 "$command" >"$work/log" 2>&1 || die "$command: $(cat "$work/log")"
-done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
+done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/reference/version-notes.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
 restore="nsqctl cluster restore /root/registry.backup --yes"
 [[ $(on nsq1 "$restore 2>&1 || true") == *--other-cluster* ]] || die "restoring a backup from before the recovery does not ask for --other-cluster"
 on nsq1 "$restore --other-cluster" >/dev/null 2>&1 || die "the backup from before the recovery is not restored"
