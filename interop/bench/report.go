@@ -38,7 +38,7 @@ type row struct {
 	PublishPause  float64 `json:"publish_pause,omitempty"`
 	DeliveryDelay float64 `json:"delivery_delay,omitempty"`
 
-	// The position of a workload's row in its table on the page.
+	// The position of a workload's row in its table on the page. Figure also identifies a headline's row.
 	Figure string `json:"figure,omitempty"`
 	Column string `json:"column,omitempty"`
 }
