@@ -32,6 +32,9 @@ const (
 	finishTimeout = 1200 * time.Millisecond
 	// finishInterval is the interval at which that wait looks for messages in flight.
 	finishInterval = 5 * time.Millisecond
+	// publishGrace is how long publishes are accepted after that wait. A handler that does not wait for the
+	// response to its publish sends FIN on another connection, and the FIN can arrive first.
+	publishGrace = 100 * time.Millisecond
 )
 
 // A Server is one nsqd. It creates its components, connects them, and starts and stops them in order.
@@ -45,7 +48,7 @@ type Server struct {
 	domain   string // the failure domain
 	hostname func() (string, error)
 	failed   chan error
-	stopping context.Context // cancelled when Close begins
+	stopping context.Context // cancelled by Close, after its wait for consumers
 	stop     context.CancelFunc
 
 	// The components, created by New.
@@ -218,14 +221,14 @@ func (s *Server) Close() error {
 func (s *Server) close() error {
 	var errs []error
 	s.replication.announceExit()
+	if s.opts.Copies > 1 && !s.replication.diskFailed {
+		s.awaitConsumers()
+	}
 	s.stop()
 	s.statsd.Close()
 
 	// Unregister first, so that no new clients are directed here.
 	s.lookupd.Close()
-	if s.opts.Copies > 1 && !s.replication.diskFailed {
-		errs = append(errs, s.awaitConsumers())
-	}
 	errs = append(errs, s.tcp.Close())
 	s.http.Close()
 
@@ -256,23 +259,25 @@ func (s *Server) close() error {
 // awaitConsumers ends the deliveries, and waits up to finishTimeout for the messages in flight, which
 // the next start would repeat.
 //
-// Publishers are disconnected first, because their messages would wait for this nsqd's return. The listeners
-// are closed, so that a proxy selects another nsqd without waiting for a health check.
-func (s *Server) awaitConsumers() error {
+// A handler may publish a result before it responds. If the shutdown failed that publish, a FIN would lose the
+// result and a REQ would delay it. The server therefore serves publishers until no consumer can respond. It also
+// stays ready, because a proxy closes the connections to an nsqd that is not.
+func (s *Server) awaitConsumers() {
 	s.queues.EndDeliveries()
 	if !s.queues.AwaitsConsumers() {
-		return nil
+		return
 	}
 
 	s.log.Info("waiting for consumers to finish the messages in flight", "timeout", finishTimeout)
+	release := s.queues.HoldReplicaErrors() // a stopping primary does not replace a lost replica
 	deadline := time.Now().Add(finishTimeout)
-	err := s.tcp.DisconnectPublishers()
-	s.http.Close()
-
 	for s.queues.AwaitsConsumers() && time.Now().Before(deadline) {
 		time.Sleep(finishInterval)
 	}
-	return err
+
+	s.tcp.DisconnectDurableConsumers()
+	release()
+	time.Sleep(publishGrace)
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients whose

@@ -47,6 +47,8 @@ type queueEnv struct {
 	published atomic.Bool                // a publish has begun since replicationQueues.Published
 	draining  atomic.Bool                // new topics and messages are rejected
 	gate      deliveryGate
+
+	errorsReleased atomic.Pointer[chan struct{}] // nil until Broker.HoldReplicaErrors
 }
 
 // clock returns the monotonic time since the server was created, in nanoseconds.

@@ -85,6 +85,9 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 		if receipt != nil {
 			receipt.Wait() // the retries of a refused publish must not outrun the replica either
 		}
+		if errors.Is(err, replication.ErrNoReplica) {
+			t.env.awaitErrorRelease()
+		}
 		return Pending{}, err
 	}
 	return Pending{topic: t, count: b.count, size: b.size, waits: t.awaitsDisk(), commit: commit, receipt: receipt}, nil
@@ -270,11 +273,27 @@ func (p *Pending) Acknowledge(synced error) error {
 	t.messages.Add(uint64(p.count))
 	t.bytes.Add(uint64(p.size))
 	if unreplicated && t.env.opts.CopiesRequired > 1 {
+		t.env.awaitErrorRelease()
 		return ErrNotCopied
 	}
 
 	t.env.acceptedPublish()
 	return nil
+}
+
+// HoldReplicaErrors makes the publishes that fail for lack of a replica wait until release is called. The caller
+// must call release once.
+func (b *Broker) HoldReplicaErrors() (release func()) {
+	released := make(chan struct{})
+	b.env.errorsReleased.Store(&released)
+	return func() { close(released) }
+}
+
+// awaitErrorRelease waits while HoldReplicaErrors is in effect. No lock is held.
+func (e *queueEnv) awaitErrorRelease() {
+	if released := e.errorsReleased.Load(); released != nil {
+		<-*released
+	}
 }
 
 // Topic returns the name of the topic.

@@ -1,7 +1,9 @@
 package queue
 
 import (
-	"net"
+	"fmt"
+	"io"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,12 @@ import (
 
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
+)
+
+// The documented limits of a shutdown.
+const (
+	finishTimeout = 1200 * time.Millisecond
+	publishGrace  = 100 * time.Millisecond
 )
 
 func TestShutdownWaitsOnlyForMessagesThatConsumersCanFinish(t *testing.T) {
@@ -22,10 +30,10 @@ func TestShutdownWaitsOnlyForMessagesThatConsumersCanFinish(t *testing.T) {
 		respond func(*testkit.Peer, *testkit.Message) // nil if the consumer hangs
 		want    time.Duration
 	}{
-		"finished":            {2, "c", (*testkit.Peer).Fin, time.Second},
-		"requeued":            {2, "c", requeue, time.Second},
-		"disconnected":        {2, "c", disconnect, time.Second},
-		"hung":                {2, "c", nil, 1200 * time.Millisecond},
+		"finished":            {2, "c", (*testkit.Peer).Fin, time.Second + publishGrace},
+		"requeued":            {2, "c", requeue, time.Second + publishGrace},
+		"disconnected":        {2, "c", disconnect, time.Second + publishGrace},
+		"hung":                {2, "c", nil, finishTimeout + publishGrace},
 		"ephemeral":           {2, "c#ephemeral", nil, 0},
 		"without replication": {1, "c", nil, 0},
 	} {
@@ -55,7 +63,85 @@ func TestShutdownWaitsOnlyForMessagesThatConsumersCanFinish(t *testing.T) {
 	}
 }
 
-func TestStoppingPrimaryReplicatesLateFinishesAndDelaysNoPublisher(t *testing.T) {
+func TestShutdownAcceptsPublishesLongerThanFinishes(t *testing.T) {
+	for name, finishes := range map[string]bool{"finished": true, "hung": false} {
+		t.Run(name, func(t *testing.T) {
+			configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
+			testkit.InLab(t, configure, func(l *testkit.Lab) {
+				consumer, publisher, web := l.Consumer("t", "c", 1), l.Dial(), l.HTTPClient()
+				tail := l.Consumer("results", "tail#ephemeral", 10)
+				l.Publish("t", "job")
+				m := consumer.Message()
+
+				wantAccepted := func() {
+					for _, p := range []*testkit.Peer{publisher, l.Dial()} {
+						p.Send(testkit.Pub("results", "result"))
+						p.Want("OK")
+					}
+					for _, request := range []string{"POST /pub?topic=results", "GET /readyz?publish=true", "GET /ping"} {
+						if got := web.Call(request, strings.NewReader("result")); !strings.HasPrefix(got, "200") {
+							l.T.Errorf("%s returned %s", request, got)
+						}
+					}
+					for range 3 {
+						tail.WantMessage("result", 1)
+					}
+				}
+
+				var closing sync.WaitGroup
+				defer closing.Wait()
+				closing.Go(func() { l.Close() }) // the lab checks the result
+				time.Sleep(time.Second)
+				wantAccepted()
+
+				if finishes {
+					consumer.Fin(m)
+				}
+				consumer.WantClosed()
+				time.Sleep(publishGrace / 2)
+				wantAccepted()
+				publisher.WantClosed()
+			})
+		})
+	}
+}
+
+// beginStop starts the shutdown of the primary, and returns when it waits for its consumers.
+func (r *replicationRig) beginStop() {
+	var closing sync.WaitGroup
+	r.t.Cleanup(closing.Wait)
+	s := r.primary
+	closing.Go(func() { s.Close() }) // a second call returns the result
+	r.await("the shutdown waits", func() bool { return strings.Contains(r.log.String(), "waiting for consumers") })
+}
+
+func TestStoppingPrimaryWithoutReplicaAcceptsNoFinishAfterAFailedPublish(t *testing.T) {
+	r := newReplicationRig(t)
+	r.replica = r.start(withReplica)
+	r.primary = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
+	r.awaitSync()
+	r.queue(r.primary, "t", "c")
+	publisher := testkit.Dial(t, r.primary.Server, testkit.Pub("t", "0"))
+	publisher.Want("OK")
+	consumer := testkit.Dial(t, r.primary.Server, testkit.Sub("t", "c"), "RDY 1\n")
+	consumer.Want("OK")
+	m := consumer.Message()
+
+	r.beginStop()
+	r.must(r.replica.Close())
+	io.WriteString(publisher.Conn, testkit.Pub("results", "0")) // the connection may be closed
+	if _, response, err := publisher.Frame(); err == nil && string(response) == "OK" {
+		t.Fatal("a publish succeeded without a replica")
+	}
+	fmt.Fprintf(consumer.Conn, "FIN %s\n", m.ID) // the connection should be closed
+	r.must(r.primary.Close())
+
+	r.replica = r.start(withReplica, inDir(r.replica.opts.DataPath))
+	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+	r.wantDelivered(r.primary, "t", "c", []string{"0"})
+}
+
+func TestStoppingPrimaryReplicatesLateFinishesAndPublishes(t *testing.T) {
 	r := newReplicationRig(t)
 	r.replica = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
 	r.primary = r.start(withReplica)
@@ -71,28 +157,18 @@ func TestStoppingPrimaryReplicatesLateFinishesAndDelaysNoPublisher(t *testing.T)
 	consumer.Want("OK")
 	m := consumer.WantMessage("0", 1)
 
-	var closing sync.WaitGroup
-	defer closing.Wait()
-	closing.Go(func() { r.primary.Close() })
-	publisher.WantClosed()
-	for _, address := range []net.Addr{r.primary.TCPAddr(), r.primary.HTTPAddr()} {
-		r.await("the listener is closed", func() bool {
-			conn, err := net.Dial("tcp", address.String())
-			if err == nil {
-				conn.Close()
-			}
-			return err != nil
-		})
-	}
+	r.beginStop()
 	r.publish(other, 1, 2, 0) // requires the stopping nsqd as its replica
+	publisher.Send(testkit.Pub("t", "2"))
+	publisher.Want("OK")
 
 	consumer.Fin(m)
 	consumer.WantClosed()
 	r.must(r.primary.Close())
-	r.awaitHeld(1)
+	r.awaitHeld(2)
 
 	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
-	if attempts := r.wantDelivered(r.primary, "t", "c", []string{"1"}); attempts != 1 {
+	if attempts := r.wantDelivered(r.primary, "t", "c", []string{"1", "2"}); attempts != 1 {
 		t.Errorf("the queued message has %d attempts, want 1", attempts)
 	}
 }

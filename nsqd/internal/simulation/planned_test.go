@@ -3,7 +3,9 @@
 package simulation
 
 import (
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -181,5 +183,57 @@ func TestHandOverWhileDeferredMessagesBecomeDueRepeatsNone(t *testing.T) {
 			}
 		}
 		return w.departDuring(h, departures["hand-over"], 1, func() { time.Sleep(time.Until(firstDue)) })
+	})
+}
+
+// work consumes from c until the connection ends, and publishes a result before it finishes each message.
+// It returns an error if a publish fails.
+func (w *world) work(p *process, c channel, rng *rand.Rand) error {
+	var conns [2]*clientConn
+	for i := range conns {
+		conn, err := w.connect(p)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		conns[i] = conn
+	}
+
+	jobs, results := conns[0], conns[1]
+	fmt.Fprintf(jobs, "SUB %s %s\nRDY 2\n", c.topic, c.name)
+	for kind, frame, closed := jobs.next(); closed == nil; kind, frame, closed = jobs.next() {
+		if kind != frameMessage {
+			continue
+		}
+		m, err := w.ledger.deliver(p.host, c, binary.BigEndian.Uint16(frame[8:]), frame[26:])
+		if err != nil {
+			return err
+		}
+
+		time.Sleep(between(rng, 100*time.Millisecond, 300*time.Millisecond))
+		if _, err := w.publishTo(results, eventsA.topic, 1, 0, func() int { return 10 }); err != nil {
+			return fmt.Errorf("availability: %v refused the result of a message in flight: %w", p.host, err)
+		}
+		if err := w.ledger.finish(p, c, m); err != nil {
+			return err
+		}
+		fmt.Fprintf(jobs, "FIN %s\n", frame[10:26])
+	}
+	return nil
+}
+
+func TestStopAcceptsAndReplicatesTheResultsOfAWorker(t *testing.T) {
+	configure := func(c *config) { c.AfterStop, c.Graceful = shortStopDelay, true }
+	runScriptWith(t, configure, func(w *world, rng *rand.Rand) error {
+		h := pick(rng, w.hosts...)
+		return w.departDuring(h, departures["stop"], 50, func() {
+			p, own := h.serving(), fork(rng)
+			w.tasks.Go(func() {
+				if err := w.work(p, ordersB, own); err != nil {
+					w.fail(err)
+				}
+			})
+			time.Sleep(between(rng, time.Second, 3*time.Second))
+		})
 	})
 }

@@ -89,7 +89,6 @@ type client struct {
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
 	answered      atomic.Int64                  // when the pipeline last wrote responses, in nanoseconds after connected
 	pipelines     atomic.Bool                   // it has published while a publish was pending, and is no consumer
-	replicates    atomic.Bool                   // it has sent REPLICATE
 	done          chan struct{}                 // closed when the client has run its last command
 	closed        chan struct{}                 // closed when nsqd no longer uses the connection
 	outbox        *outbox                       // created by SUB
@@ -163,11 +162,11 @@ func (c *client) shutDown() {
 	}
 }
 
-// consumesOrReplicates reports whether the client has sent SUB or REPLICATE. Any goroutine may call it.
-func (c *client) consumesOrReplicates() bool {
+// consumesDurable reports whether the client has subscribed to a durable channel. Any goroutine may call it.
+func (c *client) consumesDurable() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.info.consumer != nil || c.replicates.Load()
+	return c.info.consumer != nil && !wire.Ephemeral(c.info.subscription.channel)
 }
 
 // stoppedReading returns the argument of stopReading, or nil.

@@ -32,10 +32,9 @@ func (cs *clients) remove(c *client) {
 	delete(cs.all, c)
 }
 
-// shutDown disconnects all clients. It returns when the commands already received have been
+// shutDownClients disconnects the clients. It returns when the commands already received have been
 // processed, or after disconnectTimeout.
-func (cs *clients) shutDown() {
-	all := cs.list()
+func shutDownClients(all []*client) {
 	for _, c := range all {
 		c.shutDown()
 	}

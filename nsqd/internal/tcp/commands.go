@@ -181,7 +181,6 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 		return c.subscribe(params)
 	case "REPLICATE":
 		c.certificate.FromNSQD()
-		c.replicates.Store(true)
 		return c.replicate()
 	case "KEEP":
 		return c.keep(params)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,16 +113,10 @@ func (s *Server) Accept(ln net.Listener) {
 	})
 }
 
-// DisconnectPublishers closes the listener, and begins to disconnect all clients except the consumers and the
-// primaries that replicate to this nsqd. It does not block. The server must be open, and Close must follow.
-func (s *Server) DisconnectPublishers() error {
-	err := s.conns.StopAccepting()
-	for _, c := range s.clients.list() {
-		if !c.consumesOrReplicates() {
-			c.shutDown()
-		}
-	}
-	return err
+// DisconnectDurableConsumers disconnects the consumers of durable channels, for a shutdown. It returns when their
+// received commands have been processed, or after disconnectTimeout.
+func (s *Server) DisconnectDurableConsumers() {
+	shutDownClients(slices.DeleteFunc(s.clients.list(), func(c *client) bool { return !c.consumesDurable() }))
 }
 
 // Close closes the listener, and disconnects the clients after their received commands have been
@@ -132,7 +127,7 @@ func (s *Server) Close() error {
 	}
 	s.log.Info("TCP: closing " + s.addr.String())
 	err := s.conns.StopAccepting()
-	s.clients.shutDown()
+	shutDownClients(s.clients.list())
 	s.publishers.awaitClosed()
 	s.conns.Close()
 	s.accepting.Wait()
