@@ -185,8 +185,7 @@ func (l *Link) Receive(response []byte) {
 
 // recorded reports whether the holder is the replica or the joining replica. p.mu is held.
 func (l *Link) recorded() bool {
-	id := l.holder.ID
-	return l.assigned || (id != "" && (id == l.p.config.Replica.ID || id == l.p.config.Joining.ID))
+	return l.assigned || l.p.records(l.holder.ID)
 }
 
 // Tick detects an unresponsive holder, and queues heartbeats.

@@ -135,8 +135,7 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 		z := zone{n.Region, n.Zone, self.Distance(n)}
 		if (tier == 0 && i < mostProbed) || sampled[z] < probedPerZone {
 			sampled[z]++
-			holds := n.ID != "" && (n.ID == p.config.Replica.ID || n.ID == p.config.Joining.ID)
-			sample = append(sample, candidate{n, tier, holds})
+			sample = append(sample, candidate{n, tier, p.records(n.ID)})
 		}
 	}
 	return sample

@@ -170,6 +170,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	}
 	p.dirty = p.dirty || c.Epoch != p.config.Epoch
 	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
+	p.rememberReplica()
 	p.advanceSwitchover()
 	if p.next != nil {
 		signal(p.next.workable)
@@ -258,4 +259,9 @@ func (p *Primary) Stop() bool {
 // registryFails reports whether the last request to the registry failed. mu is held.
 func (p *Primary) registryFails() bool {
 	return p.configErr != nil && !errors.Is(p.configErr, replicaset.ErrConflict)
+}
+
+// records reports whether the nsqd with that ID is the replica or the joining replica. mu is held.
+func (p *Primary) records(id string) bool {
+	return id != "" && (id == p.config.Replica.ID || id == p.config.Joining.ID)
 }

@@ -40,6 +40,7 @@ type placement struct {
 	outgrown      int       // catch-ups since the last sync that ran out of space
 	separateUntil time.Time // until when the size of a copy is estimated without shared bodies
 	listedAfter   time.Time // earliest time of the next checkListed
+	returnAfter   time.Time // earliest time of the next returnToRecorded
 }
 
 type failure struct {
@@ -64,8 +65,10 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	mayMove := p.searchDue(self)
 	overdue := p.overdue()
 	successor, hasSpare := p.takeSpare()
+	unrecordable := p.unrecordable()
+	mayReturn := unrecordable != nil && !now.Before(p.returnAfter)
 	var replica *Link
-	if overdue == nil && !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
+	if overdue == nil && unrecordable == nil && !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
 		replica = p.streaming()
 	}
 	p.mu.Unlock()
@@ -75,6 +78,9 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	}
 	if hasSpare {
 		p.connect(self, successor, p.copySize())
+		return time.Second
+	}
+	if mayReturn && p.returnToRecorded(ctx, self, unrecordable) {
 		return time.Second
 	}
 	if replica != nil && !idle {
@@ -260,9 +266,18 @@ func (p *Primary) linkSynced(l *Link) {
 	}
 	l.syncedAt = cmp.Or(l.syncedAt, p.o.Now())
 	clear(p.failures)
-	p.lastReplica, p.linkProblem, p.dirty, p.outgrown, p.separateUntil = l.node, "", true, 0, time.Time{}
-	p.lastReplica.ID, p.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
+	p.linkProblem, p.dirty, p.outgrown, p.separateUntil = "", true, 0, time.Time{}
+	p.rememberReplica()
 	signal(p.wakeConfig)
+}
+
+// rememberReplica updates lastReplica. The address of a recorded holder stays until its successor is recorded,
+// because it may be needed without the registry. mu is held.
+func (p *Primary) rememberReplica() {
+	if l := p.inSync(); l != nil && !l.relayed && (l.recorded() || !p.records(p.lastReplica.ID)) {
+		p.lastReplica = l.node
+		p.lastReplica.ID, p.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
+	}
 }
 
 // linkEnded is called when a link has ended in the given phase. mu is held.
@@ -290,7 +305,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 
 	p.main = nil
 	p.abandonMove()
-	if p.left || errors.Is(err, errMoved) {
+	if p.left || errors.Is(err, errMoved) || errors.Is(err, errReturned) {
 		return
 	}
 	if errors.Is(err, errNoResponse) {

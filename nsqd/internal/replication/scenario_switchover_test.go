@@ -119,3 +119,34 @@ func TestStopReleasesAStepThatWaitsForASwitchover(t *testing.T) {
 		n.Stop()
 	})
 }
+
+func TestPrimaryReturnsToItsRecordedReplicaWithoutAQuorum(t *testing.T) {
+	for name, repair := range map[string]func(*scenario){
+		"the replica responds again":      func(*scenario) {},
+		"the replica is not registered":   func(s *scenario) { s.b.offline = true },
+		"the primary reaches no registry": func(s *scenario) { s.a.offline = true },
+		"the replica has a new address": func(s *scenario) {
+			s.kill(s.b.process, false)
+			s.b.address = "elsewhere"
+			s.boot(s.b)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newRequiredScenario(t, 3)
+			s.fill(s.a, 300)
+			s.noQuorum, s.b.isolated = true, true
+			s.advance(20 * time.Second)
+			if own := s.a.process.primary.Status(); !own.Refusing || own.Keeper == "" {
+				t.Fatalf("the status is %+v, want an unrecorded replica", own)
+			}
+
+			s.b.isolated = false
+			repair(s)
+			s.advance(3 * time.Second)
+			s.publishFor(3*time.Second, time.Second)
+
+			s.noQuorum, s.a.offline, s.b.offline = false, false, false
+			s.until("the unrecorded copy is deleted", func() bool { return s.settled() && s.copies(s.a) == 1 })
+		})
+	}
+}

@@ -121,3 +121,30 @@ func TestPartitionedHostRepeatsNothingThatWasTakenOver(t *testing.T) {
 		return nil
 	})
 }
+
+// The registry fails at a random point of the replica's replacement. Whichever replica it has recorded by then,
+// all nsqds must accept publishes once they reach each other.
+func TestPublishingResumesWithoutTheRegistry(t *testing.T) {
+	runScript(t, func(w *world, rng *rand.Rand) error {
+		publishToAll := func() (err error) {
+			for _, h := range w.hosts {
+				err = errors.Join(err, w.publishOne(h))
+			}
+			return err
+		}
+		if err := publishToAll(); err != nil {
+			return err
+		}
+
+		heal := w.network.CutRoutes(w.routes(pick(rng, w.hosts...).ip)...)
+		time.Sleep(2500*time.Millisecond + upTo(rng, 2*time.Second))
+		defer w.network.CutRoutes(w.routes(lookupdIP)...)()
+		time.Sleep(2*time.Second + upTo(rng, 20*time.Second))
+		heal()
+
+		if err := w.await(20*time.Second, publishToAll); err != nil {
+			return fmt.Errorf("availability: publishes fail although all nsqds reach each other: %w", err)
+		}
+		return nil
+	})
+}
