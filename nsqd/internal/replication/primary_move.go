@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -26,6 +25,11 @@ const (
 	// maxMoveRetry. A move has also failed if its link times out or is refused within maxMoveRetry of its sync.
 	moveRetry    = 5 * time.Second
 	maxMoveRetry = 5 * time.Minute
+
+	// A target may close toleratedRestarts links in a row within maxMoveRetry of their sync, as in planned
+	// restarts. Each further one is a failure that delays the next move by at least crashLoopRetry.
+	toleratedRestarts = 2
+	crashLoopRetry    = 40 * time.Second
 )
 
 var (
@@ -42,8 +46,9 @@ type moveState struct {
 }
 
 type backoff struct {
-	delay time.Duration
-	until time.Time
+	delay    time.Duration
+	until    time.Time
+	restarts int // see toleratedRestarts
 }
 
 // movable returns the link that a move may replace, or nil. mu is held.
@@ -142,13 +147,25 @@ func (p *Primary) abandonMove() {
 // delayMove delays the next move to the holder of l, which a move began and err has ended. mu is held.
 func (p *Primary) delayMove(l *Link, err error) {
 	now := p.o.Now()
+	maps.DeleteFunc(p.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
+	b := p.backoffs[l.holder.ID]
+	if !l.syncedAt.IsZero() && now.Sub(l.syncedAt) >= maxMoveRetry {
+		b = backoff{}
+	}
 	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error)) // as opposed to a restart
-	failed := l.syncedAt.IsZero() || (unreliable && now.Sub(l.syncedAt) < maxMoveRetry)
 
 	delay := moveRetry
-	if failed && !errors.Is(err, errMoveAbandoned) {
-		delay = cmp.Or(min(2*p.backoffs[l.holder.ID].delay, maxMoveRetry), moveRetry)
+	switch {
+	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved):
+	case l.syncedAt.IsZero(), unreliable:
+		delay = max(2*b.delay, moveRetry)
+	case errors.Is(err, errRescan), p.failure != nil: // the target is not at fault
+	case b.restarts < toleratedRestarts:
+		b.restarts++
+	default:
+		delay = max(2*b.delay, crashLoopRetry)
 	}
-	maps.DeleteFunc(p.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
-	p.backoffs[l.holder.ID] = backoff{delay, now.Add(delay)}
+	b.delay = min(delay, maxMoveRetry)
+	b.until = now.Add(b.delay)
+	p.backoffs[l.holder.ID] = b
 }

@@ -192,3 +192,41 @@ func TestRestartOfTheReplicaPausesPublishesBriefly(t *testing.T) {
 		})
 	}
 }
+
+// crashTarget kills b, and starts it again once a has another replica.
+func (s *scenario) crashTarget() {
+	s.kill(s.b.process, false)
+	s.until("the replica is another nsqd", func() bool { return s.replicaOf(s.a) != s.b })
+	s.boot(s.b)
+}
+
+func TestMovesToACrashingNSQDBecomeRare(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "a", "b")
+	moves := 0
+	for end := s.now.Add(10 * time.Minute); s.now.Before(end); s.advance(16 * time.Second) {
+		if s.replicaOf(s.a) == s.b {
+			moves++
+		}
+		s.crashTarget()
+	}
+	if moves > 8 {
+		t.Errorf("%d moves in ten minutes, want at most 8", moves)
+	}
+
+	s.advance(maxMoveRetry)
+	if s.replicaOf(s.a) != s.b {
+		t.Error("the replica has not returned after the last crash")
+	}
+}
+
+func TestReplicaReturnsQuicklyAfterOccasionalRestarts(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "a", "b")
+	for i, pause := range []time.Duration{0, 0, maxMoveRetry, 0, maxMoveRetry, 0} {
+		s.advance(pause)
+		s.crashTarget()
+		s.advance(10 * time.Second)
+		if s.replicaOf(s.a) != s.b {
+			t.Fatalf("the replica has not returned after restart %d", i+1)
+		}
+	}
+}
