@@ -1,7 +1,7 @@
 package replicaset
 
 // A Distance is the set of levels at which two nsqds are known to be separate. A wider level
-// outweighs all narrower ones, so the nsqd at the greater Distance is the better replica.
+// outweighs all narrower ones.
 type Distance uint8
 
 // The levels of a Distance, the narrowest first.
@@ -36,8 +36,8 @@ func (n Node) Distance(other Node) Distance {
 	return d
 }
 
-// MaxDistance returns the greatest distance that any nsqd can have from n.
-func (n Node) MaxDistance() Distance {
+// maxDistance returns the greatest distance that any nsqd can have from n.
+func (n Node) maxDistance() Distance {
 	switch {
 	case n.Region != "":
 		return OtherRegion | OtherZone | OtherDomain | OtherHost
@@ -45,6 +45,30 @@ func (n Node) MaxDistance() Distance {
 		return OtherZone | OtherDomain | OtherHost
 	}
 	return OtherDomain | OtherHost
+}
+
+// A Preference orders the candidates for one primary's replica. The greater one is better.
+type Preference uint8
+
+// inOwnRegion outweighs every Distance.
+const inOwnRegion = Preference(OtherRegion) << 1
+
+// Preference returns how much n prefers other as its replica. It follows the Distance, except that ownRegion
+// (--copies-prefer-own-region) puts the other zones and failure domains of n's region before other regions.
+func (n Node) Preference(other Node, ownRegion bool) Preference {
+	d := n.Distance(other)
+	if ownRegion && n.Region != "" && d >= OtherDomain && d < OtherRegion {
+		return inOwnRegion | Preference(d)
+	}
+	return Preference(d)
+}
+
+// Ideal reports whether no nsqd can have a greater Preference than other.
+func (n Node) Ideal(other Node, ownRegion bool) bool {
+	if ownRegion && n.Region != "" {
+		return other.Region == n.Region && n.Distance(other) == Node{Zone: n.Zone}.maxDistance()
+	}
+	return n.Distance(other) == n.maxDistance()
 }
 
 func differ(a, b string) bool { return a != "" && b != "" && a != b }

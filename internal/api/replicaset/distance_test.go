@@ -24,3 +24,30 @@ func TestDistanceHasTheLevelsThatAreKnownToDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestPreferenceOrdersTheCandidates(t *testing.T) {
+	self := Node{Hostname: "h1", Domain: "rack1", Zone: "a", Region: "east"}
+	sameRack := Node{Hostname: "h2", Domain: "rack1", Zone: "a", Region: "east"}
+	sameZone := Node{Hostname: "h2", Domain: "rack2", Zone: "a", Region: "east"}
+	sameRegion := Node{Hostname: "h2", Domain: "rack2", Zone: "b", Region: "east"}
+	remote := Node{Hostname: "h2", Domain: "rack2", Zone: "b", Region: "west"}
+
+	for ownRegion, order := range map[bool][]Node{
+		false: {remote, sameRegion, sameZone, sameRack, self},
+		true:  {sameRegion, sameZone, remote, sameRack, self},
+	} {
+		for i, n := range order {
+			if i > 0 && self.Preference(n, ownRegion) >= self.Preference(order[i-1], ownRegion) {
+				t.Errorf("own region %v: %+v is not worse than %+v", ownRegion, n, order[i-1])
+			}
+			if ideal := self.Ideal(n, ownRegion); ideal != (i == 0) {
+				t.Errorf("own region %v: %+v is ideal: %v", ownRegion, n, ideal)
+			}
+		}
+	}
+
+	remote.Region = "" // as a primary saves its last replica
+	if self.Ideal(remote, true) {
+		t.Error("an nsqd in an unknown region is ideal")
+	}
+}

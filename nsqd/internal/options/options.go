@@ -61,6 +61,8 @@ type Options struct {
 	FailureDomain     string        `flag:"failure-domain" usage:"failure domain of this nsqd, such as its Kubernetes node or its rack; replicas are placed in a different failure domain (default: the machine, which containers share)"`
 	CopiesAuthSecret  string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
+	CopiesPreferOwnRegion bool `flag:"copies-prefer-own-region" usage:"place this nsqd's replica in its own --topology-region, preferably in another zone, and use another region only if its own has no candidate in another failure domain; by default, another region is preferred"`
+
 	// Messages and commands.
 	MsgTimeout      time.Duration `flag:"msg-timeout" usage:"default time that a consumer has to finish a message before it is requeued"`
 	MaxMsgTimeout   time.Duration `flag:"max-msg-timeout" usage:"maximum message timeout that a consumer can request or reach with TOUCH"`

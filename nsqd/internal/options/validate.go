@@ -291,6 +291,9 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 		w.Addf("--takeover-after-stop=%v is shorter than --takeover-after; using %v", o.TakeoverAfterStop, o.TakeoverAfter)
 		o.TakeoverAfterStop = o.TakeoverAfter
 	}
+	if o.CopiesPreferOwnRegion && o.TopologyRegion == "" {
+		w.Addf("--copies-prefer-own-region has no effect: it requires --topology-region")
+	}
 
 	for _, e := range o.EnableExperiments {
 		if e != ExperimentTopology {

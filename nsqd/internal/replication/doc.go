@@ -40,7 +40,7 @@
 // for a rebooting primary (takeover_reboot.go).
 //
 // A hung disk on either side is in stall.go. A primary selects its replica in primary_candidates.go, and moves
-// it to a more distant nsqd in primary_move.go.
+// it to a better placed nsqd in primary_move.go.
 //
 // # Structure
 //

@@ -16,7 +16,7 @@ const (
 	probeSlack       = 300 * time.Millisecond
 	urgentProbeSlack = 100 * time.Millisecond
 	// distantSlack is the time that the preferred candidates have after a suitable answer of another one. They
-	// are farther away, and a probe takes five round trips.
+	// may be farther away, and a probe takes five round trips.
 	distantSlack = 400 * time.Millisecond
 
 	probeTimeout       = dialTimeout

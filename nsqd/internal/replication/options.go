@@ -23,6 +23,7 @@ type Options struct {
 	TakeoverAfter     time.Duration // --takeover-after
 	TakeoverAfterStop time.Duration // --takeover-after-stop
 	DiskPercent       int           // --copies-disk-percent
+	OwnRegion         bool          // --copies-prefer-own-region
 	SyncWrites        bool          // --sync-every=1: a replica syncs before it acknowledges
 	SegmentSize       int64         // the most for a copy's files, in bytes
 

@@ -141,12 +141,13 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 	return sample
 }
 
-// prefer orders candidates by distance, and then puts those first that have a part of the backlog. An nsqd
+// prefer orders candidates by location, and then puts those first that have a part of the backlog. An nsqd
 // of an earlier version comes last. mu is held.
 func (p *Primary) prefer(self, a, b replicaset.Node) int {
 	return cmp.Or(
 		trueFirst(a.ID != "", b.ID != ""),
-		cmp.Compare(self.Distance(b), self.Distance(a)),
+		cmp.Compare(self.Preference(b, p.o.OwnRegion), self.Preference(a, p.o.OwnRegion)),
+		trueFirst(p.o.OwnRegion && a.Region == self.Region, p.o.OwnRegion && b.Region == self.Region),
 		trueFirst(a.Zone != self.Zone, b.Zone != self.Zone), // an nsqd without a label may be in another zone
 		trueFirst(a.ID == p.config.Replica.ID, b.ID == p.config.Replica.ID),
 		trueFirst(a.ID == p.config.Joining.ID, b.ID == p.config.Joining.ID),

@@ -11,12 +11,12 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// A primary that is in sync moves its replica when a more distant nsqd is available. The old link carries the
+// A primary that is in sync moves its replica when a better placed nsqd is available. The old link carries the
 // publishes until that nsqd has accepted the greeting and the registry has recorded it, so a move that fails
 // before then disturbs no publisher. The old replica keeps its copy until its successor is in sync.
 
 const (
-	// searchInterval is the least interval between two searches for a more distant nsqd. It grows by
+	// searchInterval is the least interval between two searches for a better placed nsqd. It grows by
 	// searchIntervalPerNode for each registered nsqd, which bounds the requests to the registry.
 	searchInterval        = 3 * time.Second
 	searchIntervalPerNode = 50 * time.Millisecond
@@ -33,7 +33,7 @@ const (
 )
 
 var (
-	errMoved         = errors.New("a more distant nsqd has become the replica")
+	errMoved         = errors.New("a better placed nsqd has become the replica")
 	errMoveAbandoned = errors.New("the move was abandoned")
 )
 
@@ -59,29 +59,29 @@ func (p *Primary) movable() *Link {
 	return nil
 }
 
-// searchDue reports whether to look for a more distant replica now. mu is held.
+// searchDue reports whether to look for a better placed replica now. mu is held.
 func (p *Primary) searchDue(self replicaset.Node) bool {
 	l := p.movable()
 	recorded := p.config.State == replicaset.InSync && !p.registryFails()
-	return l != nil && recorded && p.next == nil && !p.o.Now().Before(p.searchAfter) && self.Distance(l.node) < self.MaxDistance()
+	return l != nil && recorded && p.next == nil && !p.o.Now().Before(p.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
 }
 
-// moveTargets returns the nodes that are more distant than the holder of l, and worth an attempt. mu is held.
+// moveTargets returns the nodes that are better placed than the holder of l, and worth an attempt. mu is held.
 func (p *Primary) moveTargets(self replicaset.Node, l *Link, nodes []replicaset.Node) []replicaset.Node {
-	current := self.Distance(l.node)
+	current := self.Preference(l.node, p.o.OwnRegion)
 	for _, n := range nodes {
 		if n.ID == l.holder.ID { // the link may have begun with saved labels
-			current = self.Distance(n)
+			current = self.Preference(n, p.o.OwnRegion)
 		} else if n.ID == p.o.ID && n.State != "" { // a catch-up would delay the hand-over
 			return nil
 		}
 	}
 	return slices.DeleteFunc(p.eligible(self, nodes), func(n replicaset.Node) bool {
-		return n.ID == "" || self.Distance(n) <= current || p.o.Now().Before(p.backoffs[n.ID].until)
+		return n.ID == "" || self.Preference(n, p.o.OwnRegion) <= current || p.o.Now().Before(p.backoffs[n.ID].until)
 	})
 }
 
-// beginMove links to a more distant nsqd among nodes, if one responds and has space.
+// beginMove links to a better placed nsqd among nodes, if one responds and has space.
 func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []replicaset.Node) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -126,7 +126,7 @@ func (p *Primary) completeMove(revision int) error {
 		return errors.New("that nsqd or the current replica runs an earlier version; upgrade it")
 	}
 
-	p.o.Log.Info("moving the replica to a more distant nsqd", "from", old.holder.Address, "to", l.holder.Address)
+	p.o.Log.Info("moving the replica to a better placed nsqd", "from", old.holder.Address, "to", l.holder.Address)
 	p.next = nil
 	p.beginSwitchover(p.o.Now()).pending.full = old.out.takeAppended()
 	old.end(errMoved)

@@ -51,7 +51,7 @@ type failure struct {
 	loading bool // the holder was not ready for the greeting, which can take as long as reading its copy
 }
 
-// StepLinks connects to a replica if there is none or a more distant one is available, and to
+// StepLinks connects to a replica if there is none or a better placed one is available, and to
 // a holder whose copy must be merged or trimmed.
 func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	now, self := p.o.Now(), p.o.Self()
@@ -298,7 +298,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if l == p.next {
 		p.next = nil
 		if !p.left && !errors.Is(err, errMoveAbandoned) {
-			p.o.Log.Warn("failed to move the replica to a more distant nsqd", "to", l.holder.Address, "err", err)
+			p.o.Log.Warn("failed to move the replica to a better placed nsqd", "to", l.holder.Address, "err", err)
 		}
 		return
 	}

@@ -230,3 +230,31 @@ func TestReplicaReturnsQuicklyAfterOccasionalRestarts(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaLeavesThePreferredRegionOnlyWithoutACandidate(t *testing.T) {
+	s := newZoneScenario(t, true, "a/east", "b/east", "a/east", "c/west", "d/west")
+	expect := func(want ...*host) {
+		t.Helper()
+		s.advance(15 * time.Second)
+		if got := s.replicaOf(s.a); !slices.Contains(want, got) {
+			t.Fatalf("the replica is in %s/%s, want %s/%s", got.zone, got.region, want[0].zone, want[0].region)
+		}
+	}
+	otherZone, sameZone, remote := s.hosts[1], s.hosts[2], s.hosts[3:]
+	expect(remote...)
+
+	s.ownRegion = true
+	s.restartAll()
+	expect(otherZone)
+	s.shutDown(otherZone)
+	expect(sameZone)
+	s.shutDown(sameZone)
+	expect(remote...)
+	s.boot(sameZone)
+	expect(sameZone)
+	s.boot(otherZone)
+	expect(otherZone)
+
+	s.noQuorum, remote[0].isolated, remote[1].isolated = true, true, true
+	s.publishFor(10*time.Second, 300*time.Millisecond)
+}

@@ -40,6 +40,7 @@ type world struct {
 	required          bool
 	quickDials        bool // a dial fails without a timeout
 	silentDials       bool // a dial fails only with a timeout
+	ownRegion         bool
 	syncWrites        bool
 	segmentSize       int64 // 0 for tiny segments
 	takeover          time.Duration
@@ -244,7 +245,7 @@ func (w *world) bootWith(h *host, copies int) {
 	o := &Options{
 		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node }, FollowsStop: h.stopped,
 		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: cmp.Or(w.segmentSize, 600),
-		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50, SyncWrites: w.syncWrites,
+		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50, SyncWrites: w.syncWrites, OwnRegion: w.ownRegion,
 		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(countedFS{p.mount, &p.io}),
 		Log: hclog.NewNullLogger(), Now: func() time.Time { return w.now }, Random: w.rng.Uint64,
 	}

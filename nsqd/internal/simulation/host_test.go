@@ -123,6 +123,7 @@ func (h *host) newProcess() *process {
 	o.DataPath, o.BroadcastAddress, o.NodeID = simdisk.Root, h.ip.String(), int64(h.number)
 	at := h.location()
 	o.TopologyRegion, o.TopologyZone, o.FailureDomain = at.Region, at.Zone, at.Domain
+	o.CopiesPreferOwnRegion = at.OwnRegion
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)

@@ -14,7 +14,10 @@ import (
 // This file has the locations of the hosts, and checks the choice of replicas.
 
 // A location has the topology flags of one host. The name of a zone applies within its region.
-type location struct{ Region, Zone, Domain string }
+type location struct {
+	Region, Zone, Domain string
+	OwnRegion            bool // --copies-prefer-own-region
+}
 
 // The distances between locations. They deliberately do not use replicaset.Distance, which they check.
 const (
@@ -36,12 +39,21 @@ func (l location) distance(other location) int {
 	return sameDomain
 }
 
+// preference returns a number that is greater for a better location of the replica.
+func (l location) preference(replica location) int {
+	if l.OwnRegion {
+		return slices.Index([]int{sameDomain, otherRegion, sameZone, sameRegion}, l.distance(replica))
+	}
+	return l.distance(replica)
+}
+
 // zoneSizes lists the numbers of hosts per zone. At least two hosts survive the loss of any zone.
 var zoneSizes = [][]int{{3, 2}, {3, 3}, {4, 2}, {2, 2, 1}, {3, 1, 1}, {2, 2, 2}}
 
 // newLocations returns the locations of five or six hosts, ordered by zone.
 func newLocations(rng *rand.Rand) (all []location) {
-	sizes, hasRegions, perDomain := pick(rng, zoneSizes...), rng.IntN(3) == 0, pick(rng, 1, 1, 2)
+	sizes, hasRegions, perDomain := pick(rng, zoneSizes...), rng.IntN(2) == 0, pick(rng, 1, 1, 2)
+	ownRegionShare := pick(rng, 0, 0.5, 1)
 	for zone, size := range sizes {
 		l := location{Zone: fmt.Sprint("zone", zone)}
 		if hasRegions && zone == len(sizes)-1 {
@@ -52,6 +64,7 @@ func newLocations(rng *rand.Rand) (all []location) {
 
 		for i := range size {
 			l.Domain = fmt.Sprintf("rack%d.%d", zone, i/perDomain)
+			l.OwnRegion = hasRegions && rng.Float64() < ownRegionShare
 			all = append(all, l)
 		}
 	}
@@ -93,25 +106,25 @@ func (h *host) replicaAmong(hosts []*host) (*host, error) {
 	return hosts[at], nil
 }
 
-// distantReplica is like replicaAmong, but also returns an error if another of the hosts is more distant.
-func (h *host) distantReplica(hosts []*host) (*host, error) {
+// bestReplica is like replicaAmong, but also returns an error if another of the hosts is better placed.
+func (h *host) bestReplica(hosts []*host) (*host, error) {
 	replica, err := h.replicaAmong(hosts)
 	if err != nil {
 		return nil, err
 	}
 	for _, other := range hosts {
-		if h.distance(other) > h.distance(replica) {
-			return nil, fmt.Errorf("placement: %v %v replicates to %v %v, although %v %v is more distant",
+		if at := h.location(); at.preference(other.location()) > at.preference(replica.location()) {
+			return nil, fmt.Errorf("placement: %v %v replicates to %v %v, although %v %v is better placed",
 				h, h.location(), replica, replica.location(), other, other.location())
 		}
 	}
 	return replica, nil
 }
 
-// distantReplicas returns the distantReplica of each host.
-func distantReplicas(hosts []*host) (replicas []*host, err error) {
+// bestReplicas returns the bestReplica of each host.
+func bestReplicas(hosts []*host) (replicas []*host, err error) {
 	for _, h := range hosts {
-		replica, err := h.distantReplica(hosts)
+		replica, err := h.bestReplica(hosts)
 		if err != nil {
 			return nil, err
 		}
@@ -123,12 +136,12 @@ func distantReplicas(hosts []*host) (replicas []*host, err error) {
 // placementTime bounds the time from the end of a fault until all replicas have moved.
 const placementTime = time.Minute
 
-// awaitPlacement waits until each of the hosts has the most distant of them as its replica. No replica may then move
+// awaitPlacement waits until each of the hosts has the best placed of them as its replica. No replica may then move
 // for the duration still.
 func (w *world) awaitPlacement(hosts []*host, still time.Duration) error {
 	var settled []*host
 	err := w.await(placementTime, func() (err error) {
-		settled, err = distantReplicas(hosts)
+		settled, err = bestReplicas(hosts)
 		return err
 	})
 	if err != nil {
@@ -137,7 +150,7 @@ func (w *world) awaitPlacement(hosts []*host, still time.Duration) error {
 	w.record("the replicas of %v are %v", hosts, settled)
 
 	for end := time.Now().Add(still); time.Now().Before(end) && ctxtime.Sleep(w.running, observeInterval); {
-		replicas, err := distantReplicas(hosts)
+		replicas, err := bestReplicas(hosts)
 		if err != nil {
 			return fmt.Errorf("stability: a replica has changed without a fault: %w", err)
 		} else if !slices.Equal(replicas, settled) {

@@ -203,7 +203,7 @@ func (w *world) publishWithoutRefusal(ctx context.Context, h *host, rng *rand.Ra
 			return fmt.Errorf("availability: %v refused a publish while replicas moved: %w", h, err)
 		}
 		pace := time.Second
-		if _, err := h.distantReplica(w.hosts); err != nil { // a move is brief
+		if _, err := h.bestReplica(w.hosts); err != nil { // a move is brief
 			pace = 100 * time.Millisecond
 		}
 		ctxtime.Sleep(ctx, upTo(rng, pace))

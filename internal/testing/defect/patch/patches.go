@@ -108,7 +108,7 @@ var patches = []patch{
 	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
 		`replicated = replicated || defect.On(defect.EarlyConfirmation)`),
 
-	before("nsqd/internal/replication", `current := self.Distance(l.node)`,
+	before("nsqd/internal/replication", `current := self.Preference(l.node, p.o.OwnRegion)`,
 		`if !l.sameDomain && defect.On(defect.StayInZone) { return nil }`),
 	before("nsqd/internal/replication", `old.end(errMoved)`,
 		`if defect.On(defect.AbruptMove) { p.endSwitchover() }`),
