@@ -27,9 +27,11 @@ type replicator struct {
 	stopping context.Context // cancelled when the server begins to close
 
 	// Set by Server.openReplication.
-	id     string
-	node   *replication.Node
-	legacy *legacy.Service
+	id         string
+	domain     string
+	storesNone bool
+	node       *replication.Node
+	legacy     *legacy.Service
 
 	leaving    atomic.Bool // the remaining messages go to the replica at shutdown
 	diskFailed bool        // set by announceExit
@@ -74,6 +76,7 @@ func (s *Server) openReplication() (err error) {
 	}
 
 	s.replication.id, s.replication.node = id, node
+	s.replication.domain, s.replication.storesNone = s.domain, s.opts.CopiesDiskPercent == 0
 	if p := node.Primary; p != nil {
 		s.queues.Replicate(p, randomNumber)
 	}
@@ -136,7 +139,12 @@ func (r *replicator) Stored() []cluster.Kept {
 	return append(r.node.Replica.List(), r.legacy.List()...)
 }
 
-// ID implements httpapi.Replication.
+// Copies implements httpapi.Replication.
+func (r *replicator) Copies() cluster.Copies {
+	return cluster.Copies{ID: r.id, Own: r.Status(), Kept: r.Stored(), FailureDomain: r.domain, StoresNone: r.storesNone}
+}
+
+// ID returns the ID under which this nsqd replicates its messages.
 func (r *replicator) ID() string { return r.id }
 
 // Legacy implements tcp.Replication and httpapi.Replication.

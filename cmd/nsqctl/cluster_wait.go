@@ -25,6 +25,7 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 			"that does not happen within --timeout, which defaults to one minute for this\n" +
 			"command.\n\n" +
 			"With --members and --nsqds, it waits until it is safe to stop another host.\n" +
+			"That includes waiting for replicas that are about to move to another nsqd.\n" +
 			"Without --nsqds, it checks only the members.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cc.wait(cmd, state, members, nsqds) },
@@ -57,7 +58,7 @@ func (cc *clusterCommands) wait(cmd *cobra.Command, state string, members, nsqds
 	cc.daemons.timeout = min(cc.daemons.timeout, 5*time.Second)
 	waiting, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons}
+	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons, moves: moveGate{timeout: limit, deadline: time.Now().Add(limit)}}
 
 	// An older leader removes a lost instance shortly before it adds the replacement,
 	// so remember the highest number of voters.
@@ -84,6 +85,9 @@ func (cc *clusterCommands) wait(cmd *cobra.Command, state string, members, nsqds
 
 	if nsqds > 0 {
 		cc.console.note("all nsqds are ready and in sync")
+	}
+	for _, move := range gate.moves.postponed {
+		cc.console.note("%s; to wait for that move, use --timeout=15m", move)
 	}
 	return cc.console.write(clusterPage(c))
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
@@ -20,6 +21,7 @@ type nsqdGate struct {
 	want    int
 	view    func(context.Context) (*clusterinfo.View, error)
 	daemons *daemonClient
+	moves   moveGate
 
 	last string // the latest result that a deadline did not cause
 }
@@ -35,10 +37,20 @@ func (g *nsqdGate) lacks(ctx context.Context) string {
 }
 
 func (g *nsqdGate) check(ctx context.Context) string {
+	asked := time.Now()
 	v, err := g.view(ctx)
 	if err != nil {
 		return fmt.Sprintf("cannot list the nsqds: %v", err)
 	}
+	if reason := g.unsettled(ctx, v); reason != "" {
+		g.moves.settled = time.Time{}
+		return reason
+	}
+	return g.moves.lacks(v, asked)
+}
+
+// unsettled returns why an nsqd of v is missing, not in sync or not ready, or "" if none is.
+func (g *nsqdGate) unsettled(ctx context.Context, v *clusterinfo.View) string {
 	if reason := redundancyLack(v, g.want); reason != "" {
 		return reason
 	}

@@ -42,6 +42,10 @@ type Copies struct {
 	ID   string     `json:"id,omitempty"` // of the nsqd's data directory; empty for version 0.4.0 and earlier
 	Own  *OwnCopies `json:"own"`          // replication of its own messages; null with --copies=1
 	Kept []Kept     `json:"kept"`         // messages that it stores as a replica, by primary
+
+	// The remaining fields are empty in the responses of version 0.10.0 and earlier.
+	FailureDomain string `json:"failure_domain,omitempty"`
+	StoresNone    bool   `json:"stores_no_copies,omitempty"` // it runs with --copies-disk-percent=0
 }
 
 // OwnCopies is the replication state of an nsqd's own messages.
@@ -62,6 +66,10 @@ type OwnCopies struct {
 	Refusing bool `json:"refusing,omitempty"`
 	// SameDomain is set if the replica is in this nsqd's failure domain.
 	SameDomain bool `json:"same_failure_domain,omitempty"`
+	// PrefersOwnRegion is set with --copies-prefer-own-region.
+	PrefersOwnRegion bool `json:"prefers_own_region,omitempty"`
+	// Move is nil unless this nsqd has searched for a better placed replica than its current one.
+	Move *MoveSearch `json:"move,omitempty"`
 
 	// Missing counts the messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have.
 	Missing   int64    `json:"missing,omitempty"`
@@ -71,6 +79,13 @@ type OwnCopies struct {
 	NoSpace bool `json:"no_space,omitempty"`
 	// DiskFailure is the reason why this nsqd cannot serve its messages and leaves them to its replica.
 	DiskFailure string `json:"disk_failure,omitempty"`
+}
+
+// A MoveSearch is the result of a primary's last search for a better placed replica. Durations are in nanoseconds.
+type MoveSearch struct {
+	Age time.Duration `json:"search_age"`   // since the search began
+	To  string        `json:"to,omitempty"` // the HTTP address of the next replica; empty if no move is due
+	In  time.Duration `json:"in,omitempty"` // the remaining retry delay of that move
 }
 
 // The replication states of a primary.

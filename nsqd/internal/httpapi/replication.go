@@ -15,12 +15,10 @@ import (
 
 // Replication is the part of message replication that the HTTP API exposes.
 type Replication interface {
-	// ID returns the ID under which this nsqd replicates its messages.
-	ID() string
+	// Copies returns this nsqd's state as a primary and as a replica.
+	Copies() cluster.Copies
 	// Status returns the state of this nsqd's own messages, or nil with --copies=1.
 	Status() *cluster.OwnCopies
-	// Stored lists the copies that this nsqd stores for other nsqds.
-	Stored() []cluster.Kept
 	// HandOver drains this nsqd and passes its remaining messages to its replica.
 	HandOver()
 	// AwaitOpen waits until replication runs. It fails if the server closes first.
@@ -39,7 +37,7 @@ var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: this nsqd 
 
 // copies handles GET /copies.
 func (a *API) copies(*http.Request) (any, error) {
-	return cluster.Copies{ID: a.replication.ID(), Own: a.replication.Status(), Kept: a.replication.Stored()}, nil
+	return a.replication.Copies(), nil
 }
 
 // takeCopies handles POST /copies/take, the manual failover of a permanently lost primary.

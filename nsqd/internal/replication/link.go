@@ -67,6 +67,7 @@ type Link struct {
 	syncedAt    time.Time     // when the link was first synced
 	suspected   time.Time     // the value of waiting when a response was last overdue
 	spare       spare
+	search      search // the last one for a better placed holder
 	reply       []byte // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
 	assigned    bool              // see Assign

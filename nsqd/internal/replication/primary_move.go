@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/wire"
 )
@@ -48,7 +49,24 @@ type moveState struct {
 type backoff struct {
 	delay    time.Duration
 	until    time.Time
-	restarts int // see toleratedRestarts
+	restarts int  // see toleratedRestarts
+	futile   bool // the next attempt will probably fail too
+}
+
+// A search is the result of a search for the target of a move.
+type search struct {
+	began  time.Time       // before the nsqds were listed; zero if there was no search
+	target replicaset.Node // zero if no move is due
+}
+
+// moveStatus returns the result of the last search, or nil if there is none or the replica cannot move. mu is held.
+func (p *Primary) moveStatus() *cluster.MoveSearch {
+	l := p.movable()
+	if l == nil || l.search.began.IsZero() || p.registryFails() {
+		return nil
+	}
+	now, target := p.o.Now(), l.search.target
+	return &cluster.MoveSearch{Age: now.Sub(l.search.began), To: target.HTTP, In: max(0, p.backoffs[target.ID].until.Sub(now))}
 }
 
 // movable returns the link that a move may replace, or nil. mu is held.
@@ -66,7 +84,7 @@ func (p *Primary) searchDue(self replicaset.Node) bool {
 	return l != nil && recorded && p.next == nil && !p.o.Now().Before(p.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
 }
 
-// moveTargets returns the nodes that are better placed than the holder of l, and worth an attempt. mu is held.
+// moveTargets returns the nodes that are better placed than the holder of l. mu is held.
 func (p *Primary) moveTargets(self replicaset.Node, l *Link, nodes []replicaset.Node) []replicaset.Node {
 	current := self.Preference(l.node, p.o.OwnRegion)
 	for _, n := range nodes {
@@ -77,33 +95,52 @@ func (p *Primary) moveTargets(self replicaset.Node, l *Link, nodes []replicaset.
 		}
 	}
 	return slices.DeleteFunc(p.eligible(self, nodes), func(n replicaset.Node) bool {
-		return n.ID == "" || self.Preference(n, p.o.OwnRegion) <= current || p.o.Now().Before(p.backoffs[n.ID].until)
+		return n.ID == "" || self.Preference(n, p.o.OwnRegion) <= current
 	})
 }
 
-// beginMove links to a better placed nsqd among nodes, if one responds and has space.
-func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []replicaset.Node) {
+// sampleTargets returns the targets to probe for a move now, and those for a move after a retry delay, the
+// earliest first. mu is held.
+func (p *Primary) sampleTargets(self replicaset.Node, targets []replicaset.Node) (ready, delayed []candidate) {
+	slices.SortStableFunc(targets, func(a, b replicaset.Node) int { return p.backoffs[a.ID].until.Compare(p.backoffs[b.ID].until) })
+	var undelayed []replicaset.Node
+	for _, n := range targets {
+		if b := p.backoffs[n.ID]; !p.o.Now().Before(b.until) {
+			undelayed = append(undelayed, n)
+		} else if !b.futile && len(delayed) < mostProbed {
+			delayed = append(delayed, candidate{n, len(delayed), p.records(n.ID)})
+		}
+	}
+	return p.sample(self, undelayed), delayed
+}
+
+// beginMove links to a better placed nsqd among nodes, if one responds, has space and has no retry delay.
+// nodes were requested after the time asked, and are empty after an error of the registry.
+func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, asked time.Time) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	p.mu.Lock()
 	p.cancelProbe = cancel
 	p.searchAfter = p.o.Now().Add(searchInterval + time.Duration(len(nodes))*searchIntervalPerNode)
-	var targets []candidate
 	old := p.movable()
-	if old != nil {
-		targets = p.sample(self, p.moveTargets(self, old, nodes))
-	}
-	p.mu.Unlock()
-	if len(targets) == 0 {
+	if old == nil || len(nodes) == 0 {
+		p.mu.Unlock()
 		return
 	}
+	ready, delayed := p.sampleTargets(self, p.moveTargets(self, old, nodes))
+	p.mu.Unlock()
 
-	bytes := p.copySize()
-	node, found := p.probe(ctx, targets, bytes, false)
+	node, bytes := p.probeTargets(ctx, ready)
+	if node.ID == "" {
+		node, bytes = p.probeTargets(ctx, delayed)
+	}
 
 	p.mu.Lock()
-	if !found || p.movable() != old {
+	if node.ID != "" || !errors.Is(ctx.Err(), context.Canceled) {
+		old.search = search{asked, node}
+	}
+	if node.ID == "" || p.movable() != old || p.o.Now().Before(p.backoffs[node.ID].until) {
 		p.mu.Unlock()
 		return
 	}
@@ -113,6 +150,18 @@ func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []r
 	p.next = l
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
+}
+
+// probeTargets returns the best target that responds and has space, and the size of the copy. It returns zero
+// values if there is none. mu is not held.
+func (p *Primary) probeTargets(ctx context.Context, targets []candidate) (replicaset.Node, int64) {
+	if len(targets) > 0 {
+		bytes := p.copySize()
+		if node, found := p.probe(ctx, targets, bytes, false); found {
+			return node, bytes
+		}
+	}
+	return replicaset.Node{}, 0
 }
 
 // completeMove makes p.next the main link, whose holder has the given revision. The caller then starts its
@@ -153,6 +202,8 @@ func (p *Primary) delayMove(l *Link, err error) {
 		b = backoff{}
 	}
 	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error)) // as opposed to a restart
+	temporary := isBusy(err) || errors.Is(err, errMoveAbandoned)
+	b.futile = l.syncedAt.IsZero() && !temporary && (unreliable || l == p.next)
 
 	delay := moveRetry
 	switch {

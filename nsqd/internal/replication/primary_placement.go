@@ -98,7 +98,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	case overdue != nil:
 		p.selectSpare(ctx, self, overdue, nodes)
 	case mayMove:
-		p.beginMove(ctx, self, nodes)
+		p.beginMove(ctx, self, nodes, now)
 	}
 	if needsMain {
 		next = p.linkReplica(ctx, self, nodes, err)

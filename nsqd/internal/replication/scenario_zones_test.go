@@ -258,3 +258,49 @@ func TestReplicaLeavesThePreferredRegionOnlyWithoutACandidate(t *testing.T) {
 	s.noQuorum, remote[0].isolated, remote[1].isolated = true, true, true
 	s.publishFor(10*time.Second, 300*time.Millisecond)
 }
+
+func TestPrimaryAnnouncesADelayedMove(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "a", "b")
+	for range toleratedRestarts + 1 {
+		s.crashTarget()
+		s.advance(10 * time.Second)
+	}
+	move := s.a.process.primary.Status().Move
+	if move == nil || move.To != s.b.address || move.In < 20*time.Second {
+		t.Fatalf("the move is %+v, want a delayed one to %s", move, s.b.address)
+	}
+
+	s.advance(move.In - time.Second)
+	if s.replicaOf(s.a) == s.b {
+		t.Error("the replica has moved before the announced time")
+	}
+	s.advance(6 * time.Second)
+	if own := s.a.process.primary.Status(); own.KeeperID != s.b.id || own.Move != nil {
+		t.Errorf("the status after the announced time is %+v", own)
+	}
+}
+
+func TestPrimaryAnnouncesOnlyPossibleMoves(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault func(target *host)
+		due   bool
+	}{
+		"the target reads its copy": {func(h *host) { h.process.tasks[0].ended = true }, true}, // StepDisk
+		"the target is unreachable": {func(h *host) { h.isolated = true }, false},
+		"the target refuses":        {func(h *host) { h.process.unhealthy = errors.New("broken") }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newZoneScenario(t, true, "a", "a", "b")
+			s.fill(s.a, 10)
+			s.crashTarget()
+			if c.due {
+				s.b.process.tasks[1].ended = true // StepFailover would delete the obsolete copy
+			}
+			c.fault(s.b)
+			s.advance(14 * time.Second)
+			if move := s.a.process.primary.Status().Move; move == nil || move.Age > 5*time.Second || (move.To != "") != c.due {
+				t.Errorf("the move is %+v, want a recent search; due: %v", move, c.due)
+			}
+		})
+	}
+}

@@ -165,5 +165,26 @@ func (w *world) checkPlacement() error {
 	if w.Locations == nil {
 		return nil
 	}
+
+	// Repeated faults delay a move by up to 5 minutes ("Moving a replica" in the manual). The primary must announce that.
+	began := time.Now()
+	for announced := began; time.Since(began) < 5*time.Minute && time.Since(announced) < 10*time.Second; {
+		if _, err := bestReplicas(w.hosts); err == nil || !ctxtime.Sleep(w.running, time.Second) {
+			break
+		}
+		if slices.ContainsFunc(w.hosts, (*host).delaysMove) {
+			announced = time.Now()
+		}
+	}
 	return w.awaitPlacement(w.hosts, 25*time.Second)
+}
+
+// delaysMove reports whether the host announces a move that waits for its retry delay.
+func (h *host) delaysMove() bool {
+	p := h.serving()
+	if p == nil {
+		return false
+	}
+	move := p.server.Replication.Status().Move
+	return move != nil && move.In > 0
 }
