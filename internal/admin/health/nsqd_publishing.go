@@ -74,7 +74,12 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 		p.Severity = Down
 	}
 	if worst != "" {
-		report(p, all.Publishes[worst], "publish request", "failed", publishCauses[worst])
+		c := publishCauses[worst]
+		if own := n.Replication(); worst == progress.NotReplicated && own != nil && own.Complete {
+			p.What = fmt.Sprintf("nsqd %s has recently refused publishes.", n.Address)
+			c.do = "Its replica is in sync now, so producers can publish again. If the refusals continue, check its log."
+		}
+		report(p, all.Publishes[worst], "publish request", "failed", c)
 	} else if unready {
 		c := publishCauses[progress.NotReplicated]
 		p.NSQD, p.Why, p.Do = n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do

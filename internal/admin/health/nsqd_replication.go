@@ -56,6 +56,8 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		p.Size = n.Stats.Left()
 		if own.Keeper != "" {
 			p.Why += " Its replica is nsqd " + own.Keeper + "."
+			p.Do = "Wait until the replica has caught up, and do not stop either nsqd until then. " +
+				"If the lag does not shrink, check the log of the primary."
 		}
 		if own.Lag != nil && *own.Lag > 0 {
 			p.Why += " The lag is " + format.Count(*own.Lag, "message") + "."
