@@ -122,3 +122,28 @@ func TestForcedShutdownsInOtherSetups(t *testing.T) {
 	}
 	t.Run("production/xfs", func(t *testing.T) { checkForcedShutdowns(t, shipped.Production, harness.NewXFS) })
 }
+
+func TestNoReplicaMovesAfterClusterWait(t *testing.T) {
+	s := newSite(t, noFailover, "--copies-required=2", "--topology-zone=a")
+	primary, near := s.pair()
+	far := s.add("--topology-zone=b")
+	wantReplica := func(when string, want *broker) {
+		t.Helper()
+		s.wantNSQCtl("cluster wait --nsqds=3", 0)
+		if own := primary.own(); own.KeeperID != want.id || !own.Complete {
+			t.Fatalf("%s, the primary reports %+v, want to be in sync with %s", when, own, want.Name)
+		}
+	}
+	reboot := func(flags ...string) {
+		far.MustStop()
+		s.awaitReplica(primary, near)
+		far.set(flags...)
+		far.start()
+	}
+
+	wantReplica("after the start of the other zone", far)
+	reboot()
+	wantReplica("after its reboot", far)
+	reboot("--copies-disk-percent=0")
+	wantReplica("while it stores no copies", near)
+}
