@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 )
 
@@ -336,7 +335,7 @@ func (q *Queue) recount(s *segment) error {
 	q.mu.Unlock()
 
 	for i, p := range parts {
-		n, err := q.count(p.s.number, p.from, p.to)
+		n, err := q.count(p.s, p.from, p.to)
 		q.mu.Lock()
 		if err != nil {
 			for _, p := range parts[i:] {
@@ -360,8 +359,8 @@ func (q *Queue) recount(s *segment) error {
 }
 
 // count returns how many messages Next would find between two offsets of a segment.
-func (q *Queue) count(number, from, to int64) (int64, error) {
-	f, err := q.dir.Open(q.file(number), os.O_RDONLY)
+func (q *Queue) count(s *segment, from, to int64) (int64, error) {
+	f, err := q.openSegment(s)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}

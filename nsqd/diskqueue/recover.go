@@ -214,7 +214,7 @@ func (q *Queue) recover() error {
 		case len(missing) == 0 || s.number > meta.tail.segment:
 		case s.number == meta.tail.segment && s.size > meta.tail.offset:
 			// Messages after the recorded write position are not included in the recorded depth.
-			before, err := q.count(s.number, q.offsetIn(s), meta.tail.offset)
+			before, err := q.count(s, q.offsetIn(s), meta.tail.offset)
 			if err != nil {
 				return err
 			}

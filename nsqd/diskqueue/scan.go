@@ -158,11 +158,25 @@ func (w *window) follows(offset int64) bool {
 	return ok
 }
 
+// confirms reports whether the length n of the frame at offset is credible: another frame or the end of the
+// segment follows, or the checksum file has the same length. It does not move the window.
+func (w *window) confirms(offset, n int64) (bool, error) {
+	if w.follows(offset + prefix + n) {
+		return true, nil
+	}
+	r, checksummed := w.file.(*checksumReader)
+	if !checksummed {
+		return false, nil
+	}
+	e, err := r.entries.find(offset, prefix+n, w.end)
+	return e != nil && e.length() == n, err
+}
+
 // frame returns the length of the message whose frame starts at offset, and loads the frame into
 // the window. If the segment is corrupt there, ok is false and n is the value of the length field.
 //
 // If the frame is not followed by a valid frame, one of the two lengths is corrupt. This frame is
-// considered the corrupt one if another valid frame starts inside it.
+// considered the corrupt one if another valid frame starts inside it, unless the checksum file lists this one.
 func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	peek := w.peek()
 	if err := w.load(offset, peek); err != nil {
@@ -176,8 +190,14 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	if err := w.load(offset, next-offset+peek); err != nil {
 		return 0, false, err
 	}
-	if w.plausible == nil || w.follows(next) {
+	if loaded := int64(binary.BigEndian.Uint32(w.bytes(offset, prefix))); loaded != n {
+		return loaded, false, nil // a log has zeroed a lost write between the two reads
+	}
+	if w.plausible == nil {
 		return n, true, nil
+	}
+	if confirmed, err := w.confirms(offset, n); confirmed || err != nil {
+		return n, confirmed, err
 	}
 	for inside := offset + peek; inside < next; inside++ {
 		if m, ok := w.begins(inside); ok && w.follows(inside+prefix+m) {
@@ -212,9 +232,8 @@ func (w *window) message(offset int64) (message []byte, next int64, ok bool, err
 	return message, offset + prefix + length, true, nil
 }
 
-// resume returns the first offset after the corruption at offset where a valid frame starts that is
-// followed by another one or by the end of the segment. If there is none, it returns the end of the
-// segment.
+// resume returns the first offset after the corruption at offset where a valid frame starts whose length
+// is confirmed. If there is none, it returns the end of the segment.
 func (w *window) resume(offset int64) (int64, error) {
 	if w.plausible == nil {
 		return w.end, nil
@@ -224,8 +243,10 @@ func (w *window) resume(offset int64) (int64, error) {
 		if err := w.load(offset, w.peek()); err != nil {
 			return 0, err
 		}
-		if n, ok := w.begins(offset); ok && w.follows(offset+prefix+n) {
-			return offset, nil
+		if n, ok := w.begins(offset); ok {
+			if confirmed, err := w.confirms(offset, n); confirmed || err != nil {
+				return offset, err
+			}
 		}
 	}
 	return w.end, nil

@@ -35,8 +35,13 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 		return 0, err
 	}
 	defer f.Close()
+	reader, err := q.openSegment(s) // with its checksums, so that the count agrees with Next
+	if err != nil {
+		return 0, err
+	}
+	defer reader.Close()
 
-	w := window{format: q.format, file: f, end: s.size}
+	w := window{format: q.format, file: reader, end: s.size}
 	n, sound, damaged, err := w.count(offset)
 	torn := false
 	if err == nil && sound < s.size {
