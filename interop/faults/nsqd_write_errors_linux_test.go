@@ -3,6 +3,7 @@ package faults
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -149,4 +150,80 @@ func checkWriteErrors(t *testing.T, profile shipped.Profile, newVolume func(test
 // The long stage has the other settings and XFS.
 func TestTemporaryWriteErrorsLoseNothing(t *testing.T) {
 	checkWriteErrors(t, shipped.Packaged, thinpool.NewExt4)
+}
+
+// lostPublishes has sequences in which the kernel discards the new blocks of a refused publish.
+var lostPublishes = map[string]func(*thinHost){
+	"header without body and checksum": func(h *thinHost) {
+		for range 107 { // the next checksum needs a new block
+			h.site.must(h.publish(100))
+		}
+		h.site.must(h.syncQueueFiles())
+		h.losePublish(1, 300_000)
+	},
+	"one message between two gaps": func(h *thinHost) {
+		h.mustPublish(1)
+		h.losePublish(300, 1000)
+		h.awaitRepair()
+		h.site.must(h.publish(9000)) // ends in a new block, so the next header is lost too
+		h.losePublish(300, 1000)
+	},
+}
+
+// syncQueueFiles syncs the channels' segments and checksum files from another process.
+func (h *thinHost) syncQueueFiles() error {
+	return exec.Command("sync", h.files("t:*.diskqueue.0*")...).Run()
+}
+
+// losePublish sends an MPUB while the pool is exhausted, and evicts its pages before the errors end.
+func (h *thinHost) losePublish(messages, size int) {
+	c, err := harness.DialV2(h.TCP)
+	h.site.must(err)
+	defer c.Close()
+
+	h.volume.Exhaust()
+	if c.Do(harness.MPub("t", slices.Repeat([]string{checkedBody(1, 0, 0, size)}, messages)...)) == nil {
+		h.T.Fatal("a publish was acknowledged in an exhausted pool")
+	}
+	h.syncQueueFiles() // fails; an eviction skips dirty pages
+	h.volume.Evict()
+	h.volume.Extend()
+}
+
+// awaitRepair publishes to another topic until that succeeds.
+func (h *thinHost) awaitRepair() {
+	h.site.await("nsqd accepts a publish", func() error {
+		c, err := harness.DialV2(h.TCP)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return c.Do(harness.Pub("other", "probe"))
+	})
+}
+
+// checkLostPublishes calls interrupt after each sequence, before a publish has caused the repair.
+func checkLostPublishes(t *testing.T, profile shipped.Profile, newVolume func(testing.TB) *thinpool.Volume, interrupt func(*thinHost)) {
+	for name, sequence := range lostPublishes {
+		t.Run(name, func(t *testing.T) {
+			h := &thinHost{site: newSite(t), volume: newVolume(t)}
+			h.broker = h.site.startShipped(profile, h.volume.Dir, "--sync-timeout=1h") // a failed periodic sync ends the segment
+			h.createQueues()
+			h.awaitRepair()
+
+			sequence(h)
+			interrupt(h)
+			h.awaitRepair()
+			h.mustPublish(2)
+			for _, channel := range channels {
+				h.wantDelivered(channel)
+			}
+		})
+	}
+}
+
+// The long stage has the other settings, XFS and restarts.
+func TestLostPublishTearsAndHidesNoMessage(t *testing.T) {
+	t.Parallel()
+	checkLostPublishes(t, shipped.Packaged, thinpool.NewExt4, func(*thinHost) {})
 }

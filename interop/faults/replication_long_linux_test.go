@@ -112,6 +112,34 @@ func TestTemporaryWriteErrorsInOtherSetups(t *testing.T) {
 	t.Run("production/xfs", func(t *testing.T) { checkWriteErrors(t, shipped.Production, thinpool.NewXFS) })
 }
 
+func TestLostPublishInOtherSetups(t *testing.T) {
+	t.Parallel()
+	interruptions := map[string]func(*thinHost){
+		"running": func(*thinHost) {},
+		"kill": func(h *thinHost) {
+			h.Kill()
+			h.start()
+		},
+		"reboot": func(h *thinHost) {
+			h.Stop() // its exit status may report the failed write
+			h.volume.Remount()
+			h.start()
+		},
+		"kill after the repair": func(h *thinHost) {
+			h.awaitRepair()
+			h.Kill()
+			h.volume.Remount()
+			h.start()
+		},
+	}
+	for fileSystem, newVolume := range map[string]func(testing.TB) *thinpool.Volume{"ext4": thinpool.NewExt4, "xfs": thinpool.NewXFS} {
+		for name, interrupt := range interruptions {
+			t.Run("packaged/"+fileSystem+"/"+name, func(t *testing.T) { checkLostPublishes(t, shipped.Packaged, newVolume, interrupt) })
+		}
+		t.Run("production/"+fileSystem, func(t *testing.T) { checkLostPublishes(t, shipped.Production, newVolume, interruptions["running"]) })
+	}
+}
+
 func TestForcedShutdownsInOtherSetups(t *testing.T) {
 	t.Parallel()
 	for name, newVolume := range fileSystems {

@@ -27,6 +27,7 @@ const (
 // upstream's format and a file with the deadlines of the deferred messages.
 type store struct {
 	name      string
+	dir       *datapath.Directory
 	queue     *diskqueue.Queue
 	deadlines *deferral.Table
 	mark      *msgid.ReadMark
@@ -57,7 +58,7 @@ type store struct {
 // openStore opens the store of the named topic or channel. If letGo is not nil, it is
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
-	s := &store{name: name, ids: e.ids, pressure: &e.pressure, health: e.health, reserve: e.reserve}
+	s := &store{name: name, dir: e.dir, ids: e.ids, pressure: &e.pressure, health: e.health, reserve: e.reserve}
 	s.mark = msgid.NewReadMark(e.dir.FS(), e.dir.Path(name+msgid.ReadMarkSuffix), e.ids)
 	if e.dir.MayHaveFile(name + msgid.ReadMarkSuffix) {
 		s.recoveredUpTo = s.mark.Load()

@@ -1,12 +1,16 @@
 package queue
 
 import (
+	"bytes"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
@@ -72,5 +76,80 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	failing.Store(false)
 	if err := errors.Join(env.dir.BeginCommit().Sync(s.queue), env.health.Err()); err != nil {
 		t.Errorf("after the disk has recovered: %v", err)
+	}
+}
+
+// lossyFS loses the first write to a segment of the channel t/c, as a failed writeback and an eviction do.
+type lossyFS struct {
+	datadir.FS
+	lost *atomic.Bool
+}
+
+func (l lossyFS) OpenFile(path string, flag int) (datadir.File, error) {
+	f, err := l.FS.OpenFile(path, flag)
+	if err != nil || !strings.HasSuffix(path, "t:c.diskqueue.000000.dat") {
+		return f, err
+	}
+	return &lossyFile{File: f, lost: l.lost}, nil
+}
+
+type lossyFile struct {
+	datadir.File
+	lost       *atomic.Bool
+	unreported atomic.Bool
+}
+
+func (f *lossyFile) WriteAt(b []byte, offset int64) (int, error) {
+	if !f.lost.Swap(true) {
+		b = make([]byte, len(b))
+		f.unreported.Store(true)
+	}
+	return f.File.WriteAt(b, offset)
+}
+
+func (f *lossyFile) Sync() error {
+	if f.unreported.Swap(false) {
+		return syscall.EIO
+	}
+	return f.File.Sync()
+}
+
+func TestAcknowledgedMessageSurvivesTheLossOfItsNextRecord(t *testing.T) {
+	body := bytes.Repeat([]byte("m"), 300_000) // too large for a frame of the redo log
+	for name, write := range map[string]func(*Topic, *Channel) error{
+		"from the topic's backlog": func(topic *Topic, _ *Channel) error {
+			return errors.Join(topic.SetPaused(true), topic.Publish([][]byte{body}, 0), topic.SetPaused(false))
+		},
+		"rewrite": func(_ *Topic, c *Channel) error {
+			_, err := c.backlog.writeUnreserved(c.backlog.store.accept, singles([]*Message{{ID: c.env.ids.ID(1), Body: body}}))
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lost := new(atomic.Bool)
+			inLabOn(t, lossyFS{datadir.OS, lost}, withSyncedPublishes, func(l *lab) {
+				topic, err := l.Broker.Topic("t")
+				if err != nil {
+					l.T.Fatal(err)
+				}
+				c, err := topic.Channel("c")
+				if err == nil {
+					err = write(topic, c)
+				}
+				synctest.Wait()
+				if err != nil || !lost.Load() {
+					l.T.Fatalf("the write returned %v, and was lost: %v", err, lost.Load())
+				}
+
+				intact := 0
+				_, err = c.backlog.store.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
+					intact += bytes.Count(record, body)
+					return true
+				})
+				if err != nil || intact != 1 {
+					l.T.Errorf("read %d intact messages with error %v, want 1", intact, err)
+				}
+			})
+		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
@@ -19,7 +20,7 @@ type Mark struct{ failure *error }
 func (l *Log) Mark() Mark { return Mark{l.failure.Load()} }
 
 // Commit returns nil once all writes between the mark and this call are durable. Concurrent calls share an fsync.
-// After an error, the writes remain in their files, but a crash may undo them.
+// After an error, the writes remain in their files, but a crash may undo them and a repair may zero them.
 func (l *Log) Commit(since Mark) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,6 +130,7 @@ func (l *Log) runRoundUnlocking() *round {
 	}
 	if err == nil {
 		l.committed = r.upTo
+		l.preserved = slices.DeleteFunc(l.preserved, func(w preservedWrite) bool { return w.change <= r.upTo })
 	} else {
 		r.err = fmt.Errorf("commit the redo log: %w", err)
 		l.requireFullLocked()

@@ -52,6 +52,7 @@
 //     creates no file, and never applies a record to a later file with the same name.
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
+//   - A repair restores or zeroes the whole of an uncommitted write that has lost a page; see uncommitted.go.
 //   - Unsynced bytes are verified when they are read; see verify.go.
 //   - An fsync reveals a failed write even if the file was closed meanwhile; see retain.go.
 //   - A range whose fsync may have failed, also in an earlier process, is discarded before it is written again.

@@ -77,6 +77,7 @@ type Log struct {
 	dirChanged atomic.Bool           // a covered file was created, renamed or removed since the directory was synced
 	failure    atomic.Pointer[error] // the last failed fsync of a covered file
 	repairs    atomic.Uint64         // the number of calls of setMissing
+	preserving atomic.Int64          // the calls of Preserve that have not ended
 
 	mu          sync.Mutex
 	entries     map[string]*entry
@@ -89,8 +90,9 @@ type Log struct {
 	lastRetired uint64 // the change that last ended a small file
 	retained    int    // the entries with a retained descriptor
 	pending     batch
-	roundEnded  chan struct{} // closed at the end of the next round; nil if nothing lingers
-	running     *round        // nil if there is none
+	preserved   []preservedWrite // in order
+	roundEnded  chan struct{}    // closed at the end of the next round; nil if nothing lingers
+	running     *round           // nil if there is none
 	closed      bool
 }
 
@@ -144,8 +146,9 @@ type entry struct {
 	failed      bool   // an fsync has failed, so the bytes after syncedSize must be written again
 	ended       bool   // it is no longer in Log.entries
 
-	retained        datadir.File // see retain.go; usually nil
-	lostUncommitted bool         // a repair could not restore all writes, and the writer has not been told
+	retained        datadir.File       // see retain.go; usually nil
+	uncommitted     []uncommittedWrite // in order; see uncommittedLocked
+	lostUncommitted bool               // a repair could not restore all writes, and the writer has not been told
 }
 
 // New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.
@@ -277,6 +280,7 @@ func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 	}
 	l.changes++
 	e.last, e.size = l.changes, offset+int64(len(b))
+	l.noteUncommittedLocked(e, b, offset)
 	e.dirtyLocked()
 	p := &l.pending
 	switch {

@@ -76,11 +76,10 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 		return err
 	}
 	logged.copyTo(tail, from)
+	l.preservedContent(e).copyTo(tail, from)
 	e.missing.Load().copyTo(tail, from)
-	if !e.sums.match(tail, from) {
-		l.mu.Lock()
-		e.lostUncommitted = true
-		l.mu.Unlock()
+	if lost, found := e.sums.lastMismatch(tail, from); found {
+		l.clearLost(e, tail, from, lost.end())
 	}
 
 	// Until the write succeeds, readers find the bytes in memory, and recovery finds the committed ones in the log.

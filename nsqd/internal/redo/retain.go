@@ -11,6 +11,10 @@ import (
 // misses the error if another process has received it, or if the inode was evicted. The log therefore retains the
 // descriptor of a file that awaits SyncLater, within Config.MaxRetained. Any other file that is closed before its fsync
 // is read back from the disk.
+//
+// A consumed file is not read back, because that would cost each slow queue further device operations. If its
+// writeback fails and another process receives the error by syncing it, the log therefore misses the failure. ext4
+// then loses later appends to the failed block, although they were committed.
 
 // retain reports whether the log takes over f, which the writer of e is closing. e.syncing is held.
 func (l *Log) retain(e *entry, f datadir.File) bool {

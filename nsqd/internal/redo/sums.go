@@ -119,6 +119,8 @@ func (s *pageSums) truncate(f io.ReaderAt, size int64) {
 		last.length = int32(size - last.offset)
 		if ok {
 			last.sum = checksum(b[:last.length])
+		} else {
+			s.endPage(size) // later writes must not count as lost
 		}
 	}
 
@@ -179,11 +181,14 @@ func (s *pageSums) verify(f io.ReaderAt, from, to int64) bool {
 	return true
 }
 
-// match reports whether b, a copy of the file from the offset on, matches all pages within it.
-func (s *pageSums) match(b []byte, offset int64) bool {
+// lastMismatch returns the last page within b, a copy of the file from the offset on, that b does not match.
+func (s *pageSums) lastMismatch(b []byte, offset int64) (page pageSum, found bool) {
 	end := offset + int64(len(b))
 	pages, _ := s.within(offset, end)
-	return !slices.ContainsFunc(pages, func(p pageSum) bool {
-		return p.offset >= offset && p.end() <= end && checksum(b[p.offset-offset:p.end()-offset]) != p.sum
-	})
+	for _, p := range slices.Backward(pages) {
+		if p.offset >= offset && p.end() <= end && checksum(b[p.offset-offset:p.end()-offset]) != p.sum {
+			return p, true
+		}
+	}
+	return pageSum{}, false
 }

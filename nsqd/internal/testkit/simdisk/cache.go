@@ -81,6 +81,21 @@ func (d *Disk) FailWriteback() {
 	d.walkLocked(d.root, "", func(_ string, n *inode) { n.writeFailed = n.failSync() || n.writeFailed })
 }
 
+// FailWritebackPartly is like FailWriteback, but a random half of the dirty blocks reach the disk.
+func (d *Disk) FailWritebackPartly() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.walkLocked(d.root, "", func(_ string, n *inode) {
+		for i, b := range n.blocks {
+			if b.dirty && !b.dead && d.rng.IntN(2) == 0 {
+				n.synced.write(d.bytesOf(&n.content, i), int64(i)*d.blockSize)
+				n.blocks[i] = block{written: true}
+			}
+		}
+		n.writeFailed = n.failSync() || n.writeFailed
+	})
+}
+
 // evictLocked replaces the clean blocks of n with their versions on the disk. A clean file that is not open
 // also loses its inode, and with it the record of a failed writeback.
 func (d *Disk) evictLocked(n *inode) {

@@ -105,3 +105,21 @@ func TestFailedFsyncLosesNewBlocks(t *testing.T) {
 		})
 	}
 }
+
+func TestPartlyFailedWritebackLosesSomeBlocks(t *testing.T) {
+	const blocks, blockSize = 40, 4096
+	d := New(Config{Size: 1 << 20, BlockSize: blockSize, Rand: rand.New(rand.NewPCG(1, 0))})
+	f, err := d.Mount(t.Context()).OpenFile(path.Join(Root, "a"), os.O_RDWR|os.O_CREATE)
+	must(t, err)
+	_, err = f.Write(bytes.Repeat([]byte("x"), blocks*blockSize))
+	must(t, err)
+
+	d.FailWritebackPartly()
+	if err := f.Sync(); !errors.Is(err, ErrEarlierWrite) {
+		t.Errorf("Sync = %v, want the failed writeback", err)
+	}
+	d.Evict()
+	if kept := bytes.Count(d.Contents()["a"], []byte("x")); kept == 0 || kept == blocks*blockSize || kept%blockSize != 0 {
+		t.Errorf("the disk has %d bytes, want some of the blocks", kept)
+	}
+}

@@ -21,6 +21,15 @@ func (d *Directory) BeginCommit() Commit {
 	return Commit{d, d.redo.Mark()}
 }
 
+// PreserveWrites precedes writes of acknowledged messages that no commit follows at once. Until end is called, the redo
+// log, if there is one, protects all writes against a failed writeback.
+func (d *Directory) PreserveWrites() (end func()) {
+	if d.redo == nil {
+		return func() {}
+	}
+	return d.redo.Preserve()
+}
+
 // await waits for the redo log, which must exist.
 func (c Commit) await() error {
 	err := c.dir.redo.Commit(c.mark)
