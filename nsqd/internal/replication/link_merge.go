@@ -213,6 +213,9 @@ func (l *Link) applyFinishes() error {
 			p.finish(queue, slices.Collect(keys.All()))
 		}
 	}
+	if l.remote.Taken {
+		l.repeatDiscards(finished)
+	}
 	p.discarding++
 	holder := l.holder.Address
 	p.mu.Unlock()
@@ -240,6 +243,27 @@ func (l *Link) applyFinishes() error {
 	defer p.mu.Unlock()
 	l.noteMerged()
 	return nil
+}
+
+// repeatDiscards adds to discards, by queue, the holder's finishes that this nsqd's ledger already has. An earlier
+// merge may have recorded them while it could not read the queue. p.mu is held.
+func (l *Link) repeatDiscards(discards map[string]*idset.Set) {
+	remote := l.remote.ledger.cloneSets()
+	for queue, own := range l.p.ledger {
+		// The topic may have the last copy of a message that a channel still needs.
+		if topic := remote[topicOf(queue)]; topic != nil && !isTopic(queue) {
+			topic.finished.RemoveAll(&own.unfinished)
+			topic.finished.RemoveAll(own.unknown(&own.lost))
+		}
+	}
+
+	for queue, theirs := range remote {
+		if keys := discards[queue]; keys != nil {
+			keys.AddAll(&theirs.finished)
+		} else if !theirs.finished.Empty() {
+			discards[queue] = &theirs.finished
+		}
+	}
 }
 
 // scanSome takes the snapshot of the next queue, or reads a part of it.

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -46,6 +47,59 @@ func TestMergeLogsHowManyOfItsOwnMessagesItDiscards(t *testing.T) {
 				t.Errorf("logged %q discarded messages, want %q:\n%s", got, c.want, &log)
 			}
 		})
+	}
+}
+
+// unreadableQueues can neither scan nor drop their messages.
+type unreadableQueues struct{ Queues }
+
+func (unreadableQueues) Suppress(string, *idset.Set)    {}
+func (unreadableQueues) Discard(string, *idset.Set)     {}
+func (q unreadableQueues) Snapshot(string, bool) Cursor { return q }
+func (unreadableQueues) Next() ([]Batch, error)         { return nil, syscall.EACCES }
+func (unreadableQueues) Close()                         {}
+
+func TestPrimaryDropsTakenMessagesOnceItCanReadThem(t *testing.T) {
+	for _, queue := range []string{"backlog", "backlog:c"} {
+		t.Run(queue, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.put(s.a, queue, 30, 0)
+			s.advance(2 * saveInterval)
+			s.kill(s.a.process, false)
+			s.until("the failover is over", func() bool { return depth(s.b, queue) == 30 })
+
+			s.boot(s.a)
+			a := s.a.process
+			a.primary.o.Queues = unreadableQueues{a.queues}
+			s.advance(10 * time.Second)
+			a.primary.o.Queues = a.queues
+			s.until("the nsqds are in sync", s.settled)
+			s.advance(10 * time.Second) // the finishes of a provisional failover apply only after its confirmation
+			if kept, moved := depth(s.a, queue), depth(s.b, queue); kept != 0 || moved != 30 {
+				t.Errorf("the primary has %d messages and its replica %d, want 0 and 30", kept, moved)
+			}
+		})
+	}
+}
+
+// A power failure can undo the write to a channel, although both ledgers have the topic's finish.
+func TestMergeAfterAFailoverKeepsATopicsRecordThatAChannelNeeds(t *testing.T) {
+	s := newScenario(t, 2)
+	s.put(s.a, "backlog", 3, 0)
+	p, stored := s.a.process.primary, s.a.storage["backlog"].current
+	l := &Link{p: p, merge: merge{remote: summary{Taken: true, ledger: make(ledger)}}}
+	for _, m := range stored {
+		p.ledger.account("backlog").finish(m.keys())
+		l.remote.ledger.account("backlog").finish(m.keys())
+	}
+	p.ledger.account("backlog:a").unfinished.AddAll(idset.Of(stored[0].keys()...))
+	p.ledger.account("backlog:b").lost.AddAll(idset.Of(stored[1].keys()...))
+
+	if err := l.applyFinishes(); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.a.storage["backlog"].current; !reflect.DeepEqual(got, stored[:2]) {
+		t.Errorf("the topic has %v, want %v", got, stored[:2])
 	}
 }
 
