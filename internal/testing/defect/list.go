@@ -84,6 +84,8 @@ const (
 	// nsqd: the order and the failures of fsyncs.
 	ReuseFailedRange  Defect = "reuse-failed-range"
 	UnverifiedPages   Defect = "unverified-pages"
+	KeepTornWrite     Defect = "keep-torn-write"
+	SkipLoneMessage   Defect = "skip-lone-message"
 	UnloggedChecksums Defect = "unlogged-checksums"
 	UnsyncedBacklog   Defect = "unsynced-backlog"
 
@@ -132,6 +134,8 @@ var Simulated = []Description{
 	{UnloggedOrigins, "the redo log has the size of the origins, but not their bytes"},
 	{ReuseFailedRange, "the redo log overwrites a range whose fsync has failed, without discarding it first"},
 	{UnverifiedPages, "the redo log trusts the unsynced pages of a queue file, which a failed writeback can lose"},
+	{KeepTornWrite, "the repair of a queue file keeps the remains of an uncommitted write that has lost some pages"},
+	{SkipLoneMessage, "a disk queue skips a single message between two lost writes"},
 	{UnloggedChecksums, "the redo log restores messages without their checksums, and a merge then takes them for damaged"},
 	{UnsyncedBacklog, "a topic saves its read position before its channels have synced the messages"},
 	{AllDeferred, "the statistics count every unread message as deferred"},

@@ -26,6 +26,10 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks += "|corruption|deferral|damage|duplicates|attempts|origin" // the log also has the state and the origins
 	case defect.TruncatedCopies, defect.KeepUncommitted:
 		checks = "corruption|damage"
+	case defect.KeepTornWrite:
+		checks = "corruption"
+	case defect.SkipLoneMessage:
+		checks += "|damage"
 	case defect.ImportUndeferred, defect.ForgetDelays:
 		checks = "deferral|stats"
 	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions, defect.UnloggedState:
@@ -86,7 +90,7 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
 		return c.Opening == "commits"
-	case defect.On(defect.UnverifiedPages):
+	case defect.On(defect.UnverifiedPages), defect.On(defect.KeepTornWrite), defect.On(defect.SkipLoneMessage):
 		return c.Opening == "lost writes" && c.SyncEvery == 1 && !c.Replicated
 	case defect.On(defect.ReuseFailedRange):
 		return c.Opening == "lost writes"

@@ -17,8 +17,9 @@
 // Each seed selects its flags, policies, clients, faults and operator commands. A third use the settings of
 // deploy/production, and a sixth those of the packages. A third of the seeds have memory pressure, which follows
 // the simulated clock. A disk has a size, and can be slow, hang, fail, corrupt blocks and lose unsynced writes,
-// also in the kernel's writeback. A fault that destroys data waits until the last one is repaired; all others
-// overlap. Many faults aim at a host that is catching up or importing, because these states are brief.
+// also in some or all blocks of the kernel's writeback.
+// A fault that destroys data waits until the last one is repaired; all others overlap.
+// Many faults aim at a host that is catching up or importing, because these states are brief.
 //
 // Mixed faults excuse most duplicates, so a fifth of the production seeds have only graceful stops and excuse
 // none. Half of these seeds reboot one host at a time with --takeover-after-stop=5s. The others stop two or all
@@ -53,7 +54,8 @@
 //     a fault, neither is a requeued message.
 //   - Crash: A kill undoes no finish, deletion, attempt or REQ delay that a working disk has had 3 s to store. A
 //     power failure reaches back to the last commit of the journal, and a failover to the last time in sync.
-//   - Damage: A kill or a power failure leaves no .bad file and no count of damaged messages.
+//   - Damage: A kill or a power failure leaves no .bad file and no count of damaged messages. A write that is lost
+//     before its commit excuses only its own file and messages.
 //   - Statistics: After each start and failover, pauses equal the acknowledged commands, and the depth and the
 //     deferred count each cover the undelivered messages. For a channel without consumers, a ninth of the seeds
 //     compare exact counts.

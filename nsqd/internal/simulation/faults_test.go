@@ -285,16 +285,16 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	}
 }
 
-// loseWriteback fails the kernel's own writes of unsynced pages, and soon evicts those pages.
+// loseWriteback fails the kernel's own writes of some or all unsynced pages, and soon evicts those pages.
 func (w *world) loseWriteback(h *host, rng *rand.Rand) {
 	defer w.begin(h.damage(), "a writeback fails on %v", h)()
 	d := h.currentDisk()
 	w.disturb()
 	h.set(&h.failedDisk, true)
-	d.FailWriteback()
+	pick(rng, d.FailWriteback, d.FailWritebackPartly)()
+	h.appends.expose() // nsqd itself evicts the pages of a file that it verifies
 	time.Sleep(upTo(rng, syncTimeout))
-	h.set(&h.lostPages, true)
-	d.Evict()
+	h.evict()
 	w.last(rng)
 }
 

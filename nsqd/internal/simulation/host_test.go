@@ -53,8 +53,6 @@ type host struct {
 	failedDisk, lostPower bool
 	// corrupted is set once a fault has changed a message on the disk, and failedReads once it was unreadable.
 	corrupted, failedReads bool
-	// lostPages is set once pages were evicted after a failed writeback.
-	lostPages bool
 	// full is set until recoveryTime has passed without a lack of space, which sets fullAgain.
 	full, fullAgain bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
@@ -62,7 +60,8 @@ type host struct {
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 
-	writes writeLog
+	writes  writeLog
+	appends appendLog
 }
 
 func (h *host) String() string      { return h.name }
@@ -340,6 +339,7 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	defer h.mu.Unlock()
 	h.disk = newDisk(h.disk.Size(), h.w.Latency, fork(rng))
 	h.retired, h.detectsTears, h.failedDisk, h.lostPower = false, false, false, false
-	h.corrupted, h.failedReads, h.lostPages = false, false, false
+	h.corrupted, h.failedReads = false, false
+	h.appends.reset()
 	h.w.record("%v gets an empty disk", h)
 }

@@ -117,7 +117,12 @@ func (w *world) openWithUnsyncedBacklog(h *host, rng *rand.Rand) {
 
 func configureBacklog(c *config) { c.Backlog = true }
 
-func (w *world) openWithLostWrites(h *host, rng *rand.Rand) { w.do("lost writes", h, rng) }
+func (w *world) openWithLostWrites(h *host, rng *rand.Rand) {
+	if w.SyncEvery == 1 && !w.SmallDisks && rng.IntN(2) == 0 {
+		w.tearPublishes(h, rng)
+	}
+	w.do("lost writes", h, rng)
+}
 
 func configureCommits(c *config) {
 	c.disableReplication()

@@ -150,6 +150,10 @@ var patches = []patch{
 
 	after("nsqd/internal/redo", `func (s *pageSums) appendLocked(b []byte, offset int64) {`,
 		`if defect.On(defect.UnverifiedPages) { return }`),
+	before("nsqd/internal/redo", `clear(tail[index(w.from):index(w.to)])`,
+		`if defect.On(defect.KeepTornWrite) { return }`),
+	before("nsqd/diskqueue", `e, err := r.entries.find(offset, prefix+n, w.end)`,
+		`if defect.On(defect.SkipLoneMessage) { return false, nil }`),
 	{"nsqd/internal/redo", `f.Truncate(from)`,
 		`func() error { if defect.On(defect.ReuseFailedRange) { return nil }; return f.Truncate(from) }()`},
 	{"nsqd/internal/redo", `if info.Size() <= offset {`,
