@@ -20,10 +20,13 @@ import (
 func (l *Log) retain(e *entry, f datadir.File) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	needsDescriptor := e.needsSyncLocked(l.changes) && e.retained == nil
+	syncIsScheduled := !l.closed && e.awaitsSync.Load()
+	atLimit := l.retained >= l.config.MaxRetained
 	switch {
-	case !e.needsSyncLocked(l.changes), e.retained != nil:
+	case !needsDescriptor:
 		return false
-	case l.closed || !e.awaitsSync.Load() || l.retained >= l.config.MaxRetained:
+	case !syncIsScheduled || atLimit:
 		e.unwatched = true
 		return false
 	}
