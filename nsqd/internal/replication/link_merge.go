@@ -321,9 +321,10 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	own, need := p.ledger.account(queue), l.need[queue]
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
-		if found := own.unknown(keys[i]); l.verifies && !found.Empty() { // queued after the ledger was saved
+		found := own.unknown(keys[i]) // queued after the ledger was saved
+		if extendsLedger := l.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
-			if s.empties != p.empties[queue] {
+			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
 				p.finish(queue, slices.Collect(found.All()))
 				continue
 			}
@@ -356,7 +357,9 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		}
 	}
 
-	over = atEnd || (!l.verifies && need.Intersect(&own.unfinished).Empty())
+	mayEndEarly := !atEnd && !l.verifies
+	sentAllNeeded := mayEndEarly && need.Intersect(&own.unfinished).Empty()
+	over = atEnd || sentAllNeeded
 	if over {
 		delete(l.need, queue)
 	}
