@@ -96,20 +96,23 @@ func (r *Reserve) adjust() error {
 	need, headroom := max(wanted, r.needed()), f.headroom.Load()
 	var err error
 	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)
+	sufficientSize := target - headroom/8
+	inUse := f.spending.Load() > 0 || f.rescued.Load()
+	hasSurplus := !inUse && size > target+headroom && r.freeBytes() > headroom // on a full disk, the space would not return
+	mustYield := blocking && size > target
 	switch {
-	case f.spending.Load() > 0, f.rescued.Load():
-	case size < target-headroom/8:
+	case inUse:
+	case size < sufficientSize:
 		err = r.grow(target)
-	case size > target+headroom && r.freeBytes() > headroom, // on a full disk, the space would not return
-		size > target && blocking:
+	case hasSurplus, mustYield:
 		f.size.Store(target)
-		if r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
+		if publisherNeedsOldSize := r.claimed.Load()+r.needed() > target; publisherNeedsOldSize {
 			f.size.Store(size)
 		} else {
 			err = r.file.fs.Truncate(f.path, target)
 		}
 	}
-	f.growing.Store(f.size.Load() >= target-headroom/8)
+	f.growing.Store(f.size.Load() >= sufficientSize)
 	return err
 }
 
