@@ -67,16 +67,18 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		lagging := known != nil && a.Index < known.Index
 		channels := make(map[string]wire.ChannelSettings, len(a.Topic.Channels))
 		for _, c := range a.Topic.Channels {
-			if !c.Abandoned || c.Provisional {
+			if finallyAbandoned := c.Abandoned && !c.Provisional; !finallyAbandoned {
 				channels[c.Name] = c
 			}
 		}
 
 		delete(r.doubted, a.address)
 		for name := range r.copies {
-			switch c, listed := channels[name]; {
+			c, listed := channels[name]
+			currentlyListed := listed && (c.Pending || !lagging)
+			switch {
 			case c.Provisional: // the final answer can have the same index, so the listing must keep an earlier one
-			case listed && (c.Pending || !lagging):
+			case currentlyListed:
 				r.noteListed(name, a, c.Pending)
 			case lagging:
 				r.doubt(a.address)
