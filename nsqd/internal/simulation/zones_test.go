@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,8 +86,12 @@ func (w *world) awaitMoves(available []*host, rng *rand.Rand) error {
 // surviveZoneFault takes a zone from a settled cluster until the other hosts have new replicas, and then returns it.
 func (w *world) surviveZoneFault(rng *rand.Rand) error {
 	h := pick(rng, w.hosts...)
-	_, survivors := w.splitZone(h)
-	begin := pick[zoneFault](rng, (*world).beginZonePowerFailure, (*world).beginZonePartition, (*world).beginZoneLoss)
+	zone, survivors := w.splitZone(h)
+	faults := []zoneFault{(*world).beginZonePowerFailure, (*world).beginZonePartition}
+	if !slices.ContainsFunc(zone, (*host).prefersOwnZone) {
+		faults = append(faults, (*world).beginZoneLoss)
+	}
+	begin := pick(rng, faults...)
 
 	endFault := begin(w, h, rng)
 	endPublishers := w.runOnEach(survivors, rng, w.publishWithRetries)
@@ -98,6 +103,14 @@ func (w *world) surviveZoneFault(rng *rand.Rand) error {
 		return err
 	}
 	return w.awaitMoves(survivors, rng)
+}
+
+// prefersOwnZone reports whether the host's best replica is in its zone. That requires --copies-prefer-own-region and
+// a region with one zone. The messages are then lost with that region ("Regions" in the manual).
+func (h *host) prefersOwnZone() bool {
+	at := h.location()
+	best := slices.MaxFunc(h.w.Locations, func(a, b location) int { return at.preference(a) - at.preference(b) })
+	return at.OwnRegion && at.distance(best) == sameZone
 }
 
 // A zoneFault makes the zone of h unavailable until end is called.
