@@ -55,6 +55,7 @@ func TestAlerts(t *testing.T) {
 		"replaced after a complete failover":    alertsOnReplacementAfterCompleteFailover,
 		"replaced after an incomplete failover": alertsOnReplacementAfterIncompleteFailover,
 		"replaced after the loss of two hosts":  alertsOnTwoLostHosts,
+		"replaced with a restored replica":      alertsOnReplicaWithoutItsCopy,
 	}
 	for name, run := range scenarios {
 		t.Run(name, func(t *testing.T) {

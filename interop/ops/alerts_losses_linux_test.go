@@ -2,6 +2,8 @@ package ops
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -108,6 +110,31 @@ func alertsOnReplacementAfterCompleteFailover(d *alertTest) {
 	delete(d.targets, l.primary.HTTP)
 	l.nsqadmin.AwaitHealthy()
 	d.awaitNoAlerts()
+}
+
+// The replica returns from a backup that is older than its copy.
+func alertsOnReplicaWithoutItsCopy(d *alertTest) {
+	l := startLossTest(d)
+	for _, m := range l.cluster.Nodes { // so that neither nsqd records the end of the other
+		m.Kill()
+	}
+	l.replica.Kill()
+	l.primary.Kill()
+	for _, m := range l.cluster.Nodes {
+		m.MustStart()
+	}
+	l.cluster.WaitReady(l.cluster.Nodes...)
+
+	for _, arg := range l.replica.Args {
+		if dir, ok := strings.CutPrefix(arg, "--data-path="); ok {
+			if err := os.RemoveAll(filepath.Join(dir, "replicas")); err != nil {
+				d.t.Fatal(err)
+			}
+		}
+	}
+	l.replica.MustStart()
+	l.replace(l.primary.Process)
+	l.acknowledge(l.primary)
 }
 
 // The members of both hosts fail with their nsqds, so the registry cannot record any absence.

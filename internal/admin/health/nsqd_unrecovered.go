@@ -57,7 +57,7 @@ func explainUnrecovered(u cluster.Unrecovered) string {
 	case cluster.ReplicaMissing:
 		why += " The data directory of its replica, nsqd " + u.Replica + ", is missing too."
 	case cluster.ReplicaIncomplete:
-		why += " Its replica, nsqd " + u.Replica + ", was not in sync."
+		why += " Its replica, nsqd " + u.Replica + ", had no complete copy."
 	case cluster.ReplicaUnverified:
 		why += " It is unknown whether its replica, nsqd " + u.Replica + ", had all messages."
 	}

@@ -22,6 +22,6 @@ type LossCause string
 const (
 	NoReplica         LossCause = "no_replica"
 	ReplicaMissing    LossCause = "replica_missing"    // its data directory is not registered either
-	ReplicaIncomplete LossCause = "replica_incomplete" // it was not in sync, or its copy was damaged
+	ReplicaIncomplete LossCause = "replica_incomplete" // it was not in sync, or its copy was damaged or missing
 	ReplicaUnverified LossCause = "replica_unverified" // the completeness of the failover is unknown
 )

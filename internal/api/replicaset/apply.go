@@ -24,6 +24,7 @@ const (
 	FailOver Kind = "fail_over" // it begins to deliver its copy
 	Progress Kind = "progress"  // it has moved its copy into its own queues
 	Release  Kind = "release"   // it has deleted its copy
+	Missing  Kind = "missing"   // it is the replica, but its data directory lacks the copy
 )
 
 // A Proposal requests one transition. It is the body of nsqlookupd's POST /replication.
@@ -209,6 +210,13 @@ func (c *Config) byHolder(p Proposal, f Facts) error {
 		}
 	case Release:
 		c.remove(p.Member.ID)
+	case Missing:
+		if len(f.Instances) > 0 {
+			return ErrRunning
+		}
+		// As a former replica, it keeps the record in use, which may be the only trace of the loss.
+		c.remove(p.Member.ID)
+		c.keep(p.Member)
 	}
 	return nil
 }

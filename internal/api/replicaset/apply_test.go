@@ -100,6 +100,8 @@ func TestApply(t *testing.T) {
 		{"progress of another holder", failedOver, Proposal{Kind: Progress, Member: c, Failover: Failover{Messages: 9}}, down, "failed_over replica=B failover=B,complete,0", nil},
 		{"the replica releases its copy", inSync, Proposal{Kind: Release, Member: b}, running, "degraded", nil},
 		{"the last holder releases its copy", failedOver, Proposal{Kind: Release, Member: b}, down, "removed", nil},
+		{"the replica lacks its copy", stopped, Proposal{Kind: Missing, Member: b}, down, "degraded former=B stopped", nil},
+		{"the replica lacks the copy of a running primary", inSync, Proposal{Kind: Missing, Member: b}, running, "", ErrRunning},
 		{"former replicas expire", with(inSync, func(x *Config) { x.Former = []Former{{c, now.Add(-Retention - 1)}} }), Proposal{Kind: Stop, Instance: "p1"}, running, "in_sync replica=B stopped", nil},
 
 		{"unknown kind", inSync, Proposal{Kind: "other", Instance: "p1"}, running, "", ErrInvalid},

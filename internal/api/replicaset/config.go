@@ -126,6 +126,9 @@ func (c Config) Holds(id string) bool {
 	return slices.ContainsFunc(c.Holders(), func(m Member) bool { return m.ID == id })
 }
 
+// ReliesOn reports whether the nsqd with that ID is the replica, and a failover to it is still possible.
+func (c Config) ReliesOn(id string) bool { return c.Replica.ID == id && !c.FailedOver() }
+
 // Replaces reports whether c is the record of a new data directory that appeared at old's address
 // after old's primary had started there.
 func (c Config) Replaces(old Config) bool {
@@ -148,6 +151,8 @@ type Status struct {
 	// Replaced reports that the primary is not running, and that its address belongs to a running
 	// primary whose record Replaces this one.
 	Replaced bool `json:"replaced,omitempty"`
+	// ReplicaOf lists the IDs of the other primaries that rely on this nsqd; see Config.ReliesOn.
+	ReplicaOf []string `json:"replica_of,omitempty"`
 }
 
 // A Node is a registered nsqd. nsqlookupd's GET /replication/nodes returns Nodes.

@@ -36,7 +36,7 @@ func (p Proposal) valid() bool {
 		return p.Instance != ""
 	case Join, Promote:
 		return p.Instance != "" && member
-	case Report, Progress, Release:
+	case Report, Progress, Release, Missing:
 		return member
 	case FailOver:
 		return member && slices.Contains([]Completeness{Complete, Incomplete, Unknown}, p.Failover.Completeness)

@@ -66,7 +66,17 @@ func (a *Server) getReplication(r *http.Request) (any, error) {
 	}
 	c := stored.Load(view, id)
 	facts := a.replicationFacts(view, id, c)
-	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced}, nil
+	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced, ReplicaOf: primariesOf(view, id)}, nil
+}
+
+// primariesOf returns the IDs of the primaries that rely on the replica with that ID.
+func primariesOf(v *fsm.View, replica string) (ids []string) {
+	for s := range v.ReplicaSets() {
+		if s.GetReplica().GetId() == replica && stored.Load(v, s.Primary.Id).ReliesOn(replica) {
+			ids = append(ids, s.Primary.Id)
+		}
+	}
+	return ids
 }
 
 // listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds.

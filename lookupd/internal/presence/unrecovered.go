@@ -104,13 +104,14 @@ func (d departure) cause(v *fsm.View, roster Roster, replaced bool) (cluster.Los
 	}
 
 	replica := c.Holders()[0]
+	onlyFormer := c.Replica.ID == "" && c.Joining.ID == "" // as after replicaset.Missing
 	switch {
 	case !roster.Has(replica.ID, replica.Address):
 		return cluster.ReplicaMissing, replica
-	case c.State != replicaset.InSync && replaced:
+	case c.State != replicaset.InSync && replaced, onlyFormer:
 		return cluster.ReplicaIncomplete, replica
 	}
-	return "", replica // the replica reports its copy until the failover
+	return "", replica // the replica reports its copy until the failover, or proposes replicaset.Missing
 }
 
 // failoverCause returns why messages may be lost despite the failover f, or "".

@@ -26,6 +26,10 @@ func TestPossibleLossesAreReportedByDataDirectory(t *testing.T) {
 			Epoch: 1, State: replicaset.Degraded, Stopped: true, Backlog: backlog, Changed: now,
 		})
 	}
+	withoutCopy := stored.Mutation("A", 0, replicaset.Config{
+		Primary: replicaset.Member{ID: "A", Address: "a:4151"}, Epoch: 1, State: replicaset.Degraded, Changed: now,
+		Former: []replicaset.Former{{Member: replicaset.Member{ID: "B", Address: "b:4151"}, Since: now}},
+	})
 	silence := func(kind, field string, at time.Time) *fsmpb.Mutation {
 		text, _ := json.Marshal(map[string]time.Time{field: at})
 		return fsm.Acknowledge(kind+"|||a:4151|", text)
@@ -52,6 +56,10 @@ func TestPossibleLossesAreReportedByDataDirectory(t *testing.T) {
 		{"the replica is lost during the failover", log{gone, failover(outcome{}), newA, newB}, "A replica_missing"},
 		{"the replica is lost after the failover", log{gone, failover(outcome{Replicated: true}), newA, newB}, ""},
 		{"the replica drains after the failover", log{gone, failover(outcome{Imported: true, Messages: 5}), stopped("B", 0), newA}, ""},
+
+		{"the replica still loads its copy", log{absence("A", "a", old), record(replicaset.InSync, old, outcome{}), replica, newA}, ""},
+		{"the replica lacks its copy", log{gone, withoutCopy, replica, newA}, "A replica_incomplete"},
+		{"the replica lacks its copy after a quorum loss", log{withoutCopy, replica}, "A replica_incomplete"},
 
 		{"both are replaced", log{gone, inSync, newA, newB}, "A replica_missing"},
 		{"both are replaced after a quorum loss", log{inSync, newA, newB}, "A replica_missing"},
