@@ -8,6 +8,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"nsqraft/internal/server/cgroup"
 	"nsqraft/internal/server/pacing"
 )
 
@@ -33,7 +34,9 @@ func installGauge(limit, ballast int64) {
 		limit = int64(machine)
 	}
 	if limit > 0 {
-		pacing.SetProcessGauge(pacing.NewGauge(limit, ballast))
+		gauge := pacing.NewGauge(limit, ballast)
+		gauge.High = cgroup.MemoryHigh(os.DirFS("/"))
+		pacing.SetProcessGauge(gauge)
 	}
 }
 

@@ -14,6 +14,10 @@ import (
 // Well below half of the limit, its value includes garbage, and it starts no collection. Above that, the value is the
 // live memory. It can then be too low by about a sixteenth of the limit.
 type Gauge struct {
+	// High is the memory use in bytes above which the kernel throttles the process, or 0. It does not affect
+	// the measurements, and is read-only once the Gauge is shared.
+	High int64
+
 	// Read-only.
 	limit, ballast int64
 	started        time.Time

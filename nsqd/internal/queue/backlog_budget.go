@@ -4,7 +4,10 @@ import (
 	"math"
 	"sync/atomic"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/internal/server/pacing"
+	"nsqraft/nsqd/internal/options"
 )
 
 // chunkOverhead is the approximate memory of a chunk or a deferred message beyond its frames, in bytes.
@@ -16,8 +19,22 @@ const chunkOverhead = 128
 //
 // Invariant: used is the sum of the queues' budgetShare.charged.
 type memoryBudget struct {
-	limit int64 // read-only; 0 means no limit, and then nothing is counted
-	used  atomic.Int64
+	limit   int64 // read-only; 0 means no limit, and then nothing is counted
+	derived bool  // read-only; avoidThrottling has set limit
+	used    atomic.Int64
+}
+
+// avoidThrottling derives the limit from the cgroup's memory.high, if that is the process's lowest memory limit
+// and the user has set no budget. m is not in use yet.
+//
+// The marks of memoryPressure ignore memory.high, so that ephemeral queues drop no messages because of it.
+func (m *memoryBudget) avoidThrottling(g *pacing.Gauge, log hclog.Logger) {
+	if m.limit > 0 || g.High == 0 || g.High >= g.Limit() {
+		return
+	}
+	m.limit, m.derived = g.High/4, true
+	log.Info("--mem-queue-bytes defaults to a quarter of the cgroup's memory.high (MemoryHigh in systemd)",
+		"budget", options.Size(m.limit), "memory_high", options.Size(g.High))
 }
 
 // exhausted reports whether no memory is left for any queue.

@@ -87,6 +87,9 @@ func New(c Config) *Broker {
 		volume = examineVolume(c.FS, opts.DataPath, gauge.Limit())
 		b.env.pressure.watch(gauge)
 		b.env.pressure.filesInMemory = volume.inMemory
+		if !volume.inMemory { // on tmpfs, the files would need more memory than the messages
+			b.env.budget.avoidThrottling(gauge, log)
+		}
 	}
 	if volume.large && opts.DiskReserve > 0 && options.KeepsMessagesInMemory(opts) {
 		log.Info("the data directory is on tmpfs, where a disk reserve would use memory; nsqd keeps none")

@@ -222,8 +222,10 @@ func (b *backlog) residentBytesLocked() int64 {
 }
 
 // overflowsLocked reports whether memory pressure sends n new bytes to disk. --mem-queue-bytes replaces that rule.
+// A derived budget does not, because the hard limit may be only slightly above memory.high.
 func (b *backlog) overflowsLocked(n int64) bool {
-	if b.store == nil || b.budget.budget != nil || b.pressure.filesInMemory {
+	explicitBudget := b.budget.budget != nil && !b.budget.budget.derived
+	if b.store == nil || explicitBudget || b.pressure.filesInMemory {
 		return false
 	}
 	return !b.pressure.allows(b.residentBytesLocked() + n)
