@@ -22,8 +22,10 @@ type Report struct {
 
 	series   []SeriesRun // set by Series.Summary
 	repeated bool        // set by AddRepetition
-	doc      *JSON       // cached by document
-	files    []file      // set by Write
+
+	repetitionInterrupted bool   // set by AddRepetition
+	doc                   *JSON  // cached by document
+	files                 []file // set by Write
 }
 
 // Exit codes of a verdict.

@@ -67,6 +67,7 @@ func firstResult(c history.Claim) string {
 func (r *Report) AddRepetition(again *Report) {
 	r.Claims = slices.Clone(r.Claims)
 	finished := again.ExitCode() == exitHolds || again.ExitCode() == exitMissed || again.onlyStarved()
+	r.repetitionInterrupted = again.Run.Header.Interrupted
 
 	for _, repeated := range again.Claims {
 		i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == repeated.ID })
@@ -79,6 +80,8 @@ func (r *Report) AddRepetition(again *Report) {
 			c.Status, c.Observed = history.Violated, repeated.Observed
 			c.Violations = append(slices.Clone(c.Violations), "violated in the repetition; see "+RepetitionDir+"/report.html")
 		case !c.Narrow && !starved(*c):
+		case r.repetitionInterrupted:
+			c.Evidence += "; the repetition was interrupted"
 		case repeated.Status == history.Holds && finished:
 			c.Status, c.Violations = history.Holds, nil
 			c.Evidence += fmt.Sprintf("; %s, then met in %d repetitions: %s", firstResult(*c), Repetitions, repeated.Observed)
@@ -126,6 +129,8 @@ func repetitionText(r *Report) string {
 		second := fmt.Sprintf("%d repetitions did not clear %s", Repetitions, pronoun)
 		if key.met {
 			second = fmt.Sprintf("then met in %d repetitions", Repetitions)
+		} else if r.repetitionInterrupted {
+			second = "the repetition was interrupted"
 		}
 		clauses = append(clauses, fmt.Sprintf(subject+" %s, and %s", strings.Join(bounds[key], ", "), key.first, second))
 	}

@@ -46,6 +46,8 @@ func TestOnlyNarrowMissesAreRepeated(t *testing.T) {
 
 func TestRepetitionDecidesANarrowMissAndAppearsInTheVerdict(t *testing.T) {
 	met := writes("a", history.Holds, false)
+	interrupted := reportOf(met)
+	interrupted.Run.Header.Interrupted = true
 	for name, tt := range map[string]struct {
 		again    *Report
 		code     int
@@ -54,6 +56,7 @@ func TestRepetitionDecidesANarrowMissAndAppearsInTheVerdict(t *testing.T) {
 		"met":               {reportOf(met), exitHolds, "drill/a/writes was narrowly missed once, and then met in 3 repetitions"},
 		"missed again":      {reportOf(writes("a", history.Missed, true)), exitMissed, "3 repetitions did not clear it"},
 		"safety is unknown": {reportOf(met, linearizable(history.Inconclusive)), exitMissed, "3 repetitions did not clear it"},
+		"interrupted":       {interrupted, exitMissed, "narrowly missed once, and the repetition was interrupted"},
 		"violation":         {reportOf(met, linearizable(history.Violated)), exitViolated, "Safety is violated"},
 	} {
 		r := reportOf(writes("a", history.Missed, true))
