@@ -279,7 +279,7 @@ var identityColumns = []render.Column[*clusterinfo.Member]{
 func clusterPage(c *clusterinfo.Cluster) *render.Page {
 	mood, verdict := clusterSummary(c)
 	pg := &render.Page{Value: c, Rows: c.Members, Text: func(t *render.Writer) {
-		t.Line(mood, "%s", strings.TrimSpace(verdict))
+		t.Prose(mood, "", strings.TrimSpace(verdict))
 		render.Table(t, statusColumns(c), c.Members)
 	}}
 	if mood == render.Warning || mood == render.Bad {

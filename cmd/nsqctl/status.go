@@ -154,9 +154,9 @@ var checkColumns = []render.Column[health.Check]{
 		tones := map[health.Answer]render.Tone{
 			health.Healthy: render.Good, health.Impaired: render.Warning, health.Failing: render.Bad, health.Unknown: render.Plain,
 		}
-		return render.Cell{Text: string(c.Answer), Tone: tones[c.Answer]}
+		return render.Cell{Text: c.Label(), Tone: tones[c.Answer]}
 	}},
-	{Name: "EVIDENCE", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
+	{Name: "EVIDENCE", Prose: true, Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
 }
 
 // statusPage returns the output of status.
@@ -193,11 +193,11 @@ func firstSentence(text string) string {
 func writeStatus(t *render.Writer, r *statusReport) {
 	switch r.State {
 	case "ok":
-		t.Line(map[bool]render.Tone{true: render.Good, false: render.Plain}[r.healthy], "%s", r.summary)
+		t.Prose(map[bool]render.Tone{true: render.Good, false: render.Plain}[r.healthy], "", r.summary)
 	case "degraded":
-		t.Line(render.Warning, "Degraded: %s", firstSentence(r.Problems[0].Text))
+		t.Prose(render.Warning, "Degraded: ", firstSentence(r.Problems[0].Text))
 	default:
-		t.Line(render.Bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
+		t.Prose(render.Bad, "DOWN: ", firstSentence(r.Problems[0].Text))
 	}
 
 	if r.Cluster != nil && !r.independent {
@@ -206,9 +206,9 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		if r.State != "ok" { // the headline is about more than this cluster
 			verdict = "nsqlookupd cluster: " + strings.TrimPrefix(verdict, "Healthy: ")
 		}
-		t.Line(render.Plain, "%s", verdict)
+		t.Prose(render.Plain, "", verdict)
 	} else if len(r.Lookupds) > 0 {
-		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
+		t.Prose(render.Plain, "", "The nsqlookupds are not replicated: each has only its own registrations")
 	}
 
 	sum := r.Totals
@@ -220,7 +220,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	if sum.Stale > 0 {
 		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, format.Count(sum.Nodes, "nsqd"))
 	}
-	t.Line(render.Plain, "%s", numbers)
+	t.Prose(render.Plain, "", numbers)
 
 	if len(r.Lookupds) > 0 {
 		t.Blank()
@@ -240,16 +240,23 @@ func writeStatus(t *render.Writer, r *statusReport) {
 			t.Blank()
 		}
 		tones := map[health.Severity]render.Tone{health.Down: render.Bad, health.Degraded: render.Warning, health.Note: render.Plain}
-		t.Line(tones[problem.Severity], "%s: %s", problem.Severity, problem.Title)
-		for _, part := range [][2]string{
-			{"evidence:", problem.Evidence},
-			{"since:", problem.start(r.at)},
-			{"hint:", problem.Hint},
-			{"run:", problem.Command},
-			{"manual:", health.Manual(problem.Kind)},
+		t.Prose(tones[problem.Severity], string(problem.Severity)+": ", problem.Title)
+		for _, part := range []struct {
+			label, text string
+			prose       bool
+		}{
+			{"evidence:", problem.Evidence, true},
+			{"since:", problem.start(r.at), true},
+			{"hint:", problem.Hint, true},
+			{"run:", problem.Command, false},
+			{"manual:", health.Manual(problem.Kind), false},
 		} {
-			if part[1] != "" {
-				t.Line(render.Plain, "  %-9s %s", part[0], part[1])
+			switch label := fmt.Sprintf("  %-9s ", part.label); {
+			case part.text == "":
+			case part.prose:
+				t.Prose(render.Plain, label, part.text)
+			default:
+				t.Line(render.Plain, "%s%s", label, part.text)
 			}
 		}
 	}
@@ -258,6 +265,6 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		if i == 0 {
 			t.Blank()
 		}
-		t.Line(render.Faint, "silenced%s: %s", k.describeSilence(), k.Text)
+		t.Prose(render.Faint, "", "silenced"+k.describeSilence()+": "+k.Text)
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -428,5 +429,37 @@ func TestConditionCombinesHealthAndPause(t *testing.T) {
 				t.Errorf("the topic is %q (%s), its channel %q; want %q (%s), %q", row.Condition, row.State, below.Condition, tt.topic, tt.paused, tt.channel)
 			}
 		})
+	}
+}
+
+func TestStatusWrapsProseOnlyInATerminal(t *testing.T) {
+	const inline = "`nsqctl cluster recover --yes`"
+	prose, command := strings.Repeat("many words ", 20)+"end", "nsqctl"+strings.Repeat(" --flag", 20)
+	p := problem{Severity: health.Down, Text: prose, Hint: strings.Repeat("Run "+inline+". ", 5) + prose,
+		problemParts: problemParts{Title: prose, Evidence: prose, Command: command}}
+	output := func(width int) string {
+		var out strings.Builder
+		writeStatus(&render.Writer{Out: &out, Width: width}, &statusReport{
+			State: "down", Cluster: members("n1 follower up", "n2 unreachable", "n3 unreachable"),
+			Checks:   []health.Check{{Title: "Registry", Answer: health.Failing, Evidence: prose}},
+			Problems: []problem{p}, Known: []silencedProblem{{problem: p}},
+		})
+		return out.String()
+	}
+
+	piped := output(0)
+	if got := strings.Count(piped, prose); got != 6 {
+		t.Errorf("a pipe has %d unbroken texts, want 6:\n%s", got, piped)
+	}
+	for _, width := range []int{60, 80, 100} {
+		got := output(width)
+		if !slices.Equal(strings.Fields(got), strings.Fields(piped)) || !strings.Contains(got, command) || strings.Count(got, inline) != 5 {
+			t.Errorf("%d columns break a word or a command:\n%s", width, got)
+		}
+		for line := range strings.SplitSeq(got, "\n") {
+			if len(line) > width && !strings.HasSuffix(line, command) {
+				t.Errorf("a line exceeds %d columns: %s", width, line)
+			}
+		}
 	}
 }

@@ -27,31 +27,44 @@ type Check struct {
 	Title    string `json:"title"`
 	Answer   Answer `json:"state"`
 	Evidence string `json:"evidence"`
+
+	partial bool // the Answer is Failing, but some daemons still provide the function
+}
+
+// Label returns the Answer as text for people. The Answer follows the worst problem, which may affect only
+// one daemon, topic or client.
+func (c Check) Label() string {
+	if c.partial {
+		return "partly down"
+	}
+	return string(c.Answer)
 }
 
 // checks lists the questions. kinds are the kinds of their problems, and basis returns the answer and the
-// evidence in the absence of problems.
+// evidence in the absence of problems. works reports whether a part of the function is available despite
+// its problems. It is nil for a check that names no function, or has no problem of severity Down.
 var checks = []struct {
 	name, title string
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
+	works       func(*evaluation, []Problem) bool
 }{
 	{"publish", "Publishing", strings.Fields(`
 		no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung
 		nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked
-		client-denied unknown-clients draining versions`), (*evaluation).publishBasis},
-	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
+		client-denied unknown-clients draining versions`), (*evaluation).publishBasis, (*evaluation).acceptsPublishes},
+	{"discovery", "Registry", nil, (*evaluation).discoveryBasis, (*evaluation).servesLookups}, // all other kinds
 	{"progress", "Channel progress", strings.Fields(`
 		no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows
 		stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored
-		registry-only dead-letters dead-letters-blocked`), (*evaluation).progressBasis},
+		registry-only dead-letters dead-letters-blocked`), (*evaluation).progressBasis, nil},
 	{"durability", "Data safety", strings.Fields(`
 		nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished
 		disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals
-		channel-expiring nsqd-awaited`), (*evaluation).durabilityBasis},
+		channel-expiring nsqd-awaited`), (*evaluation).durabilityBasis, nil},
 	{"resources", "Resources", strings.Fields(`
 		little-disk disk-fills no-room nsqd-full certificate client-certificate reload-failed restart-required
-		flags-ignored policies-not-enforced`), (*evaluation).resourceBasis},
+		flags-ignored policies-not-enforced`), (*evaluation).resourceBasis, nil},
 }
 
 // Check returns the name of the check that p belongs to.
@@ -77,9 +90,23 @@ func (e *evaluation) checks() (all []Check) {
 		if len(found) > 1 {
 			evidence += " " + format.Count(len(found)-1, "more problem") + "."
 		}
-		all = append(all, Check{c.name, c.title, answer, evidence})
+		partial := answer == Failing && c.works != nil && c.works(e, found)
+		all = append(all, Check{c.name, c.title, answer, evidence, partial})
 	}
 	return all
+}
+
+// acceptsPublishes reports whether a running nsqd is free of the problems that stop all its publishes.
+func (e *evaluation) acceptsPublishes(problems []Problem) bool {
+	return slices.ContainsFunc(e.verdict.NSQDs, func(n *clusterinfo.Node) bool {
+		stops := func(p Problem) bool { return p.Severity == Down && p.NSQD == n.Address }
+		return n.State == clusterinfo.Up && !unhealthy(n) && !slices.ContainsFunc(problems, stops)
+	})
+}
+
+// servesLookups reports whether an nsqlookupd responds to lookups, which needs no quorum.
+func (e *evaluation) servesLookups([]Problem) bool {
+	return slices.ContainsFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up })
 }
 
 // countNSQDs returns the number of expected nsqds for which is returns true.

@@ -251,7 +251,7 @@ func TestClusterPageSummarizesEachState(t *testing.T) {
 	s.get("/").want(t, 200, "The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond", "Lookups are served from the stored registry, which is 1m8s old; registrations and changes require a quorum. Since 15:08:19", "Start n2 and n3 again.")
 	newSite(t, upstreamFake(), "").get("/cluster").want(t, 200, "None of the 2 nsqlookupds is replicated.", "not replicated")
 
-	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "No problems found; not fully checked: publishing, discovery, channel progress, resources. 3 nsqds up.", "No nsqlookupd is configured.")
+	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "No problems found; not fully checked: publishing, registry, channel progress, resources. 3 nsqds up.", "No nsqlookupd is configured.")
 
 	f := healthyFake()
 	f.v.Lookupds[0].Cluster.Members[0].RegistryHash = "ffffffffffffffff"

@@ -20,6 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"nsqraft/cmd/internal/wrap"
 	"nsqraft/internal/admin/format"
 )
 
@@ -51,7 +52,7 @@ func (pg *Page) Write(w io.Writer, form string, coloured bool) error {
 		}
 		err = writeCSV(&out, rows)
 	default:
-		pg.Text(&Writer{Out: &out, Wide: form == "wide", Coloured: coloured})
+		pg.Text(&Writer{Out: &out, Wide: form == "wide", Coloured: coloured, Width: wrap.Width(w)})
 	}
 	if err == nil {
 		_, err = w.Write(out.Bytes())

@@ -10,6 +10,8 @@ import (
 
 	"charm.land/lipgloss/v2"
 	"golang.org/x/term"
+
+	"nsqraft/cmd/internal/wrap"
 )
 
 // A Tone is the meaning of a piece of text, which selects its colour and style.
@@ -45,6 +47,7 @@ type Column[T any] struct {
 	Name  string
 	Right bool // right-aligned, for numbers
 	Wide  bool // for -o wide only
+	Prose bool // plain cells are wrapped like Writer.Prose; for the last column only
 	Cell  func(T) Cell
 	Order func(a, b T) int // compares rows by this column; nil if it is not sortable
 }
@@ -53,6 +56,7 @@ type Column[T any] struct {
 type Writer struct {
 	Out            io.Writer
 	Wide, Coloured bool
+	Width          int // of the terminal, in columns; 0 for a file or a pipe
 }
 
 // Paint returns s in the style of tone, or unchanged if colours are disabled.
@@ -66,6 +70,27 @@ func (t *Writer) Paint(tone Tone, s string) string {
 // Line writes one formatted line, with control characters escaped.
 func (t *Writer) Line(tone Tone, format string, args ...any) {
 	fmt.Fprintln(t.Out, t.Paint(tone, Escape(fmt.Sprintf(format, args...))))
+}
+
+// Prose is Line for sentences. In a terminal, it wraps text, and indents further lines by the length of
+// prefix. A command between backticks stays on one line, so that it can be copied.
+func (t *Writer) Prose(tone Tone, prefix, text string) {
+	fmt.Fprintln(t.Out, t.wrap(tone, Escape(prefix), Escape(text)))
+}
+
+// wrap returns the painted lines of Prose. prefix and text are escaped.
+func (t *Writer) wrap(tone Tone, prefix, text string) string {
+	const fixedSpace = "\x00" // escaped text has none
+	parts := strings.Split(text, "`")
+	for i := 1; i < len(parts)-1; i += 2 {
+		parts[i] = strings.ReplaceAll(parts[i], " ", fixedSpace)
+	}
+
+	lines := strings.Split(wrap.Line(prefix, strings.Join(parts, "`"), t.Width), "\n")
+	for i, line := range lines { // a style would pad several lines to the same width
+		lines[i] = t.Paint(tone, strings.ReplaceAll(line, fixedSpace, " "))
+	}
+	return strings.Join(lines, "\n")
 }
 
 // Blank writes an empty line.
@@ -107,6 +132,9 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 			switch {
 			case shown[i].Right:
 				b.WriteString(space + word)
+			case shown[i].Prose && c.Tone == Plain:
+				indent := strings.Repeat(" ", lipgloss.Width(b.String()))
+				b.WriteString(t.wrap(Plain, indent, c.Text)[len(indent):])
 			case i == len(line)-1:
 				b.WriteString(word)
 			default:
