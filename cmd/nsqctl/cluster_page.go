@@ -113,7 +113,7 @@ func joiningMembers(c *clusterinfo.Cluster) (ids []string) {
 // long.
 func laggingMembers(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
-		if memberHealth(m).Text == "behind" {
+		if health.MemberState(m).Word == health.WordBehind {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -176,12 +176,12 @@ func registrySummary(c *clusterinfo.Cluster) render.Cell {
 func memberHealth(m *clusterinfo.Member) render.Cell {
 	st := health.MemberState(m)
 	switch {
-	case st.Word == "down":
-		return render.Cell{Text: st.Word, Tone: render.Bad}
+	case st.Word == health.WordDown:
+		return render.Cell{Text: string(st.Word), Tone: render.Bad}
 	case st.Severity != health.Fine:
-		return render.Cell{Text: st.Word, Tone: render.Warning}
+		return render.Cell{Text: string(st.Word), Tone: render.Warning}
 	}
-	return render.Cell{Text: st.Word, Tone: render.Good}
+	return render.Cell{Text: string(st.Word), Tone: render.Good}
 }
 
 // ofFollower returns a cell function that applies f to reachable followers and shows a dash

@@ -151,7 +151,7 @@ func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []t
 	var rows []topRow
 	checked := p.health.checker.Check(v).Topics
 	for i, t := range v.Topics {
-		row := topRow{Topic: t.Name, State: checked[i].Word, Depth: t.Depth, InFlight: t.InFlight, Deferred: t.Deferred,
+		row := topRow{Topic: t.Name, State: string(checked[i].Word), Depth: t.Depth, InFlight: t.InFlight, Deferred: t.Deferred,
 			Requeued: t.Requeued, TimedOut: t.TimedOut, Clients: t.Clients, Count: len(t.Channels), Finished: t.Finished}
 		var in, out flow
 		for _, n := range t.Nodes {
@@ -174,7 +174,7 @@ func topChannels(_ context.Context, p *program, v *clusterinfo.View, r *rates) [
 	checked := p.health.checker.Check(v).Topics
 	for i, t := range v.Topics {
 		for j, c := range t.Channels {
-			row := topRow{Topic: t.Name, Channel: c.Name, State: checked[i].Channels[j].Word, Depth: c.Depth, InFlight: c.InFlight,
+			row := topRow{Topic: t.Name, Channel: c.Name, State: string(checked[i].Channels[j].Word), Depth: c.Depth, InFlight: c.InFlight,
 				Deferred: c.Deferred, Requeued: c.Requeued, TimedOut: c.TimedOut, Clients: c.Clients, Finished: c.Finished}
 			var f flow
 			for _, n := range c.Nodes {

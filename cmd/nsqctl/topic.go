@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -138,22 +137,28 @@ func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) 
 // condition combines the pause state of a topic or channel with its health.
 func condition(pause string, checked health.State) string {
 	switch {
-	case pause == "ok":
-		return checked.Word
-	case checked.Severity == health.Fine, strings.HasPrefix(pause, checked.Word):
+	case pause == unpaused:
+		return string(checked.Word)
+	case checked.Severity == health.Fine, checked.Word == health.WordPaused && pause != inactive:
 		return pause
 	}
-	return pause + ", " + checked.Word
+	return pause + ", " + string(checked.Word)
 }
+
+// The results of pauseState that are not a pause.
+const (
+	unpaused = string(health.WordOK)
+	inactive = string(health.WordInactive)
+)
 
 // pauseState returns the state of a topic or channel that exists on nsqds nodes and is paused
 // on pausedOn of them.
 func pauseState(pausedOn, nsqds int) string {
 	switch {
 	case nsqds == 0:
-		return "inactive"
+		return inactive
 	case pausedOn == 0:
-		return "ok"
+		return unpaused
 	case pausedOn < nsqds:
 		return fmt.Sprintf("paused on %d of %d", pausedOn, nsqds)
 	}
@@ -162,7 +167,7 @@ func pauseState(pausedOn, nsqds int) string {
 
 // conditionCell shows condition, and a registry pause that no nsqd shares. pause is a pauseState.
 func conditionCell(condition, pause string, inRegistry bool) render.Cell {
-	if inRegistry && (pause == "ok" || pause == "inactive") {
+	if inRegistry && (pause == unpaused || pause == inactive) {
 		condition += ", paused in registry"
 	}
 	return stateCell(condition)
@@ -181,10 +186,10 @@ func writeRegistryPause(out *render.Writer, v *clusterinfo.View, inRegistry, onN
 }
 
 func stateCell(state string) render.Cell {
-	switch state {
-	case "ok":
+	switch health.Word(state) {
+	case health.WordOK:
 		return render.Cell{Text: state, Tone: render.Good}
-	case "inactive", "idle":
+	case health.WordInactive, health.WordIdle:
 		return render.Cell{Text: state, Tone: render.Faint}
 	}
 	return render.Cell{Text: state, Tone: render.Warning}

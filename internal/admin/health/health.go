@@ -95,7 +95,7 @@ func (p *Problem) Subject() string {
 type State struct {
 	Severity Severity
 	Idle     bool
-	Word     string
+	Word     Word
 	Why      string
 }
 

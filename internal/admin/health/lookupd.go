@@ -24,20 +24,20 @@ func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 	case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Role != "alone" && u.Cluster.Leader == "":
 		return State{Degraded, false, "waiting", "it has no leader and serves lookups from its local registry"}
 	case u.State == clusterinfo.Up && u.Cluster != nil && !u.Cluster.Ready:
-		return State{Degraded, false, "catching up", "it is not in sync with the leader, so its lookups may be outdated"}
+		return State{Degraded, false, WordCatchingUp, "it is not in sync with the leader, so its lookups may be outdated"}
 	case u.State == clusterinfo.Up:
-		return State{Fine, false, "up", "responds in " + format.Span(u.RoundTrip)}
+		return State{Fine, false, WordUp, "responds in " + format.Span(u.RoundTrip)}
 	case u.State == clusterinfo.Unknown:
 		return State{Fine, true, "unknown", "not polled yet"}
 	case u.Status() != nil:
 		why, _ := NotReady(u.Status())
-		return State{Degraded, false, "not ready", "it rejects lookups: " + why}
+		return State{Degraded, false, WordNotReady, "it rejects lookups: " + why}
 	case u.AnsweredAt.IsZero():
-		return State{Down, false, "down", "has never responded"}
+		return State{Down, false, WordDown, "has never responded"}
 	case u.State == clusterinfo.Suspect:
 		return State{Degraded, false, "suspect", "last response " + format.Span(at.Sub(u.AnsweredAt)) + " ago"}
 	}
-	return State{Down, false, "down", "last response " + format.Span(at.Sub(u.AnsweredAt)) + " ago"}
+	return State{Down, false, WordDown, "last response " + format.Span(at.Sub(u.AnsweredAt)) + " ago"}
 }
 
 // Replicated reports whether any nsqlookupd in v is a member of a Raft cluster.

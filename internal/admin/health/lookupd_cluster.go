@@ -44,17 +44,17 @@ func Slow(fsync time.Duration) bool { return fsync >= slowFsync }
 func MemberState(m *clusterinfo.Member) State {
 	switch {
 	case m.Role == "unreachable":
-		return State{Degraded, false, "down", "it does not respond to the other members"}
+		return State{Degraded, false, WordDown, "it does not respond to the other members"}
 	case m.Role == "nonvoter":
-		return State{Degraded, false, "catching up", "it becomes a voter when it has caught up with the leader"}
+		return State{Degraded, false, WordCatchingUp, "it becomes a voter when it has caught up with the leader"}
 	case m.Behind, m.Lag >= behindEntries:
-		return State{Degraded, false, "behind", fmt.Sprintf("it is %d log entries behind the leader", m.Lag)}
+		return State{Degraded, false, WordBehind, fmt.Sprintf("it is %d log entries behind the leader", m.Lag)}
 	case !m.Ready:
-		return State{Degraded, false, "not ready", "it is not in sync with the leader"}
+		return State{Degraded, false, WordNotReady, "it is not in sync with the leader"}
 	case !m.Healthy:
-		return State{Degraded, false, "no leader", "it responds, but follows no leader"}
+		return State{Degraded, false, WordNoLeader, "it responds, but follows no leader"}
 	case m.DataPathLost:
-		return State{Degraded, false, "data lost", "its --data-path was deleted or replaced"}
+		return State{Degraded, false, WordDataLost, "its --data-path was deleted or replaced"}
 	}
 	return diskState(m)
 }
@@ -63,11 +63,11 @@ func MemberState(m *clusterinfo.Member) State {
 func diskState(m *clusterinfo.Member) State {
 	switch latency, why := diskLatency(m); {
 	case latency >= fatalFsync:
-		return State{Degraded, false, "slow disk", why}
+		return State{Degraded, false, WordSlowDisk, why}
 	case latency >= slowFsync:
-		return State{Note, false, "slow disk", why}
+		return State{Note, false, WordSlowDisk, why}
 	}
-	return State{Fine, false, "up", ""}
+	return State{Fine, false, WordUp, ""}
 }
 
 // diskLatency returns the worse of a member's two disk measurements, and a description of it.
@@ -294,11 +294,11 @@ func (e *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink)
 func (e *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
 	st := MemberState(m)
 	switch {
-	case st.Word == "down", (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == "no leader" || st.Word == "not ready"):
+	case st.Word == WordDown, (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == WordNoLeader || st.Word == WordNotReady):
 		// Already reported for the cluster as a whole. Without a working leader, no member is ready.
-	case linkBroken && st.Word != "catching up": // the link is the cause
-	case st.Word == "data lost": // reported as data-path-lost
-	case st.Word == "slow disk": // reported below, whatever else is wrong
+	case linkBroken && st.Word != WordCatchingUp: // the link is the cause
+	case st.Word == WordDataLost: // reported as data-path-lost
+	case st.Word == WordSlowDisk: // reported below, whatever else is wrong
 	case st.Severity != Fine:
 		e.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
@@ -458,7 +458,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 			}
 			return fmt.Sprintf("REGISTRIES DIFFER: member %s diverges at index %d.", m.ID, m.AppliedIndex), true, false
 		case "same":
-			if MemberState(m).Word != "behind" {
+			if MemberState(m).Word != WordBehind {
 				compared++
 			}
 		}

@@ -26,7 +26,7 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	case !n.GoneSince.IsZero() && n.Stale():
 		return State{Fine, true, "gone", "not registered with any nsqlookupd for " + format.Span(at.Sub(n.GoneSince))}
 	case n.Stale() && clusterinfo.Answered(n.Err):
-		st := State{Down, false, "wrong answer", reason(n.Err)}
+		st := State{Down, false, WordWrongAnswer, reason(n.Err)}
 		if n.State == clusterinfo.Suspect {
 			st.Severity = Degraded
 		}
@@ -40,19 +40,19 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	case n.State == clusterinfo.Suspect && n.StatsAt.IsZero():
 		return State{Degraded, false, "suspect", "has not responded yet"}
 	case n.State == clusterinfo.Down:
-		return State{Down, false, "down", last()}
+		return State{Down, false, WordDown, last()}
 	case n.State == clusterinfo.Suspect:
 		return State{Degraded, false, "suspect", last()}
 	case n.State == clusterinfo.Draining:
-		return State{Note, false, "draining", "it rejects publishes and delivers its remaining messages"}
+		return State{Note, false, WordDraining, "it rejects publishes and delivers its remaining messages"}
 	case n.State == clusterinfo.Unknown:
 		return State{Fine, true, "unknown", "not polled yet"}
 	case unhealthy(n):
 		return State{Down, false, "unhealthy", n.Stats.Health}
 	case diskHangs(n):
-		return State{Degraded, false, "up", "its disk hangs"}
+		return State{Degraded, false, WordUp, "its disk hangs"}
 	}
-	return State{Fine, false, "up", "responds in " + format.Span(n.RoundTrip)}
+	return State{Fine, false, WordUp, "responds in " + format.Span(n.RoundTrip)}
 }
 
 // failedLocally reports whether the request to n failed for a reason that may be local to this host, such
@@ -511,7 +511,7 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 	why, do := explainFailure(n.Err, "")
 	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
 	switch {
-	case st.Word == "wrong answer":
+	case st.Word == WordWrongAnswer:
 		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
 		p.Why = sentence(st.Why)
 		p.Do = "Check its log, and check that the process at this address is an nsqd. " +

@@ -164,7 +164,7 @@ func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 		Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
 	keepsDeadLetters := e.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
 
-	var word string
+	var word Word
 	switch {
 	case c.Paused:
 		word = e.pausedChannel(&p, c, past)
@@ -201,9 +201,9 @@ func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 func calmState(c *clusterinfo.Channel, s *survey, backlog clusterinfo.Backlog) State {
 	switch {
 	case c.Paused:
-		return State{Note, false, "paused", "its consumers receive no messages"}
+		return State{Note, false, WordPaused, "its consumers receive no messages"}
 	case len(c.Nodes) == 0:
-		return State{Fine, true, "inactive", "not on any nsqd"}
+		return State{Fine, true, WordInactive, "not on any nsqd"}
 	case c.StaleNodes == len(c.Nodes):
 		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
 	case c.StaleNodes > 0:
@@ -213,11 +213,11 @@ func calmState(c *clusterinfo.Channel, s *survey, backlog clusterinfo.Backlog) S
 	case c.Depth > backlogDepth:
 		return State{Note, false, "backlog", queued(c.Depth, backlog.OldestAge)}
 	case c.Clients == 0 && s.waiting > 0:
-		return State{Fine, true, "idle", "no consumers, and its messages are within the delay limit"}
+		return State{Fine, true, WordIdle, "no consumers, and its messages are within the delay limit"}
 	case c.Clients == 0:
-		return State{Fine, true, "idle", "no consumers and no queued messages"}
+		return State{Fine, true, WordIdle, "no consumers and no queued messages"}
 	}
-	return State{Fine, false, "ok", "no problems detected"}
+	return State{Fine, false, WordOK, "no problems detected"}
 }
 
 // queued describes a backlog, with the age of its oldest message if that is known and significant.
@@ -230,7 +230,7 @@ func queued(depth int64, age time.Duration) string {
 }
 
 // noConsumer completes p for a channel that has messages and no consumer, and returns its state word.
-func (e *evaluation) noConsumer(p *Problem, s *survey) string {
+func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
 	p.Kind, p.What, p.Why = string(progress.NoConsumer), "Channel "+p.name()+" has messages and no consumer.", queued(p.Size, p.Age)
 	p.Since = e.ago(s.unattendedFor)
 	if p.Bytes >= notableBytes {
@@ -249,11 +249,11 @@ func (e *evaluation) noConsumer(p *Problem, s *survey) string {
 			"Start them again. " +
 			"If they run on a schedule, set the longest acceptable wait with `nsqctl policy update --delay-limit`."
 	}
-	return "no consumer"
+	return WordNoConsumer
 }
 
 // troubled completes p for the worst trouble in s, and returns the channel's state word.
-func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word string) {
+func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word Word) {
 	d, name := &s.worst, p.name()
 	p.Kind, p.Since = string(d.trouble), e.ago(d.lasted)
 	switch d.trouble {

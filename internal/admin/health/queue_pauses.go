@@ -109,7 +109,7 @@ func (e *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 }
 
 // pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
-func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) string {
+func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) Word {
 	p.What, p.Do = "Channel "+p.name()+" is paused.", unpauseChannel
 	switch paused, older := past.pausedSince(); {
 	case c.PausedOn < len(c.Nodes):
@@ -121,7 +121,7 @@ func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *que
 		p.Kind, p.Severity, p.Since = "paused", Note, past.pausedAt()
 		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(e.view.At)
 	}
-	return "paused"
+	return WordPaused
 }
 
 // pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero

@@ -119,7 +119,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 		name = "channel " + queue.name()
 	}
 
-	report := func(word string, p Problem) {
+	report := func(word Word, p Problem) {
 		if p.Severity.Rank() > st.Severity.Rank() {
 			st = State{p.Severity, false, word, p.Why}
 		}
@@ -144,7 +144,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 		if enf.copyRejects {
 			p.Do += " " + stopCopying
 		}
-		report("full", p)
+		report(WordFull, p)
 	}
 
 	if enf.oversized != nil {
@@ -180,7 +180,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 }
 
 // removals describes the recent counts. word is the state word of the latest, and all is their sum.
-func (e *enforcement) removals() (word, why string, all recentCount) {
+func (e *enforcement) removals() (word Word, why string, all recentCount) {
 	var parts []string
 	for _, c := range []struct {
 		recentCount
@@ -190,7 +190,7 @@ func (e *enforcement) removals() (word, why string, all recentCount) {
 			continue
 		}
 		if word == "" || c.last < all.last {
-			word, all.last = "messages "+c.verb, c.last
+			word, all.last = Word("messages "+c.verb), c.last
 		}
 		all.total, all.span = all.total+c.total, max(all.span, c.span)
 		parts = append(parts, fmt.Sprintf("%s %s, the last %s ago",

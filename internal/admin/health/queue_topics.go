@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -52,11 +51,11 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		ch := e.channel(t, c)
 		ch.State = e.adjustForUnknown(ch.State, t)
 		out.Channels[i] = ch
-		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
+		out.NoConsumer = out.NoConsumer || ch.Word == WordNoConsumer
 		out.SomePaused = out.SomePaused || c.Paused || c.PausedInRegistry
 		if ch.Severity.Rank() > out.Severity.Rank() {
 			out.State = State{ch.Severity, false, ch.Word, ch.Why}
-			if !strings.HasPrefix(ch.Why, "channel ") {
+			if outage := ch.Word == WordFull && ch.Severity == Down; !outage { // the text of an outage names the channel
 				out.Why = "channel " + c.Name + ": " + ch.Why
 			}
 		}
@@ -247,11 +246,11 @@ func ChannelHasBacklog(c *clusterinfo.Channel) bool { return c.Depth > backlogDe
 func topicState(t *clusterinfo.Topic) State {
 	switch {
 	case t.Paused && t.PausedOn < len(t.Nodes):
-		return State{Degraded, false, "paused", fmt.Sprintf("on %d of %d nsqds", t.PausedOn, len(t.Nodes))}
+		return State{Degraded, false, WordPaused, fmt.Sprintf("on %d of %d nsqds", t.PausedOn, len(t.Nodes))}
 	case t.Paused:
-		return State{Note, false, "paused", "messages stay in the topic and are not copied to its channels"}
+		return State{Note, false, WordPaused, "messages stay in the topic and are not copied to its channels"}
 	case t.Inactive():
-		return State{Fine, true, "inactive", "not on any nsqd; the next publish or subscription activates it"}
+		return State{Fine, true, WordInactive, "not on any nsqd; the next publish or subscription activates it"}
 	case t.StaleNodes == len(t.Nodes):
 		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
 	case len(t.Receivers()) == 0 && t.Depth > 0 && awaitsFirstConsumer(t):
@@ -263,5 +262,5 @@ func topicState(t *clusterinfo.Topic) State {
 	case t.StaleNodes > 0:
 		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", t.StaleNodes, len(t.Nodes))}
 	}
-	return State{Fine, false, "ok", "no problems detected"}
+	return State{Fine, false, WordOK, "no problems detected"}
 }

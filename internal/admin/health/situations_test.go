@@ -112,7 +112,7 @@ func TestQueuesOfAnUnreachableNSQDArePartlyKnown(t *testing.T) {
 		w.now = w.now.Add(time.Second)
 		w.evaluate()
 		topic := w.last.Topics[0]
-		if got := topic.Word + ", " + topic.Channels[0].Word; got != tt.words {
+		if got := string(topic.Word + ", " + topic.Channels[0].Word); got != tt.words {
 			t.Errorf("%s: the topic and its channel are %s; want %s", tt.name, got, tt.words)
 		}
 	}

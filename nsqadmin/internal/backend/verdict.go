@@ -40,7 +40,7 @@ func levelOf(s health.Severity) Level {
 // A Status is the one-word state of an object, with its level and explanation.
 type Status struct {
 	Level Level
-	Word  string
+	Word  health.Word
 	Why   string
 }
 

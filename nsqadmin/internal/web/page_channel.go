@@ -143,7 +143,7 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		if n.Node.Stale() {
 			data.Stale = append(data.Stale, n.Node)
 		} else if n.Stats.Paused {
-			row.State = backend.Status{Level: backend.Notice, Word: "paused", Why: "on this nsqd"}
+			row.State = backend.Status{Level: backend.Notice, Word: health.WordPaused, Why: "on this nsqd"}
 		}
 		data.Nodes = append(data.Nodes, row)
 	}

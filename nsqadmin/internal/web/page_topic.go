@@ -74,7 +74,7 @@ func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
 		row.Depth, row.OnDisk = row.Depth+c.Depth, row.OnDisk+c.BackendDepth
 	}
 	if !n.Node.Stale() && n.Stats.Paused {
-		row.State = backend.Status{Level: backend.Notice, Word: "paused", Why: "on this nsqd"}
+		row.State = backend.Status{Level: backend.Notice, Word: health.WordPaused, Why: "on this nsqd"}
 	}
 	if n.Tombstoned {
 		row.State = backend.Status{

@@ -72,7 +72,7 @@ func (t topicLine) State() backend.Status { return topicStatus(t.TopicHealth) }
 
 func topicStatus(t *backend.TopicHealth) backend.Status {
 	st := t.Status
-	if st.Word == "paused" && !t.Topic.Paused {
+	if st.Word.IsPaused() && !t.Topic.Paused {
 		st.Word = "channel paused"
 	}
 	return st
@@ -161,7 +161,7 @@ func export(t *backend.TopicHealth) exported {
 	if d, ok := t.Delay.Value(); ok {
 		delay = d.Seconds()
 	}
-	return exported{t.Name, t.Word, t.Why, t.Total(), known(t.PublishRate), known(t.FinishRate), t.InFlight, known(p99(t.E2ELatency)),
+	return exported{t.Name, string(t.Word), t.Why, t.Total(), known(t.PublishRate), known(t.FinishRate), t.InFlight, known(p99(t.E2ELatency)),
 		len(t.Channels), t.Clients, t.SomePaused, len(t.Nodes), t.StaleNodes, known(delay)}
 }
 

@@ -170,7 +170,7 @@ func checkStatus(c health.Check) backend.Status {
 		health.Failing:  backend.Bad,
 		health.Unknown:  backend.Neutral,
 	}
-	return backend.Status{Level: levels[c.Answer], Word: c.Label(), Why: c.Evidence}
+	return backend.Status{Level: levels[c.Answer], Word: health.Word(c.Label()), Why: c.Evidence}
 }
 
 // withCode escapes text and renders the parts between backticks as code.
