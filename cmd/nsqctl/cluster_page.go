@@ -12,6 +12,9 @@ import (
 	"nsqraft/internal/admin/health"
 )
 
+// healthyCluster begins the summary of a cluster without problems.
+const healthyCluster = "Healthy"
+
 // clusterSummary returns a one-line summary of the cluster's health, and its tone.
 func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	up := 0
@@ -57,7 +60,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 			up, c.Voters, health.Quorum(c.Voters), service, registry.Text)
 	}
 
-	state, mood, silent := "Healthy", render.Good, ""
+	state, mood, silent := healthyCluster, render.Good, ""
 	if joining := joiningMembers(c); len(joining) > 0 {
 		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}

@@ -204,7 +204,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		_, verdict := clusterSummary(r.Cluster)
 		verdict = strings.TrimSpace(verdict)
 		if r.State != "ok" { // the headline is about more than this cluster
-			verdict = "nsqlookupd cluster: " + strings.TrimPrefix(verdict, "Healthy: ")
+			verdict = "nsqlookupd cluster: " + strings.TrimPrefix(verdict, healthyCluster+": ")
 		}
 		t.Prose(render.Plain, "", verdict)
 	} else if len(r.Lookupds) > 0 {

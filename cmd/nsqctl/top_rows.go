@@ -11,6 +11,7 @@ import (
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 )
 
 // A topRow is one row of top: a topic, channel, nsqd or consumer. Fields that do not apply to
@@ -114,8 +115,8 @@ func topColumn(name string) render.Column[topRow] {
 	case "STATE":
 		c := word(func(r topRow) string { return r.State })
 		c.Cell = func(r topRow) render.Cell {
-			switch r.State {
-			case "ok", "inactive":
+			switch health.Word(r.State) {
+			case health.WordOK, health.WordInactive:
 				return stateCell(r.State)
 			}
 			return daemonState(clusterinfo.State(r.State))

@@ -67,6 +67,11 @@ func (p *Problem) OfClients() bool {
 	return p.Client != "" || p.Kind == unknownClients
 }
 
+// OfAllNSQDs reports whether the subject is the nsqds as a whole.
+func (p *Problem) OfAllNSQDs() bool {
+	return slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind)
+}
+
 // Subject returns the problem's subject as text, such as "topic orders" or "cluster".
 func (p *Problem) Subject() string {
 	switch {
@@ -82,7 +87,7 @@ func (p *Problem) Subject() string {
 		return "client " + p.Client
 	case p.Kind == unknownClients:
 		return "clients"
-	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind):
+	case p.OfAllNSQDs():
 		return "nsqds"
 	case p.Kind == reloadFailed, p.Kind == restartRequired:
 		return "nsqadmin"

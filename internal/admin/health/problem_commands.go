@@ -47,7 +47,7 @@ func (e *evaluation) defaultCommand(p *Problem) string {
 		return e.nsqctl("doctor")
 	case p.Kind == "no-copies", p.reason == progress.NotReplicated:
 		return e.nsqctl("nsqd replication")
-	case p.Kind == "nsqd-gone", p.Subject() == "nsqds":
+	case p.Kind == "nsqd-gone", p.OfAllNSQDs():
 		return e.nsqctl("nsqd ls")
 	case p.NSQD != "" && e.view.Node(p.NSQD) != nil && !e.view.Node(p.NSQD).Stale():
 		return e.nsqctl("nsqd describe", p.NSQD)

@@ -188,7 +188,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 		}
 	case one.NSQD != "":
 		p.Path = []string{"nodes", one.NSQD}
-	case one.Subject() == "nsqds", one.OfClients():
+	case one.OfAllNSQDs(), one.OfClients():
 		p.Path = []string{"nodes"}
 	case health.Replicated(v):
 		p.Path = []string{"cluster"}
@@ -320,12 +320,12 @@ func (w *Verdict) OfNSQD(address string) []Problem {
 
 // OfNSQDs returns the problems that concern the nsqds as a whole, or their clients.
 func (w *Verdict) OfNSQDs() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.Subject() == "nsqds" || p.OfClients() })
+	return filter(w.Ungrouped, func(p Problem) bool { return p.OfAllNSQDs() || p.OfClients() })
 }
 
 // OfCluster returns the problems that concern the nsqlookupds.
 func (w *Verdict) OfCluster() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" && !p.OfClients() })
+	return filter(w.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && !p.OfAllNSQDs() && !p.OfClients() })
 }
 
 func filter[T any](all []T, keep func(T) bool) (out []T) {

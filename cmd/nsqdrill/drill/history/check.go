@@ -103,7 +103,7 @@ func newAvailabilityFinding(id, title string) *finding {
 }
 
 // violate records a violation. The report package parses the text to find related calls: "at"
-// or "since" before a time, "fault N", "session N" and "consistent lookup".
+// or "since" before a time, "fault N", "session N" and ConsistentLookupTerm.
 func (f *finding) violate(format string, args ...any) {
 	f.violations++
 	if len(f.Violations) < maxViolations {

@@ -117,7 +117,7 @@ func (e *evidence) checkListed(t *topic, producer string, p *presence, lost, sta
 			lost.violate("lost: %s of topic %s, registered at %s through %s, is missing from the final lookup at %s",
 				producer, t.name, seconds(p.begin), p.register.Node, l.Node)
 		default:
-			stale.violate("stale: a consistent lookup of %s at %s, started at %s, omitted %s, registered since %s",
+			stale.violate("stale: a "+ConsistentLookupTerm+" of %s at %s, started at %s, omitted %s, registered since %s",
 				t.name, l.Node, seconds(l.Call), producer, seconds(p.from))
 		}
 		stale.seen++

@@ -110,6 +110,9 @@ type Contention struct {
 // the fault and it did not. The prefix is stored in histories and must not change.
 const NotWell = "not well "
 
+// ConsistentLookupTerm marks a violation whose excerpt in the report shows consistent lookups.
+const ConsistentLookupTerm = "consistent lookup"
+
 // A Fault describes one injected fault and its timing.
 type Fault struct {
 	ID       int           `json:"id"`

@@ -76,7 +76,7 @@ type mentions struct {
 }
 
 func (f *finder) read(sentence string) mentions {
-	m := mentions{consistent: strings.Contains(sentence, "consistent lookup")}
+	m := mentions{consistent: strings.Contains(sentence, history.ConsistentLookupTerm)}
 	for _, word := range strings.FieldsFunc(sentence, func(r rune) bool { return strings.ContainsRune(" \n,;[]()", r) }) {
 		for _, name := range []string{word, strings.TrimRight(word, ":.")} {
 			switch {

@@ -101,7 +101,7 @@ func (r *Report) page() *page {
 	}
 
 	for i, v := range p.Violations {
-		if len(v.Told) == 0 && v.Word == statusMark(history.Inconclusive).Word {
+		if len(v.Told) == 0 && v.status == history.Inconclusive {
 			p.Violations, p.Undecided = p.Violations[:i], p.Violations[i:] // inconclusive ones are sorted last
 			break
 		}
