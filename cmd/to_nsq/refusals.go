@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/cmd/internal/forward"
 	"nsqraft/cmd/internal/load"
+	"nsqraft/internal/api/wire"
 )
 
 // errorFrame returns the code and text of the error frame in err, or empty strings if there is none.
@@ -37,7 +38,7 @@ func classify(err error) load.Refusal {
 		return load.Full
 	case code == "E_BAD_BODY", code == "E_BAD_MESSAGE":
 		return load.TooLarge
-	case publishFailed(err) && strings.Contains(text, "publish exceeds the queue limit"):
+	case publishFailed(err) && strings.Contains(text, wire.ExceedsLimitText):
 		return load.TooLarge
 	}
 	return load.Other

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/peernet"
@@ -136,5 +137,6 @@ func (m *membership) awaitInvite(ctx context.Context) error {
 			return nil
 		}
 	}
-	return errors.New("waiting to be added: send POST /cluster/add?address=" + m.opts.address() + " to any member of the cluster")
+	return errors.New(cluster.WaitingPrefix + "to be added: send POST /cluster/add?address=" + m.opts.address() +
+		" to any member of the cluster")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/status"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/server/dial"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/peernet"
@@ -118,12 +119,13 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	// one.
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
-			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s",
+			return fmt.Errorf(cluster.WaitingPrefix+"for %s at %s "+
+				"(all members of --initial-cluster must be running to form the cluster): %s",
 				id, m.initial[id], peernet.Explain(err))
 		}
 	}
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
-		return fmt.Errorf("waiting for %s to form the cluster", first)
+		return fmt.Errorf(cluster.WaitingPrefix+"for %s to form the cluster", first)
 	}
 	return m.bootstrap(ctx, others)
 }

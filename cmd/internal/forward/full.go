@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -25,7 +26,7 @@ const (
 func QueueFull(err error) bool {
 	refusal, ok := errors.AsType[nsq.ErrProtocol](err)
 	code, text, _ := strings.Cut(refusal.Reason, " ")
-	return ok && (code == "E_PUB_FAILED" || code == "E_MPUB_FAILED") && strings.Contains(text, "queue is full")
+	return ok && (code == "E_PUB_FAILED" || code == "E_MPUB_FAILED") && strings.Contains(text, wire.QueueFullText)
 }
 
 // FullPause returns the pause before the next publish of a message that has waited this long for a

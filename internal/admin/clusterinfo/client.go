@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"nsqraft/internal/api/cluster"
 )
 
 // Options configures a Client.
@@ -167,8 +169,10 @@ func (e *WaitingError) Error() string {
 }
 
 // Tries reports whether the nsqlookupd is trying to join a known cluster, in which case Why is the
-// obstacle. It relies on nsqlookupd beginning every other reason with "waiting ".
-func (e *WaitingError) Tries() bool { return e.Why != "" && !strings.HasPrefix(e.Why, "waiting ") }
+// obstacle.
+func (e *WaitingError) Tries() bool {
+	return e.Why != "" && !strings.HasPrefix(e.Why, cluster.WaitingPrefix)
+}
 
 // A NotReadyError reports that a cluster member is running and reports its status, but rejects lookups
 // with 503.

@@ -174,3 +174,7 @@ type Member struct {
 	IgnoredFlags []string `json:"ignored_flags,omitempty"`  // the names of the flags that had no effect
 	DataPathLost bool     `json:"data_path_lost,omitempty"` // see Status.DataPathLost; 0.7.0 and earlier do not report it
 }
+
+// WaitingPrefix begins Status.Waits if the member waits for other members or for an operator. Any other value
+// is the error of an attempt to join. Released programs rely on this text, so it must not change.
+const WaitingPrefix = "waiting "

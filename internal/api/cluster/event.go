@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"strings"
 	"time"
 )
 
@@ -37,6 +38,12 @@ func (e Event) Actor() string {
 	}
 	return cmp.Or(e.User, Anonymous) + " (for " + e.ForUser + ")"
 }
+
+// ClientAt returns the name of an anonymous actor in Event.Text. Stored events contain it, so it must not change.
+func ClientAt(remote string) string { return "a client at " + remote }
+
+// NamesRemote reports whether Text already names the actor by the address Remote.
+func (e Event) NamesRemote() bool { return strings.HasPrefix(e.Text, ClientAt(e.Remote)+" ") }
 
 // Origin returns Remote, followed by Via if that is set.
 func (e Event) Origin() string {

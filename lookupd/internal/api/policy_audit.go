@@ -25,7 +25,7 @@ func newPolicyEvent(c policyChange, previous *policy.Policy, by author, now time
 		ID: uint64(now.UnixMilli()), At: now.UTC(), Kind: "action", Action: "set_policy",
 		Topic: c.selector.Topic, Channel: c.selector.Channel, User: identity.User, ForUser: identity.ForUser, Remote: by.address,
 	}}
-	who := cmp.Or(e.Actor(), "a client at "+by.address)
+	who := cmp.Or(e.Actor(), cluster.ClientAt(by.address))
 	if c.next != nil {
 		e.Text = fmt.Sprintf("%s set policy %s to %s", who, c.selector, policy.AuditText(c.next))
 	} else {

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // These errors are wrapped by the refusals of publishes that a policy would refuse again.
 var (
-	ErrExceedsLimit  = errors.New("publish exceeds the queue limit")
+	ErrExceedsLimit  = errors.New(wire.ExceedsLimitText)
 	ErrExceedsMaxAge = errors.New("delay exceeds the maximum age")
 )
 

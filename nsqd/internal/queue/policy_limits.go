@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // ErrQueueFull is wrapped by the error for messages that a policy's size limit refuses.
-var ErrQueueFull = errors.New("queue is full")
+var ErrQueueFull = errors.New(wire.QueueFullText)
 
 // diskMargin exceeds the error of Ref.size while the disk queue is being read or rewritten.
 var diskMargin = queueSize{2 * compactWeight, 2 * datapath.MaxStoredBody}
