@@ -376,8 +376,8 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 // command that applies it.
 func (cc *clusterCommands) noteDifferingPolicies(saved []policy.Policy) {
 	for _, p := range saved {
-		cc.console.note("warning: the policy %s keeps its current settings; to apply those of the backup, run: nsqctl policy set %s %s",
-			p.Selector, selectorArguments(p.Selector), policy.Flags(&p))
+		cc.console.note("warning: the policy %s keeps its current settings; to apply those of the backup, run: nsqctl policy set %s",
+			p.Selector, selectorArguments(p.Selector, policy.Flags(&p)))
 	}
 }
 

@@ -84,7 +84,7 @@ func (p *program) messageQueue(ctx context.Context, topic, channel string, f *fi
 		}
 	}
 	if f.nsqd != "" && q.nodes == nil {
-		return nil, &failure{exitFailed, fmt.Errorf("no nsqd at %s has topic %s", f.nsqd, topic), "see nsqctl topic describe " + topic}
+		return nil, &failure{exitFailed, fmt.Errorf("no nsqd at %s has topic %s", f.nsqd, topic), "see nsqctl topic describe " + wire.NameArguments("", topic)}
 	}
 	return q, nil
 }
@@ -199,7 +199,7 @@ func (q *messageQueue) find(ctx context.Context, ids []string) ([]locatedMessage
 			return nil, fmt.Errorf("find message %s in %s: %w", id, q, err)
 		case !ok:
 			return nil, &failure{exitFailed, fmt.Errorf("there is no message %s in %s", id, q),
-				"it may have been finished; see nsqctl message ls " + strings.TrimSpace(q.query.Topic+" "+q.query.Channel)}
+				"it may have been finished; see nsqctl message ls " + wire.NameArguments("", q.query.Topic, q.query.Channel)}
 		case !listed[id]:
 			messages, listed[id] = append(messages, m), true
 		}
@@ -227,17 +227,17 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	if t := q.view.Topic(q.query.Topic); t != nil {
 		for _, c := range t.Channels {
 			if kept := c.KeptByTopic(); c.Name == q.query.Channel && kept > 0 {
-				con.note("the topic keeps %s for this copied channel; see nsqctl message ls %s", format.Count(int(kept), "message"), t.Name)
+				con.note("the topic keeps %s for this copied channel; see nsqctl message ls %s", format.Count(int(kept), "message"), wire.NameArguments("", t.Name))
 			}
 		}
 	}
 	if pending > 0 {
 		con.note("the listing omits %s of %s; see nsqctl policy show %s",
-			format.Count(int(pending), "pending dead letter"), q, q.query.Topic)
+			format.Count(int(pending), "pending dead letter"), q, wire.NameArguments("", q.query.Topic))
 	}
 	for _, c := range q.view.Topic(q.query.Topic).Channels {
 		if n := c.Unfinished(); q.query.Channel == "" && n > 0 {
-			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, format.Count(int(n), "message"), q.query.Topic, c.Name)
+			con.note("channel %s has %s; see nsqctl message ls %s", c.Name, format.Count(int(n), "message"), wire.NameArguments("", q.query.Topic, c.Name))
 		}
 	}
 

@@ -8,6 +8,7 @@ import (
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/wire"
 )
 
 // peekQueued prints queued messages with their whole bodies, without consuming them. It reads
@@ -43,13 +44,13 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 // noteBacklog prints the commands that show the queued messages of t and of its channels.
 func (con *console) noteBacklog(t *clusterinfo.Topic) {
 	if t.Depth > 0 {
-		con.note("waiting for new messages; to show the %s queued in the topic, run: nsqctl peek %s --queued",
-			format.Count(t.Depth, "message"), t.Name)
+		con.note("waiting for new messages; to show the %s queued in the topic, run: nsqctl peek %s",
+			format.Count(t.Depth, "message"), wire.NameArguments("--queued", t.Name))
 	}
 	for _, c := range t.Channels {
 		if n := c.Unfinished(); n > 0 {
-			con.note("waiting for new messages; to show the %s in channel %s, run: nsqctl peek %s %s",
-				format.Count(n, "message"), c.Name, t.Name, c.Name)
+			con.note("waiting for new messages; to show the %s in channel %s, run: nsqctl peek %s",
+				format.Count(n, "message"), c.Name, wire.NameArguments("", t.Name, c.Name))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/units"
 )
 
@@ -108,12 +110,12 @@ func selectorOf(cmd *cobra.Command, topic string) (policy.Selector, error) {
 	return s, nil
 }
 
-// selectorArguments returns s as it is typed in a shell.
-func selectorArguments(s policy.Selector) string {
-	if s.Channel == "" {
-		return format.Word(s.Topic)
+// selectorArguments returns s and further flags as they are typed in a shell.
+func selectorArguments(s policy.Selector, flags ...string) string {
+	if s.Channel != "" {
+		flags = append([]string{"--channel=" + s.Channel}, flags...)
 	}
-	return format.Word(s.Topic) + " --channel=" + s.Channel
+	return wire.NameArguments(strings.Join(flags, " "), format.Word(s.Topic))
 }
 
 // clusterPolicies is the state that the policy commands work on.

@@ -103,7 +103,7 @@ func (p *program) runPub(cmd *cobra.Command, o *pubOptions, args []string) error
 
 	f, err := command.Open(ctx, args[1])
 	if errors.Is(err, fs.ErrNotExist) {
-		hint := "the second argument is a file; to publish it as text, run: nsqctl pub " + o.topic + " -m " + format.Word(args[1])
+		hint := "the second argument is a file; to publish it as text, run: nsqctl pub " + wire.NameArguments("-m "+format.Word(args[1]), o.topic)
 		return &failure{exitFailed, err, hint}
 	} else if err != nil {
 		return interrupted(ctx, err)

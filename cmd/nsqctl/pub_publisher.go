@@ -10,6 +10,7 @@ import (
 	"nsqraft/cmd/internal/forward"
 	"nsqraft/cmd/internal/load"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -110,7 +111,7 @@ func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int,
 
 		if time.Since(b.noted) >= waitNoteInterval {
 			b.noted = time.Now()
-			b.progress.note("waiting for space for message %d: %v; see nsqctl policy show %s", b.sent+1, refusal, b.o.topic)
+			b.progress.note("waiting for space for message %d: %v; see nsqctl policy show %s", b.sent+1, refusal, wire.NameArguments("", b.o.topic))
 		}
 		ctxtime.Sleep(ctx, forward.FullPause(waited))
 	}

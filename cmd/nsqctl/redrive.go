@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/units"
 )
@@ -308,7 +309,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 		return err
 	case incomplete == 0:
 		f.err = fmt.Errorf("%s left in %s, because the origin is unknown", format.Count(plan.unknown, "message"), plan.Topic)
-		f.hint = "name the destination: nsqctl redrive " + plan.Topic + " --reason=unknown --to=TOPIC --channel=CHANNEL"
+		f.hint = "name the destination: nsqctl redrive " + wire.NameArguments("--reason=unknown --to=TOPIC --channel=CHANNEL", plan.Topic)
 		if selected == 0 {
 			f.code = exitFailed
 		}

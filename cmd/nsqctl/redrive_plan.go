@@ -123,7 +123,8 @@ func (pl *redrivePlan) skipFailed(holders []clusterinfo.DeadLetterHolder) {
 // are in left, and those that are moved.
 func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.DeadLetterGroups) {
 	if left != nil {
-		pl.notef("note: The dead letters from %s stay in %s. To return them, run nsqctl redrive %[2]s.", left.Sources(), pl.Topic)
+		pl.notef("note: The dead letters from %s stay in %s. To return them, run nsqctl redrive %s.",
+			left.Sources(), pl.Topic, wire.NameArguments("", pl.Topic))
 	}
 
 	known, unknown := pl.planned.Split(clusterinfo.HasOrigin)

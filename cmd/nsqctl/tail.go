@@ -181,8 +181,9 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 		return nil, &failure{exitFailed,
 			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s",
 				l.topic, format.Count(int(waiting), "message")),
-			fmt.Sprintf("view the backlog with nsqctl peek %s --queued, "+
-				"keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
+			fmt.Sprintf("view the backlog with nsqctl peek %s, "+
+				"keep it with nsqctl channel create %s NAME, or consume it with --force",
+				wire.NameArguments("--queued", l.topic), wire.NameArguments("", l.topic))}
 	case first:
 		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}

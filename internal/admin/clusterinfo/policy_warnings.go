@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // RemovedSettings returns the flags of the settings that the old policy has and the new one lacks, such
@@ -110,7 +111,7 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 			if when := discardsWhen(q.now, topic); when != "" {
 				warning := fmt.Sprintf("Policy %s discards the dead letters in %s %s.", q.now.Selector, topic, when)
 				if q.now.Topic != topic {
-					warning += fmt.Sprintf(" To keep them, run nsqctl policy set %s --exempt.", topic)
+					warning += fmt.Sprintf(" To keep them, run nsqctl policy set %s.", wire.NameArguments("--exempt", topic))
 				}
 				warnings = append(warnings, warning)
 			}

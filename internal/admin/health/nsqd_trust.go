@@ -2,10 +2,10 @@ package health
 
 import (
 	"fmt"
-	"strings"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 // An nsqd with access control does not obey a registry that anyone can change. That is a problem only
@@ -27,7 +27,7 @@ func (e *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo
 	p.Why = d.Ignores("the registry's pauses") + "."
 	p.Do = fmt.Sprintf("To pause it on the nsqds that have it now, run `nsqctl %s pause %s`; to clear the pause, unpause it. "+
 		"For pauses to reach all nsqds, %s.",
-		kind, strings.TrimSpace(topic+" "+channel), cluster.TrustAdvice)
+		kind, wire.NameArguments("", topic, channel), cluster.TrustAdvice)
 	e.add(p)
 	return true
 }

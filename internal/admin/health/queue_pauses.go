@@ -8,6 +8,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 // PausedBy sets the audit log events, in any order. The Checker uses them to date pauses that began
@@ -172,7 +173,7 @@ func (e *evaluation) registryPauses(t *clusterinfo.Topic) {
 		e.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
 			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
 			Why:  "It will start paused on the next nsqd that creates it.",
-			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, strings.Replace(name, " / ", " ", 1))})
+			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, wire.NameArguments("", strings.Split(name, " / ")...))})
 	}
 	if t.PausedInRegistry && !e.ignoredPause(t.Name, "", e.unpausedOn(t, "")) && !t.Paused {
 		add("", "topic", t.Name)

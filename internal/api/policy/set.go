@@ -48,8 +48,8 @@ type CycleError struct {
 func (e *CycleError) Error() string {
 	text := "dead letters would form a cycle: " + strings.Join(e.Topics, " -> ")
 	if topic := e.Topics[0]; e.Policy.Topic != topic {
-		text += fmt.Sprintf("; pattern %s also matches %s, which therefore needs its own policy: nsqctl policy set %s --exempt",
-			e.Policy.Topic, topic, topic)
+		text += fmt.Sprintf("; pattern %s also matches %s, which therefore needs its own policy: nsqctl policy set %s",
+			e.Policy.Topic, topic, wire.NameArguments("--exempt", topic))
 	}
 	return text
 }

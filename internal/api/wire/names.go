@@ -1,6 +1,9 @@
 package wire
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 const (
 	maxName         = 64
@@ -18,6 +21,17 @@ func ValidChannel(name string) bool { return validName(name) }
 // Ephemeral reports whether name denotes an ephemeral topic or channel, which is deleted when
 // it is no longer used. It does not validate name.
 func Ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffix) }
+
+// NameArguments returns the arguments of a suggested nsqctl command: the names, followed by flags. A name that
+// starts with a hyphen would be read as a flag, so the order is then flags, "--" and the names. It omits empty
+// strings. It quotes nothing, but a name may be in single quotes.
+func NameArguments(flags string, names ...string) string {
+	words := slices.Concat(names, []string{flags})
+	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(strings.TrimPrefix(name, "'"), "-") }) {
+		words = slices.Concat([]string{flags, "--"}, names)
+	}
+	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
+}
 
 func validName(name string) bool {
 	if len(name) > maxName {

@@ -49,3 +49,17 @@ func TestEphemeral(t *testing.T) {
 		}
 	}
 }
+
+func TestNameArgumentsKeepNamesFromBeingReadAsFlags(t *testing.T) {
+	for want, got := range map[string]string{
+		"a-b":              NameArguments("", "a-b", ""),
+		"a b --queued":     NameArguments("--queued", "a", "b"),
+		"-- -a":            NameArguments("", "-a"),
+		"--queued -- a -b": NameArguments("--queued", "a", "-b"),
+		"-- '-a*'":         NameArguments("", "'-a*'"),
+	} {
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -248,7 +248,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	}
 	if unknown != nil {
 		c.Beware = append(c.Beware, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. "+
-			"To move such messages, run: nsqctl redrive "+d.Topic+" --reason=unknown --to=TOPIC --channel=CHANNEL")
+			"To move such messages, run: nsqctl redrive "+wire.NameArguments("--reason=unknown --to=TOPIC --channel=CHANNEL", d.Topic))
 	}
 	if groups == nil {
 		d.Problem = strings.Join(append([]string{"Nothing was done, because no such dead letter was found."}, c.Beware...), " ")

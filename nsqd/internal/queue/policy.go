@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // applyPolicies makes the set apply to all present and future queues. Calls must not overlap.
@@ -236,7 +237,7 @@ func (e *enforcer) logWarningsUnlocking() {
 	e.mu.Unlock()
 	defer e.mu.Lock()
 	for _, text := range warnings {
-		e.topic.env.log.Warn(e.describe() + ": " + text + "; for counts, run: nsqctl policy show " + e.topic.name)
+		e.topic.env.log.Warn(e.describe() + ": " + text + "; for counts, run: nsqctl policy show " + wire.NameArguments("", e.topic.name))
 	}
 }
 

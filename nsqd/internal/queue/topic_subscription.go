@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
@@ -214,7 +215,7 @@ func (t *Topic) logLocalUnpause(channel string) {
 // describePause returns the subject of a log line and the command that unpauses it everywhere.
 func (t *Topic) describePause(channel string) (subject, fix string) {
 	if channel == "" {
-		return fmt.Sprintf("TOPIC(%s): topic", t.name), "nsqctl topic unpause " + t.name
+		return fmt.Sprintf("TOPIC(%s): topic", t.name), "nsqctl topic unpause " + wire.NameArguments("", t.name)
 	}
-	return fmt.Sprintf("TOPIC(%s): channel(%s)", t.name, channel), "nsqctl channel unpause " + t.name + " " + channel
+	return fmt.Sprintf("TOPIC(%s): channel(%s)", t.name, channel), "nsqctl channel unpause " + wire.NameArguments("", t.name, channel)
 }
