@@ -72,7 +72,11 @@ func publishHTTP(topic string) error {
 
 // proxiedProducer returns a producer that connects to HAProxy.
 func (s *site) proxiedProducer(credentials *tls.Config) *nsq.Producer {
-	producer, err := nsq.NewProducer(proxyTCP, (&client{tls: credentials}).config())
+	return s.producer(proxyTCP, credentials)
+}
+
+func (s *site) producer(address string, credentials *tls.Config) *nsq.Producer {
+	producer, err := nsq.NewProducer(address, (&client{tls: credentials}).config())
 	must(s.t, err)
 	producer.SetLogger(nil, nsq.LogLevelError)
 	return producer

@@ -69,14 +69,19 @@ func securedGoExample(s *site) {
 	s.machines["app1"].expect(true, []expectation{{"SSL_CERT_FILE=/etc/nsq/ca.pem $SITE/go/example", "received from Go"}})
 }
 
+// pynsqDirectory returns a directory with the Python module nsq.
+func (s *site) pynsqDirectory() string {
+	if dir := os.Getenv(pynsqVariable); dir != "" {
+		return dir
+	}
+	s.shell(`test -d "$SITE/standin" || cp -r ` + clientFiles + `standin "$SITE/"`)
+	return s.dir + "/standin"
+}
+
 func securedPythonExample(s *site) {
 	s.write("python/example.py", s.securedExample("python"))
 	s.write("python/run.py", s.read(clientFiles+"run_example.py"))
-	library := os.Getenv(pynsqVariable)
-	if library == "" {
-		s.write("python/nsq.py", s.read(clientFiles+"standin/nsq.py"))
-	}
-	command := fmt.Sprintf("SSL_CERT_FILE=/etc/nsq/ca.pem PYTHONPATH=%q python3 -B $SITE/python/{run,example}.py", library)
+	command := fmt.Sprintf("SSL_CERT_FILE=/etc/nsq/ca.pem PYTHONPATH=%q python3 -B $SITE/python/{run,example}.py", s.pynsqDirectory())
 	s.machines["app1"].expect(true, []expectation{{command, "received from Python"}})
 }
 

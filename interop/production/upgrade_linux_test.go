@@ -14,8 +14,8 @@ import (
 
 // The previous release.
 const (
-	previousCommit  = "b52f8d9a"
-	previousVersion = "1.3.0+raft.0.9.0"
+	previousCommit  = "26459d00"
+	previousVersion = "1.3.0+raft.0.10.0"
 )
 
 // A release is a version of the programs.
@@ -23,13 +23,16 @@ type release struct{ version, dir string }
 
 func currentRelease() release { return release{version.Version, harness.NSQRaftBin("")} }
 
-// previousRelease builds the programs that the recipe needs, unless an earlier call has built them.
 func previousRelease(t *testing.T) release {
-	r := release{version: previousVersion}
+	return release{previousVersion, buildCommit(t, previousCommit)}
+}
+
+// buildCommit builds the programs that the recipe needs, unless an earlier call has built them.
+func buildCommit(t *testing.T, commit string) (dir string) {
 	for _, program := range []string{"nsqd", "nsqlookupd", "nsqadmin", "nsqctl"} {
-		r.dir = filepath.Dir(harness.ReleasedBin(t, previousCommit, program))
+		dir = filepath.Dir(harness.ReleasedBin(t, commit, program))
 	}
-	return r
+	return dir
 }
 
 // At the end, a host is destroyed, so that its messages come from a copy that both releases have written.
@@ -39,6 +42,7 @@ func TestRollingUpgradeAndRollbackLoseNoMessage(t *testing.T) {
 	isolated(t, func(s *site) {
 		u := s.startRelease(previous)
 		stopClient, stopProducer := u.start("billing"), u.startSharedProducer()
+		finishWorkers := u.startWorkers()
 		u.awaitLoad()
 
 		for _, r := range []release{currentRelease(), previous} {
@@ -49,6 +53,7 @@ func TestRollingUpgradeAndRollbackLoseNoMessage(t *testing.T) {
 		}
 
 		stopProducer()
+		finishWorkers()
 		stopClient()
 		u.destroyNSQD("nsq1")
 		u.verify()
@@ -71,6 +76,7 @@ func upgradeAfter(t *testing.T, end string) {
 		u, admin := s.startRelease(previous), s.machines["admin"]
 		admin.run("nsqctl channel create declared unused")
 		stopConsumer, stopProducer := u.consume("billing"), u.startSharedProducer()
+		finishWorkers := u.startWorkers()
 		u.awaitLoad()
 		before := admin.run(registry)
 
@@ -89,6 +95,7 @@ func upgradeAfter(t *testing.T, end string) {
 		stopClient := u.start("billing")
 		u.awaitLoad()
 		stopProducer()
+		finishWorkers()
 		stopClient()
 		u.destroyNSQD("nsq1")
 		u.verify()
@@ -103,7 +110,7 @@ type upgrade struct {
 }
 
 // startRelease follows the recipe with the programs and the production files of the previous release.
-// The first two nsqds share a zone and start first, so that an upgrade has replicas to move.
+// The first two nsqds share a zone and start first, so that their replicas must move.
 func (s *site) startRelease(previous release) *upgrade {
 	s.install(previous)
 	s.shell(`git -C .. archive ` + previousCommit + ` deploy | tar -x -C "$SITE"
@@ -137,23 +144,21 @@ func (s *site) startRelease(previous release) *upgrade {
 // install replaces the programs on all machines. As with a package, the running daemons are unaffected.
 func (s *site) install(r release) {
 	// The machines cannot see a checkout below /root.
-	dir := filepath.Join(s.dir, r.version)
+	dir := filepath.Join(s.dir, filepath.Base(r.dir))
 	s.shell(fmt.Sprintf("test -d %[1]s || install -D -t %[1]s %s/nsq{d,lookupd,admin,ctl}", shellWords([]string{dir}), shellWords([]string{r.dir})))
 	for _, m := range s.machines {
 		m.run(shellWords([]string{"mount", "--bind", dir, "/usr/local/bin"}))
 	}
 }
 
-// awaitRunning waits until all six daemons run r, and all messages are replicated. The current release
-// must also have moved the replicas out of their primaries' zone.
+// awaitRunning waits until all six daemons run r, and all messages are replicated. The replicas
+// must also have moved out of their primaries' zone.
 func (u *upgrade) awaitRunning(r release) {
 	admin := u.machines["admin"]
 	admin.run(awaitCluster)
 	admin.await("curl -sf --cacert tls/ca.pem --cert tls/operator.pem --key tls/operator.key "+
 		"https://nsq{1,2,3}.example.com:{4161,4152}/info | grep -oF "+r.version+" | wc -l", "^6\n")
-	if r == currentRelease() {
-		admin.await("nsqctl nsqd replication", `(?ms)^nsq1\S+ +nsq3\S+ [^\n]*in sync.*^nsq2\S+ +nsq3\S+ [^\n]*in sync`)
-	}
+	admin.await("nsqctl nsqd replication", `(?ms)^nsq1\S+ +nsq3\S+ [^\n]*in sync.*^nsq2\S+ +nsq3\S+ [^\n]*in sync`)
 }
 
 // startSharedProducer publishes from several goroutines with one producer, through HAProxy. Publishes fail
@@ -180,6 +185,39 @@ func (u *upgrade) startSharedProducer() (stop func()) {
 	})
 	u.t.Cleanup(stop)
 	return stop
+}
+
+// startWorkers keeps two careful workers busy. finish waits for the result of each acknowledged job, and stops them.
+func (u *upgrade) startWorkers() (finish func()) {
+	producer := u.proxiedProducer(u.tls)
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	stopJobs := sync.OnceFunc(func() {
+		cancel()
+		wg.Wait()
+		producer.Stop()
+	})
+	u.t.Cleanup(stopJobs)
+
+	var workers []*worker
+	for _, l := range []library{goNSQ, pynsq} {
+		w := u.startWorker("upgrade", workerKind{library: l, proxied: true, careful: true})
+		workers = append(workers, w)
+		wg.Go(func() {
+			every(ctx, shortestJob, func() {
+				w.submit(producer, 2) // a job that is not acknowledged needs no result
+			})
+		})
+	}
+
+	return func() {
+		stopJobs()
+		for _, w := range workers {
+			w.awaitAllResults()
+			w.stop()
+			u.t.Logf("jobs of %v: %+v", w.kind, w.tally())
+		}
+	}
 }
 
 func (u *upgrade) awaitLoad() {
