@@ -175,6 +175,9 @@ func commandSections(t *testing.T, command ...string) string {
 			text = groupUsage.ReplaceAllString(text, "")
 		}
 	}
+	if slices.Equal(command, []string{"nsqdrill", "list"}) {
+		text = referToFlags(t, text, "nsqdrill", "run")
+	}
 	sections := fmt.Sprintf("\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), strings.Join(command, " "), strings.TrimSpace(text))
 
 	_, list, _ := strings.Cut(help, "Available Commands:\n")
@@ -185,6 +188,22 @@ func commandSections(t *testing.T, command ...string) string {
 		}
 	}
 	return sections
+}
+
+// referToFlags replaces the flags at the end of help with their names. The command other must describe each
+// of them in the same words.
+func referToFlags(t *testing.T, help string, other ...string) string {
+	described := strings.Join(strings.Fields(helpText(t, other...)), " ")
+	text, flags, _ := strings.Cut(help, "\nFlags:\n")
+	var names []string
+	for line := range strings.Lines(flags) {
+		words := strings.Fields(line)
+		if !strings.Contains(described, strings.Join(words, " ")) {
+			t.Errorf("the help of %v lacks %q", other, line)
+		}
+		names = append(names, words[0])
+	}
+	return fmt.Sprintf("%s\nFlags, described under %s:\n  %s\n", text, strings.Join(other, " "), strings.Join(names, "\n  "))
 }
 
 // metricReference scrapes running daemons, because only a scrape shows a metric's type.
