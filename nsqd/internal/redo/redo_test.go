@@ -56,6 +56,10 @@ func (r *rig) must(err error) {
 
 func pathOf(name string) string { return filepath.Join(simdisk.Root, name) }
 
+func isCovered(name string) bool {
+	return strings.HasSuffix(name, ".crc") || strings.HasSuffix(name, ".dat") && !strings.HasSuffix(name, ".meta.dat")
+}
+
 func (r *rig) boot() {
 	alive, kill := context.WithCancel(r.Context())
 	r.mount, r.kill = r.disk.Mount(alive), kill
@@ -66,7 +70,7 @@ func (r *rig) open() error {
 	r.log = New(Config{
 		FS: hookedFS{r.mount, r}, Dir: simdisk.Root, Size: r.size, Claim: func() error { return nil },
 		Lost:     func() bool { return r.lost },
-		Covers:   func(name string) bool { return strings.HasSuffix(name, ".dat") || strings.HasSuffix(name, ".crc") },
+		Covers:   isCovered,
 		Buffered: ".crc",
 		Work:     diskwork.New(), MaxRetained: 2,
 		Failed: func(error) { r.failures.Add(1) },

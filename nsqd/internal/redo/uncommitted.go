@@ -22,12 +22,13 @@ type preservedWrite struct {
 	change uint64
 }
 
-// sharedWithin is the number of recent preserved writes with which an equal one shares its data, as those of a topic's
-// channels do.
+// sharedWithin is the number of recent preserved writes that are compared with a new write. Writes with equal data
+// share one copy in memory. For example, a topic writes the same messages to each of its channels.
 const sharedWithin = 128
 
 // Preserve makes the log copy all writes until end is called. A copy stays in memory until its commit, so that a
-// repair can restore the write. It serves a writer that drops its data without waiting for the commit. Calls may overlap.
+// repair can restore the write. A writer needs this if it drops its data without waiting for the commit, or if it
+// splits a record into several writes. Calls may overlap.
 func (l *Log) Preserve() (end func()) {
 	l.preserving.Add(1)
 	return func() { l.preserving.Add(-1) }
@@ -73,8 +74,8 @@ func (l *Log) uncommittedLocked(e *entry) []uncommittedWrite {
 }
 
 // clearLost zeroes the uncommitted writes in tail that begin before the offset lostEnd, and makes their commits fail.
-// That includes the intact writes before a lost one, because a writer may split a record. tail has the unsynced
-// bytes of the file, which start at the given offset. It is called in a round, with e.writing held.
+// That includes the intact writes before a lost one. tail has the unsynced bytes of the file, which start at the
+// given offset. It is called in a round, with e.writing held.
 func (l *Log) clearLost(e *entry, tail []byte, offset, lostEnd int64) {
 	index := func(at int64) int64 { return min(max(0, at-offset), int64(len(tail))) }
 	l.mu.Lock()
