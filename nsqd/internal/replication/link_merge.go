@@ -24,6 +24,7 @@ type merge struct {
 	shared     bool // the holder has received messages that the scan of their own queue has not read
 
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
+	discards map[string]*idset.Set // messages that applyFinishes has discarded, by queue; nil after the scans
 	toScan   []string
 	scan     *scan  // of toScan[0]; nil before its snapshot is taken
 	want     ledger // lists the messages to fetch as unfinished
@@ -232,12 +233,15 @@ func (l *Link) applyFinishes() error {
 	p.mu.Lock()
 	p.discarding--
 	l.applied, p.greeted[l.holder.ID] = true, true
+	if l.phase == scanning {
+		l.discards = finished
+	}
 	p.mu.Unlock()
 	p.updateDelivery()
 
 	// This reads the dropped messages, so the delivery of the other queues does not wait for it.
 	for _, queue := range queues {
-		p.o.Queues.Discard(queue, finished[queue])
+		p.o.Queues.Discard(queue, finished[queue].Clone())
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -303,9 +307,20 @@ func (l *Link) scanSome() error {
 	}
 	if l.examine(queue, batches, keys, err == io.EOF) {
 		l.scan.cursor.Close()
+		l.discardAgain(queue)
 		l.scan, l.toScan = nil, l.toScan[1:]
 	}
 	return nil
+}
+
+// discardAgain drops the discarded messages that the scan has still found in the queue. The first attempt stops at
+// a read error, and no further merge follows a successful scan.
+func (l *Link) discardAgain(queue string) {
+	if discarded := l.discards[queue]; discarded != nil {
+		if keys := discarded.Intersect(&l.scan.seen); !keys.Empty() {
+			l.p.o.Queues.Discard(queue, keys)
+		}
+	}
 }
 
 // examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of
@@ -399,7 +414,7 @@ func (l *Link) endScan() {
 		return
 	}
 
-	l.phase, l.want, l.need = repairing, make(ledger), nil
+	l.phase, l.want, l.need, l.discards = repairing, make(ledger), nil, nil
 	p.verified = p.verified || l.verifies
 	for queue, theirs := range l.remote.ledger {
 		keys := p.ledger.account(queue).unknown(&theirs.unfinished)

@@ -82,6 +82,49 @@ func TestPrimaryDropsTakenMessagesOnceItCanReadThem(t *testing.T) {
 	}
 }
 
+// lateQueues become readable between a failed discard and the next scan.
+type lateQueues struct {
+	Queues
+	readable, failed bool
+}
+
+func (*lateQueues) Suppress(string, *idset.Set) {}
+
+func (q *lateQueues) Discard(queue string, keys *idset.Set) {
+	if q.readable {
+		q.Queues.Discard(queue, keys)
+	} else {
+		q.failed = true
+	}
+}
+
+func (q *lateQueues) Snapshot(queue string, newestFirst bool) Cursor {
+	if q.readable = q.failed; !q.readable {
+		return unreadableQueues{}
+	}
+	return q.Queues.Snapshot(queue, newestFirst)
+}
+
+func TestPrimaryDropsTakenMessagesThatBecomeReadableDuringAMerge(t *testing.T) {
+	for _, queue := range []string{"backlog", "backlog:c"} {
+		t.Run(queue, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.put(s.a, queue, 30, 0)
+			s.advance(2 * saveInterval)
+			s.kill(s.a.process, false)
+			s.until("the failover is over", func() bool { return depth(s.b, queue) == 30 })
+
+			s.boot(s.a)
+			s.a.process.primary.o.Queues = &lateQueues{Queues: s.a.process.queues}
+			s.until("the nsqds are in sync", s.settled)
+			s.advance(10 * time.Second)
+			if kept, moved := depth(s.a, queue), depth(s.b, queue); kept != 0 || moved != 30 {
+				t.Errorf("the primary has %d messages and its replica %d, want 0 and 30", kept, moved)
+			}
+		})
+	}
+}
+
 // A power failure can undo the write to a channel, although both ledgers have the topic's finish.
 func TestMergeAfterAFailoverKeepsATopicsRecordThatAChannelNeeds(t *testing.T) {
 	s := newScenario(t, 2)
