@@ -32,8 +32,8 @@ func TestMemoryHighSetsTheBudgetOfDurableQueues(t *testing.T) {
 			dir := t.TempDir()
 			if tt.tmpfs {
 				dir = mountTmpfs(t, limit)
-			} else if fsutil.InMemory(dir) {
-				t.Skip("the temporary directory is on tmpfs")
+			} else if fsutil.InMemory(dir) { // TMPDIR is on tmpfs, where only the flag sets a budget
+				tt.budget, tt.onDisk = int64(tt.flag), 0
 			}
 			gauge := pacing.NewGauge(limit, 0)
 			gauge.High = tt.high
