@@ -119,8 +119,8 @@ func (l *appendLog) expose() {
 	}
 }
 
-// beginSync precedes an fsync. frame is the last one that was written to the file, or nil unless that is a redo log.
-// The caller calls succeeded if the fsync succeeds.
+// beginSync determines which pending writes an fsync of the file is about to cover. For a redo log, frame is the
+// frame that was written last. For any other file, frame is nil. The caller calls succeeded if the fsync succeeds.
 func (l *appendLog) beginSync(file string, frame []byte) (succeeded func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
