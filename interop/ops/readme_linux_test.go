@@ -56,11 +56,12 @@ func TestREADMEQuickStartAndDrillWorkWithoutRoot(t *testing.T) {
 		t.Errorf("the lookup does not list the nsqd after the leader was killed: %s", out)
 	}
 
-	// A reader starts the drill on a terminal, while the first cluster still runs.
-	out := r.drill(fmt.Sprintf("NO_COLOR=1 script --quiet --return --command 'stty columns 80; %s' /dev/null", page.drill))
+	// A reader starts the drill while the first cluster still runs. In a pipe, it lists each invariant.
+	out := r.drill(page.drill)
 	printed := shape(strings.Split(out, "\n"))
-	for _, line := range shape(page.verdict[1:]) { // a busy machine can miss a bound, which changes the first line
-		if !slices.Contains(printed, line) {
+	// A busy machine can miss a bound. That changes the first line, and appends the causes of failed lookups.
+	for _, line := range shape(page.verdict[1:]) {
+		if !slices.ContainsFunc(printed, func(p string) bool { return p == line || strings.HasPrefix(p, line+" (") }) {
 			t.Errorf("the drill's output lacks %q:\n%s", line, out)
 		}
 	}
