@@ -57,6 +57,27 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	})
 }
 
+func adviceOnRequiredReplica(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	primary := harness.StartNSQDWith(o.T, "ours", []string{"--copies=2", "--copies-required=2"}, harness.TCPAddrs(c.Nodes)...)
+	o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error { return nil }), primary)
+	for range 20 { // so many refusals stay reported until a publish succeeds
+		response, err := harness.Client.Post("http://"+primary.HTTP+"/pub?topic=orders", "text/plain", strings.NewReader("x"))
+		if err != nil {
+			o.T.Fatal(err)
+		}
+		response.Body.Close()
+	}
+
+	harness.StartNSQDWith(o.T, "ours", []string{"--copies=2"}, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitProblem("nsqd "+primary.HTTP+" has recently refused publishes.",
+		"Its replica is in sync now, so producers can publish again. If the refusals continue, check its log.")
+	primary.Publish("orders", "x")
+	o.AwaitHealthy()
+}
+
 func adviceOnFailedDisk(o *harness.Operator) {
 	o.T.Parallel()
 	c := harness.StartMemoryCluster(o.T)

@@ -27,6 +27,7 @@ func TestAdvice(t *testing.T) {
 		"a crash and a drain":     adviceOnCrashAndDrain,
 		"replication":             adviceOnReplication,
 		"single copies":           adviceOnSingleCopies,
+		"required replica":        adviceOnRequiredReplica,
 		"blocked failover":        adviceOnBlockedFailover,
 		"hung disk":               adviceOnHungDisk,
 		"failed disk":             adviceOnFailedDisk,
@@ -113,6 +114,8 @@ var untestedAdvice = map[string]string{
 
 	"The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.": "TestAlerts raises it, and TestOperatorSituations follows it",
 	"If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. Otherwise, correct its --broadcast-address.":                                          "it needs an nsqd behind a host's loopback interface; the situations of package health cover it",
+
+	"Wait until the replica has caught up, and do not stop either nsqd until then. If the lag does not shrink, check the log of the primary.": "the advice is to wait; the situations of package health cover it",
 
 	lossAdvice: "TestAlerts follows it",
 }
