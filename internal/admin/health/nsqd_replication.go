@@ -10,6 +10,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 // ReplicationState returns the state of the replication of n's own messages.
@@ -81,7 +82,7 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 // lacksSpace reports whether a primary's problem is that other nsqds refuse its copy for lack of disk
 // space, or store no copies at all.
 func lacksSpace(problem string) bool {
-	return strings.Contains(problem, "--copies-disk-percent") || strings.Contains(problem, "disk space")
+	return strings.Contains(problem, wire.CopiesQuotaText) || strings.Contains(problem, wire.DiskSpaceText)
 }
 
 // missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.
