@@ -27,6 +27,11 @@ func readREADME(t *testing.T) readme {
 	if len(page) != 7 || len(page[1]) != 3 {
 		t.Fatalf("README.md shows %q; want 7 blocks, the second with a publish, a lookup and a consumer", page)
 	}
+	for _, line := range slices.Concat(page...) {
+		if strings.Contains(line, " # ") {
+			t.Errorf("an interactive zsh does not accept the comment in %q", line)
+		}
+	}
 	text, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +40,7 @@ func readREADME(t *testing.T) readme {
 	return readme{
 		publish: page[1][0], lookup: page[1][1], consume: page[1][2], response: page[2][0],
 		drill: page[3][0], verdict: page[4],
-		start: strings.Join(page[6], "\n"), stop: string(regexp.MustCompile(`kill( %\d)+`).Find(text)),
+		start: strings.Join(page[6], "\n"), stop: string(regexp.MustCompile(`kill "[^"]+"`).Find(text)),
 	}
 }
 
@@ -65,8 +70,10 @@ func TestREADMEQuickStartAndDrillWorkWithoutRoot(t *testing.T) {
 			t.Errorf("the drill's output lacks %q:\n%s", line, out)
 		}
 	}
-	if passed := regexp.MustCompile(`All \d+ tested invariants hold\.`).FindString(out); passed != "" && passed != page.verdict[0] {
-		t.Errorf("the verdict is %q, but the README shows %q", passed, page.verdict[0])
+	// The number of tested invariants varies, because only a slow election tests those of the overlay.
+	passed := !regexp.MustCompile(`(?m)^(missed|inconclusive|violated) `).MatchString(out)
+	if passed && !slices.Contains(printed, shape(page.verdict[:1])[0]) {
+		t.Errorf("the drill has passed, but its output lacks a line like %q:\n%s", page.verdict[0], out)
 	}
 
 	r.press("q")
