@@ -11,6 +11,9 @@ import (
 	"golang.org/x/term"
 )
 
+// narrowIndent is the indentation after a prefix that fills most of the line.
+const narrowIndent = 2
+
 // Width returns the current number of columns of w, or 0 if w is not a terminal of a known size.
 func Width(w io.Writer) int {
 	f, ok := w.(*os.File)
@@ -25,8 +28,8 @@ func Width(w io.Writer) int {
 }
 
 // Line returns prefix followed by text, in lines of at most width characters. Further lines are
-// indented by the length of prefix. A line breaks only at a space, so that addresses and flags stay
-// whole even if they exceed the width. Width 0 means no limit.
+// indented by the length of prefix, unless that would leave less than a third of the width. A line breaks
+// only at a space, so that addresses and flags stay whole even if they exceed the width. Width 0 means no limit.
 func Line(prefix, text string, width int) string {
 	if width == 0 {
 		return prefix + text
@@ -36,10 +39,15 @@ func Line(prefix, text string, width int) string {
 	out.WriteString(prefix)
 	indent := utf8.RuneCountInString(prefix)
 	column := indent
+	narrow := indent > narrowIndent && 3*(width-indent) < width
+	if narrow {
+		indent = narrowIndent
+	}
+
 	for i, word := range strings.Split(text, " ") {
 		length := utf8.RuneCountInString(word)
 		switch {
-		case i == 0:
+		case i == 0 && (!narrow || column+length <= width):
 		case column+1+length > width:
 			out.WriteString("\n" + strings.Repeat(" ", indent))
 			column = indent

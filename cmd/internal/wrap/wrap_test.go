@@ -20,3 +20,14 @@ func TestLineBreaksOnlyAtSpaces(t *testing.T) {
 		}
 	}
 }
+
+func TestLineUsesTheWholeWidthAfterALongPrefix(t *testing.T) {
+	for text, want := range map[string]string{
+		"one two three": "a long one: one\n  two three",
+		"three two one": "a long one: \n  three two one",
+	} {
+		if got := Line("a long one: ", text, 16); got != want {
+			t.Errorf("%q is %q, want %q", text, got, want)
+		}
+	}
+}
