@@ -356,7 +356,7 @@ func drainFailure(err error) error {
 		f.hint = "run nsqctl nsqd ls to see whether the nsqd is draining"
 	case notReached(err):
 		f.code = exitUnreachable
-	case errors.As(err, &status) && strings.Contains(status.Error(), "NO_COPIES"):
+	case errors.As(err, &status) && strings.HasPrefix(status.Text, "NO_COPIES"):
 		f.hint = "--hand-over requires an nsqd that runs with --copies=2; " +
 			"without --hand-over, the nsqd drains and keeps the remaining messages on disk"
 	case clusterinfo.DeniedRole(err):
