@@ -35,7 +35,7 @@ type Check struct {
 // one daemon, topic or client.
 func (c Check) Label() string {
 	if c.partial {
-		return "partly down"
+		return "partly-down" // one word, like the other values of its column
 	}
 	return string(c.Answer)
 }

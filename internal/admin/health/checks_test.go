@@ -8,11 +8,11 @@ import (
 func TestNoCheckCallsAWorkingFunctionDown(t *testing.T) {
 	const refusing = ` reports {"refusals":{},"copies":{"state":"no_replica","refusing":true}}`
 	for script, want := range map[string]string{
-		"member n2 down; member n3 down; cluster leaderless":                     "Registry partly down",
+		"member n2 down; member n3 down; cluster leaderless":                     "Registry partly-down",
 		"lookupd n1:4161 silent; lookupd n2:4161 silent; lookupd n3:4161 silent": "Registry down",
 
-		"nsqd a ill NOK":                    "Publishing partly down",
-		"nsqd a" + refusing:                 "Publishing partly down",
+		"nsqd a ill NOK":                    "Publishing partly-down",
+		"nsqd a" + refusing:                 "Publishing partly-down",
 		"nsqd b ill NOK; nsqd a" + refusing: "Publishing down",
 		"nsqd a ill NOK; nsqd b drains":     "Publishing down",
 		"nsqd a drains; nsqd b drains":      "Publishing down",
