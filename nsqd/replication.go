@@ -63,14 +63,14 @@ func (s *Server) openReplication() (err error) {
 		id = s.instance
 	}
 	node, err := s.openNode(&replication.Options{
-		ID: id, Instance: s.instance, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
+		ID: id, Instance: s.instance, Reused: reused, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
 		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent, OwnRegion: s.opts.CopiesPreferOwnRegion,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
 		Disk: replication.Disk{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber, Stall: s.queues.DiskStall,
-	}, peers, reused)
+	}, peers)
 	if err != nil {
 		return err
 	}

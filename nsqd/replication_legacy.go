@@ -16,11 +16,10 @@ func hasDataID(fsys datadir.FS, dir string) bool {
 	return err == nil
 }
 
-// openNode opens replication together with the support for earlier versions. reused means that the
-// data directory had an ID before this process started.
-func (s *Server) openNode(o *replication.Options, peers replication.Peers, reused bool) (*replication.Node, error) {
+// openNode opens replication together with the support for earlier versions.
+func (s *Server) openNode(o *replication.Options, peers replication.Peers) (*replication.Node, error) {
 	old, err := legacy.Open(&legacy.Options{
-		Options: o, DataPath: s.opts.DataPath, Reused: reused, Lookupd: s.lookupd, Peers: peers,
+		Options: o, DataPath: s.opts.DataPath, Lookupd: s.lookupd, Peers: peers,
 		Store: s.queues.LegacyStoreOptions(),
 	})
 	if err != nil {

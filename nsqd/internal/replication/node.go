@@ -51,7 +51,9 @@ func (n *Node) Run() {
 		n.run(p.wakeLinks, p.StepLinks)
 		n.run(nil, func(context.Context) time.Duration { return p.StepLedger() })
 		n.run(nil, func(context.Context) time.Duration { return p.StepHealth() })
-		n.run(nil, n.Replica.StepMissing) // only here, so that deployments without replication send no requests
+	}
+	if n.Primary != nil || n.Replica.o.Reused { // no record can name a new data directory
+		n.run(nil, n.Replica.StepMissing)
 	}
 }
 

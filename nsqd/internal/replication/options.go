@@ -13,6 +13,7 @@ import (
 type Options struct {
 	ID       string // of the data directory
 	Instance string // of the process
+	Reused   bool   // the data directory had an ID before this process started
 	// FollowsStop is set unless the previous process in the data directory crashed.
 	FollowsStop bool
 	// Self returns how this nsqd is registered. It is first called by a Step method or a Session.

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"nsqraft/internal/api/replicaset"
@@ -18,10 +19,10 @@ const missingInterval = time.Minute
 func (r *Replica) StepMissing(ctx context.Context) time.Duration {
 	own, err := r.o.Registry.Get(ctx, r.o.ID)
 	switch {
-	case errors.Is(err, ErrUnsupported):
-		return missingInterval
-	case err != nil: // the other steps report an unavailable registry
-		return pollInterval
+	case err != nil && !errors.Is(err, ErrUnsupported): // the other steps report an unavailable registry
+		return min(max(pollInterval, r.o.Now().Sub(r.opened)), missingInterval)
+	case r.own == nil && len(own.ReplicaOf) == 0: // a deployment without replication sends no further requests
+		return math.MaxInt64
 	}
 
 	next := missingInterval

@@ -1,7 +1,9 @@
 package replication
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -36,19 +38,21 @@ func TestReplicaReportsOnlyTheMissingCopiesOfAbsentPrimaries(t *testing.T) {
 	for name, tt := range map[string]struct {
 		stored  string // the primary whose copy is on the disk
 		running bool
+		id      string // of the nsqd; the default is B
 		want    replicaset.Kind
 		next    time.Duration
 	}{
 		"missing":          {stored: "C", want: replicaset.Missing, next: missingInterval},
 		"not loaded yet":   {stored: "A", next: missingInterval},
 		"the primary runs": {stored: "C", running: true, next: pollInterval},
+		"not a replica":    {stored: "C", id: "D", next: math.MaxInt64},
 	} {
 		dir, registry := t.TempDir(), &singleRecord{running: tt.running}
 		if err := os.MkdirAll(filepath.Join(dir, replicasDir, tt.stored), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		r, err := OpenReplica(&Options{
-			ID: "B", Self: func() replicaset.Node { return replicaset.Node{} }, Registry: registry,
+			ID: cmp.Or(tt.id, "B"), Self: func() replicaset.Node { return replicaset.Node{} }, Registry: registry,
 			Disk: Disk{FS: datadir.OS, Path: dir}, Log: hclog.NewNullLogger(), Now: time.Now, Random: func() uint64 { return 1 },
 		}, nil)
 		if err != nil {

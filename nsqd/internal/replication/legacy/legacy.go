@@ -29,7 +29,6 @@ type Options struct {
 	*replication.Options
 
 	DataPath string
-	Reused   bool // the data directory had an ID before this process started
 	Store    diskqueue.Options
 	Lookupd  Lookupd
 	Peers    replication.Peers
