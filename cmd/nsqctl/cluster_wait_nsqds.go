@@ -123,6 +123,9 @@ func primaryLack(v *clusterinfo.View, n *clusterinfo.Node) string {
 	if own == nil {
 		return ""
 	}
+	if own.Stopping {
+		return fmt.Sprintf("nsqd %s is stopping", n.Address)
+	}
 	if !own.Complete {
 		return fmt.Sprintf("nsqd %s is not in sync: %s", n.Address, cmp.Or(own.Problem, "no replica has all messages yet"))
 	}

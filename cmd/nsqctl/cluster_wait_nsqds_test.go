@@ -29,6 +29,7 @@ func TestGateRequiresTwoCopiesOfEveryMessage(t *testing.T) {
 		"one is missing":    {func(_, _ *clusterinfo.Node) {}, 3, "2 of 3 nsqds"},
 		"a further is down": {func(_, b *clusterinfo.Node) { b.State = clusterinfo.Down }, 1, "nsqd b:4151 is down"},
 		"draining":          {func(_, b *clusterinfo.Node) { b.State = clusterinfo.Draining }, 2, "nsqd b:4151 is draining"},
+		"stopping":          {func(a, _ *clusterinfo.Node) { a.Stats.Copies.Stopping = true }, 2, "nsqd a:4151 is stopping"},
 		"full disk":         {func(_, b *clusterinfo.Node) { b.DiskFreeBytes = 0 }, 2, "nsqd b:4151 has only 0 B of free disk space"},
 		"catching up":       {func(a, _ *clusterinfo.Node) { a.Stats.Copies.Complete = false }, 2, "nsqd a:4151 is not in sync: no replica has all messages yet"},
 		"replica restarted": {func(_, b *clusterinfo.Node) { b.Copies.Kept[0].Connected = false }, 2, unconfirmed},

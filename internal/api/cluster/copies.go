@@ -64,6 +64,8 @@ type OwnCopies struct {
 	Lag *int64 `json:"lag,omitempty"`
 	// Refusing is set while publishes fail because of --copies-required=2.
 	Refusing bool `json:"refusing,omitempty"`
+	// Stopping is set once a graceful stop has begun. This nsqd stays ready while it waits for its consumers.
+	Stopping bool `json:"stopping,omitempty"`
 	// SameDomain is set if the replica is in this nsqd's failure domain.
 	SameDomain bool `json:"same_failure_domain,omitempty"`
 	// PrefersOwnRegion is set with --copies-prefer-own-region.

@@ -158,6 +158,9 @@ func TestStoppingPrimaryReplicatesLateFinishesAndPublishes(t *testing.T) {
 	m := consumer.WantMessage("0", 1)
 
 	r.beginStop()
+	if !r.primary.Replication.Status().Stopping {
+		t.Error("the status hides the stop, so a rollout could stop a second nsqd")
+	}
 	r.publish(other, 1, 2, 0) // requires the stopping nsqd as its replica
 	publisher.Send(testkit.Pub("t", "2"))
 	publisher.Want("OK")

@@ -371,7 +371,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	defer p.mu.Unlock()
 	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.config.Epoch, Refusing: p.refusing()}
 	s.Missing, s.MissingOn = p.missing()
-	s.PrefersOwnRegion, s.Move = p.o.OwnRegion, p.moveStatus()
+	s.PrefersOwnRegion, s.Move, s.Stopping = p.o.OwnRegion, p.moveStatus(), p.stopping
 
 	l := p.streaming()
 	if l == nil {
