@@ -10,7 +10,6 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
-	"nsqraft/internal/api/wire"
 )
 
 // ReplicationState returns the state of the replication of n's own messages.
@@ -65,7 +64,7 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
-			if own.Keeper == "" && lacksSpace(own.Problem) {
+			if own.Keeper == "" && lacksSpace(own) {
 				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. " +
 					"A smaller backlog also needs less space."
 			} else if slices.ContainsFunc(e.view.Nodes, func(o *clusterinfo.Node) bool {
@@ -80,9 +79,9 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 }
 
 // lacksSpace reports whether a primary's problem is that other nsqds refuse its copy for lack of disk
-// space, or store no copies at all.
-func lacksSpace(problem string) bool {
-	return strings.Contains(problem, wire.CopiesQuotaText) || strings.Contains(problem, wire.DiskSpaceText)
+// space, or store no copies at all. Early versions lack the field NoSpace, and report only these texts.
+func lacksSpace(own *cluster.OwnCopies) bool {
+	return own.NoSpace || strings.Contains(own.Problem, "--copies-disk-percent") || strings.Contains(own.Problem, "disk space")
 }
 
 // missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.

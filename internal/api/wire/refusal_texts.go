@@ -6,10 +6,3 @@ const (
 	QueueFullText    = "queue is full"                   // a retry can succeed
 	ExceedsLimitText = "publish exceeds the queue limit" // no retry can succeed
 )
-
-// A replica's refusal of a copy for lack of space contains one of these texts. Released primaries report only the
-// text of a refusal to the health checks, so these texts must not change.
-const (
-	CopiesQuotaText = "--copies-disk-percent"
-	DiskSpaceText   = "disk space"
-)

@@ -17,9 +17,9 @@ const (
 )
 
 var (
-	errOptedOut = &wire.Error{Code: CodeFull, Text: "this nsqd stores no copies (" + wire.CopiesQuotaText + "=0)"}
-	errNoRoom   = &wire.Error{Code: CodeFull, Text: "this nsqd has no disk space for the copy (" + wire.CopiesQuotaText + ")"}
-	errCrowded  = &wire.Error{Code: CodeFull, Text: "this nsqd needs its " + wire.DiskSpaceText + " for its own messages"}
+	errOptedOut = &wire.Error{Code: CodeFull, Text: "this nsqd stores no copies (--copies-disk-percent=0)"}
+	errNoRoom   = &wire.Error{Code: CodeFull, Text: "this nsqd has no disk space for the copy (--copies-disk-percent)"}
+	errCrowded  = &wire.Error{Code: CodeFull, Text: "this nsqd needs its disk space for its own messages"}
 )
 
 // space describes the file system of the data directory, in bytes.
