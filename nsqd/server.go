@@ -261,10 +261,11 @@ func (s *Server) close() error {
 //
 // A handler may publish a result before it responds. If the shutdown failed that publish, a FIN would lose the
 // result and a REQ would delay it. The server therefore serves publishers until no consumer can respond. It also
-// stays ready, because a proxy closes the connections to an nsqd that is not.
+// stays ready, because a proxy closes the connections to an nsqd that is not. If it must refuse publishes, it
+// does not wait: a repeated message is better than a lost result.
 func (s *Server) awaitConsumers() {
 	s.queues.EndDeliveries()
-	if !s.queues.AwaitsConsumers() {
+	if !s.queues.AwaitsConsumers() || s.refusesPublishes() {
 		return
 	}
 
@@ -272,12 +273,22 @@ func (s *Server) awaitConsumers() {
 	release := s.queues.HoldReplicaErrors() // a stopping primary does not replace a lost replica
 	deadline := time.Now().Add(finishTimeout)
 	for s.queues.AwaitsConsumers() && time.Now().Before(deadline) {
+		if s.refusesPublishes() {
+			s.log.Info("publishes are refused, so the messages in flight will be delivered again")
+			break
+		}
 		time.Sleep(finishInterval)
 	}
 
 	s.tcp.DisconnectDurableConsumers()
 	release()
 	time.Sleep(publishGrace)
+}
+
+// refusesPublishes reports whether this nsqd is draining, or lacks a replica that its publishes require.
+func (s *Server) refusesPublishes() bool {
+	own := s.replication.Status()
+	return s.queues.Draining() || (own != nil && own.Refusing)
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients whose

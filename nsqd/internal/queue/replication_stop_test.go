@@ -106,6 +106,22 @@ func TestShutdownAcceptsPublishesLongerThanFinishes(t *testing.T) {
 	}
 }
 
+func TestShutdownOfADrainingNSQDWaitsForNoConsumer(t *testing.T) {
+	configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
+	testkit.InLab(t, configure, func(l *testkit.Lab) {
+		consumer := l.Consumer("t", "c", 1)
+		l.Publish("t", "job")
+		consumer.Message()
+		l.Drain()
+
+		began := time.Now()
+		l.Close() // the lab checks the result
+		if took := time.Since(began); took > 0 {
+			l.T.Errorf("nsqd accepted FIN for %v while it refused publishes", took)
+		}
+	})
+}
+
 // beginStop starts the shutdown of the primary, and returns when it waits for its consumers.
 func (r *replicationRig) beginStop() {
 	var closing sync.WaitGroup
@@ -139,6 +155,39 @@ func TestStoppingPrimaryWithoutReplicaAcceptsNoFinishAfterAFailedPublish(t *test
 	r.replica = r.start(withReplica, inDir(r.replica.opts.DataPath))
 	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
 	r.wantDelivered(r.primary, "t", "c", []string{"0"})
+}
+
+// A handler that does not wait for the response to its publish would otherwise finish its message without a result.
+func TestStoppingPrimaryStopsWaitingWhenItRefusesPublishes(t *testing.T) {
+	for name, handsOver := range map[string]bool{"replica stops": false, "hand-over begins": true} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplicationRig(t)
+			r.replica = r.start(withReplica)
+			r.primary = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
+			r.awaitSync()
+			topic, _ := r.queue(r.primary, "t", "c")
+			r.publish(topic, 0, 1, 0)
+			consumer := testkit.Dial(t, r.primary.Server, testkit.Sub("t", "c"), "RDY 1\n")
+			consumer.Want("OK")
+			consumer.Message()
+
+			r.beginStop()
+			if handsOver {
+				r.primary.HandOver()
+			} else {
+				r.must(r.replica.Close())
+			}
+			consumer.WantClosed()
+			r.must(r.primary.Close())
+
+			if !strings.Contains(r.log.String(), "publishes are refused, so the messages in flight") {
+				t.Error("the shutdown kept waiting for the consumer")
+			}
+			if handsOver {
+				r.wantDelivered(r.replica, "t", "c", []string{"0"})
+			}
+		})
+	}
 }
 
 func TestStoppingPrimaryReplicatesLateFinishesAndPublishes(t *testing.T) {
