@@ -14,12 +14,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqio/go-nsq"
+
 	"nsqraft/internal/api/stats"
 	"nsqraft/interop/internal/harness"
 )
 
 // workersCommitVariable names a commit whose programs TestWorkersDuringPlannedWork runs, for a comparison.
 const workersCommitVariable = "NSQRAFT_WORKERS_COMMIT"
+
+// healthCheck makes HAProxy remove an nsqd within 1.25 s after it stops being ready.
+const healthCheck = "check inter 1s fastinter 250ms downinter 250ms fall 2 "
 
 // A plannedWork is a graceful way to end the nsqd on nsq1.
 type plannedWork struct {
@@ -76,6 +81,7 @@ func TestWorkersDuringPlannedWork(t *testing.T) {
 		s.followAll(recipePage, recipeSteps[:4]...)
 		s.machines["nsq1"].run("source /etc/nsq/nsqctl.env")
 		s.machines["app1"].run("sed -i 's/balance random/balance first/' /etc/haproxy/haproxy.cfg && systemctl restart haproxy")
+		s.machines["app1"].run(shellWords([]string{"grep", "-F", healthCheck, "/etc/haproxy/haproxy.cfg"}))
 
 		c := &client{site: s, tls: s.clientTLS("tls/ca.pem", "tls/app")}
 		for _, work := range plannedWorks {
@@ -86,7 +92,22 @@ func TestWorkersDuringPlannedWork(t *testing.T) {
 
 func (p plannedWork) run(c *client) {
 	workers, nsq1 := p.startWorkers(c), c.machines["nsq1"]
+
+	// Only healthCheck determines the loss of a careless worker behind HAProxy, provided that nsq1 is never
+	// ready while it refuses publishes, and that the other nsqds refuse none.
+	readiness, producer := make(chan error, 1), c.producer("nsq1.example.com:4150", c.tls)
+	defer producer.Stop()
+	go func() { readiness <- checkUnreadyAtFirstFailure(producer, p.name+".probe") }()
 	nsq1.run(p.command + " && systemctl stop nsqd")
+	if err := <-readiness; err != nil {
+		c.t.Errorf("%s: %v", p.name, err)
+	}
+	for n := 2; n <= 3; n++ {
+		for reason, refused := range c.nsqdStats(n, "").Refusals.Publishes {
+			c.t.Errorf("%s: nsq%d has refused %d publishes: %s", p.name, n, refused.Count, reason)
+		}
+	}
+
 	for _, w := range workers {
 		if !p.drains && w.tally().pending == 0 {
 			c.t.Errorf("%s: %v was idle at the stop", p.name, w.kind)
@@ -109,6 +130,22 @@ func (p plannedWork) run(c *client) {
 			c.t.Errorf("%s: %v: %v", p.name, w.kind, err)
 		}
 	}
+}
+
+// checkUnreadyAtFirstFailure publishes to nsq1 until a publish fails. It returns an error if nsq1 is still ready then.
+func checkUnreadyAtFirstFailure(producer *nsq.Producer, topic string) error {
+	for producer.Publish(topic, []byte("probe")) == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+
+	probe := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: limit}
+	if response, err := probe.Get("http://nsq1.example.com:4151/readyz?publish=true"); err == nil { // a closed port is not ready
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusServiceUnavailable {
+			return fmt.Errorf("after a failed publish, /readyz of nsq1 returned %s", response.Status)
+		}
+	}
+	return nil
 }
 
 // check returns an error if a final tally contradicts "Consumers that publish" in the manual. That section lets a
@@ -181,7 +218,10 @@ func (c *client) awaitEmpty(topic string) {
 }
 
 // topicStats returns the statistics of the topic on the nsqd with the number n, or none if it lacks the topic.
-func (c *client) topicStats(n int, topic string) []stats.Topic {
+func (c *client) topicStats(n int, topic string) []stats.Topic { return c.nsqdStats(n, topic).Topics }
+
+// nsqdStats returns the statistics of the nsqd with the number n. An empty topic selects all topics.
+func (c *client) nsqdStats(n int, topic string) stats.Stats {
 	operator := http.Client{Transport: &http.Transport{TLSClientConfig: c.clientTLS("tls/ca.pem", "tls/operator"), DisableKeepAlives: true}, Timeout: limit}
 	response, err := operator.Get(fmt.Sprintf("https://nsq%d.example.com:4152/stats?format=json&topic=%s", n, topic))
 	must(c.t, err)
@@ -190,7 +230,7 @@ func (c *client) topicStats(n int, topic string) []stats.Topic {
 		c.t.Fatalf("read the statistics of nsq%d: %s", n, response.Status)
 	}
 
-	var all struct{ Topics []stats.Topic }
+	var all stats.Stats
 	must(c.t, json.NewDecoder(response.Body).Decode(&all))
-	return all.Topics
+	return all
 }
