@@ -220,9 +220,12 @@ func (s *Server) Close() error {
 
 func (s *Server) close() error {
 	var errs []error
+	release := s.queues.HoldReplicaErrors() // a primary that has announced its exit does not replace a lost replica
 	s.replication.announceExit()
-	if s.opts.Copies > 1 && !s.replication.diskFailed {
-		s.awaitConsumers()
+	awaited := s.opts.Copies > 1 && !s.replication.diskFailed && s.awaitConsumers()
+	release()
+	if awaited {
+		time.Sleep(publishGrace)
 	}
 	s.stop()
 	s.statsd.Close()
@@ -257,20 +260,23 @@ func (s *Server) close() error {
 }
 
 // awaitConsumers ends the deliveries, and waits up to finishTimeout for the messages in flight, which
-// the next start would repeat.
+// the next start would repeat. If there were any, it then disconnects their consumers. It reports whether it has waited.
 //
 // A handler may publish a result before it responds. If the shutdown failed that publish, a FIN would lose the
 // result and a REQ would delay it. The server therefore serves publishers until no consumer can respond. It also
 // stays ready, because a proxy closes the connections to an nsqd that is not. If it must refuse publishes, it
 // does not wait: a repeated message is better than a lost result.
-func (s *Server) awaitConsumers() {
+func (s *Server) awaitConsumers() bool {
 	s.queues.EndDeliveries()
-	if !s.queues.AwaitsConsumers() || s.refusesPublishes() {
-		return
+	if !s.queues.AwaitsConsumers() {
+		return false
+	}
+	defer s.tcp.DisconnectDurableConsumers()
+	if s.refusesPublishes() {
+		return false
 	}
 
 	s.log.Info("waiting for consumers to finish the messages in flight", "timeout", finishTimeout)
-	release := s.queues.HoldReplicaErrors() // a stopping primary does not replace a lost replica
 	deadline := time.Now().Add(finishTimeout)
 	for s.queues.AwaitsConsumers() && time.Now().Before(deadline) {
 		if s.refusesPublishes() {
@@ -279,10 +285,7 @@ func (s *Server) awaitConsumers() {
 		}
 		time.Sleep(finishInterval)
 	}
-
-	s.tcp.DisconnectDurableConsumers()
-	release()
-	time.Sleep(publishGrace)
+	return true
 }
 
 // refusesPublishes reports whether this nsqd is draining, or lacks a replica that its publishes require.
