@@ -33,11 +33,12 @@ type merge struct {
 
 // A scan reads the snapshot of one queue.
 type scan struct {
-	cursor   Cursor
-	expected *idset.Set // unfinished before the snapshot was taken
-	seen     idset.Set
-	siblings []string // the channels of the same topic that are scanned later
-	empties  int      // Primary.empties of the queue at that time
+	cursor    Cursor
+	expected  *idset.Set // unfinished before the snapshot was taken
+	discarded *idset.Set // discarded before the snapshot was taken; may be nil
+	seen      idset.Set
+	siblings  []string // the channels of the same topic that are scanned later
+	empties   int      // Primary.empties of the queue at that time
 }
 
 // Work does one step of the merge, which may wait for the disk. It reports whether there may be
@@ -281,7 +282,7 @@ func (l *Link) scanSome() error {
 
 	if l.scan == nil {
 		p.mu.Lock()
-		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), empties: p.empties[queue]}
+		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), discarded: l.discards[queue], empties: p.empties[queue]}
 		recent := !l.verifies && l.need[queue].Count() < s.expected.Count()/2
 		p.mu.Unlock()
 		for _, other := range l.toScan[1:] {
@@ -316,7 +317,7 @@ func (l *Link) scanSome() error {
 // discardAgain drops the discarded messages that the scan has still found in the queue. The first attempt stops at
 // a read error, and no further merge follows a successful scan.
 func (l *Link) discardAgain(queue string) {
-	if discarded := l.discards[queue]; discarded != nil {
+	if discarded := l.scan.discarded; discarded != nil {
 		if keys := discarded.Intersect(&l.scan.seen); !keys.Empty() {
 			l.p.o.Queues.Discard(queue, keys)
 		}

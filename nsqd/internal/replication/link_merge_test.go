@@ -99,7 +99,8 @@ func (q *lateQueues) Discard(queue string, keys *idset.Set) {
 }
 
 func (q *lateQueues) Snapshot(queue string, newestFirst bool) Cursor {
-	if q.readable = q.failed; !q.readable {
+	q.readable = q.failed
+	if !q.readable {
 		return unreadableQueues{}
 	}
 	return q.Queues.Snapshot(queue, newestFirst)
