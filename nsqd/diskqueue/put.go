@@ -286,12 +286,6 @@ func (q *Queue) retry(size int64, write func() error) error {
 // retrySize is the number of bytes that writeAt writes at a time on a full disk.
 const retrySize = 64 << 10
 
-// A preserver is a file system with a log. It can restore the writes between Preserve and end after a failed
-// writeback, even if they are not committed yet.
-type preserver interface {
-	Preserve() (end func())
-}
-
 // writeAt writes all of b. If the disk is full, it writes b again in parts, for each of which
 // Options.RetryWrite can free space.
 func (q *Queue) writeAt(f file, b []byte, offset int64) error {
@@ -300,8 +294,8 @@ func (q *Queue) writeAt(f file, b []byte, offset int64) error {
 	}
 
 	// A log could commit the first part of a message, and lose a later part and the checksum.
-	if log, ok := q.dir.fs.(preserver); ok && len(b) > retrySize {
-		defer log.Preserve()()
+	if journal := q.dir.journal(); journal != nil && len(b) > retrySize {
+		defer journal.Preserve()()
 	}
 	for done := 0; done < len(b); done += retrySize {
 		part, at := b[done:min(len(b), done+retrySize)], offset+int64(done)

@@ -20,6 +20,9 @@ type Journal interface {
 	// Consumed states that the present bytes of an append-only file will not be needed again, so that they need not
 	// be read back. It does no I/O.
 	Consumed(path string)
+	// Preserve lets the log restore the appends before the call of end after a failed writeback, even if they are not
+	// committed yet. It does no I/O.
+	Preserve() (end func())
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
 	// change may still take effect. The caller must not modify content afterwards.

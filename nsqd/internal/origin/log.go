@@ -180,6 +180,9 @@ func (l *Log) writeLocked(b []byte) error {
 	if err != nil {
 		return err
 	}
+	if logged { // a failed writeback could otherwise lose the origins and spare their messages
+		defer journal.Preserve()()
+	}
 	if _, err = f.WriteAt(b, l.end); err == nil && !logged {
 		err = f.SyncData()
 	}

@@ -2,10 +2,13 @@ package origin
 
 import (
 	"math/rand/v2"
+	"strings"
 	"syscall"
 	"testing"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskwork"
+	"nsqraft/nsqd/internal/redo"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -48,5 +51,39 @@ func TestAppendAfterAFailedFsyncIsDurable(t *testing.T) {
 				t.Errorf("the log has %d entries, want 50", got)
 			}
 		})
+	}
+}
+
+func TestUncommittedOriginsSurviveAFailedWriteback(t *testing.T) {
+	for seed := range uint64(10) {
+		disk := simdisk.New(simdisk.Config{Size: 1 << 24, BlockSize: 4096, Rand: rand.New(rand.NewPCG(seed, 0))})
+		mount := disk.Mount(t.Context())
+		recovery, err := redo.Recover(mount, simdisk.Root)
+		must(t, err)
+		journal := redo.New(redo.Config{
+			FS: mount, Dir: simdisk.Root, Size: 1 << 20, Work: diskwork.New(), Buffered: ".crc",
+			Claim: func() error { return nil }, Lost: func() bool { return false }, Failed: func(error) {},
+			Covers: func(name string) bool { return strings.HasSuffix(name, Suffix) },
+		}, recovery)
+		l, err := Open(journal, simdisk.Root+"/t"+Suffix)
+		must(t, err)
+
+		entries := entriesOf(0, 200)
+		must(t, l.Append(entries, func() bool { return true }))
+		disk.FailWritebackPartly()
+		disk.SetCondition(simdisk.LosingWrites)
+		if journal.Commit(journal.Mark()) == nil {
+			t.Fatal("Commit has succeeded without an fsync")
+		}
+		disk.SetCondition(simdisk.Working)
+		disk.Evict()
+		for range 3 { // each file reports its failed writeback to one commit
+			journal.Commit(journal.Mark())
+		}
+
+		if found, err := l.Reader().Find(entries[0].Key); found == nil {
+			t.Errorf("seed %d: the origin is lost: %v", seed, err)
+		}
+		must(t, journal.Close())
 	}
 }

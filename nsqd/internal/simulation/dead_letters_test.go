@@ -163,7 +163,7 @@ func (w *world) returnDeadLetters(h *host) {
 // excuseUnknownOrigin returns an error unless an operator has moved the message to the dead-letter topic, or a
 // fault may have damaged it or its origin. The operator then processes it by hand.
 func (w *world) excuseUnknownOrigin(h *host, dead wire.Message) error {
-	damaged := w.originsCorrupt.Load() || h.appends.explainsMissingOrigin(dead.Timestamp) // see lostUncommitted
+	damaged := w.originsCorrupt.Load()
 	l := &w.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()

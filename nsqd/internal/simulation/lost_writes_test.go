@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"nsqraft/nsqd/internal/origin"
 )
 
 // This file loses writes before the redo log commits them, and limits the allowance lostUncommitted to those writes.
@@ -66,12 +64,11 @@ func (h *host) evict() {
 	h.appends.expose()
 }
 
-// A fileAppend is one write of messages or origins.
+// A fileAppend is one write of messages.
 type fileAppend struct {
 	name     string // of the file
 	offset   int64
 	record   []byte // identifies the write in a frame of the redo log
-	origins  []byte // the data, unless the file has messages
 	messages int
 	exposed  bool // a fault may have lost it
 }
@@ -86,15 +83,10 @@ type appendLog struct {
 
 // add records a write of data that contains the given number of messages. It ignores other kinds of files.
 func (l *appendLog) add(file string, data []byte, offset int64, messages int) {
-	a := &fileAppend{name: path.Base(file), offset: offset}
-	switch {
-	case strings.HasSuffix(file, origin.Suffix):
-		a.origins = bytes.Clone(data)
-	case isSegment(file) && strings.HasSuffix(file, ".dat"):
-		a.messages = messages
-	default:
+	if !isSegment(file) || !strings.HasSuffix(file, ".dat") {
 		return
 	}
+	a := &fileAppend{name: path.Base(file), offset: offset, messages: messages}
 	a.record = binary.AppendUvarint(binary.AppendUvarint([]byte(a.name), uint64(offset)), uint64(len(data)))
 
 	l.mu.Lock()
@@ -151,12 +143,6 @@ func (l *appendLog) affected() []*fileAppend {
 // explainsBadFile reports whether the named file preserves a segment with an affected write.
 func (l *appendLog) explainsBadFile(name string) bool {
 	return slices.ContainsFunc(l.affected(), func(a *fileAppend) bool { return a.name+".bad" == name })
-}
-
-// explainsMissingOrigin reports whether an affected write has the origin of a dead letter with the timestamp.
-func (l *appendLog) explainsMissingOrigin(timestamp int64) bool {
-	key := binary.BigEndian.AppendUint64(nil, uint64(timestamp))
-	return slices.ContainsFunc(l.affected(), func(a *fileAppend) bool { return bytes.Contains(a.origins, key) })
 }
 
 // affectedMessages returns the number of messages in the affected writes.
