@@ -57,7 +57,8 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 	case defect.AllDeferred, defect.ForgetPause, defect.ImportUnpaused:
 		checks = "stats"
 	case defect.RacySnapshot:
-		checks += "|duplicates" // the primary takes the missed messages for lost, and restores them from a replica
+		// The primary takes the missed messages for lost. It ends its link, and restores them from a replica.
+		checks += "|duplicates|availability"
 	case defect.WideRanges:
 		checks += "|deferral"
 	}

@@ -103,6 +103,8 @@ var patches = []patch{
 
 	{"nsqd/internal/replication", `if isTopic(queue) && !l.remote.Taken {`,
 		`if isTopic(queue) && !l.remote.Taken || l.remote.Taken && defect.On(defect.IgnoreFailover) {`},
+	after("nsqd/internal/replication", `func (l *Link) repeatDiscards(discards map[string]*idset.Set) {`,
+		`if defect.On(defect.IgnoreFailover) { return }`),
 	before("nsqd/internal/replication", "p.mu.Lock()\n\tp.holding = !empty",
 		`empty = empty || defect.On(defect.NoStartHold)`),
 	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
