@@ -84,6 +84,8 @@ type process struct {
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
+
+	skipped atomic.Int64 // when a read last skipped the unsynced data of a crash, in Unix nanoseconds
 }
 
 // supervise restarts nsqd until the run ends.

@@ -15,6 +15,9 @@ import (
 // inspected is a channel outside the ledger. It has no consumer and meets one fault at a time, so its model is exact.
 var inspected = channel{"inspected", "a"}
 
+// readTime bounds one read of a disk queue, which may include the fsync of its read mark.
+const readTime = 500 * time.Millisecond
+
 // An inspection changes that channel on one host, and compares its statistics with the model after each restart
 // and after a failover.
 type inspection struct {
@@ -157,6 +160,10 @@ func (i *inspection) compare(h *host, event string) error {
 		return fmt.Errorf("progress: %v is not running", h)
 	}
 	states := p.queueStates()
+	if c, want := states[inspected], i.channel; c.Depth > want.Depth && c.Depth+c.Deferred == want.Depth+want.Deferred {
+		ctxtime.Sleep(h.w.running, readTime) // see beingRead
+		states = p.queueStates()
+	}
 	if t, c := states[channel{topic: inspected.topic}], states[inspected]; t != i.topic || c != i.channel {
 		return fmt.Errorf("stats: after %s, %v on %v has %+v and its topic %+v, want %+v and %+v", event, inspected, h, c, t, i.channel, i.topic)
 	}

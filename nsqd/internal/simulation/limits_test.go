@@ -42,6 +42,8 @@ const (
 	badFile        limit = "file kept as damaged"
 
 	lostUncommitted limit = "write lost before its commit"
+	lateRepair      limit = "resynchronization when a read meets the damage of a crash"
+	beingRead       limit = "deferred message counted as depth during its read"
 )
 
 const (
@@ -73,6 +75,8 @@ var documented = map[limit]struct{ page, heading string }{
 	unsavedPause:    {channelsPage, "Pauses"},
 	badFile:         {storagePage, "Damaged files"},
 	lostUncommitted: {storagePage, "Temporary write errors"},
+	lateRepair:      {storagePage, "Damaged files"},
+	beingRead:       {"reference/http-api.md", "Health and diagnostics"},
 }
 
 func TestLimitsAreDocumented(t *testing.T) {

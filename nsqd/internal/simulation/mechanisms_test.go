@@ -5,6 +5,7 @@ package simulation
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -78,6 +79,9 @@ func (l watchedLog) Warn(text string, args ...any)  { l.Log(hclog.Warn, text, ar
 
 func (l watchedLog) Log(level hclog.Level, text string, args ...any) {
 	l.Logger.Log(level, text, args...)
+	if strings.HasSuffix(text, "skipping data that was not synced before a crash") {
+		l.p.skipped.Store(time.Now().UnixNano())
+	}
 	for m, start := range logged {
 		if !strings.HasPrefix(text, start) || l.p.alive.Err() != nil {
 			continue

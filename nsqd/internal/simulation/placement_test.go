@@ -151,13 +151,22 @@ func (w *world) awaitPlacement(hosts []*host, still time.Duration) error {
 
 	for end := time.Now().Add(still); time.Now().Before(end) && ctxtime.Sleep(w.running, observeInterval); {
 		replicas, err := bestReplicas(hosts)
-		if err != nil {
+		if err != nil && slices.ContainsFunc(hosts, (*host).repairsLate) {
+			return w.awaitPlacement(hosts, time.Until(end))
+		} else if err != nil {
 			return fmt.Errorf("stability: a replica has changed without a fault: %w", err)
 		} else if !slices.Equal(replicas, settled) {
 			return fmt.Errorf("stability: the replicas of %v have moved from %v to %v without a fault", hosts, settled, replicas)
 		}
 	}
 	return nil
+}
+
+// repairsLate reports whether the host is out of sync because a read has just met the damage of an earlier crash.
+// See lateRepair.
+func (h *host) repairsLate() bool {
+	p := h.serving()
+	return p != nil && time.Since(time.Unix(0, p.skipped.Load())) <= 2*observeInterval && !p.server.Replication.Status().Complete
 }
 
 // checkPlacement checks the replicas of a recovered cluster with zones.
