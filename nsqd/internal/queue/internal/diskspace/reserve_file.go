@@ -103,7 +103,7 @@ func (r *Reserve) adjust() error {
 	switch {
 	case inUse:
 	case size < sufficientSize:
-		err = r.grow(target)
+		err = r.grow(target, RoundUp(r.reserved.Load()))
 	case hasSurplus, mustYield:
 		f.size.Store(target)
 		if publisherNeedsOldSize := r.claimed.Load()+r.needed() > target; publisherNeedsOldSize {
@@ -134,11 +134,14 @@ func (f *reserveFile) stat() (size int64) {
 	return size
 }
 
-// grow extends the file to at most target bytes, and leaves publishMargin free. r.file.resizing is held.
-func (r *Reserve) grow(target int64) error {
+// grow extends the file to at most target bytes, and leaves publishMargin free. To reach the size accepted,
+// which the messages in memory already need, it leaves only rewriteMargin free. r.file.resizing is held.
+func (r *Reserve) grow(target, accepted int64) error {
 	f := &r.file
 	size := f.size.Load()
-	n := min(target-size, r.freeBytes()-publishMargin) / BlockSize * BlockSize
+	free := r.freeBytes()
+	available := max(free-publishMargin, min(accepted-size, free-rewriteMargin))
+	n := min(target-size, available) / BlockSize * BlockSize
 	if n <= 0 {
 		return nil
 	}
@@ -268,7 +271,7 @@ func (r *Reserve) close() error {
 	defer f.resizing.Unlock()
 	if headroom := f.headroom.Load(); r.freeBytes() < headroom+publishMargin {
 		f.stat()
-		return r.grow(headroom)
+		return r.grow(headroom, 0)
 	}
 	if err := r.file.fs.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
 		return err
