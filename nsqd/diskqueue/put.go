@@ -293,9 +293,10 @@ func (q *Queue) writeAt(f file, b []byte, offset int64) error {
 		return err
 	}
 
-	// A log could commit the first part of a message, and lose a later part and the checksum.
+	// A part can end within a message, so neither a failed writeback nor a crash may keep only some of the parts.
 	if journal := q.dir.journal(); journal != nil && len(b) > retrySize {
 		defer journal.Preserve()()
+		defer journal.Combine(f.Name(), offset+int64(len(b)))()
 	}
 	for done := 0; done < len(b); done += retrySize {
 		part, at := b[done:min(len(b), done+retrySize)], offset+int64(done)

@@ -23,6 +23,9 @@ type Journal interface {
 	// Preserve lets the log restore the appends before the call of end after a failed writeback, even if they are not
 	// committed yet. It does no I/O.
 	Preserve() (end func())
+	// Combine makes one write of the appends that extend an open file to the given size: a crash keeps all of them or
+	// none. If the file is shorter when end is called, the caller must undo them before it appends again. It does no I/O.
+	Combine(path string, size int64) (end func())
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
 	// change may still take effect. The caller must not modify content afterwards.

@@ -156,7 +156,7 @@ func (l *Log) commitUnlocking(r *round) error {
 	for _, e := range b.direct {
 		e.direct = false
 		if !e.ended {
-			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
+			b.frame = appendRecord(b.frame, kindSize, e.name, e.size-e.partial)
 		}
 	}
 
@@ -171,7 +171,7 @@ func (l *Log) commitUnlocking(r *round) error {
 			b.frame = s.appendRecordLocked(b.frame)
 		}
 		for _, e := range l.entries {
-			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
+			b.frame = appendRecord(b.frame, kindSize, e.name, e.size-e.partial)
 		}
 	}
 	l.spare = b.frame

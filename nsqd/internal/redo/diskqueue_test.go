@@ -102,3 +102,71 @@ func TestMessageThatIsWrittenInPartsArrivesIntactOrNotAtAll(t *testing.T) {
 		})
 	}
 }
+
+func TestCrashDuringAWriteInPartsLeavesNoDamage(t *testing.T) {
+	const header = "a header of 26 bytes......"
+	large, small := []byte(header+strings.Repeat("x", 200_000)), []byte(header+"acknowledged")
+
+	for name, tt := range map[string]struct {
+		lastPart error
+		proceed  bool // another message follows, and is committed
+		want     [][]byte
+	}{
+		"the last part is not committed":  {want: [][]byte{small}},
+		"the last part is committed":      {proceed: true, want: [][]byte{small, large, small}},
+		"the truncation is not committed": {lastPart: syscall.ENOSPC, want: [][]byte{small}},
+		"the truncation is committed":     {lastPart: syscall.ENOSPC, proceed: true, want: [][]byte{small, small}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(20) {
+				r, rng := newRig(t, seed, 1<<20), rand.New(rand.NewPCG(seed, 2))
+				writePart := func(size int64, write func() error) error {
+					if size < 1000 { // not a part of the large message
+						return write()
+					}
+					r.must(r.log.Commit(r.log.Mark())) // as other publishers do
+					if rng.IntN(3) == 0 {
+						r.commitAll()
+					}
+					if size < pageSize && tt.lastPart != nil {
+						return tt.lastPart
+					}
+					return write()
+				}
+				o := diskqueue.Options{
+					FS: nearlyFullLog{r.log}, Logged: true, Checksums: true, RetryWrite: writePart,
+					MinMessage: len(header), MaxMessage: 1 << 20, MaxBytesPerFile: 1 << 20, SyncEvery: -1, SyncTimeout: time.Hour,
+				}
+				q, err := diskqueue.Open(simdisk.Root, "q", o)
+				r.must(err)
+				r.must(q.Put(small))
+				if err := q.Put(large); !errors.Is(err, tt.lastPart) {
+					t.Fatalf("seed %d: Put = %v, want %v", seed, err, tt.lastPart)
+				}
+				if tt.proceed {
+					r.must(r.log.Commit(r.log.Mark()))
+					r.must(errors.Join(q.Put(small), r.log.Commit(r.log.Mark())))
+				}
+
+				r.crash(rng.IntN(2) == 0)
+				q.Close() // fails, because its process is dead
+				r.must(r.open())
+				o.FS, o.Restored = r.log, true
+				o.Failed = func(err error) { t.Errorf("seed %d: %v", seed, err) }
+				q, err = diskqueue.Open(simdisk.Root, "q", o)
+				r.must(err)
+
+				var got [][]byte
+				_, err = q.Peek(diskqueue.Position{}, func(_ diskqueue.Position, m []byte) bool {
+					got = append(got, bytes.Clone(m))
+					return true
+				})
+				if err != nil || !slices.EqualFunc(got, tt.want, bytes.Equal) {
+					t.Errorf("seed %d: read %.40q with error %v; want %.40q", seed, got, err, tt.want)
+				}
+				r.must(q.Delete())
+				r.crash(false)
+			}
+		})
+	}
+}

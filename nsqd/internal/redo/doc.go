@@ -51,6 +51,7 @@
 //   - The directory is synced before a commit that follows a creation, rename or removal. Recovery therefore
 //     creates no file, and never applies a record to a later file with the same name.
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
+//   - A committed size includes all parts of a combined write or none; see Log.Combine.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
 //   - A repair restores or zeroes the whole of an uncommitted write that has lost a page; see uncommitted.go.
 //   - Unsynced bytes are verified when they are read; see verify.go.

@@ -138,6 +138,8 @@ type entry struct {
 	size        int64
 	syncedSize  int64  // the committed bytes after it are in the log
 	syncingSize int64  // syncedSize, if the fsync in progress succeeds
+	combineTo   int64  // the size that completes the combined write in progress, or 0; see Combine
+	partial     int64  // the bytes of an unfinished combined write, which a commit omits from the size
 	sized       uint64 // the change that must be committed before the next write
 	last        uint64 // the last change
 	unsynced    uint64 // no earlier change needs an fsync of the file; 0 if none does
@@ -181,6 +183,20 @@ func (l *Log) Announce(path string) (withdraw func()) {
 		return func() {}
 	}
 	return func() { l.release(e) }
+}
+
+// Combine implements datadir.Journal for a covered file. The parts are direct writes, because recovery would apply
+// the record of each part on its own.
+func (l *Log) Combine(path string, size int64) (end func()) {
+	set := func(size int64) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if e := l.entries[filepath.Base(path)]; e != nil {
+			e.combineTo = size
+		}
+	}
+	set(size)
+	return func() { set(0) }
 }
 
 // acquire returns the entry of a covered file. The caller must release it.
@@ -241,6 +257,7 @@ func (l *Log) endLocked(e *entry) {
 // resizeLocked records the size of a new entry, or that of a truncated file.
 func (l *Log) resizeLocked(e *entry, size int64) {
 	e.size, e.syncedSize, e.syncingSize = size, min(size, e.syncedSize), min(size, e.syncingSize)
+	e.partial = 0
 	e.sized = l.recordLocked(e, kindSize, size)
 }
 
@@ -280,12 +297,17 @@ func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 	}
 	l.changes++
 	e.last, e.size = l.changes, offset+int64(len(b))
+	if e.size < e.combineTo {
+		e.partial += int64(len(b))
+	} else {
+		e.partial = 0
+	}
 	l.noteUncommittedLocked(e, b, offset)
 	e.dirtyLocked()
 	p := &l.pending
 	switch {
 	case e.direct:
-	case e.inherited || len(b) >= largeWrite || !p.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
+	case e.combineTo > 0 || e.inherited || len(b) >= largeWrite || !p.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
 		e.direct, p.direct = true, append(p.direct, e)
 	default:
 		return
