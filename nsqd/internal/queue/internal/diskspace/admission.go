@@ -73,7 +73,7 @@ func Admit[D Destinations](r *Reserve, to D, request Request) (claim int64, err 
 		}
 		pending := r.beginClaim(claim) + queues*QueueOverhead
 		if request.Slots != StraightToDisk {
-			preallocate(r, to, pending)
+			preallocate(r, to, pending, request.New)
 		}
 		if err = checkSpace(r, to, margin, request); err != nil {
 			r.Release(claim)
@@ -120,16 +120,19 @@ func checkSpace[D Destinations](r *Reserve, to D, n int64, request Request) erro
 }
 
 // preallocate makes the file cover pending more bytes, if the destinations may keep them in memory. The file
-// normally grows in the background, ahead of the messages.
-func preallocate[Q Queues](r *Reserve, to Q, pending int64) {
+// normally grows in the background, ahead of the messages. If space has just returned to a full disk, only a
+// publish waits for the growth, because other batches are admitted with less free space than the file needs to grow.
+func preallocate[Q Queues](r *Reserve, to Q, pending int64, isPublish bool) {
 	f, needed := &r.file, r.needed()
+	growing := f.growing.Load()
+	mayGrow := growing || isPublish && f.starved.Load()
 	switch unused := f.usable() - needed; {
-	case !f.growing.Load():
+	case !mayGrow:
 	case unused < pending && !f.filled.Load(): // filling is too slow to wait for
 		if _, most := to.FreeSlots(0); most > 0 || unused < 0 {
 			f.awaitGrowth(r.stopping, needed+pending)
 		}
-	case unused < f.headroom.Load()/2:
+	case growing && unused < f.headroom.Load()/2:
 		f.requestGrowth()
 	}
 }

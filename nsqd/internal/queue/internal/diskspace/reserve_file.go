@@ -36,6 +36,7 @@ type reserveFile struct {
 	size     atomic.Int64 // allocated bytes
 	headroom atomic.Int64 // bytes to allocate beyond those that are needed; set by reserve.open
 	growing  atomic.Bool  // the last adjustment reached its target, so the next may too
+	starved  atomic.Bool  // the last adjustment lacked only free space, so the next succeeds if space has returned
 	spending atomic.Int32 // flushes in progress; see Reserve.Spend
 	blocking atomic.Bool  // see Reserve.Yield
 
@@ -113,6 +114,7 @@ func (r *Reserve) adjust() error {
 		}
 	}
 	f.growing.Store(f.size.Load() >= sufficientSize)
+	f.starved.Store(!f.growing.Load() && !inUse && err == nil && r.freeBytes() < publishMargin+2*BlockSize)
 	return err
 }
 
@@ -206,6 +208,7 @@ func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
 	case <-ctx.Done():
 	case <-time.After(growthTimeout):
 		f.growing.Store(false)
+		f.starved.Store(false)
 	}
 }
 

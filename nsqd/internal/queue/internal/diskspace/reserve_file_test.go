@@ -1,8 +1,11 @@
 package diskspace
 
 import (
+	"context"
 	"math/rand/v2"
+	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -35,4 +38,40 @@ func TestReserveFileCoversAcceptedMessagesOnANearlyFullDisk(t *testing.T) {
 	if saved, err := r.storeRescued(); saved != 1 || err != nil {
 		t.Errorf("the shutdown saved %d messages with error %v, want 1 message", saved, err)
 	}
+}
+
+// emptyChannel is one destination with free memory.
+type emptyChannel struct{}
+
+func (emptyChannel) Len() int                          { return 1 }
+func (emptyChannel) FreeSlots(int64) (least, most int) { return 1, 1 }
+func (emptyChannel) Backlog() int64                    { return 0 }
+func (emptyChannel) Reclaim()                          {}
+
+func TestPublishWaitsForTheReserveWhenSpaceHasJustReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var monitor sync.WaitGroup
+		defer monitor.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		disk := simdisk.New(simdisk.Config{Size: 4 << 20, BlockSize: BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+		opts := options.Default()
+		opts.DataPath = simdisk.Root
+		d := New(Config{
+			FS: disk.Mount(t.Context()), Options: opts, Log: hclog.NewNullLogger(), Stopping: ctx,
+			ReclaimSpace: func() {}, HasDeadLetterTopics: func() bool { return false },
+		})
+		disk.Fill(0)
+		d.Open()
+		monitor.Go(func() { d.watchDisk(ctx, func() error { return nil }) })
+		synctest.Wait()
+
+		disk.Unfill()
+		disk.Fill(300 << 10)
+		claim, err := Admit(d.reserve, emptyChannel{}, Request{Size: 5000, Slots: 1, New: true})
+		if covered := d.reserve.file.usable(); err != nil || covered < claim {
+			t.Errorf("Admit = %d, %v, and the file covers %d bytes", claim, err, covered)
+		}
+	})
 }
