@@ -35,6 +35,8 @@ const (
 	// publishGrace is how long publishes are accepted after that wait. A handler that does not wait for the
 	// response to its publish sends FIN on another connection, and the FIN can arrive first.
 	publishGrace = 100 * time.Millisecond
+	// maxExitDelay covers the first retry of a publisher with the manual's settings; see ExitDelay.
+	maxExitDelay = 500 * time.Millisecond
 )
 
 // A Server is one nsqd. It creates its components, connects them, and starts and stops them in order.
@@ -74,6 +76,7 @@ type Server struct {
 	background sync.WaitGroup // of security.watch
 	closed     iolock.Once
 	closeErr   error
+	exitAfter  time.Time // set by Close; see ExitDelay
 }
 
 // New returns a Server that holds no resources until Open. opts must have passed Validate.
@@ -218,14 +221,22 @@ func (s *Server) Close() error {
 	return s.closeErr
 }
 
+// ExitDelay returns how long the process should keep its host up after Close, which must have returned. A host that
+// is up refuses a connection at once, so a proxy sends the reconnecting publishers elsewhere without a timeout.
+//
+// The delay makes up for the time for which Close has kept the publishers connected, and is at most 0.5 s.
+func (s *Server) ExitDelay() time.Duration { return max(0, time.Until(s.exitAfter)) }
+
 func (s *Server) close() error {
 	var errs []error
 	release := s.queues.HoldReplicaErrors() // a primary that has announced its exit does not replace a lost replica
 	s.replication.announceExit()
+	began := time.Now()
 	awaited := s.opts.Copies > 1 && !s.replication.diskFailed && s.awaitConsumers()
 	release()
 	if awaited {
 		time.Sleep(publishGrace)
+		s.exitAfter = time.Now().Add(min(time.Since(began), maxExitDelay))
 	}
 	s.stop()
 	s.statsd.Close()

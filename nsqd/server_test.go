@@ -128,3 +128,31 @@ func TestTopicAndChannelForwardTheirMethods(t *testing.T) {
 		t.Errorf("the second deletion returned %v, want %v", err, ErrChannelNotFound)
 	}
 }
+
+func TestExitDelayMakesUpForTheWaitForConsumers(t *testing.T) {
+	for name, tt := range map[string]struct {
+		copies   int
+		inFlight bool
+		want     time.Duration
+	}{
+		"a message in flight": {2, true, 500 * time.Millisecond},
+		"an idle consumer":    {2, false, 0},
+		"without replication": {1, true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			configure := func(o *Options) { o.Copies, o.LookupdTCPAddresses = tt.copies, []string{"lookupd:4160"} }
+			testkit.InLab(t, configure, func(l *testkit.Lab) {
+				consumer := l.Consumer("t", "c", 1)
+				if tt.inFlight {
+					l.Publish("t", "job")
+					consumer.Message()
+				}
+
+				l.Close() // the lab checks the result
+				if got := l.API.(*Server).ExitDelay(); got != tt.want {
+					l.T.Errorf("ExitDelay = %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}

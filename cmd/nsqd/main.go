@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -57,6 +58,13 @@ func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 type server struct {
 	*nsqd.Server
 	drains bool
+}
+
+// Close stops the server, and returns when the process may exit.
+func (s *server) Close() error {
+	err := s.Server.Close()
+	time.Sleep(s.ExitDelay())
+	return err
 }
 
 // BeginDrain implements daemon.Drainer.
