@@ -101,7 +101,7 @@ func parseFlags() *options {
 	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
 	flag.StringVar(&o.rabbitMQ, "rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmq-server", "RabbitMQ's start script, for the group production, which omits RabbitMQ if it is not found")
 	flag.IntVar(&o.operations, "volume-operations", capped.Basic.Operations, "operations per second of each volume in the group production/capped")
-	flag.IntVar(&o.stopped, "stopped-channels", stoppedChannels, "number of channels without a consumer in the group production/capped")
+	flag.IntVar(&o.stopped, "stopped-channels", stoppedChannels, "number of channels without a consumer in the groups production/capped and production/provisioned")
 	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
 	flag.IntVar(&o.turns, "turns", defaultTurns, "number of alternating rounds for each ratio; except with -recheck, most rows stop after 3")
 	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load; a workload runs for several windows")
@@ -142,6 +142,7 @@ var groups = []group{
 	{"production/shared", "the services workload on three hosts with the production settings, compared with RabbitMQ and JetStream: one publishing connection, and each fsync takes 2 ms longer", sharedConnection.measure},
 	{"production/separate", "the production comparison with a connection for each publisher, and no fsync delay", separateConnections.measure},
 	{"production/capped", "the production comparison on volumes with limited operations and bytes per second, with working and with stopped consumers", measureCapped},
+	{"production/provisioned", "the production comparison with stopped consumers, on volumes with 3,000 operations per second", measureProvisioned},
 	{"defaultpolicy", "the services workload on one nsqd with the default policies, compared with no policies", measureDefaultPolicy},
 	{"services/separate", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
 	{"services/shared", "the services workload with one producer for all publishers", measureSharedServices},
@@ -203,7 +204,7 @@ func main() {
 	}
 	if o.list {
 		for _, g := range groups {
-			fmt.Printf("%-20s %s\n", g.name, g.about)
+			fmt.Printf("%-23s %s\n", g.name, g.about)
 		}
 		return
 	}

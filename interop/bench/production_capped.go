@@ -17,6 +17,9 @@ const (
 	cappedRate      = 150 * siteHosts // publishes per second
 	stoppedChannels = 1000            // the default of -stopped-channels
 
+	// provisionedOperations is the limit per second that the manual recommends for stoppedChannels.
+	provisionedOperations = 3000
+
 	// The durations, in units of -window. With stopped consumers, the load includes the kernel's
 	// writeback, which begins after 30 s.
 	cappedWarmUpWindows = 3
@@ -24,7 +27,7 @@ const (
 	stoppedWindows      = 35
 )
 
-// The goals of the group production/capped.
+// The goals on capped volumes.
 const (
 	cappedThroughputGoal = 5 // relative to the faster peer
 	stoppedTailRatioGoal = 1 // relative to the better peer
@@ -48,7 +51,7 @@ var (
 	stoppedMetrics         = slices.Concat(scheduledMetrics, []metric{threadsMetric})
 )
 
-// A cappedCase is one trial of the group production/capped.
+// A cappedCase is one trial on capped volumes.
 type cappedCase struct {
 	name          string
 	stoppedTopics int
@@ -75,8 +78,17 @@ func stoppedCase(channels int) cappedCase {
 	}
 }
 
-// measureCapped compares the production cluster with its peers when each host has a capped volume.
 func measureCapped(b *bench) error {
+	return b.compareOnVolumes(b.operations, workingCase(), stoppedCase(b.stopped))
+}
+
+func measureProvisioned(b *bench) error {
+	return b.compareOnVolumes(provisionedOperations, stoppedCase(b.stopped))
+}
+
+// compareOnVolumes compares the production cluster with its peers when each host has a volume that
+// serves the given operations per second.
+func (b *bench) compareOnVolumes(operations int, cases ...cappedCase) error {
 	_, countErr := fsyncTracepoint(b.temp)
 	if err := cmp.Or(outage.Available(), capped.Available(), countErr); err != nil {
 		b.report.add(row{Group: b.group, What: "Capped volumes", Verdict: notMeasured, Note: err.Error()})
@@ -90,9 +102,9 @@ func measureCapped(b *bench) error {
 		return err
 	}
 
-	limits := capped.Limits{Operations: b.operations, Bytes: capped.Basic.Bytes}
+	limits := capped.Limits{Operations: operations, Bytes: capped.Basic.Bytes}
 	b.report.add(row{Group: b.group, What: "Limits of each volume, per second", Ours: fmt.Sprintf("%s, %d MiB", counted(limits.Operations, "operation"), limits.Bytes>>20)})
-	for _, c := range []cappedCase{workingCase(), stoppedCase(b.stopped)} {
+	for _, c := range cases {
 		o, ok := b.try(trial{
 			name: c.name, figures: c.figures, ours: side{name: ourProduct, bin: b.nsqdBinary}, peers: peers, slow: true, peerOnce: true,
 			measure: func(s side) ([]float64, error) {

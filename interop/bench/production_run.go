@@ -15,8 +15,16 @@ import (
 	"nsqraft/interop/outage"
 )
 
-// productionWindows is the duration of each load, in units of -window.
-const productionWindows = 5
+// saturatedWindows is the duration of the saturating load, in units of -window.
+const saturatedWindows = 5
+
+// The light load does not depend on -window, because its p99 needs lightSamples publishes. The duration
+// has a margin for a product that is behind its schedule at the end.
+const (
+	lightSamples  = 2000
+	lightWarmUp   = 10 * time.Second
+	lightDuration = (lightSamples/lightRate + 2) * time.Second
+)
 
 // siteHosts is the number of hosts in an outage.Site.
 const siteHosts = 3
@@ -87,14 +95,18 @@ func (r siteRun) measure() (result siteResult, err error) {
 // uncappedLoads returns the productionFigures.
 func (r siteRun) uncappedLoads(app *application, daemons processes) ([]float64, error) {
 	// The light load is first, so that it does not pay for the cleanup after saturation.
-	light, err := daemons.measureLightLoad(app, 2*r.Window, productionWindows*r.Window)
+	light, err := daemons.measureLightLoad(app, lightWarmUp, lightDuration)
 	if err != nil {
 		return nil, fmt.Errorf("at %s: %w", lightLoad, err)
 	}
+	if n := len(light.publishLatencies); n < lightSamples {
+		return nil, fmt.Errorf("at %s: %d publishes were acknowledged in %v, but the p99 requires %d", lightLoad, n, lightDuration, lightSamples)
+	}
+
 	if err := checkSyncedCopies(app, daemons); err != nil {
 		return nil, err
 	}
-	saturated, err := r.saturate(app, daemons, productionWindows*r.Window)
+	saturated, err := r.saturate(app, daemons, saturatedWindows*r.Window)
 	return slices.Concat(saturated.values(saturatedMetrics), light.values(lightMetrics)), err
 }
 
