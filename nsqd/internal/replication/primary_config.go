@@ -44,6 +44,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		return retryInterval / 4
 	}
 
+	p.verifyCrash(ctx) // first, because the target's next start erases its graceful stop
+
 	self := p.o.member()
 	began := p.o.Now()
 	proposed, err := p.reconcile(ctx, self)

@@ -27,10 +27,13 @@ const (
 	moveRetry    = 5 * time.Second
 	maxMoveRetry = 5 * time.Minute
 
-	// A target may close toleratedRestarts links in a row within maxMoveRetry of their sync, as in planned
-	// restarts. Each further one is a failure that delays the next move by at least crashLoopRetry.
+	// A target may close toleratedRestarts links in a row within maxMoveRetry of their sync. Each further one
+	// delays the next move by at least crashLoopRetry, unless the registry has recorded a graceful stop.
 	toleratedRestarts = 2
 	crashLoopRetry    = 40 * time.Second
+	// verifyTimeout bounds verifyCrash, which delays the record of the next replica. The member that it asks
+	// may have failed together with the target.
+	verifyTimeout = 250 * time.Millisecond
 )
 
 var (
@@ -44,6 +47,7 @@ type moveState struct {
 	searchAfter time.Time
 	cancelProbe context.CancelFunc // ends the last search for a target; nil before the first
 	backoffs    map[string]backoff // by the ID of the target
+	crashed     string             // the ID of a target whose crash verifyCrash has yet to check; empty if none
 }
 
 type backoff struct {
@@ -215,8 +219,31 @@ func (p *Primary) delayMove(l *Link, err error) {
 		b.restarts++
 	default:
 		delay = max(2*b.delay, crashLoopRetry)
+		p.crashed = l.holder.ID
 	}
 	b.delay = min(delay, maxMoveRetry)
 	b.until = now.Add(b.delay)
 	p.backoffs[l.holder.ID] = b
+}
+
+// verifyCrash removes the delay for a crash loop if the target has stopped gracefully. Both close the link
+// in the same way, so only the target's own record tells them apart. mu is not held.
+func (p *Primary) verifyCrash(ctx context.Context) {
+	p.mu.Lock()
+	id := p.crashed
+	p.crashed = ""
+	p.mu.Unlock()
+	if id == "" {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	if status, err := p.o.Registry.Get(ctx, id); err != nil || !status.Stopped {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.backoffs[id] = backoff{delay: moveRetry, until: p.o.Now().Add(moveRetry)}
 }

@@ -304,3 +304,20 @@ func TestPrimaryAnnouncesOnlyPossibleMoves(t *testing.T) {
 		})
 	}
 }
+
+func TestReplicaReturnsQuicklyAfterEachGracefulRestart(t *testing.T) {
+	s := newZoneScenario(t, true, "a", "a", "b")
+	for i := range 7 {
+		s.stop(s.b.process, func() {})
+		s.publishFor(3*time.Second, time.Second)
+		if s.replicaOf(s.a) == s.b {
+			t.Fatalf("the replica has not left after stop %d", i+1)
+		}
+
+		s.boot(s.b)
+		s.advance(10 * time.Second)
+		if s.replicaOf(s.a) != s.b {
+			t.Fatalf("the replica has not returned after restart %d", i+1)
+		}
+	}
+}
