@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"nsqraft/internal/testing/shipped"
@@ -138,6 +139,8 @@ func (b *bench) runSite(run siteRun, fsyncDelay time.Duration, s side) (siteResu
 	} else if s.name == ourProduct {
 		run.Profiles = b.profiles
 	}
+
+	syscall.Sync() // the run does not pay for the writeback of a build or of an earlier run
 
 	begun := time.Now()
 	var result siteResult
