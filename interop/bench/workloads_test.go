@@ -77,7 +77,7 @@ func TestRowsSelectGroups(t *testing.T) {
 		want int
 	}{
 		{options{}, 6},
-		{options{rows: "production"}, 3},
+		{options{rows: "production"}, 4},
 		{options{rows: "production/shared,jobs"}, 2},
 		{options{rows: "prod"}, 0},
 		{options{rows: "all"}, len(groups)},
