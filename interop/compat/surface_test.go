@@ -35,8 +35,9 @@ func TestSurface(t *testing.T) {
 		t.Errorf("testdata/surface records version %q, %v, but the programs are %q; record the new interfaces with -record-surface", released, err, now)
 	}
 	s, operated, recovery := startDaemonSet(t), startOperatedSet(t), startRecoverySet(t)
+	fallback := fallbackKeys(t)
 	operations := func(t *testing.T, _ []string) []string {
-		return append(operated.operationKeys(t), recovery.entries(t)...)
+		return slices.Concat(operated.operationKeys(t), recovery.entries(t), fallback)
 	}
 	for name, list := range map[string]func(*testing.T, []string) []string{
 		"flags":      flags,

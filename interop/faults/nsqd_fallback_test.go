@@ -19,7 +19,7 @@ func TestNSQDFallsBackToTheOtherMembers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := harness.StartCluster(t)
-			c.WaitHealthy()
+			c.WaitFallbackReady()
 			named := c.Leader()
 			others := c.Without(named)
 			d := harness.StartNSQDOf(t, "ours", named.TCP)

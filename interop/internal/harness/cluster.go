@@ -254,6 +254,13 @@ func NewJoiningCluster(t testing.TB, n int, flags ...string) *Cluster {
 	return c
 }
 
+// WaitFallbackReady waits until an nsqd that starts afterwards learns all members when it connects.
+// According to docs/reference/nsqd.md, that can take 3 s after a member has joined.
+func (c *Cluster) WaitFallbackReady() {
+	c.WaitHealthy()
+	time.Sleep(3 * time.Second)
+}
+
 // WaitHealthy runs `nsqctl cluster wait` and fails the test unless it reports three healthy voters
 // out of three.
 func (c *Cluster) WaitHealthy() {
