@@ -58,7 +58,7 @@ func (cc *clusterCommands) wait(cmd *cobra.Command, state string, members, nsqds
 	cc.daemons.timeout = min(cc.daemons.timeout, 5*time.Second)
 	waiting, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons, moves: moveGate{timeout: limit, deadline: time.Now().Add(limit)}}
+	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons, moves: moveGate{deadline: time.Now().Add(limit)}}
 
 	// An older leader removes a lost instance shortly before it adds the replacement,
 	// so remember the highest number of voters.

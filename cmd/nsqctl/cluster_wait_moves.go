@@ -17,8 +17,7 @@ const (
 
 // A moveGate waits for the replicas that are about to move, because a primary has no complete replica during a move.
 type moveGate struct {
-	timeout  time.Duration // of the command
-	deadline time.Time
+	deadline time.Time // of the command
 
 	settled   time.Time // since when all other conditions hold; zero if they do not
 	postponed []string  // describes the moves that the last check did not wait for
@@ -31,7 +30,7 @@ func (g *moveGate) lacks(v *clusterinfo.View, asked time.Time) string {
 		g.settled = time.Now()
 	}
 	g.postponed = nil
-	awaitsSearches := asked.Sub(g.settled) < min(searchWait, g.timeout/2)
+	awaitsSearches := asked.Sub(g.settled) < min(searchWait, g.deadline.Sub(g.settled)/2)
 
 	for _, n := range expectedNSQDs(v) {
 		own := n.Replication()

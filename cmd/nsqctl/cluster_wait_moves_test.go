@@ -17,6 +17,7 @@ func TestGateWaitsForMoves(t *testing.T) {
 		change    func(a, b, c *clusterinfo.Node)
 		silent    bool          // a reports no search; otherwise it has searched, and does so again after 3 s
 		moveAt    time.Duration // when the move ends that this second search finds; 0 if it finds none
+		settlesAt time.Duration // when the other conditions hold
 		timeout   time.Duration
 		want      time.Duration
 		postponed int
@@ -30,6 +31,7 @@ func TestGateWaitsForMoves(t *testing.T) {
 		"an imminent move":              {places: "/x /x /y", moveAt: 20 * s, timeout: 10 * s, want: 10 * s},
 		"version 0.10.0":                {places: "/x /x /y", silent: true, want: 15 * s},
 		"version 0.10.0, short timeout": {places: "/x /x /y", silent: true, timeout: 10 * s, want: 5 * s},
+		"version 0.10.0, late start":    {places: "/x /x /y", silent: true, settlesAt: 12 * s, timeout: 20 * s, want: 16 * s},
 		"version 0.10.0, well placed":   {places: "/x /y /z", silent: true},
 
 		"a shared failure domain": {places: "/ / /", moveAt: 6 * s, want: 6 * s,
@@ -45,7 +47,8 @@ func TestGateWaitsForMoves(t *testing.T) {
 				tt.change(nodes[0], nodes[1], nodes[2])
 			}
 			own, began, timeout := nodes[0].Stats.Copies, time.Now(), cmp.Or(tt.timeout, time.Minute)
-			g := moveGate{timeout: timeout, deadline: began.Add(timeout)}
+			g := moveGate{deadline: began.Add(timeout)}
+			time.Sleep(tt.settlesAt)
 
 			for ; time.Since(began) < timeout; time.Sleep(s) {
 				switch elapsed := time.Since(began); {
