@@ -229,7 +229,7 @@ func (s *Server) ExitDelay() time.Duration { return max(0, time.Until(s.exitAfte
 
 func (s *Server) close() error {
 	var errs []error
-	release := s.queues.HoldReplicaErrors() // a primary that has announced its exit does not replace a lost replica
+	release := s.queues.HoldReplicaErrors() // a primary that has announced its exit cannot have a new replica recorded
 	s.replication.announceExit()
 	began := time.Now()
 	awaited := s.opts.Copies > 1 && !s.replication.diskFailed && s.awaitConsumers()
