@@ -149,7 +149,7 @@ var lookupdColumns = []render.Column[lookupdRow]{
 }
 
 var checkColumns = []render.Column[health.Check]{
-	{Name: "CHECK", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Title} }},
+	{Name: "CHECK", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Heading()} }},
 	{Name: "STATE", Cell: func(c health.Check) render.Cell {
 		tones := map[health.Answer]render.Tone{
 			health.Healthy: render.Good, health.Impaired: render.Warning, health.Failing: render.Bad, health.Unknown: render.Plain,

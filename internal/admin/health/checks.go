@@ -31,6 +31,15 @@ type Check struct {
 	partial bool // the Answer is Failing, but some daemons still provide the function
 }
 
+// Heading returns the name of the check for people. It differs from the Title of the check discovery, which is a
+// released JSON value: that check also fails if only the registry's writes are unavailable.
+func (c Check) Heading() string {
+	if c.Name == "discovery" {
+		return "Registry"
+	}
+	return c.Title
+}
+
 // Label returns the Answer as text for people. The Answer follows the worst problem, which may affect only
 // one daemon, topic or client.
 func (c Check) Label() string {
@@ -53,7 +62,7 @@ var checks = []struct {
 		no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung
 		nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked
 		client-denied unknown-clients draining versions`), (*evaluation).publishBasis, (*evaluation).acceptsPublishes},
-	{"discovery", "Registry", nil, (*evaluation).discoveryBasis, (*evaluation).servesLookups}, // all other kinds
+	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis, (*evaluation).servesLookups}, // all other kinds
 	{"progress", "Channel progress", strings.Fields(`
 		no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows
 		stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored

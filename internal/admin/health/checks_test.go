@@ -28,11 +28,25 @@ func TestNoCheckCallsAWorkingFunctionDown(t *testing.T) {
 		var failing []string
 		for _, c := range w.last.Checks {
 			if c.Answer == Failing {
-				failing = append(failing, c.Title+" "+c.Label())
+				failing = append(failing, c.Heading()+" "+c.Label())
 			}
 		}
 		if got := strings.Join(failing, ", "); got != want {
 			t.Errorf("%s: got %q, want %q", script, got, want)
 		}
+	}
+}
+
+func TestChecksKeepTheirReleasedJSONTitles(t *testing.T) {
+	w := newDeployment()
+	w.evaluate()
+
+	var titles []string
+	for _, c := range w.last.Checks {
+		titles = append(titles, c.Title)
+	}
+	const want = "Publishing, Discovery, Channel progress, Data safety, Resources"
+	if got := strings.Join(titles, ", "); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
