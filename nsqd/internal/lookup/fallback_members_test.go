@@ -21,6 +21,7 @@ import (
 type fakeMembers struct {
 	t      *testing.T
 	client *Client
+	log    *logBuffer
 
 	mu      sync.Mutex
 	byHost  map[string]*fakeMember
@@ -55,7 +56,7 @@ func newFakeMembers(t *testing.T, configured string, change func(*Config)) *fake
 		})
 	}
 
-	f.client, _ = newTestLinks(t, network, many(3), withPorts(configured)...)
+	f.client, f.log = newTestLinks(t, network, many(3), withPorts(configured)...)
 	f.client.config.Fallback = true
 	if change != nil {
 		change(&f.client.config)

@@ -57,6 +57,29 @@ func TestFallbackScenarios(t *testing.T) {
 	}
 }
 
+func TestUnreachableMembersDoNotProlongTheHoldOfANewTopic(t *testing.T) {
+	for _, state := range []string{"down", "frozen"} {
+		for _, created := range []time.Duration{2 * time.Second, 9 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeMembers(t, "a", nil)
+				f.run("b " + state + "; c " + state + "; a down")
+				time.Sleep(created)
+				subscribe(f.client, "t").wantRelease(t, "", 0, max(minHold-created, shortHold))
+			})
+		}
+	}
+}
+
+func TestSilentMemberIsLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeMembers(t, "a", nil)
+		f.run("b advertises b b; 4s a; b frozen; a down; 1m c")
+		if n := strings.Count(f.log.String(), "ERROR: LOOKUPD(b:4160)"); n != 1 {
+			t.Errorf("the failure is logged %d times, want once", n)
+		}
+	})
+}
+
 func TestNoFallbackWithATokenOrFollow(t *testing.T) {
 	for _, change := range []func(*Config){
 		func(c *Config) { c.Token = "secret" },

@@ -233,7 +233,10 @@ func (k *link) run() {
 		}
 
 		if time.Since(begun) >= steadyTime {
-			backoff, k.lastLoggedStep = minBackoff, ""
+			backoff = minBackoff
+			if step, ok := errors.AsType[*stepError](err); !ok || step.step != connectStep { // a slow attempt is no recovery
+				k.lastLoggedStep = ""
+			}
 		}
 		if denied(err) || errors.Is(err, errOtherMember) {
 			backoff = deniedBackoff
@@ -259,6 +262,9 @@ func (k *link) run() {
 
 // errReconnect closes a connection that is to be replaced immediately.
 var errReconnect = errors.New("reconnect requested")
+
+// connectStep is the step of a failed attempt to connect.
+const connectStep = "connect"
 
 // A stepError is the error that closed a connection, with the step at which it occurred.
 type stepError struct {
@@ -298,7 +304,7 @@ func (k *link) logFailure(err error) {
 func (k *link) runConnection() error {
 	conn, preamble, err := k.dial(k.ctx)
 	if err != nil {
-		return &stepError{"connect", err}
+		return &stepError{connectStep, err}
 	}
 	ctx, end := context.WithCancelCause(k.ctx)
 	k.mu.Lock()

@@ -36,6 +36,7 @@ func newFallbackLink(l *Client, t *target) *link {
 	k := newLink(l, t.addresses[0])
 	// The topics store the names of their sources, and a discovered address must stay in memory.
 	k.target, k.source = t, newSource(t.cluster+"/"+t.node)
+	k.source.fallback = true
 	return k
 }
 

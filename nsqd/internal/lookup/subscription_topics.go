@@ -28,6 +28,7 @@ const (
 // A source is one nsqlookupd as a provider of settings. topics.mu guards its fields.
 type source struct {
 	address        string          // read-only
+	fallback       bool            // read-only; it belongs to a fallback link
 	retry          chan struct{}   // holds one element if a new topic needs an attempt without the backoff
 	wake           chan struct{}   // holds one element if topics are queued
 	urgent, queued map[string]bool // topics to ask about or to remove; new topics are urgent
@@ -451,6 +452,9 @@ func (t *topics) outageAt(when time.Time) time.Duration {
 	}
 	outage := time.Duration(math.MaxInt64)
 	for _, src := range t.sources {
+		if src.fallback && src.cluster == "" { // it has never answered, so its attempts do not restart the outage
+			continue
+		}
 		if !src.failing {
 			return 0
 		}
