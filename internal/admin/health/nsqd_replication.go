@@ -143,8 +143,8 @@ func (e *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 
 	p.Severity, p.Why = Degraded, "It is unknown whether the replica had all messages."+counts
 	if f.Completeness == "incomplete" {
-		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over only part of its messages.", n.Address, heir)
-		p.Severity, p.Why = Down, "The replica was not in sync when the primary disconnected."+counts
+		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s may have taken over only part of its messages.", n.Address, heir)
+		p.Severity, p.Why = Down, "The replica was not recorded as in sync at the failover."+counts
 	}
 	p.Do = "Keep the primary's disk, which may hold the only copy of some messages. Start nsqd with that --data-path to deliver them."
 	return true
