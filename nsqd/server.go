@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/progress"
 	"nsqraft/internal/server/clientwatch"
 	netdial "nsqraft/internal/server/dial"
 	"nsqraft/internal/server/reload"
@@ -275,7 +276,7 @@ func (s *Server) close() error {
 //
 // A handler may publish a result before it responds. If the shutdown failed that publish, a FIN would lose the
 // result and a REQ would delay it. The server therefore serves publishers until no consumer can respond. It also
-// stays ready, because a proxy closes the connections to an nsqd that is not. If it must refuse publishes, it
+// stays ready, because a proxy closes the connections to an nsqd that is not. While it refuses publishes, it
 // does not wait: a repeated message is better than a lost result.
 func (s *Server) awaitConsumers() bool {
 	s.queues.EndDeliveries()
@@ -299,10 +300,11 @@ func (s *Server) awaitConsumers() bool {
 	return true
 }
 
-// refusesPublishes reports whether this nsqd is draining, or lacks a replica that its publishes require.
+// refusesPublishes reports whether this nsqd lacks a replica that its publishes require, or whether its drain is
+// still refusing publishers. A drain that they have left puts no result at risk.
 func (s *Server) refusesPublishes() bool {
 	own := s.replication.Status()
-	return s.queues.Draining() || (own != nil && own.Refusing)
+	return (own != nil && own.Refusing) || (s.queues.Draining() && s.queues.RefusedWithin(progress.Closing, finishTimeout))
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients whose

@@ -64,6 +64,12 @@ func (b *Broker) CountRefusedPublish(reason, topic, client string) {
 	r.publishes.add(b.env.clock(), reason, topic, client)
 }
 
+// RefusedWithin reports whether a publish was refused for the reason within the last d.
+func (b *Broker) RefusedWithin(reason string, d time.Duration) bool {
+	refused, ok := b.env.refused().Publishes[reason]
+	return ok && refused.Since < d.Seconds()
+}
+
 // CountAuthFailure counts a failed authentication. byRole states that --auth-file denied the client. For
 // the other parameters, see CountRefusedPublish.
 func (b *Broker) CountAuthFailure(reason, client string, byRole bool) {

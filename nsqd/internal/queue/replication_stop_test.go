@@ -106,20 +106,46 @@ func TestShutdownAcceptsPublishesLongerThanFinishes(t *testing.T) {
 	}
 }
 
-func TestShutdownOfADrainingNSQDWaitsForNoConsumer(t *testing.T) {
-	configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
-	testkit.InLab(t, configure, func(l *testkit.Lab) {
-		consumer := l.Consumer("t", "c", 1)
-		l.Publish("t", "job")
-		consumer.Message()
-		l.Drain()
+func TestShutdownOfADrainingNSQDWaitsForConsumersUnlessItRefusesPublishes(t *testing.T) {
+	const stopAt, never = 5 * time.Second, time.Duration(0)
+	for name, tt := range map[string]struct {
+		refusalAt time.Duration // since the start of the drain
+		want      time.Duration // until the consumer is disconnected
+	}{
+		"no publisher":            {never, finishTimeout},
+		"the publisher has left":  {stopAt - 2*time.Second, finishTimeout},
+		"a refusal just before":   {stopAt - time.Second, 0},
+		"a refusal during a wait": {stopAt + time.Second - time.Millisecond, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
+			testkit.InLab(t, configure, func(l *testkit.Lab) {
+				consumer, web := l.Consumer("t", "c", 1), l.HTTPClient()
+				l.Publish("t", "job")
+				consumer.Message()
+				l.Drain()
 
-		began := time.Now()
-		l.Close() // the lab checks the result
-		if took := time.Since(began); took > 0 {
-			l.T.Errorf("nsqd accepted FIN for %v while it refused publishes", took)
-		}
-	})
+				var wg sync.WaitGroup
+				defer wg.Wait()
+				if tt.refusalAt != never {
+					wg.Go(func() {
+						time.Sleep(tt.refusalAt)
+						if got := web.Call("POST /pub?topic=results", strings.NewReader("result")); !strings.HasPrefix(got, "503") {
+							l.T.Errorf("the publish returned %s", got)
+						}
+					})
+				}
+				time.Sleep(stopAt)
+
+				began := time.Now()
+				wg.Go(func() { l.Close() }) // the lab checks the result
+				consumer.WantClosed()
+				if took := time.Since(began); took != tt.want {
+					l.T.Errorf("nsqd accepted FIN for %v, want %v", took, tt.want)
+				}
+			})
+		})
+	}
 }
 
 // beginStop starts the shutdown of the primary, and returns when it waits for its consumers.
@@ -174,6 +200,8 @@ func TestStoppingPrimaryStopsWaitingWhenItRefusesPublishes(t *testing.T) {
 			r.beginStop()
 			if handsOver {
 				r.primary.HandOver()
+				handler := testkit.Dial(t, r.primary.Server, testkit.Pub("results", "result"))
+				handler.Want("E_PUB_FAILED PUB failed exiting")
 			} else {
 				r.must(r.replica.Close())
 			}
