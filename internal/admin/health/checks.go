@@ -239,7 +239,7 @@ func (v *Verdict) Headline(known []Silenced) (text string, well bool) {
 	var unknown []string
 	for _, c := range v.Checks {
 		if c.Answer == Unknown {
-			unknown = append(unknown, strings.ToLower(c.Title))
+			unknown = append(unknown, strings.ToLower(c.Heading()))
 		}
 	}
 	if unknown != nil {
