@@ -1,0 +1,129 @@
+package lookup
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"nsqraft/internal/api/wire"
+)
+
+// maxAnswer is the maximum size of a response, in bytes. The longest is a response to PING
+// with a wire.Membership.
+const maxAnswer = 16 << 10
+
+// read reads responses until one is invalid or the connection closes.
+func (c *connection) read() error {
+	r := bufio.NewReader(c.conn)
+	for {
+		body, err := wire.ReadBody(r, maxAnswer)
+		cmd, ok := c.oldest()
+		switch {
+		case err != nil && !ok:
+			return &stepError{"connection lost", explainReadError(err)}
+		case err != nil:
+			return &stepError{cmd.line, explainReadError(err)}
+		case !ok:
+			return &stepError{"connection closed", fmt.Errorf("received a response with no command outstanding: %s", shortened(body))}
+		}
+		if err := c.check(cmd, body); err != nil {
+			return err
+		}
+		c.answered()
+	}
+}
+
+// httpAsSize is the start of an HTTP response, read as a size prefix.
+const httpAsSize = 'H'<<24 | 'T'<<16 | 'T'<<8 | 'P'
+
+// explainReadError converts a read error into a short explanation for the log.
+func explainReadError(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return fmt.Errorf("no response within %v", answerTimeout)
+	}
+	if size, ok := errors.AsType[*wire.SizeError](err); ok {
+		if size.Size == httpAsSize {
+			return errors.New("this address is an HTTP port; " +
+				"set --lookupd-tcp-address to nsqlookupd's --tcp-address (port 4160 by default)")
+		}
+		return fmt.Errorf("invalid response: %w", size)
+	}
+	if errors.Is(err, io.EOF) {
+		return errors.New("nsqlookupd has closed the connection")
+	}
+	return err
+}
+
+// check validates body as the response to cmd, and records its content in the link.
+func (c *connection) check(cmd command, body []byte) error {
+	if cmd.body == nil {
+		return c.checkStatus(cmd, body)
+	}
+	if len(body) > 2 && string(body[:2]) == "E_" {
+		return &stepError{cmd.line, errors.New(shortened(body))}
+	}
+	var welcome struct {
+		peerInfo
+		Pending bool `json:"pending"`
+		Closing bool `json:"closing"` // the nsqlookupd has not registered this nsqd
+
+		FrequentPings bool `json:"frequent_pings"`
+	}
+	if err := json.Unmarshal(body, &welcome); err != nil {
+		return &stepError{"parsing response", errors.New(shortened(body))}
+	}
+	k, peer := c.link, welcome.peerInfo
+	if welcome.Closing {
+		k.setPeer(peer, false)
+		return &stepError{cmd.line, errors.New("nsqlookupd cannot commit the registration; its cluster may have no quorum")}
+	}
+	if welcome.FrequentPings {
+		signal(c.frequentPings)
+	}
+	k.setPending(welcome.Pending)
+	k.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", k.addr, peer))
+	if peer.BroadcastAddress == "" {
+		k.log.Error("LOOKUPD(" + k.addr + "): no broadcast address")
+	}
+	k.setPeer(peer, true)
+	return nil
+}
+
+// checkStatus is check for the commands other than IDENTIFY.
+func (c *connection) checkStatus(cmd command, body []byte) error {
+	name, _, _ := strings.Cut(cmd.line, " ")
+	status, membership, extended := strings.Cut(string(body), " ")
+	if (status != "OK" && status != wire.Pending) || (extended && name != "PING") {
+		return &stepError{cmd.line, errors.New(shortened(body))}
+	}
+	if extended {
+		c.membership = new(wire.Membership)
+		if err := json.Unmarshal([]byte(membership), c.membership); err != nil {
+			return &stepError{"parsing response", errors.New(shortened(body))}
+		}
+	}
+
+	k := c.link
+	if name == wire.DetachCommand {
+		k.cancel()
+		return nil
+	}
+	k.setPending(status == wire.Pending)
+	if name == "PING" && k.client.config.fallsBack() {
+		k.client.fallback.pinged(k, c.membership, status == "OK")
+	}
+	return nil
+}
+
+// shortened returns a response, truncated for the log.
+func shortened(body []byte) string {
+	const most = 200
+	if len(body) > most {
+		return string(body[:most]) + "…"
+	}
+	return string(body)
+}
