@@ -2,6 +2,9 @@ module nsqraft
 
 go 1.26.0
 
+// Running drills remove directories here, which would make a concurrent search for packages fail.
+ignore ./artefacts
+
 require (
 	charm.land/bubbletea/v2 v2.1.1
 	charm.land/lipgloss/v2 v2.0.6

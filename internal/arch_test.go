@@ -187,7 +187,7 @@ func TestImportRules(t *testing.T) {
 			return err
 		}
 		if d.IsDir() {
-			if base := d.Name(); name != top && (base == "testdata" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_")) {
+			if base := d.Name(); name != top && (name == artefacts || base == "testdata" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_")) {
 				return fs.SkipDir
 			}
 			if _, err := os.Stat(filepath.Join(name, "go.mod")); name != top && err == nil {

@@ -48,7 +48,7 @@ func TestHeadersHideNoStatements(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && name != ".." && strings.HasPrefix(d.Name(), ".") {
+		if d.IsDir() && name != ".." && (name == artefacts || strings.HasPrefix(d.Name(), ".")) {
 			return fs.SkipDir
 		}
 		if d.IsDir() || !strings.HasSuffix(name, ".go") {
