@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  build-tags: [long, invariants]
+  build-tags: [long, invariants, system]
 
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck and unused

@@ -46,7 +46,7 @@ replay: ## repeat one run of 'make simulate', and print the daemons' logs if it 
 
 # The first command compiles without load, and keeps the binary for the repetitions.
 COUNT ?= 20
-STRESS = go test -C "$$PACKAGE" -count=1 -vet=off -tags long,invariants -o "$(CURDIR)/bin/test/stressed.test" $(TESTFLAGS)
+STRESS = go test -C "$$PACKAGE" -count=1 -vet=off -tags long,invariants,system -o "$(CURDIR)/bin/test/stressed.test" $(TESTFLAGS)
 stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACKAGE=./lookupd TEST=REGEXP COUNT=20)
 	@[ -d "$$PACKAGE" ] && [ -n "$$TEST" ] || { echo "usage: make stress PACKAGE=DIRECTORY TEST=REGEXP [COUNT=20] [LOAD=THREADS] [TESTFLAGS=FLAGS]" >&2; exit 2; }
 	@go build -o bin/test/ ./internal/testing/nsqtest/stress
@@ -54,7 +54,7 @@ stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACK
 	@exec bin/test/stress -count=$(COUNT) $(if $(LOAD),-load=$(LOAD)) -out=artefacts/stress $(STRESS) -v -run "$$TEST"
 
 vet: ## run go vet on all modules
-	for dir in $(GO_DIRS); do go vet -C $$dir -tags long ./... || exit 1; done
+	for dir in $(GO_DIRS); do go vet -C $$dir -tags long,system ./... || exit 1; done
 
 # fmt is the former name.
 fmt: gofmt

@@ -41,6 +41,7 @@ var rules = []rule{
 	{dir: "internal/testing/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
 	{dir: "internal/api/replicaset/stored", may: []string{"fsm", "internal/api/replicaset"}},
 	{dir: "internal/testing/defect"},
+	{dir: "internal/testing/seeded"},
 	{dir: "internal/testing/shipped", may: shared("server", "api")},
 	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/server", may: shared("cli", "api"), tests: []string{"internal/testing/nsqtest"}},
@@ -135,6 +136,8 @@ func refusal(from, path string, test bool) string {
 		case test && slices.ContainsFunc(r.tests, allowed):
 			return ""
 		case test && within(local, root(from)+"/internal/testkit"):
+			return ""
+		case test && local == "internal/testing/seeded":
 			return ""
 		case testsOnly(local) && !testsOnly(from):
 			return "is for tests only"

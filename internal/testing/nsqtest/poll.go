@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// Timeout is the limit for a wait on the real clock, and the value for a timeout of a daemon or
+// client that must not expire in a test. Only a test that fails waits this long.
+const Timeout = 2 * time.Minute
+
 // A Poll repeats a check until it succeeds, and fails the test if the timeout expires first.
 // Inside a testing/synctest bubble, it uses the bubble's clock.
 type Poll struct {
