@@ -8,10 +8,10 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // An HTTPClient sends requests to one server.
@@ -23,7 +23,7 @@ type HTTPClient struct {
 
 // NewHTTPClient returns a client of the server's HTTP port.
 func NewHTTPClient(t testing.TB, s *Server) *HTTPClient {
-	c := &HTTPClient{t, "http://" + s.HTTPAddr().String(), &http.Client{Transport: &http.Transport{}, Timeout: 30 * time.Second}}
+	c := &HTTPClient{t, "http://" + s.HTTPAddr().String(), &http.Client{Transport: &http.Transport{}, Timeout: nsqtest.Timeout}}
 	t.Cleanup(c.CloseIdleConnections)
 	return c
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/protocol"
 )
 
@@ -33,7 +34,7 @@ func Dial(t testing.TB, s *Server, commands ...string) *Peer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	p := &Peer{T: t, Conn: conn, Reader: bufio.NewReader(conn), Timeout: frameTimeout}
+	p := &Peer{T: t, Conn: conn, Reader: bufio.NewReader(conn), Timeout: nsqtest.Timeout}
 	p.Send("  V2" + strings.Join(commands, ""))
 	return p
 }
@@ -65,9 +66,6 @@ func MPub(topic string, bodies ...string) string {
 	}
 	return "MPUB " + topic + "\n" + Sized(string(b))
 }
-
-// frameTimeout is how long a test waits for an expected frame.
-const frameTimeout = 10 * time.Second
 
 // Next returns the next frame.
 func (p *Peer) Next() (kind uint32, payload []byte, err error) {

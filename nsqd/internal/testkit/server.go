@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testhook"
@@ -44,11 +45,19 @@ func ReceivePolicies(t testing.TB, s *Server, policies ...policy.Policy) {
 	s.Policies.Replace(&wire.Policies{Revision: s.Policies.Current().Revision + 1, List: list})
 }
 
-// Options returns the default options with free loopback ports and a temporary data directory.
+// Options returns the default options with free loopback ports, a temporary data directory, and timeouts of
+// outgoing HTTP requests that do not expire on a slow machine.
 func Options(t testing.TB) *options.Options {
+	o := loopbackOptions()
+	o.DataPath = t.TempDir()
+	return o
+}
+
+// loopbackOptions is Options without a data directory.
+func loopbackOptions() *options.Options {
 	o := options.Default()
 	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	o.DataPath = t.TempDir()
+	o.HTTPConnectTimeout, o.HTTPRequestTimeout = nsqtest.Timeout, nsqtest.Timeout
 	return o
 }
 
@@ -74,8 +83,7 @@ func OpenServer(t testing.TB, o *options.Options) *Server {
 // one unless change sets another.
 func StartServer(t testing.TB, change func(*options.Options)) *Server {
 	t.Helper()
-	o := options.Default()
-	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	o := loopbackOptions()
 	o.BroadcastAddress = "127.0.0.1"
 	if change != nil {
 		change(o)

@@ -53,7 +53,7 @@ func DialTLS(t *testing.T, s *Server, config *tls.Config) *tls.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { raw.Close() })
-	raw.SetDeadline(time.Now().Add(30 * time.Second))
+	raw.SetDeadline(time.Now().Add(nsqtest.Timeout))
 	Exchange(t, raw, "  V2"+Identify(`"feature_negotiation":true,"tls_v1":true`))
 	conn := tls.Client(raw, config)
 	if got := Exchange(t, conn, "NOP\n"); got != "OK" {

@@ -60,8 +60,8 @@ func On(topic, channel string) policy.Selector {
 // NonfatalErrors is an IDENTIFY that keeps the connection open after a publish to a full queue.
 var NonfatalErrors = Identify(`"nonfatal_publish_errors":true`)
 
-// Eventually fails the test unless a condition becomes true within 10 seconds.
-var Eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
+// Eventually fails the test unless a condition becomes true within nsqtest.Timeout.
+var Eventually = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Millisecond}.Until
 
 // Elapsed fails the test unless exactly want has passed since begun.
 func Elapsed(t testing.TB, begun time.Time, want time.Duration, what string) {
