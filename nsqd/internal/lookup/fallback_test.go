@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/seeded"
 )
 
 // See fakeMembers.run for the scripts.
@@ -104,7 +105,7 @@ func TestFallbackConvergesAfterRandomFaults(t *testing.T) {
 		}
 	}), 1, 20)
 
-	rapid.Check(t, func(rt *rapid.T) {
+	seeded.Check(t, func(rt *rapid.T) {
 		configured, sequence := hosts[:rapid.IntRange(1, 3).Draw(rt, "configured")], faults.Draw(rt, "faults")
 		states := map[string]string{"a": "up", "b": "up", "c": "up"}
 		var got, duplicated string

@@ -23,6 +23,7 @@ import (
 	"nsqraft/internal/server/dial"
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -68,8 +69,8 @@ func (l *logBuffer) String() string {
 
 var testIdentity = wire.Identity{Version: "1.3.0+raft", TCPPort: 4150, HTTPPort: 4151, BroadcastAddress: "nsqd", Hostname: "nsqd"}
 
-// newTestLinks returns a Client that dials on network, or on real sockets if that is nil. It is closed when the
-// test ends.
+// newTestLinks returns a Client that dials on network, which may be nil if the test needs none. The Client is
+// closed when the test ends.
 func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs ...string) (*Client, *logBuffer) {
 	t.Helper()
 	lines := new(logBuffer)
@@ -551,7 +552,7 @@ func TestLaggingLinkSendsOnlyTheDifference(t *testing.T) {
 
 // After any sequence of changes and disconnects, the nsqlookupd's registrations converge to the nsqd's.
 func TestLinkConverges(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seeded.Check(t, func(rt *rapid.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network := nsqtest.NewNetwork()
 			lookupd := listenAs(t, network, "lookupd:4160")

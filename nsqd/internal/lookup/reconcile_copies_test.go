@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // doCopies extends model.do with answers from several nsqlookupds: "ADDRESS CLUSTER INDEX CHANNEL...".
@@ -119,7 +121,7 @@ func TestLaggingMemberGivesANewTopicOnlyCopies(t *testing.T) {
 // Members answer late and out of order. A copy is removed only after a deletion from the registry, and
 // the topic ends with the copies that the registry lists.
 func TestCopyIsRemovedOnlyAfterADeletion(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m := newModel()
 		m.addresses = []string{"l1", "l2", "l3"}
 		m.doCopies("l1^ x 1")

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/seeded"
 )
 
 // event returns an answer. A channel is written "c", "c!" (paused), "c?" (pending), "c~" (abandoned),
@@ -167,7 +168,7 @@ func TestDeletionsAreBoundedButListedOnesAreKept(t *testing.T) {
 // Answers arrive late and out of order. A deleted channel returns only if an operator has
 // declared it since, and a listed channel that was never deleted exists in the end.
 func TestDeletedChannelStaysDeleted(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m := newModel()
 		log := [][]string{nil} // the registry's channels by index
 		deleted, everDeleted := false, false

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestInheritedChannelIsWithheldUntilTheRegistryConfirmsIt(t *testing.T) {
@@ -67,7 +69,7 @@ func TestRestartWithholdsAChannelThatWasNotUsedAfterItsDeletion(t *testing.T) {
 
 // Members answer late and out of order. Only a consistent answer that lists the channel as in use releases it.
 func TestLateAnswersReleaseNoChannel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m := newModel()
 		m.do("hear x 1 c")
 		log, confirmed := []string{"", "c"}, false // the registry's channel by index

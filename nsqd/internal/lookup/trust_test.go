@@ -1,12 +1,12 @@
 package lookup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +18,8 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 )
 
 // doOrIgnore is model.do, with the steps "ignore CLUSTER INDEX CHANNEL..." and "ignore-poll
@@ -69,7 +71,7 @@ func TestPausesOfAnUntrustedRegistryAreIgnored(t *testing.T) {
 
 // Without local requests, the topic has the pauses of the last trusted answer.
 func TestPausesFollowOnlyTrustedAnswers(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m, want, index := newModel(), map[string]bool{}, 0
 		t.Repeat(map[string]func(*rapid.T){
 			"restart": func(*rapid.T) { m.do("restart") },
@@ -224,38 +226,41 @@ func TestStoredPausesOfAStartingMemberRequireTrust(t *testing.T) {
 }
 
 func TestPolledLookupdMustStateItsProtection(t *testing.T) {
-	var protection atomic.Pointer[wire.Protection]
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(wire.ProtectionHeader, string(*protection.Load()))
-		fmt.Fprint(w, `{"cluster_id":"x","revision":7,"changed_ns":1,"policies":[],"channels":[],"paused":true}`)
-	}))
-	defer server.Close()
-	l, _, store := guardedClient(t, server.Listener.Addr().String())
-	k := l.links[0]
-	k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
-	startsPaused := func(name string) bool {
-		sub := subscribe(l, name).sub
-		if err := k.query(question{sub: sub, first: true}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		var protection atomic.Pointer[wire.Protection]
+		serveHTTP(t, network, "lookupd:4161", func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set(wire.ProtectionHeader, string(*protection.Load()))
+			fmt.Fprint(w, `{"cluster_id":"x","revision":7,"changed_ns":1,"policies":[],"channels":[],"paused":true}`)
+		})
+		l, _, store := guardedClient(t, "lookupd:4160")
+		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
+		k := l.links[0]
+		k.peer.HTTPPort = 4161
+		startsPaused := func(name string) bool {
+			sub := subscribe(l, name).sub
+			if err := k.query(question{sub: sub, first: true}); err != nil {
+				t.Fatal(err)
+			}
+			return sub.next().Paused[""]
 		}
-		return sub.next().Paused[""]
-	}
-	call := func() error {
-		return l.Call(t.Context(), Request{Method: http.MethodGet, Path: "/replication/nodes"}, new(struct{}))
-	}
+		call := func() error {
+			return l.Call(t.Context(), Request{Method: http.MethodGet, Path: "/replication/nodes"}, new(struct{}))
+		}
 
-	protection.Store(new(wire.Protection))
-	k.pollPolicies()
-	if store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
-		t.Errorf("an older nsqlookupd is trusted: policies %+v, call %v", store.Current(), call())
-	}
-	protection.Store(new(wire.Protected))
-	k.pollPolicies()
-	if store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
-		t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), k.source.queued, call())
-	}
-	protection.Store(new(wire.AnonymousOperator))
-	if startsPaused("c") {
-		t.Error("a pause is accepted between a reload and the next sweep")
-	}
+		protection.Store(new(wire.Protection))
+		k.pollPolicies()
+		if store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
+			t.Errorf("an older nsqlookupd is trusted: policies %+v, call %v", store.Current(), call())
+		}
+		protection.Store(new(wire.Protected))
+		k.pollPolicies()
+		if store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
+			t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), k.source.queued, call())
+		}
+		protection.Store(new(wire.AnonymousOperator))
+		if startsPaused("c") {
+			t.Error("a pause is accepted between a reload and the next sweep")
+		}
+	})
 }
