@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -117,6 +118,7 @@ func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 		}
 
 		l.SetAddresses([]string{a.tcp, b.tcp})
+		time.Sleep(time.Second) // changes are ordered by their time
 		exempt(t, b, "b")
 		eventually(t, "the latest change applies", func() bool { return store.has("b") })
 		l.SetAddresses([]string{a.tcp})
