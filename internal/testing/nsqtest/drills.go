@@ -3,24 +3,23 @@ package nsqtest
 import (
 	"cmp"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
 // FailedDrills names an environment variable with the parent of the directories of DrillDir. The
-// default is nsqdrill-failed in the system's temporary directory.
+// default is the system's temporary directory.
 const FailedDrills = "NSQRAFT_FAILED_DRILLS"
 
 // DrillDir returns a new directory for nsqdrill's --out. It is removed only if the test passes, so
 // that the history of a failure can be checked again.
 func DrillDir(t testing.TB) string {
 	t.Helper()
-	root := cmp.Or(os.Getenv(FailedDrills), filepath.Join(os.TempDir(), "nsqdrill-failed"))
+	root := cmp.Or(os.Getenv(FailedDrills), os.TempDir())
 	if err := os.MkdirAll(root, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp(root, strings.ReplaceAll(t.Name(), "/", "_")+"-")
+	dir, err := os.MkdirTemp(root, "nsqdrill-failed-"+strings.ReplaceAll(t.Name(), "/", "_")+"-")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,11 @@ import (
 // Programs, for tests that run where nothing can be built.
 const BuiltPrograms = "NSQRAFT_BUILT_PROGRAMS"
 
+// buildDirVariable names an environment variable with the directory in which Programs builds. 'make
+// test' sets it to a temporary directory, which its packages share. The default is the module's
+// bin/test.
+const buildDirVariable = "NSQRAFT_BUILD_DIR"
+
 // programs caches the builds of Programs. It maps the joined names to a func() (dir string,
 // err error).
 var programs sync.Map
@@ -34,14 +39,22 @@ func Programs(t testing.TB, names ...string) string {
 	return dir
 }
 
-// buildPrograms builds the named programs into the module's bin/test and returns that directory.
-func buildPrograms(names []string) (dir string, err error) {
-	module, err := exec.Command("go", "env", "GOMOD").Output()
-	if err != nil {
-		return "", fmt.Errorf("find the module: %w", err)
+// buildDir creates and returns the directory of the programs.
+func buildDir() (string, error) {
+	dir := os.Getenv(buildDirVariable)
+	if dir == "" {
+		module, err := exec.Command("go", "env", "GOMOD").Output()
+		if err != nil {
+			return "", fmt.Errorf("find the module: %w", err)
+		}
+		dir = filepath.Join(filepath.Dir(string(module)), "bin", "test")
 	}
-	dir = filepath.Join(filepath.Dir(string(module)), "bin", "test")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	return dir, os.MkdirAll(dir, 0o755)
+}
+
+// buildPrograms builds the named programs and returns their directory.
+func buildPrograms(names []string) (dir string, err error) {
+	if dir, err = buildDir(); err != nil {
 		return "", err
 	}
 	// Omitting the debug information halves the link time. Stack traces do not need it.
