@@ -4,10 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func decode(t testing.TB, text string) (p Policy) {
@@ -107,7 +108,7 @@ func TestDuration(t *testing.T) {
 			t.Errorf("%q: got %s, %v; want %q", text, d, err, want)
 		}
 	}
-	random := rand.New(rand.NewPCG(1, 2))
+	random := seeded.Rand(t, 1, 2)
 	for range 2000 {
 		unit := []time.Duration{1, time.Second, time.Minute, time.Hour}[random.IntN(4)]
 		want := Duration(time.Duration(random.Int64() >> random.IntN(30)).Truncate(unit))

@@ -3,10 +3,11 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // rule returns the policy "TOPIC[/CHANNEL][>DEAD]". It is an exemption without a dead-letter topic.
@@ -139,7 +140,7 @@ func (m model) cyclic() bool {
 func TestSetMatchesModel(t *testing.T) {
 	refused := make(map[bool]int) // by whether the change was a deletion
 	for seed := range uint64(150) {
-		random := rand.New(rand.NewPCG(seed, 0))
+		random := seeded.Rand(t, seed, 0)
 		pick := func(from ...[]string) string {
 			all := slices.Concat(from...)
 			return all[random.IntN(len(all))]

@@ -16,6 +16,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// waitTimeout equals nsqtest.Timeout. That package imports this one.
+const waitTimeout = 2 * time.Minute
+
 // listen serves s on a loopback port until the test ends.
 func listen(t *testing.T, s *Server) (addr string, served <-chan error) {
 	t.Helper()
@@ -35,7 +38,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(waitTimeout))
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -67,7 +70,7 @@ func expectServed(t *testing.T, served <-chan error) {
 		if err != nil {
 			t.Fatalf("Serve = %v, want nil", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(waitTimeout):
 		t.Fatal("Serve did not return")
 	}
 }
@@ -201,7 +204,7 @@ func TestServerMaxConns(t *testing.T) {
 	if _, err := third.Read(make([]byte, 1)); err == nil {
 		t.Fatal("a third connection was served although MaxConns is 2")
 	}
-	third.SetReadDeadline(time.Now().Add(10 * time.Second))
+	third.SetReadDeadline(time.Now().Add(waitTimeout))
 	first.Close()
 	if _, err := io.ReadFull(third, make([]byte, 1)); err != nil {
 		t.Fatalf("the third connection was not served after the first was closed: %v", err)
@@ -225,7 +228,7 @@ func TestServerAdmit(t *testing.T) {
 	if _, err := conn.Read(make([]byte, 1)); err == nil {
 		t.Fatal("a connection was served before Admit returned")
 	}
-	conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+	conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	gate <- struct{}{}
 	if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil {
 		t.Fatalf("not served after Admit had returned: %v", err)

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
-	"math/rand/v2"
 	"net/http/httptest"
 	"os"
 	"path"
@@ -13,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 const (
@@ -77,7 +78,7 @@ func TestTopicCheckerFollowsRandomReloads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	random := rand.New(rand.NewPCG(1, 2))
+	random := seeded.Rand(t, 1, 2)
 	topics := []string{"a", "ab", "a.b", "A", "b", "a#ephemeral"}
 	patterns := append([]string{"*", "a*", "a.*"}, topics...)
 	certificates := []*x509.Certificate{{DNSNames: []string{"shop"}}, {DNSNames: []string{"other"}}, nil}

@@ -1,12 +1,12 @@
 package clientwatch
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
 	"math/big"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 )
 
 const day = 24 * time.Hour
@@ -115,7 +116,7 @@ func TestHandshakeFailuresHaveANameAndAReason(t *testing.T) {
 		{"not yet valid", "app not_yet_valid true", func(p *port) tls.Certificate {
 			pair, ca := issue(p.ca, 2*day), p.ca.Pair("ca")
 			pair.Leaf.NotBefore = time.Now().Add(day)
-			der, err := x509.CreateCertificate(rand.NewChaCha8([32]byte{}), pair.Leaf, ca.Leaf, pair.Leaf.PublicKey, ca.PrivateKey)
+			der, err := x509.CreateCertificate(rand.Reader, pair.Leaf, ca.Leaf, pair.Leaf.PublicKey, ca.PrivateKey)
 			if err != nil {
 				p.t.Fatal(err)
 			}
@@ -170,12 +171,11 @@ func TestRefusalsAreSteadyAndEndAfterTheRepair(t *testing.T) {
 
 func TestRandomNamesAreBoundedAndKeepOngoingRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, random := New(nil), rand.NewChaCha8([32]byte{1})
+		r, random := New(nil), seeded.Rand(t, 1, 0)
 		flood := func(n int, verified bool) {
 			for range n {
 				time.Sleep(time.Microsecond)
-				name := make([]byte, 10+random.Uint64()%1000)
-				random.Read(name)
+				name := seeded.Bytes(random, 10+random.IntN(1000))
 				r.Refuse(Refusal{Name: string(name), Verified: verified, Reason: cluster.PublishDenied})
 			}
 		}
@@ -264,7 +264,7 @@ func TestExpiryFollowsTheCertificatesInUse(t *testing.T) {
 
 func TestFullCertificateTableKeepsTheEarliestExpiries(t *testing.T) {
 	r := New(nil)
-	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(2 * maxCertificates) {
+	for _, i := range seeded.Rand(t, 1, 1).Perm(2 * maxCertificates) {
 		c := &x509.Certificate{Raw: fmt.Append(nil, i), SerialNumber: big.NewInt(int64(i)), NotAfter: time.Unix(int64(i+1), 0)}
 		r.Connected("host:1", &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{c}}})
 	}

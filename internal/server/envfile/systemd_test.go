@@ -4,13 +4,14 @@ package envfile
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // TestSystemdReadsTheSameValues starts services, so it requires a disposable host with systemd 252.
@@ -24,7 +25,7 @@ func TestSystemdReadsTheSameValues(t *testing.T) {
 	}
 	write("print", `printf '%s\0' "$A" "$B" "$C" "$@" >"$0.out"`)
 
-	for _, text := range sampleFiles() {
+	for _, text := range sampleFiles(t) {
 		write("env", text)
 		log, runErr := exec.Command("systemd-run", "--collect", "--service-type=oneshot", "--property=EnvironmentFile="+dir+"/env", "/bin/sh", dir+"/print", "$A").CombinedOutput()
 		file, err := Parse(text)
@@ -48,7 +49,7 @@ func TestSystemdReadsTheSameValues(t *testing.T) {
 }
 
 // sampleFiles returns the cases of the other tests, and seeded random files.
-func sampleFiles() []string {
+func sampleFiles(t *testing.T) []string {
 	texts := slices.Clone(unreadable)
 	for _, tt := range files {
 		texts = append(texts, tt.text)
@@ -58,7 +59,7 @@ func sampleFiles() []string {
 	}
 
 	pieces := []string{"\nA=", "\nB=", "C", "=", "x", " ", " ", "\t", "\n", "\r\n", `\`, "\\\n", `"`, "'", "#", "\n#", ";", "$", "export "}
-	rng := rand.New(rand.NewPCG(1, 1))
+	rng := seeded.Rand(t, 1, 1)
 	for range 500 {
 		text := []byte("A=")
 		for range rng.IntN(16) {

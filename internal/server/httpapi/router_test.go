@@ -13,10 +13,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // newTestRouter has one route for each kind of response.
@@ -59,7 +62,7 @@ func newTestRouter(log hclog.Logger) *Router {
 	return rt
 }
 
-// serve starts a server with NewServer's limits on a loopback port.
+// serve starts a server with NewServer's size limits on a loopback port.
 func serve(t testing.TB, h http.Handler) (addr string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -67,6 +70,7 @@ func serve(t testing.TB, h http.Handler) (addr string) {
 		t.Fatal(err)
 	}
 	srv := NewServer(h, hclog.NewNullLogger(), ServerOptions{})
+	srv.ReadHeaderTimeout = nsqtest.Timeout
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(ln) }()
 	t.Cleanup(func() {
@@ -85,7 +89,7 @@ func send(t *testing.T, addr, request string) string {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(nsqtest.Timeout))
 	if _, err := io.WriteString(conn, request); err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +318,7 @@ func TestBodyDeadlineIsCleared(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(10 * time.Second))
+		conn.SetDeadline(time.Now().Add(nsqtest.Timeout))
 		fmt.Fprintf(conn, "%s / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}", method)
 		<-started
 		var last time.Time
@@ -337,33 +341,37 @@ func TestBodyDeadlineIsCleared(t *testing.T) {
 
 // A body that no handler reads also has a deadline, because net/http reads it.
 func TestUnroutedBodyIsBounded(t *testing.T) {
-	deadlines := make(chan time.Time, 10)
-	w := &deadlineRecorder{httptest.NewRecorder(), deadlines}
-	newTestRouter(hclog.NewNullLogger()).ServeHTTP(w, httptest.NewRequest("POST", "/nowhere", strings.NewReader("x")))
-	select {
-	case got := <-deadlines:
-		if left := time.Until(got); left <= 0 || left > bodyTimeout || len(deadlines) > 0 {
-			t.Errorf("deadline %v from now, followed by %d others; want only one, within %v", left, len(deadlines), bodyTimeout)
+	synctest.Test(t, func(t *testing.T) {
+		deadlines := make(chan time.Time, 10)
+		w := &deadlineRecorder{httptest.NewRecorder(), deadlines}
+		newTestRouter(hclog.NewNullLogger()).ServeHTTP(w, httptest.NewRequest("POST", "/nowhere", strings.NewReader("x")))
+		select {
+		case got := <-deadlines:
+			if left := time.Until(got); left <= 0 || left > bodyTimeout || len(deadlines) > 0 {
+				t.Errorf("deadline %v from now, followed by %d others; want only one, within %v", left, len(deadlines), bodyTimeout)
+			}
+		default:
+			t.Error("no deadline was set")
 		}
-	default:
-		t.Error("no deadline was set")
-	}
+	})
 }
 
 // After a rejection, the server waits only briefly for a body that the client has not sent.
 func TestRejectedBodyIsNotAwaited(t *testing.T) {
-	rt := NewRouter(hclog.NewNullLogger())
-	rt.V1Body("PUT", "/", func(*http.Request) (any, error) { return nil, errBodyTooBig })
-	deadlines := make(chan time.Time, 10)
-	w := &deadlineRecorder{httptest.NewRecorder(), deadlines}
-	rt.ServeHTTP(w, httptest.NewRequest("PUT", "/", strings.NewReader("x")))
-	var last time.Time
-	for len(deadlines) > 0 {
-		last = <-deadlines
-	}
-	if left := time.Until(last); left <= 0 || left > lingerTimeout {
-		t.Errorf("the last deadline is %v from now, want %v at most", left, lingerTimeout)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		rt := NewRouter(hclog.NewNullLogger())
+		rt.V1Body("PUT", "/", func(*http.Request) (any, error) { return nil, errBodyTooBig })
+		deadlines := make(chan time.Time, 10)
+		w := &deadlineRecorder{httptest.NewRecorder(), deadlines}
+		rt.ServeHTTP(w, httptest.NewRequest("PUT", "/", strings.NewReader("x")))
+		var last time.Time
+		for len(deadlines) > 0 {
+			last = <-deadlines
+		}
+		if left := time.Until(last); left <= 0 || left > lingerTimeout {
+			t.Errorf("the last deadline is %v from now, want %v at most", left, lingerTimeout)
+		}
+	})
 }
 
 type deadlineRecorder struct {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"syscall"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 )
 
 var aToB = nsqtest.Route{From: "a", To: "b"}
@@ -48,10 +48,9 @@ func TestRouteStaysCutUntilItsLastFaultEnds(t *testing.T) {
 
 func TestSlowRouteWithJitterKeepsTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, random := nsqtest.NewNetwork(), rand.NewChaCha8([32]byte{})
+		n, random := nsqtest.NewNetwork(), seeded.Rand(t, 0, 0)
 		a, b := connect(t, n)
-		sent := make([]byte, 200_000)
-		random.Read(sent)
+		sent := seeded.Bytes(random, 200_000)
 		n.Jitter(func() time.Duration { return time.Duration(random.Uint64() % uint64(time.Second)) })
 		n.SlowRoutes(100_000, aToB)
 		start := time.Now()

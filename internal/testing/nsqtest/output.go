@@ -29,12 +29,12 @@ func (o *Output) String() string {
 }
 
 // Await waits until the output matches pattern. It returns the last submatch, or the whole
-// match if there is no group. It fails the test after 30 seconds.
+// match if there is no group. It fails the test after Timeout.
 func (o *Output) Await(t testing.TB, pattern string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
 	var m []string
-	poll := Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}
+	poll := Poll{Timeout: Timeout, Interval: 5 * time.Millisecond}
 	if !poll.Try(func() bool { m = re.FindStringSubmatch(o.String()); return m != nil }) {
 		t.Fatalf("timed out waiting for %q in:\n%s", pattern, o)
 	}

@@ -7,6 +7,7 @@
 package seeded
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -40,6 +41,15 @@ func Rand(t T, a, b uint64) *rand.Rand {
 // golden file or a regression test depends on. With the default seed, it equals Rand.
 func Pinned(a, b uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(a, b))
+}
+
+// Bytes returns n bytes from r.
+func Bytes(r *rand.Rand, n int) []byte {
+	data := make([]byte, 0, n+8)
+	for len(data) < n {
+		data = binary.LittleEndian.AppendUint64(data, r.Uint64())
+	}
+	return data[:n:n]
 }
 
 // announced contains the running tests that print their command if they fail.
