@@ -1,11 +1,11 @@
 //go:build unix
 
-// Stress repeats a `go test -v` command under CPU load, to reproduce a test that fails only on a
-// busy machine. `make stress` runs it.
+// Stress repeats a `go test -v` command under CPU load and pauses, to find the tests that fail only
+// on a slow machine. `make stress` and `make test-stressed` run it.
 //
 // Usage:
 //
-//	stress [-count N] [-load THREADS] [-out DIRECTORY] COMMAND...
+//	stress [-count N] [-load THREADS] [-pause DURATION] [-out DIRECTORY] COMMAND...
 //
 // It keeps the output of each failed run, and exits with status 1 if a run failed or no test ran.
 // The load comes from this process, so it cannot outlive the program.
@@ -21,6 +21,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"regexp"
 	"runtime"
 	"sync"
 	"syscall"
@@ -39,9 +40,10 @@ var (
 func main() {
 	count := flag.Int("count", 20, "number of runs")
 	load := flag.Int("load", 2*runtime.NumCPU(), "number of busy threads")
+	pause := flag.Duration("pause", 0, "repeatedly suspend the command and its descendants for up to this time (requires Linux and root)")
 	dir := flag.String("out", ".", "directory for the output of failed runs")
 	flag.Parse()
-	if flag.NArg() == 0 || *count < 1 || *load < 0 {
+	if flag.NArg() == 0 || *count < 1 || *load < 0 || *pause < 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -55,7 +57,9 @@ func main() {
 			}
 		})
 	}
-	err := repeat(ctx, os.Stdout, *count, *dir, flag.Args())
+	err := withPauses(ctx, os.Stdout, *pause, flag.Args(), func(command []string) error {
+		return repeat(ctx, os.Stdout, *count, *dir, command)
+	})
 	stop()
 	threads.Wait()
 	if err != nil {
@@ -63,6 +67,34 @@ func main() {
 		os.Exit(1)
 	}
 }
+
+// withPauses calls use with a variant of command that is repeatedly suspended for up to longest,
+// and then reports the number of pauses to out. If longest is 0, use receives command itself.
+func withPauses(ctx context.Context, out io.Writer, longest time.Duration, command []string, use func(command []string) error) error {
+	if longest == 0 {
+		return use(command)
+	}
+	f, err := newFreezer()
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var (
+		pauser   sync.WaitGroup
+		pauses   int
+		pauseErr error
+	)
+	pauser.Go(func() { pauses, pauseErr = f.pauseRepeatedly(ctx, longest) })
+	err = use(f.confine(command))
+	cancel()
+	pauser.Wait()
+	fmt.Fprintf(out, "pauses: %d\n", pauses)
+	return errors.Join(err, pauseErr, f.close())
+}
+
+// failureLine matches the lines of `go test -v` that name a failed test or package.
+var failureLine = regexp.MustCompile(`(?m)^(\s*--- FAIL: |FAIL\t).*\n`)
 
 // repeat runs command count times and reports each run to out. It leaves a file in dir for each
 // failed run. It stops early if ctx ends or if a run passes without running a test.
@@ -83,16 +115,19 @@ func repeat(ctx context.Context, out io.Writer, count int, dir string, command [
 			return err
 		}
 		progress := fmt.Sprintf("run %d of %d, %.1f s", n, count, time.Since(start).Seconds())
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return errors.Join(errInterrupted, os.Remove(log.Name()))
-		case runErr != nil:
-			failed++
-			fmt.Fprintf(out, "%s: FAILED (%v); see %s\n", progress, runErr, log.Name())
-			continue
 		}
 		output, err := os.ReadFile(log.Name())
-		if err = errors.Join(err, os.Remove(log.Name())); err != nil {
+		if err != nil {
+			return err
+		}
+		if runErr != nil {
+			failed++
+			fmt.Fprintf(out, "%s: FAILED (%v); see %s\n%s", progress, runErr, log.Name(), bytes.Join(failureLine.FindAll(output, -1), nil))
+			continue
+		}
+		if err := os.Remove(log.Name()); err != nil {
 			return err
 		}
 		if !bytes.Contains(output, []byte("--- PASS")) {

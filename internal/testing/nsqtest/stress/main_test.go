@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestOnlyTheOutputOfFailedRunsIsKept(t *testing.T) {
@@ -28,6 +30,15 @@ func TestOnlyTheOutputOfFailedRunsIsKept(t *testing.T) {
 	}
 	if got, err := os.ReadFile(logs[0]); string(got) != "reason\n" {
 		t.Errorf("the file contains %q (error %v), want %q", got, err, "reason\n")
+	}
+}
+
+func TestFailedTestsAreNamed(t *testing.T) {
+	const failures = "    --- FAIL: TestA/b (0.00s)\nFAIL\tpkg\t0.1s\n"
+	var out strings.Builder
+	repeat(t.Context(), &out, 1, t.TempDir(), []string{"sh", "-c", `echo '--- PASS: TestB'; printf %s "$0"; exit 1`, failures})
+	if got := out.String(); !strings.Contains(got, failures) || strings.Contains(got, "TestB") {
+		t.Errorf("output %q, want only the failures %q", got, failures)
 	}
 }
 
@@ -56,7 +67,7 @@ func TestInterruptionKillsChildProcesses(t *testing.T) {
 		}
 		closed <- err
 	}()
-	err := repeat(ctx, io.Discard, 1, t.TempDir(), []string{"sh", "-c", `(trap '' INT; exec sleep 60 >"$0") & wait`, pipe})
+	err := repeat(ctx, io.Discard, 1, t.TempDir(), []string{"sh", "-c", `(trap '' INT; exec sleep 600 >"$0") & wait`, pipe})
 	if !errors.Is(err, errInterrupted) {
 		t.Errorf("error %v, want %v", err, errInterrupted)
 	}
@@ -65,7 +76,7 @@ func TestInterruptionKillsChildProcesses(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(nsqtest.Timeout):
 		t.Error("the child process is still running, want it killed")
 	}
 }
