@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate replay vet fmt gofmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test test-system test-stressed race stress simulate replay vet fmt gofmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -19,22 +19,47 @@ build: ## build static binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
 # CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice.
-test stress simulate replay vet lint vulncheck: export CGO_ENABLED := 0
-test race stress simulate replay vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
+test test-system test-stressed stress simulate replay vet lint vulncheck: export CGO_ENABLED := 0
+test test-system test-stressed race stress simulate replay vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
 SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-# The tag makes nsqd's queues check their invariants. Vet has its own target.
-# The tests have small heaps, so a larger GOGC saves CPU time for little memory.
-test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
-	GOGC=400 go test -tags invariants -vet=off -timeout 15m -p 5 $(TESTFLAGS) $(PACKAGES)
+# The tests build the programs that they start into a temporary directory. They have small heaps,
+# so a larger GOGC saves CPU time for little memory. Vet has its own target. The timeout only ends a
+# test that hangs, and is too long for a slow machine to reach.
+GO_TEST = dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && trap 'exit 130' HUP INT TERM && \
+	NSQRAFT_BUILD_DIR=$$dir GOGC=400 go test -vet=off -timeout 2h
+
+# The tag invariants makes nsqd's queues check their counters.
+test: ## run the unit tests, simulated clusters and a real failover (PACKAGES, TESTFLAGS, NSQRAFT_SEED)
+	@$(GO_TEST) -tags invariants -p 5 $(TESTFLAGS) $(PACKAGES)
+
+# The tests that 'make test' omits are in files with the build tag system. The exhaustive ones only
+# compute, and would disturb the others, so they run afterwards. $(call system-tests,PATTERN) gives
+# go test the tests of those files whose names match, and their packages.
+SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system( |$$)' cmd fsm internal lookupd nsqadmin nsqd)
+system-tests = -run "^($$(sed -nE 's/^func (Test$(1))\(.*/\1/p' $(SYSTEM_FILES) | paste -sd '|' -))\$$" \
+	$$(grep -lE '^func Test$(1)\(' $(SYSTEM_FILES) | xargs -n1 dirname | sed 's,^,./,' | sort -u)
+test-system: ## run the tests that need real time, mounts or namespaces, and the exhaustive ones (needs an idle machine, and root for some)
+	@status=0; \
+	($(GO_TEST) -tags invariants,system -count=1 -p 2 -skip 'Exhaustive$$' $(TESTFLAGS) $(call system-tests,[A-Za-z0-9_]+)) || status=1; \
+	($(GO_TEST) -tags invariants,system -count=1 $(TESTFLAGS) $(call system-tests,[A-Za-z0-9_]+Exhaustive)) || status=1; \
+	exit $$status
+
+# The first run of make only compiles, without load.
+test-stressed: PAUSE ?= 3s
+test-stressed: LOAD ?= $$((6 * $$(getconf _NPROCESSORS_ONLN)))
+test-stressed: ## run 'make test' beside six busy threads per core, and suspend it often (needs Linux and root; LOAD, PAUSE=3s, PACKAGES)
+	@go build -o bin/test/ ./internal/testing/nsqtest/stress
+	@$(MAKE) --no-print-directory test TESTFLAGS='-exec true' >/dev/null
+	@exec bin/test/stress -count=1 -load=$(LOAD) -pause=$(PAUSE) -out=artefacts/stress $(MAKE) --no-print-directory test TESTFLAGS='-count=1 -v'
 
 # The tag invariants replaces nsqd's I/O locks, so it is omitted: the detector must see the released ones.
-race: ## run the tests with the race detector and the released locks (needs a C compiler)
-	CGO_ENABLED=1 go test $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
+race: ## run the tests of 'test' and 'test-system' with the race detector and the released locks (needs a C compiler)
+	CGO_ENABLED=1 go test -tags system $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
 
 simulate: SEEDS ?= 5000
 simulate: ## run whole nsqds under simulated faults, and check that seeded defects are found (SEEDS=5000)
@@ -48,13 +73,18 @@ replay: ## repeat one run of 'make simulate', and print the daemons' logs if it 
 COUNT ?= 20
 STRESS = go test -C "$$PACKAGE" -count=1 -vet=off -tags long,invariants,system -o "$(CURDIR)/bin/test/stressed.test" $(TESTFLAGS)
 stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACKAGE=./lookupd TEST=REGEXP COUNT=20)
-	@[ -d "$$PACKAGE" ] && [ -n "$$TEST" ] || { echo "usage: make stress PACKAGE=DIRECTORY TEST=REGEXP [COUNT=20] [LOAD=THREADS] [TESTFLAGS=FLAGS]" >&2; exit 2; }
+	@[ -d "$$PACKAGE" ] && [ -n "$$TEST" ] || { echo "usage: make stress PACKAGE=DIRECTORY TEST=REGEXP [COUNT=20] [LOAD=THREADS] [PAUSE=3s] [TESTFLAGS=FLAGS]" >&2; exit 2; }
 	@go build -o bin/test/ ./internal/testing/nsqtest/stress
 	@$(STRESS) -list '^$$'
-	@exec bin/test/stress -count=$(COUNT) $(if $(LOAD),-load=$(LOAD)) -out=artefacts/stress $(STRESS) -v -run "$$TEST"
+	@exec bin/test/stress -count=$(COUNT) $(if $(LOAD),-load=$(LOAD)) $(if $(PAUSE),-pause=$(PAUSE)) -out=artefacts/stress $(STRESS) -v -run "$$TEST"
 
 vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir -tags long,system ./... || exit 1; done
+
+# test-privileged is the former name.
+.PHONY: test-privileged
+test-privileged:
+	.ci/run test-system
 
 # fmt is the former name.
 fmt: gofmt
@@ -214,7 +244,7 @@ package: ## build the release files into dist/ (needs GNU tar; TARGETS=linux/amd
 
 # Each stage of .ci/run has a target of the same name. These stages are parts or variants of the
 # targets above, and .ci/run defines them. As root, it installs the Debian packages that they require.
-CI_STAGES := test-privileged generate-check race-daemons interop-limits-short drill-selftest-short build-darwin \
+CI_STAGES := test-new-seeds generate-check race-daemons interop-limits-short drill-selftest-short build-darwin \
 	race-rest simulate-seeds simulate-defects interop-playbook-lifecycle interop-playbook-adoption \
 	drill-unprivileged deploy-test-images deploy-test-packages
 .PHONY: $(CI_STAGES)

@@ -53,4 +53,7 @@ func TestFormerStageNamesStillWork(t *testing.T) {
 	if stages := listedStages(t, names...); len(stages) != len(names) {
 		t.Errorf("%d former names select the %d stages %v, want one stage each", len(names), len(stages), stages)
 	}
+	if stages := listedStages(t, "test-privileged"); len(stages) != 1 || stages[0] != "test-system" {
+		t.Errorf("test-privileged selects %v, want test-system", stages)
+	}
 }

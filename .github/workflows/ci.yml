@@ -32,7 +32,7 @@ jobs:
           - { name: manifests, stages: manifests, root: false } # the runner has kubectl
           - { name: interop-limits-short, stages: interop-limits-short, root: false } # the runner has a Docker Engine
           - { name: drill, stages: drill-smoke-processes drill-selftest-short, root: false }
-          - { name: test-privileged, stages: test-privileged, root: true }
+          - { name: test-system, stages: test-system, root: true }
           - { name: playbook-check, stages: playbook-check, root: true }
           - { name: generate-check, stages: generate-check, root: true }
           - { name: race-daemons, stages: race-daemons, root: true }
@@ -50,6 +50,8 @@ jobs:
       fail-fast: false
       matrix:
         stage:
+          - test-stressed
+          - test-new-seeds
           - build-darwin
           - race-rest
           - fuzz-short
