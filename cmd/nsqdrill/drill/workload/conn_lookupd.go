@@ -120,6 +120,7 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	}
 	s.conn, op.Dialed = conn, s.w.rec.Now()
 	s.in = bufio.NewReaderSize(conn, answerSize)
+	conn.SetDeadline(time.Now().Add(s.timeout)) // first, so that it cannot replace the deadline of a cancellation
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 
 	identity := map[string]any{
@@ -137,7 +138,10 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	}
 
 	command := append([]byte("  V1IDENTIFY\n"), binary.BigEndian.AppendUint32(nil, uint32(len(body)))...)
-	answer, err := s.exchange(append(command, body...))
+	if _, err := conn.Write(append(command, body...)); err != nil {
+		return err
+	}
+	answer, err := wire.ReadBody(s.in, maxAnswer)
 	if err != nil {
 		return err
 	}
@@ -158,15 +162,6 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	}
 	op.Pending = welcome.Pending
 	return nil
-}
-
-// exchange sends a command and returns the answer.
-func (s *session) exchange(command []byte) ([]byte, error) {
-	s.conn.SetDeadline(time.Now().Add(s.timeout))
-	if _, err := s.conn.Write(command); err != nil {
-		return nil, err
-	}
-	return wire.ReadBody(s.in, maxAnswer)
 }
 
 // op returns a new operation of this session that starts now.
