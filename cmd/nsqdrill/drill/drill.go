@@ -16,6 +16,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/workload"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/clusterinfo"
 )
 
@@ -85,8 +86,9 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 		}
 	}
 	shown := e.Nodes()[0].Shown
+	timeout := timelimit.Of(ctx, statusTimeout)
 	client := clusterinfo.NewClient(clusterinfo.Options{
-		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill",
+		ConnectTimeout: timeout, RequestTimeout: timeout, UserAgent: "nsqdrill",
 		TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
 	o.Header.Versions = withVersions(ctx, o.Header.Versions, e, client)
@@ -108,7 +110,7 @@ func withVersions(ctx context.Context, known map[string]string, e env.Env, clien
 
 // ready waits until all processes of e respond. Its error names the process that does not.
 func ready(ctx context.Context, e env.Env) error {
-	within, cancel := context.WithTimeout(ctx, readyWithin)
+	within, cancel := timelimit.Context(ctx, readyWithin)
 	defer cancel()
 	err := env.Started(within, e)
 	switch {
@@ -185,7 +187,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			}
 		}
 	}
-	if !await(ctx, readyWithin, h.healthy) {
+	if !await(ctx, timelimit.Of(ctx, readyWithin), h.healthy) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
@@ -152,7 +153,7 @@ func (h *health) healthy(ctx context.Context) bool {
 // awaitApplied reports whether all members apply the entry at index within statusTimeout. A member
 // that is several seconds behind still reports that it is ready.
 func (h *health) awaitApplied(ctx context.Context, index uint64) bool {
-	return await(ctx, statusTimeout, func(ctx context.Context) bool {
+	return await(ctx, timelimit.Of(ctx, statusTimeout), func(ctx context.Context) bool {
 		for _, c := range h.ask(ctx) {
 			if c == nil || c.AppliedIndex < index {
 				return false

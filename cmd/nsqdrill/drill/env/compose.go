@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/credentials"
 )
 
@@ -524,7 +525,7 @@ func (e *Compose) docker(ctx context.Context, limit time.Duration, args ...strin
 // program runs a command with the given timeout and returns its standard output. If this
 // process is killed meanwhile, the guardian waits for the command to exit.
 func (e *Compose) program(ctx context.Context, limit time.Duration, words ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := timelimit.Context(ctx, limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	if e.guard != nil {
@@ -532,7 +533,7 @@ func (e *Compose) program(ctx context.Context, limit time.Duration, words ...str
 	}
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = timelimit.Of(ctx, time.Second)
 	if err := cmd.Run(); err != nil {
 		said := bytes.TrimSpace(stderr.Bytes())
 		return "", fmt.Errorf("%s %s: %w: %s", words[0], words[1], err, said[max(0, len(said)-500):])

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/localcluster"
 )
 
@@ -54,8 +55,9 @@ const (
 // settled returns true once p has been ready for settledFor, and false if p exits. After
 // settleWithin, it reports whether p is still running.
 func settled(ctx context.Context, p *localcluster.Process) bool {
+	limit := timelimit.Of(ctx, settleWithin)
 	begun := time.Now()
-	for ready := begun; time.Since(begun) < settleWithin && ctx.Err() == nil; time.Sleep(readyPause) {
+	for ready := begun; time.Since(begun) < limit && ctx.Err() == nil; time.Sleep(readyPause) {
 		if p.State() == localcluster.Down {
 			return false
 		}
@@ -80,7 +82,7 @@ func (e *Processes) kill(ctx context.Context, p *localcluster.Process) (undo, bo
 
 func (e *Processes) stop(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	pid := p.PID()
-	ctx, cancel := context.WithTimeout(ctx, stopWithin)
+	ctx, cancel := timelimit.Context(ctx, stopWithin)
 	defer cancel()
 	if err := p.Stop(ctx); err != nil && !errors.Is(err, localcluster.ErrDown) {
 		return start(p), false, err

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/wire"
 )
 
@@ -47,7 +48,7 @@ type nsqdInfo struct {
 
 // infoOf returns n's response to /info, or the zero value if there is no valid response.
 func infoOf(ctx context.Context, n Node) (info nsqdInfo) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := timelimit.Context(ctx, askWithin)
 	defer cancel()
 	a, err := ask(ctx, askWithin, http.MethodGet, n, "/info")
 	if err != nil || json.Unmarshal(a.Body, &info) != nil {

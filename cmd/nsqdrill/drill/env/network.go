@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -62,9 +63,10 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 		return sum
 	}
 
+	limit := timelimit.Of(ctx, seenWithin)
 	first := total()
 	passed, since := first.Passed, time.Now()
-	for begun := since; ctx.Err() == nil && time.Since(begun) < seenWithin; time.Sleep(2 * time.Millisecond) {
+	for begun := since; ctx.Err() == nil && time.Since(begun) < limit; time.Sleep(2 * time.Millisecond) {
 		now := total()
 		if now.Passed != passed {
 			passed, since = now.Passed, time.Now()
@@ -141,6 +143,7 @@ func reportsBrokenLink(ctx context.Context, members []Node, node string) bool {
 
 // becomes polls so for at most d, and reports whether it returned true.
 func becomes(ctx context.Context, d time.Duration, so func() bool) bool {
+	d = timelimit.Of(ctx, d)
 	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < d; time.Sleep(2 * time.Millisecond) {
 		if so() {
 			return true

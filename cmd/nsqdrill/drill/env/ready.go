@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/httpclient"
 )
 
@@ -51,10 +52,11 @@ func firstEnded(e Env) (x Exit, ok bool) {
 }
 
 func ready(ctx context.Context, e Env) error {
+	limit := timelimit.Of(ctx, askWithin)
 	for _, n := range e.Nodes() {
-		status, err := statusOf(ctx, n, "/readyz", askWithin)
+		status, err := statusOf(ctx, n, "/readyz", limit)
 		if err == nil && status == http.StatusNotFound { // upstream NSQ has no /readyz
-			status, err = statusOf(ctx, n, "/ping", askWithin)
+			status, err = statusOf(ctx, n, "/ping", limit)
 		}
 		if err != nil || status != http.StatusOK {
 			return unready(n, status, err)
@@ -71,7 +73,7 @@ func ready(ctx context.Context, e Env) error {
 	}
 
 	for _, n := range e.NSQDs() {
-		if status, err := statusOf(ctx, n, "/ping", askWithin); err != nil || status != http.StatusOK {
+		if status, err := statusOf(ctx, n, "/ping", limit); err != nil || status != http.StatusOK {
 			return unready(n, status, err)
 		}
 	}
@@ -93,7 +95,7 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 	}
 	n.Shown.Authorize(req)
 	alone := &http.Transport{
-		DialContext:       (&net.Dialer{Timeout: dial}).DialContext,
+		DialContext:       (&net.Dialer{Timeout: timelimit.Of(ctx, dial)}).DialContext,
 		TLSClientConfig:   n.Shown.TLS.Clone(),
 		DisableKeepAlives: true,
 	}
@@ -124,7 +126,7 @@ func send(ctx context.Context, method string, n Node, target string) error {
 // askJSON sends a GET request and decodes the response if its status is 200. Of the other
 // statuses, only 401 and 403 are errors.
 func askJSON(ctx context.Context, n Node, target string, into any) (status int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := timelimit.Context(ctx, askWithin)
 	defer cancel()
 	a, err := ask(ctx, askWithin, http.MethodGet, n, target)
 	switch {

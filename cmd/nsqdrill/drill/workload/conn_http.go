@@ -12,10 +12,12 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/httpclient"
 )
 
 const (
+	dialTimeout    = time.Second
 	requestTimeout = 2 * time.Second
 	// maxBody is the maximum response size in bytes. It fits thousands of producers, or an
 	// nsqd's statistics.
@@ -31,7 +33,7 @@ type api struct {
 func newAPI(n env.Node) *api {
 	return &api{node: n, client: &http.Client{
 		Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: time.Second}).DialContext,
+			DialContext:         dial,
 			TLSClientConfig:     n.Shown.TLS.Clone(),
 			MaxIdleConnsPerHost: 16,
 			IdleConnTimeout:     10 * time.Second,
@@ -42,11 +44,17 @@ func newAPI(n env.Node) *api {
 	}}
 }
 
+// dial connects to addr within dialTimeout.
+func dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: timelimit.Of(ctx, dialTimeout)}
+	return dialer.DialContext(ctx, network, addr)
+}
+
 func (a *api) close() { a.client.CloseIdleConnections() }
 
 // do sends a request for a path such as "/lookup?topic=a", with requestTimeout as the timeout.
 func (a *api) do(ctx context.Context, method, path, body string) (*httpclient.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := timelimit.Context(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, a.node.URL()+path, strings.NewReader(body))
 	if err != nil {

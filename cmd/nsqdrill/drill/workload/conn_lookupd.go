@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
@@ -53,6 +54,7 @@ type session struct {
 	conn     net.Conn
 	in       *bufio.Reader // reads conn
 	timeout  time.Duration
+	ours     bool        // the nsqd behaves like nsqraft's, which accepts PENDING
 	release  func() bool // cancels the closing of conn at the end of Run
 
 	// The recorder time at which the end of Run closed conn, or 0.
@@ -68,7 +70,9 @@ type session struct {
 // connect opens a session with n for the simulated nsqd on host, and records the attempt. It
 // returns nil on failure.
 func (w *Workload) connect(ctx context.Context, client int, n *daemon, host string, timeout time.Duration) *session {
-	s := &session{w: w, id: w.rec.Session(), node: n, client: client, producer: producerName(host), timeout: timeout}
+	s := &session{w: w, id: w.rec.Session(), node: n, client: client, producer: producerName(host)}
+	s.timeout = timelimit.Of(ctx, timeout)
+	s.ours = timeout == ourTimeout
 	op := s.op(history.Connect)
 	err := s.dial(ctx, &op, host)
 	op.Return = w.rec.Now()
@@ -103,7 +107,7 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 
 // dialLookupd connects to the nsqlookupd's TCP port. It uses TLS if the HTTP address does.
 func (d *daemon) dialLookupd(ctx context.Context) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: stockTimeout}
+	dialer := net.Dialer{Timeout: timelimit.Of(ctx, stockTimeout)}
 	if d.Secure() {
 		return (&tls.Dialer{NetDialer: &dialer, Config: d.Shown.TLS.Clone()}).DialContext(ctx, "tcp", d.TCP)
 	}
@@ -126,7 +130,7 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	identity := map[string]any{
 		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": wire.SimulatedVersion,
 	}
-	if s.timeout == ourTimeout {
+	if s.ours {
 		identity["accepts_pending"] = true
 	}
 	if token := s.node.Shown.LookupdToken; token != "" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/wire"
 )
 
@@ -29,28 +30,32 @@ const (
 	maxFrame = 1 << 20
 )
 
+// heartbeatOf returns the heartbeat interval for a connection made with ctx. It is half of the read
+// timeout.
+func heartbeatOf(ctx context.Context) time.Duration { return timelimit.Of(ctx, 2*heartbeat) / 2 }
+
 // A queueConn is a TCP connection to an nsqd. It uses go-nsq's commands but not its
 // connections, which do not report whether a FIN was written and cannot be closed while an
 // nsqd hangs.
 type queueConn struct {
 	conn    net.Conn
 	r       *bufio.Reader
-	release func() bool // cancels the closing of conn by the context
+	timeout time.Duration // of each read and write
+	release func() bool   // cancels the closing of conn by the context
 }
 
 // dialQueue connects to an nsqd and sends IDENTIFY. The connection closes when ctx is done.
 // beat enables heartbeats; publishers disable them because they do not read between publishes.
 // If secure is not nil, the connection uses TLS if the nsqd offers it.
 func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) (*queueConn, error) {
-	dialer := net.Dialer{Timeout: time.Second}
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	q := &queueConn{conn: conn, r: bufio.NewReaderSize(conn, 8<<10)}
+	q := &queueConn{conn: conn, r: bufio.NewReaderSize(conn, 8<<10), timeout: timelimit.Of(ctx, queueTimeout)}
 	q.release = context.AfterFunc(ctx, func() { conn.Close() })
 
-	interval := heartbeat.Milliseconds()
+	interval := heartbeatOf(ctx).Milliseconds()
 	if !beat {
 		interval = -1
 	}
@@ -60,7 +65,7 @@ func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) 
 		"feature_negotiation": secure != nil, "tls_v1": secure != nil,
 	})
 	if err == nil {
-		conn.SetWriteDeadline(time.Now().Add(queueTimeout))
+		conn.SetWriteDeadline(time.Now().Add(q.timeout))
 		if _, err = conn.Write(nsq.MagicV2); err == nil && secure != nil {
 			err = q.negotiate(identify, addr, secure)
 		} else if err == nil {
@@ -113,7 +118,7 @@ func (q *queueConn) close() {
 
 // send writes a command.
 func (q *queueConn) send(c *nsq.Command) error {
-	q.conn.SetWriteDeadline(time.Now().Add(queueTimeout))
+	q.conn.SetWriteDeadline(time.Now().Add(q.timeout))
 	_, err := c.WriteTo(q.conn)
 	return err
 }
@@ -141,7 +146,7 @@ func (q *queueConn) do(c *nsq.Command) error {
 // next returns the next frame other than a heartbeat. It answers heartbeats with NOP.
 func (q *queueConn) next() (kind int32, body []byte, err error) {
 	for {
-		q.conn.SetReadDeadline(time.Now().Add(queueTimeout))
+		q.conn.SetReadDeadline(time.Now().Add(q.timeout))
 		frame, err := wire.ReadBody(q.r, maxFrame)
 		if err != nil {
 			return 0, nil, err

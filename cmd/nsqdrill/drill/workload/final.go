@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
@@ -167,7 +168,7 @@ func (w *Workload) drain(ctx context.Context) error {
 	if w.opts.Messages == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	ctx, cancel := timelimit.Context(ctx, drainTimeout)
 	defer cancel()
 	errs := make([]error, len(w.nsqds))
 	var all sync.WaitGroup

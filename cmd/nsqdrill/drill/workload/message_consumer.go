@@ -19,6 +19,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/admin/credentials"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
@@ -186,8 +187,11 @@ func (w *Workload) publishedTo(name string) string {
 func (w *Workload) consumeWithGoNSQ() {
 	config := nsq.NewConfig()
 	config.UserAgent, config.MaxInFlight = "nsqdrill", maxInFlight
-	config.LookupdPollInterval, config.LookupdPollTimeout = findInterval, requestTimeout
-	config.HeartbeatInterval, config.ReadTimeout, config.WriteTimeout = heartbeat, heartbeat*3/2, heartbeat
+	config.LookupdPollInterval = findInterval
+	config.LookupdPollTimeout = timelimit.Of(w.run, requestTimeout)
+	config.DialTimeout = timelimit.Of(w.run, dialTimeout)
+	interval := heartbeatOf(w.run)
+	config.HeartbeatInterval, config.ReadTimeout, config.WriteTimeout = interval, interval*3/2, interval
 	config.MsgTimeout, config.MaxAttempts = messageTimeout, 0
 	config.TlsConfig = w.consumerTLS()
 	config.TlsV1 = config.TlsConfig != nil
@@ -263,8 +267,8 @@ func (f *discoveredNSQDs) disconnect(c *nsq.Consumer) {
 // untilEnd returns an HTTP client whose connections close when Run ends, for callers that send
 // requests without a context.
 func (w *Workload) untilEnd() *http.Client {
-	dialer := net.Dialer{Timeout: time.Second}
-	return &http.Client{Timeout: requestTimeout, Transport: authorized{w.credentials(), &http.Transport{
+	dialer := net.Dialer{Timeout: timelimit.Of(w.run, dialTimeout)}
+	return &http.Client{Timeout: timelimit.Of(w.run, requestTimeout), Transport: authorized{w.credentials(), &http.Transport{
 		DisableKeepAlives: true,
 		TLSClientConfig:   w.credentials().TLS.Clone(),
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {

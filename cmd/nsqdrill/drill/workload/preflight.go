@@ -12,6 +12,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -45,7 +46,7 @@ type noRecorder struct{ recorder }
 func (noRecorder) Now() time.Duration { return 0 }
 
 func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, preflightWithin)
+	ctx, cancel := timelimit.Context(ctx, preflightWithin)
 	defer cancel()
 
 	topic := w.names.messages()
@@ -119,7 +120,7 @@ func (w *Workload) removePreflightTopic(ctx context.Context, n *daemon) error {
 // awaitListed waits up to listedWithin until the members list n for the message topic, or, if want
 // is false, until none does. It reports whether that happened.
 func (w *Workload) awaitListed(ctx context.Context, n *daemon, want bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, listedWithin)
+	ctx, cancel := timelimit.Context(ctx, listedWithin)
 	defer cancel()
 	lists := func(member *daemon) bool { return slices.Contains(w.find(ctx, member), n.TCP) }
 	for slices.ContainsFunc(w.nodes, lists) != want {

@@ -1,12 +1,12 @@
 package workload
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -29,7 +29,7 @@ func (w *Workload) sample(n *daemon) {
 // ask takes one sample, timestamped when the response arrives. ok is false if Run has ended.
 // For upstream NSQ, a sample shows only whether the node responded.
 func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
-	ctx, cancel := context.WithTimeout(w.run, sampleTimeout)
+	ctx, cancel := timelimit.Context(w.run, sampleTimeout)
 	defer cancel()
 	path := "/cluster"
 	if w.opts.Stock {
