@@ -107,10 +107,8 @@ func TestSingleAddressDetectsAnOmittedNSQDAndRestoresItsAddresses(t *testing.T) 
 			l := &fakeLocal{fakeCluster: newFakeCluster()}
 			l.omits = func() bool { return tt.whileDown && len(l.broken) > 0 || tt.afterwards && len(l.begun) > len(l.broken) }
 			got := l.runDrill(t, "single-address")
-			for _, c := range history.Check(got, history.Limits{}) {
-				if c.ID == "available/discovery" && c.Status != tt.want {
-					t.Errorf("%s: %+v, want %s", name, c, tt.want)
-				}
+			if c := claimOf(t, got, "available/discovery"); c.Status != tt.want {
+				t.Errorf("%s: %+v, want %s", name, c, tt.want)
 			}
 			if want := []string{got.Faults[0].Target, "n1,n2,n3"}; !slices.Equal(l.lookupds, want) {
 				t.Errorf("%s: the nsqd was configured with %q, want %q", name, l.lookupds, want)

@@ -1,7 +1,6 @@
 package drill
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +8,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestCatalogueEntriesAreValid(t *testing.T) {
@@ -48,8 +48,6 @@ func plannedDrills(p *plan) []string {
 	return names
 }
 
-func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
-
 func TestPlan(t *testing.T) {
 	tests := []struct {
 		opts Options
@@ -60,7 +58,7 @@ func TestPlan(t *testing.T) {
 		{Options{Drills: []string{"pause-all", "bridge"}, Times: 2}, []string{"pause-all", "bridge", "pause-all", "bridge"}},
 	}
 	for _, tt := range tests {
-		p, err := newPlan(tt.opts, newRand(1), allAvailable)
+		p, err := newPlan(tt.opts, seeded.Rand(t, 1, 0), allAvailable)
 		if err != nil {
 			t.Fatalf("%+v: %v", tt.opts, err)
 		}
@@ -72,7 +70,7 @@ func TestPlan(t *testing.T) {
 
 func TestRandomPlanIsDeterminedBySeed(t *testing.T) {
 	random := func(seed uint64) []string {
-		p, err := newPlan(Options{Profile: "long", Duration: time.Hour}, newRand(seed), allAvailable)
+		p, err := newPlan(Options{Profile: "long", Duration: time.Hour}, seeded.Rand(t, seed, 0), allAvailable)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +82,7 @@ func TestRandomPlanIsDeterminedBySeed(t *testing.T) {
 	if a, b := random(1), random(2); slices.Equal(a, b) {
 		t.Errorf("different seeds gave the same plan: %v", a)
 	}
-	p, err := newPlan(Options{Profile: "long", Duration: -time.Second}, newRand(1), allAvailable)
+	p, err := newPlan(Options{Profile: "long", Duration: -time.Second}, seeded.Rand(t, 1, 0), allAvailable)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +92,7 @@ func TestRandomPlanIsDeterminedBySeed(t *testing.T) {
 }
 
 func TestPlanSkipsWithAReason(t *testing.T) {
-	p, err := newPlan(Options{Profile: "standard"}, newRand(1), func(d *Drill) string {
+	p, err := newPlan(Options{Profile: "standard"}, seeded.Rand(t, 1, 0), func(d *Drill) string {
 		if d.Name == "bridge" {
 			return "no links"
 		}
@@ -110,7 +108,7 @@ func TestPlanSkipsWithAReason(t *testing.T) {
 	if got := plannedDrills(p); slices.Contains(got, "bridge") || len(got) != len(want) {
 		t.Errorf("planned %d drills, want %d without bridge: %v", len(got), len(want), got)
 	}
-	_, err = newPlan(Options{Drills: []string{"bridge"}}, newRand(1), func(*Drill) string { return "no links" })
+	_, err = newPlan(Options{Drills: []string{"bridge"}}, seeded.Rand(t, 1, 0), func(*Drill) string { return "no links" })
 	if err == nil || !strings.Contains(err.Error(), "bridge (no links)") {
 		t.Errorf("plan of only unavailable drills: error %v, want \"bridge (no links)\"", err)
 	}
@@ -118,7 +116,7 @@ func TestPlanSkipsWithAReason(t *testing.T) {
 
 func TestPlanRejectsInvalidOptions(t *testing.T) {
 	for _, o := range []Options{{Profile: "smok"}, {Drills: []string{"leader-kil"}}, {}} {
-		if _, err := newPlan(o, newRand(1), allAvailable); err == nil {
+		if _, err := newPlan(o, seeded.Rand(t, 1, 0), allAvailable); err == nil {
 			t.Errorf("newPlan(%+v) succeeded, want an error", o)
 		}
 	}

@@ -254,6 +254,17 @@ func (m *fakeCluster) must(t *testing.T, o Options) *history.Run {
 	return run
 }
 
+// claimOf checks run and returns the result with the given ID. It fails the test if there is none.
+func claimOf(t *testing.T, run *history.Run, id string) history.Claim {
+	t.Helper()
+	all := history.Check(run, history.Limits{})
+	i := slices.IndexFunc(all, func(c history.Claim) bool { return c.ID == id })
+	if i < 0 {
+		t.Fatalf("the results lack %s", id)
+	}
+	return all[i]
+}
+
 func faultSummaries(run *history.Run) (all []string) {
 	for _, f := range run.Faults {
 		all = append(all, f.Drill+" "+f.Kind+" "+f.Target)

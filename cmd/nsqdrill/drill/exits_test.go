@@ -52,10 +52,9 @@ func TestUnexpectedExitsAreRecorded(t *testing.T) {
 		if x := h.Exits[0]; x.At != run.Faults[0].Begin || x.Node != "nsqd1" || len(x.LogEnd) != maxLogEnd {
 			t.Errorf("first exit: at %s, node %s, %d bytes of log; want %s, nsqd1, %d", x.At, x.Node, len(x.LogEnd), run.Faults[0].Begin, maxLogEnd)
 		}
-		for _, c := range history.Check(run, history.Limits{}) {
-			if c.ID == "cluster/no-process-ends-by-itself" && (c.Status != history.Violated || !strings.HasSuffix(c.Violations[0], "panic: no")) {
-				t.Errorf("result %+v, want a violation that ends with the panic", c)
-			}
+		c := claimOf(t, run, "cluster/no-process-ends-by-itself")
+		if c.Status != history.Violated || !strings.HasSuffix(c.Violations[0], "panic: no") {
+			t.Errorf("result %+v, want a violation that ends with the panic", c)
 		}
 	})
 }

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // repeated returns a long run with at least ops calls. It repeats one simulated run with different
 // names, and has a fault in each repetition.
 func repeated(ops int) *Run {
-	part := simulate(1, 6000, "")
+	part := simulate(seeded.Pinned(1, 1), 6000, "")
 	all := &Run{Header: part.Header}
 	shift, index := time.Duration(0), uint64(0)
 	for n := 0; len(all.Ops) < ops; n++ {

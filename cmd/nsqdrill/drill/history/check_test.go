@@ -13,10 +13,20 @@ const ms = time.Millisecond
 // claims checks a run and returns the results by ID.
 func claims(run *Run) map[string]Claim {
 	byID := make(map[string]Claim)
-	for _, c := range Check(run, Limits{Time: 5 * time.Second}) {
+	for _, c := range Check(run, Limits{}) {
 		byID[c.ID] = c
 	}
 	return byID
+}
+
+// claimOf returns the result with the given ID, and fails the test if there is none.
+func claimOf(t *testing.T, all []Claim, id string) Claim {
+	t.Helper()
+	i := slices.IndexFunc(all, func(c Claim) bool { return c.ID == id })
+	if i < 0 {
+		t.Fatalf("the results lack %s", id)
+	}
+	return all[i]
 }
 
 // A script builds a small history. Its methods take times in milliseconds.

@@ -87,9 +87,8 @@ func TestLatenessViolatesNothing(t *testing.T) {
 func TestCheckStopsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer time.AfterFunc(50*time.Millisecond, cancel).Stop()
-	for _, c := range CheckContext(ctx, expensiveHistory(), Limits{Time: time.Hour, Total: time.Hour, Memory: 2 << 30}) {
-		if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, "interrupted")) {
-			t.Errorf("%s: %s, want it inconclusive because of the interrupt", c.Status, c.Evidence)
-		}
+	c := claimOf(t, CheckContext(ctx, expensiveHistory(), Limits{Time: time.Hour, Total: time.Hour, Memory: 2 << 30}), "linear/topic")
+	if c.Status != Inconclusive || !strings.Contains(c.Evidence, "interrupted") {
+		t.Errorf("%s: %s, want it inconclusive because of the interrupt", c.Status, c.Evidence)
 	}
 }

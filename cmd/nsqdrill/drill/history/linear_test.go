@@ -36,10 +36,9 @@ func TestSearchBeyondItsLimitsIsInconclusive(t *testing.T) {
 		{"total time", Limits{Total: time.Nanosecond}, "the total time limit for linearizability checks was reached"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, c := range Check(expensiveHistory(), tt.limits) {
-				if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want)) {
-					t.Errorf("%s: %s: %s, want it inconclusive with %q", c.ID, c.Status, c.Evidence, tt.want)
-				}
+			c := claimOf(t, Check(expensiveHistory(), tt.limits), "linear/topic")
+			if c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want) {
+				t.Errorf("%s: %s: %s, want it inconclusive with %q", c.ID, c.Status, c.Evidence, tt.want)
 			}
 		})
 	}
@@ -52,10 +51,9 @@ func TestTopicWithTooManySessionsIsInconclusive(t *testing.T) {
 		s.session(Register, int64(i+1), 10+i, 11+i, Done)
 	}
 	s.see("n1", true, 5, 6).Ops[maxSessions+1].Answer.Known = false
-	for _, c := range Check(s.done(), Limits{}) {
-		if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, "257 sessions")) {
-			t.Errorf("%s: %s, want it inconclusive with \"257 sessions\"", c.Status, c.Evidence)
-		}
+	c := claimOf(t, Check(s.done(), Limits{}), "linear/topic")
+	if c.Status != Inconclusive || !strings.Contains(c.Evidence, "257 sessions") {
+		t.Errorf("%s: %s, want it inconclusive with \"257 sessions\"", c.Status, c.Evidence)
 	}
 }
 
@@ -115,10 +113,9 @@ func TestSearchFallsBackToSingleProducers(t *testing.T) {
 				s.op(10, 90, Op{Kind: CreateChannel, Node: "n1", Topic: "t", Channel: tt.channel})
 			}
 			s.see("n1", true, 50, 60)
-			for _, c := range Check(s.done(), Limits{Memory: 1}) {
-				if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want)) {
-					t.Errorf("%s: %s, want it inconclusive with %q", c.Status, c.Evidence, tt.want)
-				}
+			c := claimOf(t, Check(s.done(), Limits{Memory: 1}), "linear/topic")
+			if c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want) {
+				t.Errorf("%s: %s, want it inconclusive with %q", c.Status, c.Evidence, tt.want)
 			}
 		})
 	}
@@ -133,25 +130,20 @@ func TestViolationIsShrunkAndVisualized(t *testing.T) {
 	}
 	s.op(10, 11, Op{Kind: CreateTopic, Node: "n1", Topic: "../../good"}).
 		op(20, 21, Op{Kind: Lookup, Node: "n1", Topic: "../../good", Consistent: true, Answer: &Answer{Known: true}})
-	for _, c := range Check(s.done(), Limits{Dir: dir}) {
-		if c.ID != "linear/topic" {
-			continue
-		}
-		if len(c.Violations) != 1 || !strings.Contains(c.Violations[0], "3 of 4 calls can be ordered") {
-			t.Errorf("violations %q, want one of 4 calls", c.Violations)
-		}
-		page, err := os.ReadFile(filepath.Join(dir, c.Picture))
-		if err != nil || !strings.Contains(string(page), "unregister at n1") {
-			t.Errorf("visualization %s: %d bytes, %v; want it to contain \"unregister at n1\"", c.Picture, len(page), err)
-		}
+	c := claimOf(t, Check(s.done(), Limits{Dir: dir}), "linear/topic")
+	if len(c.Violations) != 1 || !strings.Contains(c.Violations[0], "3 of 4 calls can be ordered") {
+		t.Errorf("violations %q, want one of 4 calls", c.Violations)
+	}
+	page, err := os.ReadFile(filepath.Join(dir, c.Picture))
+	if err != nil || !strings.Contains(string(page), "unregister at n1") {
+		t.Errorf("visualization %s: %d bytes, %v; want it to contain \"unregister at n1\"", c.Picture, len(page), err)
 	}
 
 	right := quietRun().op(10, 11, Op{Kind: CreateTopic, Node: "n1", Topic: "../../good"}).
 		op(20, 21, Op{Kind: Lookup, Node: "n1", Topic: "../../good", Consistent: true, Answer: &Answer{Known: true}})
-	for _, c := range Check(right.done(), Limits{Dir: dir}) {
-		if c.ID == "linear/topic" && c.Picture != "porcupine-topic-.._.._good.html" {
-			t.Errorf("visualization %q, want porcupine-topic-.._.._good.html", c.Picture)
-		}
+	c = claimOf(t, Check(right.done(), Limits{Dir: dir}), "linear/topic")
+	if c.Picture != "porcupine-topic-.._.._good.html" {
+		t.Errorf("visualization %q, want porcupine-topic-.._.._good.html", c.Picture)
 	}
 	if found, _ := filepath.Glob(filepath.Join(dir, "*")); len(found) != 2 {
 		t.Errorf("visualizations %q, want 2", found)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // A simulation generates the history of clients of a registry that is correct except for one
@@ -93,8 +95,8 @@ func (s *simulation) inject(name string, n int) bool {
 	return true
 }
 
-func simulate(seed uint64, calls int, defect string) *Run {
-	s := &simulation{rng: rand.New(rand.NewPCG(seed, 1)), topics: make(map[string]*simTopic), nodes: make(map[string]*simNode),
+func simulate(rng *rand.Rand, calls int, defect string) *Run {
+	s := &simulation{rng: rng, topics: make(map[string]*simTopic), nodes: make(map[string]*simNode),
 		tombs: make(map[string]int), defect: defect,
 		run: &Run{Header: Header{Against: "ours", Nodes: []string{"n1", "n2", "n3"}, NSQDs: []string{"nsqd1"},
 			Grace: 45 * time.Second, Inactive: 300 * time.Second, Tombstone: 45 * time.Second}}}
@@ -417,9 +419,10 @@ func (s *simulation) end() {
 
 // The checkers report no violation for a correct registry.
 func TestCorrectRegistryPasses(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		run := simulate(rapid.Uint64().Draw(t, "seed"), rapid.IntRange(100, 1500).Draw(t, "calls"), "")
-		for _, c := range Check(run, Limits{Time: 30 * time.Second}) {
+	seeded.Check(t, func(t *rapid.T) {
+		rng := seeded.Pinned(rapid.Uint64().Draw(t, "seed"), 1) // rapid has applied the seed of the run
+		run := simulate(rng, rapid.IntRange(100, 1500).Draw(t, "calls"), "")
+		for _, c := range Check(run, Limits{}) {
 			if c.ID == "messages/publishing-goes-on" || c.ID == "available/no-refusals" {
 				continue // the simulation fails one publish in 20 and refuses one write in 50
 			}
@@ -443,7 +446,7 @@ func TestSimulatedDefectsAreDetected(t *testing.T) {
 			t.Parallel()
 			missing := slices.Clone(want)
 			for seed := uint64(0); seed < 10 && len(missing) > 0; seed++ {
-				for _, c := range Check(simulate(seed, 2500, defect), Limits{Time: 20 * time.Second}) {
+				for _, c := range Check(simulate(seeded.Rand(t, seed, 1), 2500, defect), Limits{}) {
 					if c.Status == Violated || c.Status == Missed {
 						missing = slices.DeleteFunc(missing, func(id string) bool { return id == c.ID })
 					}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,10 +69,12 @@ func TestHeadlineAndDrillsAgreeOnFailedLookups(t *testing.T) {
 	if !strings.Contains(j.Verdict.Sentence, want) {
 		t.Errorf("the verdict is %q, want %q", j.Verdict.Sentence, want)
 	}
-	for _, c := range j.Claims {
-		if c.ID == "drill/lost-majority/lookups" && (c.Status != history.Holds || !strings.Contains(c.Observed, "apart from 2 while")) {
-			t.Errorf("got %+v, want it to hold and to name the restart", c)
-		}
+	i := slices.IndexFunc(j.Claims, func(c history.Claim) bool { return c.ID == "drill/lost-majority/lookups" })
+	if i < 0 {
+		t.Fatal("the results lack drill/lost-majority/lookups")
+	}
+	if c := j.Claims[i]; c.Status != history.Holds || !strings.Contains(c.Observed, "apart from 2 while") {
+		t.Errorf("got %+v, want it to hold and to name the restart", c)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/testing/seeded"
 )
 
 const ms = time.Millisecond
@@ -19,7 +20,7 @@ const hostile = "<script>alert(1)</script>\"'`|*_[x](javascript:alert(1)) ]]>&am
 // differently, elections, stale responses, failures on running and stopped members, messages and
 // lost sessions.
 func sampleRun() *history.Run {
-	m := &runBuilder{rng: rand.New(rand.NewPCG(1, 2)), run: &history.Run{Header: history.Header{
+	m := &runBuilder{rng: seeded.Pinned(1, 2), run: &history.Run{Header: history.Header{
 		Schema: 1, ID: "20260102T030405Z-7", Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Length: 74 * time.Second, Quiet: 70 * time.Second,
 		Seed: 7, Profile: "standard", Command: "nsqdrill run --profile=standard --seed=7", Against: "ours", Env: "processes",
 		Nodes: []string{"n1", "n2", "n3"}, NSQDs: []string{"nsqd1", "nsqd2"},
