@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -127,8 +128,9 @@ func TestUnansweredRegisterLosesTheSession(t *testing.T) {
 	})
 	l := newMemoryRecorder()
 	w := newWorkload(o.env(t), l, Options{Sessions: 1, Unique: -1, Readers: -1, Mutators: -1, TimeScale: 100})
-	run(t, w)
-	connects := l.await(t, 2, ofKind(history.Connect))
+	runIn(t.Context(), t, w)
+	// On a slow machine, an IDENTIFY can also time out. It opens no session.
+	connects := l.await(t, 2, func(op history.Op) bool { return op.Kind == history.Connect && op.Outcome == history.Done })
 	register := l.filter(ofKind(history.Register))[0]
 	if register.Outcome != history.Unknown || register.Return-register.Call < stockTimeout || register.Session != connects[0].Session {
 		t.Errorf("REGISTER %+v, want an unknown outcome in the first session after the timeout", register)
@@ -174,7 +176,7 @@ func TestOnlyLongLivedNSQDsReconnect(t *testing.T) {
 	o := newFakeLookupd(t, acceptAll)
 	l := newMemoryRecorder()
 	opts := noClients
-	opts.Sessions, opts.TimeScale = 2, 10 // one simulates upstream NSQ, the other nsqraft
+	opts.Sessions, opts.TimeScale = 2, 100 // one simulates upstream NSQ, the other nsqraft
 	w := newWorkload(o.env(t), l, opts)
 	run(t, w)
 	l.await(t, 2*topicsPerNSQD, ofKind(history.Register))
@@ -228,10 +230,14 @@ func TestVanishedNSQDKeepsItsConnectionOpen(t *testing.T) {
 	}
 }
 
-// Run returns promptly after cancellation, even if daemons hang or are unreachable.
+// After cancellation, Run does not wait for a timeout, even if daemons hang or are unreachable.
 func TestRunStopsPromptly(t *testing.T) {
 	t.Parallel()
-	const limit = time.Second
+	checkRunStops(withoutTimeouts(t), t, nsqtest.Timeout/2)
+}
+
+// checkRunStops checks that a Run with the timeouts of ctx returns within limit of its cancellation.
+func checkRunStops(ctx context.Context, t *testing.T, limit time.Duration) {
 	silent := func(t *testing.T) string { // accepts connections and never responds
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -264,26 +270,23 @@ func TestRunStopsPromptly(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
 			c := tt.c(t)
-			var took time.Duration
-			for range 5 { // tolerates slow attempts on a busy machine
-				l := newMemoryRecorder()
-				end := run(t, newWorkload(c, l, Options{}))
-				time.Sleep(1500 * time.Millisecond) // until all clients are active
-				begun := time.Now()
-				end()
-				took = time.Since(begun)
-				if took < limit {
-					checkHistory(t, l)
-					return
-				}
+			l := newMemoryRecorder()
+			end := runIn(ctx, t, newWorkload(c, l, Options{}))
+			time.Sleep(1500 * time.Millisecond) // the clients start within a second
+			begun := time.Now()
+			end()
+			if took := time.Since(begun); took >= limit {
+				t.Errorf("Run returned %v after cancellation, want less than %v", took, limit)
 			}
-			t.Errorf("Run returned %v after cancellation, want less than %v", took, limit)
+			checkHistory(t, l)
 		})
 	}
 }
 
 func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
+	t.Parallel()
 	lookup := lookupdtest.Start(t)
 	n := nsqdtest.Start(t, lookup.TCP)
 	c := &faultFreeEnv{
@@ -303,7 +306,7 @@ func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 	l.await(t, 1, func(op history.Op) bool { return op.Kind == history.Publish && op.Outcome == history.Refused })
 	nsqdtest.StartIn(t, data, n.TCP, n.HTTP, lookup.TCP)
 	l.await(t, before+50, published)
-	if err := w.LastReads(t.Context()); err != nil {
+	if err := w.LastReads(withoutTimeouts(t)); err != nil {
 		t.Error(err)
 	}
 	end()
@@ -313,7 +316,7 @@ func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 func TestStormBypassesTheClientProxies(t *testing.T) {
 	c := &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: "proxy:1", DirectTCP: "member:1"}}}
 	w := newWorkload(c, newMemoryRecorder(), noClients)
-	if storm, others := w.stormNSQD(t.Context(), 1, 0, 1).nodes[0].TCP, w.nodes[0].TCP; storm != "member:1" || others != "proxy:1" {
+	if storm, others := w.stormNSQD(withoutTimeouts(t), 1, 0, 1).nodes[0].TCP, w.nodes[0].TCP; storm != "member:1" || others != "proxy:1" {
 		t.Errorf("the storm connects to %s and other clients to %s, want the member and its proxy", storm, others)
 	}
 }
@@ -322,34 +325,42 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 	c := clusterOf(t, 1, 0)
 	l := newMemoryRecorder()
 	w := newWorkload(c, l, noClients)
-	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
+	if _, err := w.Storm(withoutTimeouts(t), 1, 1); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("Storm before Run = %v, want ErrNotRunning", err)
 	}
 	end := run(t, w)
 	const n, topics = 200, 3
-	leave, err := w.Storm(t.Context(), n, topics)
+	leave, err := w.Storm(withoutTimeouts(t), n, topics)
 	if err != nil {
 		t.Fatal(err)
 	}
-	registered := make(map[string]int)
+	registered := make(map[string][]string) // topics by producer
 	for _, op := range l.filter(ofKind(history.Register)) {
-		if op.Outcome == history.Done {
-			registered[op.Producer]++
+		if op.Outcome == history.Done || op.Pending {
+			registered[op.Producer] = append(registered[op.Producer], op.Topic)
+		}
+	}
+	// An nsqd repeats a registration only if the member missed its own deadline of 800 ms.
+	for _, op := range l.filter(ofKind(history.Connect, history.Register, history.Ping)) {
+		if op.Outcome == history.Unknown {
+			registered[op.Producer] = slices.Compact(slices.Sorted(slices.Values(registered[op.Producer])))
 		}
 	}
 	if len(registered) != n || w.Progress().Sessions != n {
 		t.Errorf("%d nsqds are registered, %d sessions, want %d", len(registered), w.Progress().Sessions, n)
 	}
 	for producer, topicsOf := range registered {
-		if topicsOf != topics {
-			t.Errorf("%s has %d topics, want %d", producer, topicsOf, topics)
+		if len(topicsOf) != topics {
+			t.Errorf("%s has the topics %q, want %d", producer, topicsOf, topics)
 		}
 	}
-	if err := w.LastReads(t.Context()); err != nil {
+	if err := w.LastReads(withoutTimeouts(t)); err != nil {
 		t.Error(err)
 	}
 	seen := 0
-	for _, op := range l.filter(func(op history.Op) bool { return op.Kind == history.Lookup && op.Consistent }) {
+	for _, op := range l.filter(func(op history.Op) bool {
+		return op.Kind == history.Lookup && op.Consistent && op.Outcome == history.Done
+	}) {
 		seen += len(op.Answer.Producers)
 	}
 	if seen != n*topics {
@@ -359,7 +370,7 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 	if left, closed := w.Progress().Sessions, len(l.filter(ofKind(history.Disconnect))); left != 0 || closed != n {
 		t.Errorf("%d sessions are left, %d were closed, want none and %d", left, closed, n)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(withoutTimeouts(t))
 	cancel()
 	if _, err := w.Storm(ctx, 1000, 1); err == nil {
 		t.Log("the storm completed before it noticed the cancellation")
@@ -367,10 +378,10 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 		t.Errorf("canceled Storm = %v, want context.Canceled", err)
 	}
 	end()
-	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
+	if _, err := w.Storm(withoutTimeouts(t), 1, 1); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("Storm after Run = %v, want ErrNotRunning", err)
 	}
-	if err := w.LastReads(t.Context()); !errors.Is(err, ErrNotRunning) {
+	if err := w.LastReads(withoutTimeouts(t)); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("LastReads after Run = %v, want ErrNotRunning", err)
 	}
 	if left := w.Progress().Sessions; left != 0 {
@@ -379,20 +390,19 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 }
 
 func TestUpstreamWorkloadUsesOnlyUpstreamFeatures(t *testing.T) {
+	t.Parallel()
 	c := clusterOf(t, 1, 0)
 	l := newMemoryRecorder()
 	w := newWorkload(c, l, Options{Stock: true, Messages: -1})
 	run(t, w)
 	l.await(t, 50, ofKind(history.Lookup))
-	if err := w.LastReads(t.Context()); err != nil {
+	if err := w.LastReads(withoutTimeouts(t)); err != nil {
 		t.Error(err)
 	}
 	if ops := l.filter(func(op history.Op) bool { return op.Consistent }); len(ops) > 0 {
 		t.Errorf("consistent lookup %+v, want none", ops[0])
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if s := l.samples[0]; !s.Answered || s.Role != "" {
+	if s := l.firstSample(t); !s.Answered || s.Role != "" {
 		t.Errorf("sample %+v, want a response without a role", s)
 	}
 }
@@ -412,20 +422,21 @@ func TestRunRejectsInvalidOptionsAndReuse(t *testing.T) {
 		{at("a:1", "a:1"), Options{Grace: 30 * time.Second}, "31s"},
 		{at("a:1", "a:1"), Options{Grace: 3 * time.Second, TimeScale: 10}, "4s"},
 	} {
-		if err := newWorkload(tt.c, newMemoryRecorder(), tt.opts).Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := newWorkload(tt.c, newMemoryRecorder(), tt.opts).Run(withoutTimeouts(t)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v, want %q", tt.opts, err, tt.want)
 		}
 	}
 	w := newWorkload(clusterOf(t, 1, 0), newMemoryRecorder(), noClients)
 	end := run(t, w)
 	end()
-	if err := w.Run(t.Context()); err == nil {
+	if err := w.Run(withoutTimeouts(t)); err == nil {
 		t.Error("second Run succeeded, want an error")
 	}
 }
 
 // An nsqd in a container advertises a name that does not resolve outside.
 func TestNSQDWithUnresolvableBroadcastAddress(t *testing.T) {
+	t.Parallel()
 	c := clusterOf(t, 1, 0)
 	d := nsqdtest.StartAs(t, "nsqd1.invalid", c.nodes[0].TCP)
 	c.nsqds = []env.Node{{Name: "nsqd1", TCP: d.TCP, HTTP: d.HTTP}}
@@ -439,14 +450,19 @@ func TestNSQDWithUnresolvableBroadcastAddress(t *testing.T) {
 }
 
 func TestRemoveDeletesTheWorkloadsTopics(t *testing.T) {
+	t.Parallel()
 	c := clusterOf(t, 1, 1)
-	w := newWorkload(c, newMemoryRecorder(), Options{})
+	l := newMemoryRecorder()
+	w := newWorkload(c, l, Options{})
 	end := run(t, w)
-	if err := w.LastReads(t.Context()); err != nil {
+	// A registration that is still in transit would create its topic again.
+	awaitComplete(t, w)
+	l.await(t, 1, ofKind(history.Finish))
+	if err := w.LastReads(withoutTimeouts(t)); err != nil {
 		t.Error(err)
 	}
 	end()
-	if err := w.Remove(t.Context()); err != nil {
+	if err := w.Remove(withoutTimeouts(t)); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range append(w.nodes, w.nsqds...) {
@@ -455,7 +471,7 @@ func TestRemoveDeletesTheWorkloadsTopics(t *testing.T) {
 			if n.Name == "nsqd1" {
 				path = "/stats?format=json"
 			}
-			r, err := n.api.do(t.Context(), http.MethodGet, path, "")
+			r, err := n.api.do(withoutTimeouts(t), http.MethodGet, path, "")
 			if err == nil && strings.Contains(string(r.Body), w.names.tag) {
 				err = fmt.Errorf("%s has %s", n.Name, r.Body)
 			}

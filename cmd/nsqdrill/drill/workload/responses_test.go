@@ -4,17 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/admin/httpclient"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestSetOutcome(t *testing.T) {
@@ -109,7 +110,7 @@ func TestMessageBodiesRevealCorruption(t *testing.T) {
 func TestTopicNamesAreValidAndRotate(t *testing.T) {
 	var now time.Duration
 	n := newNames(func() time.Duration { return now }, "zzzzz")
-	rng := rand.New(rand.NewPCG(1, 1))
+	rng := seeded.Rand(t, 1, 1)
 	first := make(map[string]time.Duration)
 	for ; now < time.Minute; now += 10 * time.Millisecond {
 		topic := n.unique(rng)
@@ -138,24 +139,26 @@ func TestTopicNamesAreValidAndRotate(t *testing.T) {
 }
 
 func TestProgressCoversRecentCalls(t *testing.T) {
-	w := newWorkload(new(faultFreeEnv), newMemoryRecorder(), Options{})
-	w.rec.(*memoryRecorder).begun = time.Now().Add(-20*time.Second - 500*time.Millisecond)
-	add := func(at time.Duration, kind history.Kind, out history.Outcome) {
-		w.record(history.Op{Kind: kind, Outcome: out, Call: at - 30*time.Millisecond, Return: at})
-	}
-	add(1*time.Second, history.Lookup, history.Done) // outside the window
-	for i := range 50 {
-		at := 15*time.Second + time.Duration(i)*100*time.Millisecond
-		add(at, history.Lookup, history.Done)
-		add(at, history.Lookup, history.Refused)
-		add(at, history.Register, history.Done)
-		add(at, history.Register, history.Unknown)
-		add(at, history.Receive, history.Done)
-		add(at, history.Receive, history.Done)
-	}
-	got := w.Progress()
-	want := Progress{LookupsPerSecond: 10, RegistersPerSecond: 10, MessagesPerSecond: 20, LookupsFailed: 50, RegisterP99: 30 * time.Millisecond}
-	if got != want {
-		t.Errorf("%+v, want %+v", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorkload(new(faultFreeEnv), newMemoryRecorder(), Options{})
+		time.Sleep(20*time.Second + 500*time.Millisecond)
+		add := func(at time.Duration, kind history.Kind, out history.Outcome) {
+			w.record(history.Op{Kind: kind, Outcome: out, Call: at - 30*time.Millisecond, Return: at})
+		}
+		add(1*time.Second, history.Lookup, history.Done) // outside the window
+		for i := range 50 {
+			at := 15*time.Second + time.Duration(i)*100*time.Millisecond
+			add(at, history.Lookup, history.Done)
+			add(at, history.Lookup, history.Refused)
+			add(at, history.Register, history.Done)
+			add(at, history.Register, history.Unknown)
+			add(at, history.Receive, history.Done)
+			add(at, history.Receive, history.Done)
+		}
+		got := w.Progress()
+		want := Progress{LookupsPerSecond: 10, RegistersPerSecond: 10, MessagesPerSecond: 20, LookupsFailed: 50, RegisterP99: 30 * time.Millisecond}
+		if got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	})
 }

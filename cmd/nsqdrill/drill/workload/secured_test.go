@@ -18,6 +18,7 @@ import (
 
 // The workload also runs against daemons that require TLS and credentials.
 func TestSecuredCluster(t *testing.T) {
+	t.Parallel()
 	ca := nsqtest.NewAuthority(t)
 	lookup := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
 [users.drill]

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
@@ -19,9 +21,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// waitTimeout limits each wait for an expected event. It is long because, on an overloaded machine
-// with the race detector, most commands miss upstream's one-second deadline and are retried.
-const waitTimeout = 2 * time.Minute
+// withoutTimeouts returns a context in which the clients' timeouts do not expire on a slow machine.
+func withoutTimeouts(t *testing.T) context.Context {
+	return timelimit.WithMinimum(t.Context(), nsqtest.Timeout)
+}
 
 // A memoryRecorder is a recorder that keeps the history in memory.
 type memoryRecorder struct {
@@ -100,7 +103,7 @@ func (l *memoryRecorder) awaitNamed(t *testing.T, what string, n int, is func(hi
 	return ops
 }
 
-var eventually = nsqtest.Poll{Timeout: waitTimeout, Interval: 5 * time.Millisecond}.NoError
+var eventually = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Millisecond}.NoError
 
 // A faultFreeEnv is an environment that injects no faults.
 type faultFreeEnv struct {
@@ -133,10 +136,16 @@ func clusterOf(t *testing.T, nodes, nsqds int) *faultFreeEnv {
 	return c
 }
 
-// run runs w until end is called or the test ends.
+// run runs w without timeouts until end is called or the test ends.
 func run(t *testing.T, w *Workload) (end func()) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+	return runIn(withoutTimeouts(t), t, w)
+}
+
+// runIn is like run, with the timeouts of ctx.
+func runIn(ctx context.Context, t *testing.T, w *Workload) (end func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)
 	go func() { done <- w.Run(ctx) }()
 	eventually(t, func() error {
@@ -157,10 +166,33 @@ func run(t *testing.T, w *Workload) (end func()) {
 	return end
 }
 
+// awaitComplete waits until the members list all of w's long-lived nsqds.
+func awaitComplete(t *testing.T, w *Workload) {
+	t.Helper()
+	poll := nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 50 * time.Millisecond}
+	poll.Until(t, "all nsqds are listed", func() bool { return w.Complete(withoutTimeouts(t)) })
+}
+
+// firstSample waits for the first sample and returns it.
+func (l *memoryRecorder) firstSample(t *testing.T) (first history.Sample) {
+	t.Helper()
+	eventually(t, func() error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if len(l.samples) == 0 {
+			return errors.New("no sample was recorded")
+		}
+		first = l.samples[0]
+		return nil
+	})
+	return first
+}
+
 // noClients disables all clients. A test enables the ones that it needs.
 var noClients = Options{Sessions: -1, Unique: -1, Readers: -1, Mutators: -1, Messages: -1}
 
 func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
+	t.Parallel()
 	c := clusterOf(t, 3, 1)
 	l := newMemoryRecorder()
 	w := newWorkload(c, l, Options{TimeScale: 30, Sessions: 8})
@@ -174,7 +206,11 @@ func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
 			return op.Kind == kind && (op.Outcome == history.Done || kind == history.Disconnect)
 		})
 	}
-	if err := w.LastReads(t.Context()); err != nil {
+	if s := l.firstSample(t); !s.Answered || s.Role == "" || s.Hash == "" {
+		t.Errorf("sample %+v, want a response with a role and a hash", s)
+	}
+	awaitComplete(t, w)
+	if err := w.LastReads(withoutTimeouts(t)); err != nil {
 		t.Error(err)
 	}
 	quiet := l.Now()
@@ -182,9 +218,6 @@ func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
 	checkHistory(t, l)
 	checkFinalLookups(t, l, w)
 	checkMessages(t, l)
-	if len(l.samples) == 0 || !l.samples[0].Answered || l.samples[0].Role == "" || l.samples[0].Hash == "" {
-		t.Errorf("%d samples, first %+v; want a response with a role and a hash", len(l.samples), l.samples[:min(1, len(l.samples))])
-	}
 	for _, op := range l.filter(ofKind(history.Disconnect)) {
 		if op.Call > quiet {
 			return

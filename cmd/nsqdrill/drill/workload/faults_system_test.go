@@ -1,0 +1,13 @@
+//go:build system
+
+package workload
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRunStopsWithinASecond(t *testing.T) {
+	t.Parallel()
+	checkRunStops(t.Context(), t, time.Second)
+}
