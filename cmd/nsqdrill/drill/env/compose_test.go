@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -52,10 +53,13 @@ func TestCompose(t *testing.T) {
 }
 
 func TestOpenComposeRejectsUnknownProject(t *testing.T) {
-	if _, err := OpenCompose(t.Context(), ComposeOptions{Dir: t.TempDir(), Project: "nsqdrill-nothing"}); err == nil {
-		t.Error("OpenCompose succeeded for an unknown project, want an error")
-	} else {
-		t.Log(err)
+	// This docker succeeds without output, like an engine without containers.
+	bin := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(bin, "docker"), []byte("#!/bin/sh\n"), 0o700))
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	_, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), Project: "nsqdrill-nothing"})
+	if want := "no container of project nsqdrill-nothing"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("OpenCompose = %v, want %q", err, want)
 	}
 }
 

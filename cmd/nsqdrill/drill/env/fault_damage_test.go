@@ -3,10 +3,11 @@ package env
 import (
 	"bytes"
 	"math/bits"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // writeLog creates a file that resembles a member's log, with one entry in each sector.
@@ -26,7 +27,7 @@ func writeLog(t *testing.T, entries int) (file string, content []byte) {
 func TestFlipBit(t *testing.T) {
 	for seed := range uint64(20) {
 		file, before := writeLog(t, 60)
-		must(t, flipBit(file, rand.New(rand.NewPCG(seed, 0))))
+		must(t, flipBit(file, seeded.Rand(t, seed, 0)))
 		after, err := os.ReadFile(file)
 		must(t, err)
 		flipped := 0
@@ -49,7 +50,7 @@ func TestTearTruncatesOrOverwritesTheLastEntry(t *testing.T) {
 	for seed := range uint64(20) {
 		file, before := writeLog(t, 60)
 		used := inUse(before)
-		must(t, tear(file, rand.New(rand.NewPCG(seed, 0))))
+		must(t, tear(file, seeded.Rand(t, seed, 0)))
 		after, err := os.ReadFile(file)
 		must(t, err)
 		switch {
@@ -64,7 +65,7 @@ func TestTearTruncatesOrOverwritesTheLastEntry(t *testing.T) {
 	if shorter == 0 || overwritten == 0 {
 		t.Errorf("truncated %d times and overwritten %d times, want both to occur", shorter, overwritten)
 	}
-	if err := tear(filepath.Join(t.TempDir(), "nothing"), rand.New(rand.NewPCG(0, 0))); err == nil {
+	if err := tear(filepath.Join(t.TempDir(), "nothing"), seeded.Rand(t, 0, 0)); err == nil {
 		t.Error("tear succeeded for a missing file, want an error")
 	}
 }

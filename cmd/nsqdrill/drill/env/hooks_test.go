@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // Hooks inject faults into a cluster that another environment started, and undo them in Close.
@@ -19,7 +21,7 @@ func TestHooksInjectAndUndoFaults(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, n.Name+".pid"), []byte(strconv.Itoa(n.PID)), 0o600))
 	}
 	pid := "$(cat " + dir + "/{node}.pid)"
-	e, err := OpenHooks(t.Context(), HooksOptions{
+	e, err := OpenHooks(waitContext(t), HooksOptions{
 		Dir: dir, Lookupds: lookupds, NSQDs: []string{under.NSQDs()[0].HTTP},
 		Begin: map[Kind]string{Pause: "kill -STOP " + pid, Delay: "false"},
 		End:   map[Kind]string{Pause: "kill -CONT " + pid, Delay: "echo {http} >> " + dir + "/ended"},
@@ -53,10 +55,10 @@ func TestHooksInjectAndUndoFaults(t *testing.T) {
 // If a failed injection cannot be undone, Heal retries and reports the failure.
 func TestHealRetriesFailedEndCommand(t *testing.T) {
 	t.Parallel()
-	under := startProcesses(t, nil)
+	under := startProcesses(t, func(o *ProcessesOptions) { o.Lookupds, o.NSQDs = 1, 0 })
 	n := under.Nodes()[0]
 	cured := filepath.Join(t.TempDir(), "cured")
-	e, err := OpenHooks(t.Context(), HooksOptions{
+	e, err := OpenHooks(waitContext(t), HooksOptions{
 		Dir:      t.TempDir(),
 		Lookupds: []string{n.HTTP},
 		Begin:    map[Kind]string{Delay: "false"}, End: map[Kind]string{Delay: "test -e " + cured},
@@ -82,14 +84,15 @@ func TestSafeName(t *testing.T) {
 }
 
 func TestOpenHooksRejectsInvalidOptions(t *testing.T) {
+	closed := []string{nsqtest.FreeAddress(t)}
 	for want, o := range map[string]HooksOptions{
 		"requires the HTTP":         {},
-		"no --exec-end command":     {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}},
-		"must not be inside quotes": {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: `ssh h "kill {node}"`}, End: map[Kind]string{Kill: "x"}},
-		"not closed":                {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}, End: map[Kind]string{Kill: "'x"}},
-		"get the node ID":           {Lookupds: []string{"127.0.0.1:1"}},
+		"no --exec-end command":     {Lookupds: closed, Begin: map[Kind]string{Kill: "x"}},
+		"must not be inside quotes": {Lookupds: closed, Begin: map[Kind]string{Kill: `ssh h "kill {node}"`}, End: map[Kind]string{Kill: "x"}},
+		"not closed":                {Lookupds: closed, Begin: map[Kind]string{Kill: "x"}, End: map[Kind]string{Kill: "'x"}},
+		"get the node ID":           {Lookupds: closed},
 	} {
-		if _, err := OpenHooks(t.Context(), o); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := OpenHooks(waitContext(t), o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
 		}
 	}

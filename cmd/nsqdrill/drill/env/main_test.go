@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -21,11 +22,10 @@ func TestMain(m *testing.M) {
 // programs returns the directory of the binaries that the tests start.
 func programs(t testing.TB) string { return nsqtest.Programs(t, "nsqlookupd", "nsqd", "nsqctl") }
 
-// waitTimeout is long enough for a slow machine, so only a broken cluster exceeds it.
-const waitTimeout = time.Minute
-
+// waitContext returns a context for one wait. Neither it nor the environment's own timeouts expire
+// unless the cluster is broken.
 func waitContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	ctx, cancel := context.WithTimeout(timelimit.WithMinimum(context.Background(), nsqtest.Timeout), nsqtest.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }

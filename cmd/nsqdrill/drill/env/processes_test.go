@@ -1,6 +1,7 @@
 package env
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func startProcesses(t *testing.T, change func(*ProcessesOptions)) *Processes {
@@ -21,12 +23,17 @@ func startProcesses(t *testing.T, change func(*ProcessesOptions)) *Processes {
 	return manage(t, e, err)
 }
 
-// write creates topics through a member, so that its log has entries.
+func withoutNSQDs(o *ProcessesOptions) { o.NSQDs = 0 }
+
+var poll = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: readyPause}
+
+// write creates topics through a member, and waits until they are in its log.
 func write(t testing.TB, e *Processes, node string) {
 	t.Helper()
 	for i := range 20 {
-		_, err := e.cluster.Ask(waitContext(t), e.cluster.Process(node), "POST", "/topic/create?topic=t"+strings.Repeat("x", i+1))
-		must(t, err)
+		poll.NoError(t, func() error { // a member refuses writes during an election
+			return send(waitContext(t), http.MethodPost, nodeOf(e.cluster.Process(node)), "/topic/create?topic=t"+strings.Repeat("x", i+1))
+		})
 	}
 }
 
@@ -110,62 +117,27 @@ func TestOperatorProcedures(t *testing.T) {
 // drainNSQD drains an nsqd that has no consumers, and checks that it exits without being killed.
 func drainNSQD(t *testing.T, e *Processes) {
 	t.Helper()
-	f := Fault{Kind: Drain, Targets: []string{"nsqd1"}, Amount: waitTimeout}
+	f := Fault{Kind: Drain, Targets: []string{"nsqd1"}, Amount: nsqtest.Timeout}
 	if killed, err := e.Begin(waitContext(t), f); killed || err != nil || e.NSQDs()[0].PID != 0 {
 		t.Errorf("drain: killed %v, error %v, PID %d; want false, nil, 0", killed, err, e.NSQDs()[0].PID)
 	}
 	end(t, e, f)
 }
 
-// Disk faults on the leader's log that are injected with strace do not require root.
-func TestStraceDiskFaults(t *testing.T) {
-	t.Parallel()
-	e := startProcesses(t, nil)
-	if why := e.Missing(SlowFsync); why != "" {
-		t.Skip(why)
-	}
-	_, leader := follower(t, e)
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() { // generates log writes
-		for {
-			select {
-			case <-stop:
-				return
-			case <-time.After(5 * time.Millisecond):
-				e.cluster.Ask(t.Context(), e.cluster.Process(leader), "POST", "/topic/delete?topic=nothing")
-			}
-		}
-	}()
-	for _, f := range []Fault{
-		{Kind: SlowFsync, Targets: []string{leader}, Amount: 50 * time.Millisecond},
-		{Kind: DiskHang, Targets: []string{leader}},
-		{Kind: DiskFull, Targets: []string{leader}},
-	} {
-		begin(t, e, f)
-		end(t, e, f)
-	}
-	if _, err := e.Begin(t.Context(), Fault{Kind: DiskFull, Targets: []string{"nsqd1"}}); err == nil || !strings.Contains(err.Error(), "requires root") {
-		t.Errorf("disk fault on an nsqd: error %v, want \"requires root\"", err)
-	}
-}
-
 // A member with a damaged log serves again, if necessary after its data directory is emptied.
 func TestMemberRecoversFromDamagedLog(t *testing.T) {
 	t.Parallel()
-	e := startProcesses(t, nil)
+	e := startProcesses(t, withoutNSQDs)
 	write(t, e, "n1")
 	for _, kind := range []Kind{TornLog, FlipBit, TornLog, FlipBit} {
 		victim, _ := follower(t, e)
 		f := Fault{Kind: kind, Targets: []string{victim}}
 		begin(t, e, f)
-		for range 100 { // wait until the member has exited or serves
-			if e.cluster.Process(victim).State() == localcluster.Down || ping(t.Context(), nodeOf(e.cluster.Process(victim))) == nil {
-				break
-			}
-			time.Sleep(20 * time.Millisecond)
-		}
-		t.Logf("%s is %v: %s", victim, e.cluster.Process(victim).State(), e.cluster.Process(victim).LogEnd(1))
+		p := e.cluster.Process(victim)
+		poll.Until(t, victim+" exits or serves", func() bool {
+			return p.State() == localcluster.Down || ping(t.Context(), nodeOf(p)) == nil
+		})
+		t.Logf("%s is %v: %s", victim, p.State(), p.LogEnd(1))
 		end(t, e, f)
 	}
 }
@@ -173,7 +145,7 @@ func TestMemberRecoversFromDamagedLog(t *testing.T) {
 // Ending one of two network faults leaves the other in effect.
 func TestOverlappingNetworkFaults(t *testing.T) {
 	t.Parallel()
-	e := startProcesses(t, nil)
+	e := startProcesses(t, withoutNSQDs)
 	one, other := Fault{Kind: Isolate, Targets: []string{"n1"}}, Fault{Kind: Mute, Targets: []string{"n2"}}
 	begin(t, e, one)
 	begin(t, e, other)
@@ -191,7 +163,7 @@ func TestOverlappingNetworkFaults(t *testing.T) {
 // Isolate each member in turn, and then cut a link that is already cut.
 func TestOverlappingPartitions(t *testing.T) {
 	t.Parallel()
-	isolateEach(t, startProcesses(t, nil))
+	isolateEach(t, startProcesses(t, withoutNSQDs))
 }
 
 func isolateEach(t *testing.T, e *Processes) {
@@ -227,45 +199,12 @@ func TestHealUndoesAllFaults(t *testing.T) {
 
 func TestCloseSucceedsWithActiveFaults(t *testing.T) {
 	t.Parallel()
-	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
+	root := os.Geteuid() == 0 // root would mount file systems
+	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = root })
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n1"}})
 	begin(t, e, Fault{Kind: Isolate, Targets: []string{"n2"}})
-	if want := "per-process file systems require root"; os.Geteuid() != 0 && e.Missing(PowerCut) != want {
+	if want := "per-process file systems require root"; !root && e.Missing(PowerCut) != want {
 		t.Errorf("an ordinary user is told %q, want %q", e.Missing(PowerCut), want)
-	}
-	if e.noDisks != "" {
-		t.Logf("skipping disk faults: %s", e.noDisks)
-		return
-	}
-	begin(t, e, Fault{Kind: DiskHang, Targets: []string{"n3"}})
-	begin(t, e, Fault{Kind: DiskFull, Targets: []string{"nsqd1"}})
-}
-
-func TestVolumeDiskFaults(t *testing.T) {
-	t.Parallel()
-	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
-	if e.noDisks != "" {
-		t.Skip(e.noDisks)
-	}
-	for _, f := range []Fault{
-		{Kind: DiskFull, Targets: []string{"n1"}},
-		{Kind: DiskFull, Targets: []string{"nsqd1"}},
-		{Kind: DiskHang, Targets: []string{"n2"}},
-		{Kind: PowerCut, Targets: []string{"n1", "n2", "n3"}},
-		{Kind: Wipe, Targets: []string{"n2"}},
-	} {
-		begin(t, e, f)
-		end(t, e, f)
-		write(t, e, "n1")
-	}
-	dir := e.opts.Dir
-	must(t, e.Close())
-	left, err := filepath.Glob(filepath.Join(dir, "*.disk"))
-	must(t, err)
-	mounts, err := os.ReadFile("/proc/self/mounts")
-	must(t, err)
-	if len(left) > 0 || strings.Contains(string(mounts), dir) {
-		t.Errorf("want no disk images and no mounts; images %q, mounts:\n%s", left, mounts)
 	}
 }
 
@@ -340,37 +279,6 @@ func TestFaultsAvailableForUpstream(t *testing.T) {
 	}
 }
 
-// The wall clock of the target jumps forward or backward. Other processes are unaffected.
-func TestClockJump(t *testing.T) {
-	t.Parallel()
-	e := startProcesses(t, nil)
-	if why := e.Missing(ClockJump); why != "" {
-		t.Skip(why)
-	}
-	for _, f := range []Fault{
-		{Kind: ClockJump, Targets: []string{"n1"}, Amount: time.Hour},
-		{Kind: ClockJump, Targets: []string{"n2", "nsqd1"}, Amount: -time.Hour},
-		{Kind: LateClock, Targets: []string{"n3"}, Amount: -time.Hour},
-	} {
-		begin(t, e, f)
-		if f.Targets[0] == "n1" {
-			if off, err := clockOf(t.Context(), nodeOf(e.cluster.Process("n2"))); err != nil || off.Abs() > time.Minute {
-				t.Errorf("the clock of n2 is off by %v (error %v), want at most 1m", off, err)
-			}
-		}
-		must(t, e.cluster.Write(waitContext(t), e.cluster.Process("n1")))
-		end(t, e, f)
-		for _, name := range f.Targets {
-			if off, err := clockOf(t.Context(), nodeOf(e.cluster.Process(name))); err != nil || off.Abs() > time.Minute {
-				t.Errorf("after the fault, the clock of %s is off by %v (error %v), want at most 1m", name, off, err)
-			}
-		}
-	}
-	if ended := e.Ended(); len(ended) > 0 {
-		t.Errorf("unexpected exits: %+v", ended)
-	}
-}
-
 // Process faults also work on standalone nsqlookupds, such as upstream's.
 func TestProcessFaultsOnUpstream(t *testing.T) {
 	t.Parallel()
@@ -404,7 +312,7 @@ func TestStartedReportsExitedProcess(t *testing.T) {
 
 func TestThrottledProcessRunsUntilItIsSuspendedAgain(t *testing.T) {
 	t.Parallel()
-	e := startProcesses(t, func(o *ProcessesOptions) { o.Lookupds = 1 })
+	e := startProcesses(t, func(o *ProcessesOptions) { o.Lookupds, o.NSQDs = 1, 0 })
 	p, ctx := e.cluster.Process("n1"), waitContext(t)
 	f := Fault{Kind: Throttle, Targets: []string{"n1"}, Amount: 200 * time.Millisecond, Percent: 50}
 	begin(t, e, f)

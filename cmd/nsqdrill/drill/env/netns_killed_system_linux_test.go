@@ -1,3 +1,5 @@
+//go:build system
+
 package env
 
 import (
@@ -27,7 +29,7 @@ func runUntilKilled(dir string) {
 	o := ProcessesOptions{Dir: dir, Lookupds: 3, BinDir: os.Getenv(nsqtest.BuiltPrograms)}
 	e, err := OpenNetns(o)
 	if err == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), nsqtest.Timeout)
 		defer cancel()
 		err = Started(ctx, e)
 		if err == nil && e.noDisks == "" {
