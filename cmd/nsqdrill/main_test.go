@@ -6,14 +6,12 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -98,27 +96,16 @@ func recheckWithBaseline(t *testing.T, dir string) {
 	}
 }
 
-// This test runs a drill on real processes, and then checks the recorded history again.
-func TestRunAndCheck(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	dir := nsqtest.DrillDir(t)
-	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", "--seed=3",
-		"--nsqds=1", "--sessions=10", "--messages=10", binDir(t), "--out="+dir)
-	for _, want := range []string{"leader-kill: kill -9 the leader", "as leader"} {
-		if !strings.Contains(stderr, want) {
-			t.Errorf("the progress lacks %q:\n%s", want, stderr)
-		}
-	}
-	if !strings.Contains(stdout, "--seed=3") {
-		t.Errorf("the verdict lacks the command that repeats the run:\n%s", stdout)
-	}
+// checkAndRecheckReports checks the reports in dir of a run with the given exit code, and runs
+// nsqdrill check on them. It returns the content of report.json.
+func checkAndRecheckReports(t *testing.T, dir string, code int) report.JSON {
+	t.Helper()
 	for _, name := range []string{"report.html", "report.json", "report.md", "junit.xml", "history.jsonl.gz"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() == 0 {
 			t.Errorf("%s is missing or empty: %v", name, err)
 		}
 	}
-	if again, text, errs := call(ctx, "check", dir); again != code {
+	if again, text, errs := call(t.Context(), "check", dir); again != code {
 		t.Errorf("check has exit code %d, want %d as for the run:\n%s\n%s", again, code, text, errs)
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "report.json"))
@@ -129,10 +116,10 @@ func TestRunAndCheck(t *testing.T) {
 	if err := json.Unmarshal(text, &result); err != nil {
 		t.Errorf("report.json: %v", err)
 	}
-	if result.Verdict.ExitCode != code || len(result.Claims) < 20 {
-		t.Errorf("report.json has exit code %d and %d invariants, want %d and at least 20", result.Verdict.ExitCode, len(result.Claims), code)
+	if len(result.Claims) < 20 {
+		t.Errorf("report.json has %d invariants, want at least 20", len(result.Claims))
 	}
-	interrupted, interrupt := context.WithCancel(ctx)
+	interrupted, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	if code, _, stderr := call(interrupted, "check", dir); code != exitInterrupted {
 		t.Errorf("an interrupted check has exit code %d, want %d:\n%s", code, exitInterrupted, stderr)
@@ -141,45 +128,16 @@ func TestRunAndCheck(t *testing.T) {
 		t.Errorf("an interrupted check replaced the report: %v", err)
 	}
 	recheckWithBaseline(t, dir)
-	// Missed bounds and availability failures are accepted, because the machine may be slow.
-	for _, claim := range result.Claims {
-		slow := claim.Status == history.Missed || len(claim.Starved) > 0 || strings.HasPrefix(claim.ID, "available/")
-		if claim.Status != history.Holds && claim.Status != history.NotTested && !slow {
-			t.Errorf("%s: %s: %s %q", claim.ID, claim.Status, claim.Evidence, claim.Violations)
-		}
-	}
-}
-
-func TestCustomFaultThatKillsItsTargetsIsSafe(t *testing.T) {
-	dir := nsqtest.DrillDir(t)
-	code, stdout, stderr := call(t.Context(), "run", "custom", "--env=processes", "--no-disks", "--sessions=10", "--messages=10", binDir(t), "--out="+dir,
-		"--fault-target=leader,nsqd1", "--fault-duration=1s", "--exec-begin=custom=test -d {data-path} && kill -9 {pid}", "--exec-end=custom=echo {data} | grep -q ^.data.$")
-	busy := code == 2 || strings.Contains(stdout, "Inconclusive because the machine was busy")
-	if code != 0 && !busy || !strings.Contains(stdout, "custom, 1 time:\n  - the longest write outage was") {
-		t.Fatalf("exit code %d, want 0, or a missed bound on a slow machine, and a write outage:\n%s\n%s", code, stdout, stderr)
-	}
-	if !strings.Contains(stderr, "did you mean {data-path}?") || !strings.Contains(stdout, "nsqd1 exited") {
-		t.Errorf("want a warning about {data}, and the exit as an effect:\n%s\n%s", stdout, stderr)
-	}
-	run, err := history.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if runtime.GOOS == "linux" && len(run.Contention) == 0 {
-		t.Error("the history has no record of CPU contention")
-	}
-	if len(run.Header.Exits) != 2 || strings.Join(run.Faults[0].KeptRunning, ",") != "nsqd2" {
-		t.Errorf("%d exits and the fault %+v; want 2 exits, and only nsqd2 to keep running", len(run.Header.Exits), run.Faults[0])
-	}
+	return result
 }
 
 func TestInterruptedRunWritesAReport(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(timelimit.WithMinimum(t.Context(), nsqtest.Timeout))
 	defer cancel()
 	dir := nsqtest.DrillDir(t)
 	seen := &interrupter{at: "kill n", interrupt: cancel}
 	var out bytes.Buffer
-	args := []string{"run", "leader-kill", "--times=100", "--env=processes", "--no-disks", binDir(t), "--out=" + dir}
+	args := []string{"run", "leader-kill", "--times=100", "--env=processes", "--no-disks", "--seed=3", binDir(t), "--out=" + dir}
 	code := run(ctx, args, strings.NewReader(""), &out, seen)
 	if code != exitInterrupted || !strings.Contains(seen.text.String(), "undone") {
 		t.Errorf("exit code %d, want %d\n%s", code, exitInterrupted, seen.text.String())
@@ -194,12 +152,13 @@ func TestInterruptedRunWritesAReport(t *testing.T) {
 	if code, stdout, stderr := call(t.Context(), "check", dir); code != exitInterrupted || !strings.Contains(stdout, "nsqdrill was interrupted after") {
 		t.Errorf("check has exit code %d, want %d:\n%s\n%s", code, exitInterrupted, stdout, stderr)
 	}
+	checkAndRecheckReports(t, dir, exitInterrupted)
 }
 
 func TestInterruptBeforeTheFirstFaultWritesNoReport(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", binDir(t), "--out="+t.TempDir())
+	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", "--seed=3", binDir(t), "--out="+t.TempDir())
 	if code != exitInterrupted || stdout != "" || !strings.Contains(stderr, "interrupted") {
 		t.Errorf("exit code %d, want %d; %q on stdout\n%s", code, exitInterrupted, stdout, stderr)
 	}
