@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,12 +14,10 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // ctl runs "nsqctl cluster" with args against all members other than except.
-//
-// eventually is the retrying variant: on a busy machine, a leader may not have been elected
-// yet, or may not have stepped down yet.
 func (e *Processes) ctl(ctx context.Context, except string, args ...string) error {
 	program, err := localcluster.Find("nsqctl", e.opts.BinDir)
 	if err != nil {
@@ -65,18 +64,31 @@ func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo,
 // operatorTries is the maximum number of attempts of an nsqctl command.
 const operatorTries = 10
 
-func (e *Processes) eventually(ctx context.Context, except string, args ...string) error {
-	err := e.ctl(ctx, except, args...)
+// eventually is like ctl against all members, and repeats a failed command.
+func (e *Processes) eventually(ctx context.Context, args ...string) error {
+	return repeat(ctx, func() error { return e.ctl(ctx, "", args...) })
+}
+
+// repeat calls command until it succeeds, at most operatorTries times. On a busy machine, a leader
+// may not have been elected yet, or may not have stepped down yet.
+func repeat(ctx context.Context, command func() error) error {
+	err := command()
 	for tries := 1; err != nil && tries < operatorTries && ctx.Err() == nil; tries++ {
 		time.Sleep(time.Second)
-		err = e.ctl(ctx, except, args...)
+		err = command()
 	}
 	return err
 }
 
 // remove removes p from the cluster. The undo wipes p and restarts it as a new member.
 func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	err := e.eventually(ctx, p.Name, "remove", p.Name, "--yes")
+	err := repeat(ctx, func() error {
+		err := e.ctl(ctx, p.Name, "remove", p.Name, "--yes")
+		if err != nil && e.isRemoved(ctx, p.Name) {
+			return nil // the command timed out but took effect, and nsqctl would refuse to repeat it
+		}
+		return err
+	})
 	if err != nil {
 		return nil, false, err
 	}
@@ -89,6 +101,24 @@ func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, 
 	}, true, nil
 }
 
+// isRemoved reports whether all other members respond, and none of them lists the named member.
+func (e *Processes) isRemoved(ctx context.Context, name string) bool {
+	for _, n := range e.Nodes() {
+		if n.Name == name {
+			continue
+		}
+		var c cluster.Status
+		status, err := askJSON(ctx, n, "/cluster", &c)
+		if err != nil || status != http.StatusOK {
+			return false
+		}
+		if slices.ContainsFunc(c.Members, func(m *cluster.Member) bool { return m.ID == name }) {
+			return false
+		}
+	}
+	return true
+}
+
 // wiped calls wipe for all targets concurrently.
 func (e *Processes) wiped(ctx context.Context, targets []string) (undo, bool, error) {
 	return each(ctx, targets, func(target string) (undo, bool, error) { return e.wipe(ctx, e.cluster.Process(target)) })
@@ -99,7 +129,7 @@ func (e *Processes) wiped(ctx context.Context, targets []string) (undo, bool, er
 func (e *Processes) recover(ctx context.Context, targets []string) (undo, bool, error) {
 	back, verified, err := e.wiped(ctx, targets)
 	if err == nil {
-		err = e.eventually(ctx, "", "recover", "--yes")
+		err = e.eventually(ctx, "recover", "--yes")
 	}
 	return back, verified, err
 }
@@ -111,7 +141,7 @@ func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, 
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, false, err
 	}
-	if err := e.eventually(ctx, "", "backup", file); err != nil {
+	if err := e.eventually(ctx, "backup", file); err != nil {
 		return nil, false, err
 	}
 	back, verified, err := e.wiped(ctx, targets)
@@ -125,7 +155,7 @@ func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, 
 		if err := e.ctl(ctx, "", "wait"); err != nil {
 			return err
 		}
-		return e.eventually(ctx, "", "restore", file, "--other-cluster", "--yes")
+		return e.eventually(ctx, "restore", file, "--other-cluster", "--yes")
 	}, verified, nil
 }
 

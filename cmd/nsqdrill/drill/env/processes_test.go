@@ -114,6 +114,19 @@ func TestOperatorProcedures(t *testing.T) {
 	}
 }
 
+func TestRemovalSucceedsIfNSQCtlFailsAfterItTookEffect(t *testing.T) {
+	// Not parallel: a process that another test forks would keep the script open for writing.
+	e := startProcesses(t, withoutNSQDs)
+	must(t, e.ctl(waitContext(t), "", "wait", "--members=3"))
+	script := "#!/bin/sh\n" + quote(filepath.Join(programs(t), "nsqctl")) + ` "$@"` + "\nexit 1\n"
+	e.opts.BinDir = t.TempDir()
+	must(t, os.WriteFile(filepath.Join(e.opts.BinDir, "nsqctl"), []byte(script), 0o700))
+	if e.isRemoved(waitContext(t), "n2") {
+		t.Error("n2 counts as removed before its removal")
+	}
+	begin(t, e, Fault{Kind: Remove, Targets: []string{"n2"}})
+}
+
 // drainNSQD drains an nsqd that has no consumers, and checks that it exits without being killed.
 func drainNSQD(t *testing.T, e *Processes) {
 	t.Helper()
