@@ -23,39 +23,57 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 )
 
 func TestEveryPageIsWellFormedInEveryClusterState(t *testing.T) {
-	for name, fresh := range fakes {
-		for _, base := range []string{"", "/admin"} {
-			s := newSite(t, fresh(), base)
-			roles := []auth.Role{auth.Viewer, auth.Operator, auth.Admin}
-			if base != "" {
-				roles = roles[2:]
-			}
-			for _, s.role = range roles {
-				for _, path := range allPaths(s.fake) {
-					got := s.get(path)
-					for _, f := range htmlFaults(got.body, base) {
-						t.Errorf("%s, role %d, %s%s: %s", name, s.role, base, path, f)
-					}
-					if n := strings.Count(got.body, "<h1"); n != 1 {
-						t.Errorf("%s, role %d, %s: %d h1 headings, want 1", name, s.role, path, n)
-					}
-					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < auth.Admin) && !(got.status == 503 && name == "empty") {
-						t.Errorf("%s, role %d, %s: unexpected status %d", name, s.role, path, got.status)
-					}
-					if strings.Contains(got.body, "ZgotmplZ") || strings.Contains(got.body, "NaN") || strings.Contains(got.body, "&lt;nil") || strings.Contains(got.body, "%!") {
-						t.Errorf("%s, role %d, %s shows a formatting error:\n%s", name, s.role, path, got.text())
-					}
-				}
+	checkVisits(t, pageVisit.sampled)
+}
+
+// A pageVisit is one combination for which all pages are requested.
+type pageVisit struct {
+	state string // key of fakes
+	base  string
+	role  auth.Role
+}
+
+// sampled reports whether 'make test' makes the visit. An admin sees the most elements, and a base path
+// reveals the most faulty links.
+func (v pageVisit) sampled() bool { return v.base != "" || v.state == "healthy" }
+
+// checkVisits checks every page in each of the selected visits.
+func checkVisits(t *testing.T, selected func(pageVisit) bool) {
+	for state := range fakes {
+		for _, v := range []pageVisit{{state, "", auth.Viewer}, {state, "", auth.Operator}, {state, "", auth.Admin}, {state, "/admin", auth.Admin}} {
+			if selected(v) {
+				v.check(t)
 			}
 		}
 	}
-	if len(newSite(t, healthyFake(), "").fake.executed) != 0 {
-		t.Error("a GET request executed an action")
+}
+
+func (v pageVisit) check(t *testing.T) {
+	s := newSite(t, fakes[v.state](), v.base)
+	s.role = v.role
+	for _, path := range allPaths(s.fake) {
+		got := s.get(path)
+		for _, f := range htmlFaults(got.body, v.base) {
+			t.Errorf("%s, role %d, %s%s: %s", v.state, s.role, v.base, path, f)
+		}
+		if n := strings.Count(got.body, "<h1"); n != 1 {
+			t.Errorf("%s, role %d, %s: %d h1 headings, want 1", v.state, s.role, path, n)
+		}
+		if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < auth.Admin) && !(got.status == 503 && v.state == "empty") {
+			t.Errorf("%s, role %d, %s: unexpected status %d", v.state, s.role, path, got.status)
+		}
+		if strings.Contains(got.body, "ZgotmplZ") || strings.Contains(got.body, "NaN") || strings.Contains(got.body, "&lt;nil") || strings.Contains(got.body, "%!") {
+			t.Errorf("%s, role %d, %s shows a formatting error:\n%s", v.state, s.role, path, got.text())
+		}
+	}
+	if len(s.executed) != 0 {
+		t.Errorf("%s, role %d: a GET request executed an action", v.state, s.role)
 	}
 }
 
@@ -410,7 +428,7 @@ func TestThemeIsStoredAndRedirectStaysLocal(t *testing.T) {
 
 // An nsqd's page shows its problem and the original error.
 func TestNSQDPageExplainsFailedPolls(t *testing.T) {
-	c := clusterinfo.NewClient(clusterinfo.Options{})
+	c := clusterinfo.NewClient(clusterinfo.Options{ConnectTimeout: nsqtest.Timeout, RequestTimeout: nsqtest.Timeout})
 	answers := func(status int, body string) error {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(status)
