@@ -6,12 +6,24 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/testkit"
 )
+
+// refreshUntilNodes polls the daemons until n nsqds have registered.
+func refreshUntilNodes(t *testing.T, in *testkit.Instance, n int) {
+	t.Helper()
+	eventually(t, "the nsqds are in the View", func() bool {
+		in.Backend().Refresh(t.Context(), "")
+		return len(in.Backend().View().Nodes) == n
+	})
+}
+
+var eventually = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 10 * time.Millisecond}.Until
 
 // The effect of an action appears in the next response, whatever the poll interval.
 func TestActionsAreVisibleInTheNextResponse(t *testing.T) {
@@ -20,8 +32,9 @@ func TestActionsAreVisibleInTheNextResponse(t *testing.T) {
 	a, b := nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.LookupdHTTPAddresses = []string{lookupd.HTTP}
-		o.PollInterval = time.Minute
+		o.PollInterval = time.Hour
 	})
+	refreshUntilNodes(t, in, 2)
 	in.MustDo("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
 	if got := in.MustDo("GET", "/api/topics?inactive=true", "").Body; !strings.Contains(got, `{"t":["c"]}`) {
 		t.Errorf("inactive topics are %s, want t with channel c", got)
@@ -102,11 +115,9 @@ func TestActionsReachNSQDsThatTheViewLacks(t *testing.T) {
 	a, b := nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.LookupdHTTPAddresses = []string{lookupd.HTTP}
-		o.PollInterval = time.Minute
+		o.PollInterval = time.Hour
 	})
-	for len(in.Backend().View().Nodes) != 2 {
-		in.Backend().Refresh(t.Context(), "")
-	}
+	refreshUntilNodes(t, in, 2)
 	a.Publish("t", "1")
 	in.MustDo("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
 	if _, ok := a.Channel("t", "c"); !ok {

@@ -124,7 +124,7 @@ func TestClientCertificateAndCAAreReloaded(t *testing.T) {
 	})
 	await := func(want int64) {
 		t.Helper()
-		for deadline := time.After(10 * time.Second); ; {
+		for deadline := time.After(nsqtest.Timeout); ; {
 			select {
 			case got := <-seen:
 				if got == want {
@@ -178,7 +178,7 @@ func TestProbesNeedNoTLSAndFilesAreReloaded(t *testing.T) {
 	if err := os.WriteFile(file, []byte("[users]"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	nsqtest.Poll{Timeout: 30 * time.Second, Interval: 20 * time.Millisecond}.Until(t, "the reload", func() bool {
+	eventually(t, "the reload", func() bool {
 		_, err := in.Authenticator().Identify(&http.Request{})
 		return err != nil && in.Certificate().Equal(ca.Pair("admin").Leaf)
 	})

@@ -13,7 +13,10 @@ func TestOptionsAreReadAndChangedAtRunTime(t *testing.T) {
 	t.Parallel()
 	first, second := lookupdtest.Start(t), lookupdtest.Start(t)
 	node := nsqdtest.Start(t, second.TCP)
-	in := testkit.StartWith(t, first.HTTP)
+	in := testkit.Start(t, func(o *nsqadmin.Options) {
+		o.LookupdHTTPAddresses = []string{first.HTTP}
+		o.RequestTimeout = nsqadmin.DefaultOptions().RequestTimeout // a poll that exceeds it is repeated
+	})
 	for path, want := range map[string]string{
 		"/config/nsqlookupd_http_addresses":   `["` + first.HTTP + `"]`,
 		"/config/nsqd_http_addresses":         "[]",

@@ -30,7 +30,7 @@ func wantPage(t *testing.T, page testkit.Response, texts ...string) {
 func startOnNSQD(t *testing.T, nsqd string) *testkit.Instance {
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.NSQDHTTPAddresses = []string{nsqd}
-		o.PollInterval = time.Minute
+		o.PollInterval = time.Hour
 	})
 	in.Await("/api/topics/dead", "the nsqd", testkit.Contains(nsqd))
 	return in

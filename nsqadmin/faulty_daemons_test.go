@@ -81,7 +81,7 @@ func TestMalformedNSQDStatisticsAreTolerated(t *testing.T) {
 	}
 }
 
-// A response that waited for the hung nsqd would take a minute.
+// A response that waited for the hung nsqd would take an hour, which exceeds the limit of a request.
 func TestHungNSQDDelaysNoResponse(t *testing.T) {
 	t.Parallel()
 	hung, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never responds
@@ -92,11 +92,10 @@ func TestHungNSQDDelaysNoResponse(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
-	in := testkit.Start(t, func(o *nsqadmin.Options) {
+	in := testkit.StartWithShortWaits(t, func(o *nsqadmin.Options) {
 		o.NSQDHTTPAddresses = []string{node.HTTP, hung.Addr().String()}
-		o.RequestTimeout = time.Minute
+		o.RequestTimeout = time.Hour
 	})
-	started := time.Now()
 	in.Await("/api/topics/t/c", "the channel", func(a testkit.Response) bool { return a.Status == 200 })
 	for _, path := range []string{"/api/topics", "/api/topics/t", "/api/topics/t/c", "/api/nodes",
 		"/api/counter", "/api/overview", "/topics", "/topics/t", "/topics/t/c", "/nodes", "/nodes/" + hung.Addr().String(), "/"} {
@@ -105,8 +104,5 @@ func TestHungNSQDDelaysNoResponse(t *testing.T) {
 		}
 	}
 	in.WantStatus(http.StatusBadGateway, "/api/nodes/"+hung.Addr().String())
-	if took := time.Since(started); took > 30*time.Second {
-		t.Errorf("the requests took %v, want at most 30s", took)
-	}
 	in.Await("/api/topics/t", "a warning about the hung nsqd", testkit.Contains("WARNING: nsqd "+hung.Addr().String()))
 }

@@ -49,6 +49,8 @@ type Server struct {
 	stopping context.Context // cancels the goroutines of Open, the peeks and the event streams
 	stop     context.CancelFunc
 
+	minTimeout time.Duration // see backend.Config; only tests set it, before Open
+
 	// Set by Open.
 	listener   net.Listener
 	serverCert *certificate // nil: plain HTTP
@@ -153,6 +155,7 @@ func (s *Server) newComponents() {
 		PollInterval:         o.PollInterval,
 		ConnectTimeout:       o.ConnectTimeout,
 		RequestTimeout:       o.RequestTimeout,
+		MinTimeout:           s.minTimeout,
 		NotificationEndpoint: o.NotificationHTTPEndpoint,
 		DisableMessageView:   o.DisableMessageView,
 		Log:                  s.log,
@@ -182,11 +185,13 @@ func (s *Server) newRouter() *router {
 	(&probes{base: s.base, backend: s.backend, metrics: s.metrics}).routes(routes)
 	s.api.Routes(routes)
 	(&configAPI{base: s.base, opts: s.opts, backend: s.backend, log: s.log}).routes(routes)
+	pages := newPageConfig(s.opts)
+	pages.MinTimeout = s.minTimeout
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errorWriter{s.base}, log: s.log,
 		address: s.opts.HTTPAddress, reloads: &s.reloads,
 		api:   routes,
-		pages: web.New(s.backend, newPageConfig(s.opts)),
+		pages: web.New(s.backend, pages),
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -83,6 +82,7 @@ func TestLargeResponsesAreCompressed(t *testing.T) {
 
 // Just after startup, a page waits for the first poll, as the API does.
 func TestPagesWaitForTheFirstPoll(t *testing.T) {
+	t.Parallel()
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
@@ -101,17 +101,20 @@ func TestPagesWaitForTheFirstPoll(t *testing.T) {
 // Close may be called twice, and after Open has failed.
 func TestCloseIsIdempotentAndWorksAfterAFailedOpen(t *testing.T) {
 	t.Parallel()
-	in := testkit.Start(t, func(o *nsqadmin.Options) { o.NSQDHTTPAddresses = []string{"127.0.0.1:1"} })
+	in := testkit.Start(t, func(o *nsqadmin.Options) {
+		o.HTTPAddress = nsqtest.FreeAddress(t) // no other process can use the port after Close
+		o.NSQDHTTPAddresses = []string{"127.0.0.1:1"}
+	})
 	for range 2 {
 		if err := in.Close(); err != nil {
 			t.Error(err)
 		}
 	}
-	if _, err := net.DialTimeout("tcp", in.HTTPAddr().String(), time.Second); err == nil {
+	if _, err := net.Dial("tcp", in.HTTPAddr().String()); err == nil {
 		t.Error("the server still accepts connections after Close")
 	}
 	o := nsqadmin.DefaultOptions()
-	o.HTTPAddress, o.NSQDHTTPAddresses = "256.0.0.1:1", []string{"127.0.0.1:1"}
+	o.HTTPAddress, o.NSQDHTTPAddresses = "127.0.0.1:65536", []string{"127.0.0.1:1"}
 	s := nsqadmin.New(o, hclog.NewNullLogger())
 	if err := s.Open(); err == nil {
 		t.Fatal("Open succeeded with an invalid address")

@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqadmin/internal/testkit"
 )
 
 func TestEventStreamDeliversAndResumes(t *testing.T) {
 	t.Parallel()
+	began := time.Now().Truncate(time.Second)
 	lookupd := lookupdtest.Start(t)
 	in := testkit.StartWith(t, lookupd.HTTP)
 	in.Await("/readyz", "readiness", func(a testkit.Response) bool { return a.Status == 200 })
@@ -19,7 +21,7 @@ func TestEventStreamDeliversAndResumes(t *testing.T) {
 	var view struct{ At time.Time }
 	for testkit.NextField(t, lines, "event") != "view" {
 	}
-	if err := json.Unmarshal([]byte(testkit.NextField(t, lines, "data")), &view); err != nil || time.Since(view.At) > time.Minute {
+	if err := json.Unmarshal([]byte(testkit.NextField(t, lines, "data")), &view); err != nil || view.At.Before(began) {
 		t.Errorf("the View's time is %v, error %v; want a recent time", view.At, err)
 	}
 	in.MustDo("POST", "/api/topics", `{"topic":"t"}`)
@@ -39,7 +41,7 @@ func TestEventStreamDeliversAndResumes(t *testing.T) {
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	timeout := time.After(30 * time.Second)
+	timeout := time.After(nsqtest.Timeout)
 	for open := true; open; {
 		select {
 		case _, open = <-again:

@@ -104,6 +104,7 @@ func TestLastKnownStateIsServedWithoutLookupds(t *testing.T) {
 	in := testkit.StartWith(t, lookupd.HTTP)
 	in.Await("/api/nodes", "the nsqd", testkit.Contains(node.HTTP))
 	in.Await("/api/topics", "the topic", testkit.Contains(`"t"`))
+	in.Await("/api/nodes/"+node.HTTP, "the statistics of the nsqd", testkit.Contains(`"topic_name":"t"`))
 	lookupd.Close()
 	got := in.Await("/api/nodes", "a warning", testkit.Contains("WARNING: nsqlookupd "+lookupd.HTTP))
 	if !strings.Contains(got.Body, `"state":"up"`) {
@@ -131,7 +132,9 @@ func TestLastKnownStateIsServedWithoutLookupds(t *testing.T) {
 }
 
 // A script makes only one request, so the API waits longer than a page for the clients of a slow nsqd.
+// TestClientListsWaitOneSecondForAnNSQD checks the limit of that wait.
 func TestAPIWaitsForTheClientsOfASlowNSQD(t *testing.T) {
+	t.Parallel()
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
@@ -145,7 +148,7 @@ func TestAPIWaitsForTheClientsOfASlowNSQD(t *testing.T) {
 	t.Cleanup(slow.Close)
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.NSQDHTTPAddresses = []string{slow.Listener.Addr().String()}
-		o.PollInterval = time.Minute
+		o.PollInterval = time.Hour
 	})
 	in.MustDo("GET", "/api/topics/t/c", "") // fails on the warning that clients are missing
 }

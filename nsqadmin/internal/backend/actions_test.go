@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqadmin/internal/auth"
 )
@@ -42,7 +43,7 @@ func TestMessageActionsContactOnlyNSQDsWithTheTopic(t *testing.T) {
 	}
 	has, other := serve("has"), serve("other")
 	v := &clusterinfo.View{Topics: []*clusterinfo.Topic{{Name: "t", Nodes: []*clusterinfo.TopicOnNode{{Node: &clusterinfo.Node{Address: has}}}}}}
-	s := &executor{client: clusterinfo.NewClient(clusterinfo.Options{})}
+	s := &executor{client: clusterinfo.NewClient(clusterinfo.Options{ConnectTimeout: nsqtest.Timeout, RequestTimeout: nsqtest.Timeout})}
 	a := &Action{Name: "delete_messages", Topic: "t", Channel: "c", Messages: []string{has + " 0123456789abcdef", other + " 0123456789abcdef"}}
 	for _, r := range s.changeMessages(t.Context(), a, v) {
 		if refused := errors.Is(r.Err, errTopicNotOnNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {

@@ -2,6 +2,7 @@ package backend_test
 
 import (
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -65,12 +66,19 @@ func TestAuditLogWorksWithoutAJournal(t *testing.T) {
 // Events from before the upgrade of an nsqlookupd are written to its journal afterwards.
 func TestAuditEventsAreStoredOnceAJournalIsAvailable(t *testing.T) {
 	t.Parallel()
-	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	upstream := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/topic/create" {
 			http.NotFound(w, r)
 		}
 	}))
-	address := upstream.Listener.Addr().String()
+	address := nsqtest.FreeAddress(t) // stays reserved between the two servers
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	upstream.Listener.Close()
+	upstream.Listener = listener
+	upstream.Start()
 	in := testkit.Start(t, func(o *nsqadmin.Options) { o.LookupdHTTPAddresses = []string{address} })
 	in.MustDo("POST", "/api/topics", `{"topic":"t"}`)
 	upstream.CloseClientConnections()

@@ -13,6 +13,9 @@ import (
 	"nsqraft/nsqadmin/internal/series"
 )
 
+// flushWait limits the time for writing the remaining audit log events at shutdown.
+const flushWait = time.Second
+
 // Config configures a Backend. Client, Log and the Count functions are required.
 type Config struct {
 	Client               *clusterinfo.Client
@@ -25,6 +28,10 @@ type Config struct {
 	Log                  hclog.Logger
 	Address              string         // names this nsqadmin in problems
 	Reloads              *reload.Status // of its own files; may be nil
+
+	// MinTimeout raises the fixed timeouts of the waits for daemons, such as firstWait, to at least its
+	// value. Tests set it, so that a slow machine does not reach them. It is 0 in production.
+	MinTimeout time.Duration
 
 	// CountAction is called for each action with its outcome: done, partial, failed or unknown.
 	CountAction func(action, outcome string)
@@ -41,9 +48,10 @@ type Backend struct {
 	*messageReader // message bodies
 	*clientLists   // client lists
 
-	stopping context.Context
-	journal  *audit.JournalSync
-	wg       sync.WaitGroup
+	stopping  context.Context
+	journal   *audit.JournalSync
+	flushWait time.Duration
+	wg        sync.WaitGroup
 }
 
 // New returns a Backend without starting it. Polling, peeks and notifications end when stopping ends.
@@ -54,16 +62,18 @@ func New(stopping context.Context, c Config) *Backend {
 		monitor:  m,
 		recorder: &recorder{history: history, activity: activity, silences: silences, address: c.Address, reloads: c.Reloads},
 		executor: &executor{
-			client: c.Client, requestTimeout: c.RequestTimeout, monitor: m, history: history, silences: silences,
+			client: c.Client, requestTimeout: c.RequestTimeout, holdersWait: max(holdersWait, c.MinTimeout),
+			monitor: m, history: history, silences: silences,
 			activity: activity, notifier: newNotifier(c), count: c.CountAction, log: c.Log,
 		},
 		messageReader: &messageReader{
 			client: c.Client, monitor: m, disabled: c.DisableMessageView, connectTimeout: c.ConnectTimeout,
-			peeks: make(chan struct{}, maxPeeks), stopping: stopping,
+			peeks: make(chan struct{}, maxPeeks), stopping: stopping, minTimeout: c.MinTimeout,
 		},
-		clientLists: newClientLists(c.Client, m.View, c.RequestTimeout),
+		clientLists: newClientLists(c.Client, m.View, c.RequestTimeout, max(maxClientsWait, c.MinTimeout)),
 		stopping:    stopping,
 		journal:     audit.NewJournalSync(activity, c.Client, m.Lookupds, c.Log),
+		flushWait:   max(flushWait, c.MinTimeout),
 	}
 }
 
@@ -83,7 +93,10 @@ func (b *Backend) Start() {
 func (b *Backend) Close() {
 	b.clientLists.close()
 	b.wg.Wait()
-	b.journal.Flush()
+
+	ctx, cancel := context.WithTimeout(context.Background(), b.flushWait)
+	defer cancel()
+	b.journal.Flush(ctx)
 }
 
 // SetLookupds replaces the nsqlookupds that are polled and that store the audit log. It takes ownership

@@ -29,6 +29,9 @@ const (
 	maxPeeks    = 8                // concurrent peeks
 )
 
+// peekReadTimeout is how long a peek waits for any frame from an nsqd, including a heartbeat.
+const peekReadTimeout = 2500 * time.Millisecond
+
 // A PeekedMessage is a message captured by Peek.
 type PeekedMessage struct {
 	ID        string
@@ -61,6 +64,7 @@ type messageReader struct {
 	monitor        *monitor
 	disabled       bool // --disable-message-view
 	connectTimeout time.Duration
+	minTimeout     time.Duration   // see Config
 	peeks          chan struct{}   // semaphore for peeks
 	stopping       context.Context // ends all peeks
 }
@@ -126,7 +130,7 @@ func (mr *messageReader) readEphemeral(
 			address, release, err := mr.client.Tunnel(ctx, node.TCPAddress())
 			if err == nil {
 				defer release()
-				err = pc.run(address, t.Name, channel, n, mr.connectTimeout)
+				err = pc.run(address, t.Name, channel, n, mr.connectTimeout, max(peekReadTimeout, mr.minTimeout))
 			}
 			if err != nil {
 				select {
@@ -167,11 +171,12 @@ type peekConn struct {
 
 // run subscribes and forwards messages until the context ends or the connection closes. It
 // returns nil in the first case, and otherwise the cause.
-func (p *peekConn) run(address, topic, channel string, n int, connectTimeout time.Duration) error {
+func (p *peekConn) run(address, topic, channel string, n int, connectTimeout, readTimeout time.Duration) error {
 	config := nsq.NewConfig()
 	config.DialTimeout = connectTimeout
 	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute) // the range that go-nsq accepts
-	config.ReadTimeout, config.HeartbeatInterval = 2500*time.Millisecond, time.Second
+	config.ReadTimeout = readTimeout
+	config.HeartbeatInterval = readTimeout * 2 / 5 // tolerates one late heartbeat
 	config.UserAgent = "nsqadmin/" + version.Version
 	config.TlsV1, config.TlsConfig = p.tls != nil, p.tls
 	if err := config.Validate(); err != nil {

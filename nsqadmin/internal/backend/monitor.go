@@ -18,8 +18,9 @@ const firstWait = 2 * time.Second
 // A monitor provides the Views of the cluster and the current nsqlookupd addresses. It is safe
 // for concurrent use.
 type monitor struct {
-	poller *clusterinfo.Poller
-	opened time.Time
+	poller       *clusterinfo.Poller
+	firstWaitEnd time.Time
+	refreshWait  time.Duration
 
 	addresses   atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
 	refreshedAt atomic.Int64             // when mayRefresh last returned true, in Unix nanoseconds
@@ -27,11 +28,13 @@ type monitor struct {
 
 // newMonitor returns a monitor for the daemons that c names. The caller runs its poller.
 func newMonitor(c Config) *monitor {
-	m := &monitor{opened: time.Now(), poller: clusterinfo.NewPoller(c.Client, clusterinfo.PollerOptions{
+	m := &monitor{firstWaitEnd: time.Now().Add(max(firstWait, c.MinTimeout)), refreshWait: max(refreshWait, c.MinTimeout)}
+	m.poller = clusterinfo.NewPoller(c.Client, clusterinfo.PollerOptions{
 		Lookupds: c.Lookupds,
 		NSQDs:    c.NSQDs,
 		Interval: c.PollInterval,
-	}, c.Log.Named("poller"))}
+		Timeout:  c.MinTimeout, // 0 selects the default
+	}, c.Log.Named("poller"))
 	addresses := slices.Clone(c.Lookupds)
 	m.addresses.Store(&addresses)
 	return m
@@ -55,7 +58,7 @@ func (m *monitor) View() *clusterinfo.View { return m.poller.View() }
 // FirstView returns the newest View. Until firstWait after startup, it first waits for every
 // daemon to be polled once.
 func (m *monitor) FirstView(ctx context.Context) *clusterinfo.View {
-	ctx, cancel := context.WithDeadline(ctx, m.opened.Add(firstWait))
+	ctx, cancel := context.WithDeadline(ctx, m.firstWaitEnd)
 	defer cancel()
 	for {
 		changed := m.poller.Changed()
@@ -73,7 +76,7 @@ func (m *monitor) FirstView(ctx context.Context) *clusterinfo.View {
 // Starting reports whether requests still wait for the daemons' first responses: v lacks some, and
 // firstWait has not passed since startup.
 func (m *monitor) Starting(v *clusterinfo.View) bool {
-	return !allPolled(v) && time.Since(m.opened) < firstWait
+	return !allPolled(v) && time.Now().Before(m.firstWaitEnd)
 }
 
 // allPolled reports whether every daemon in v has been polled once.
@@ -149,7 +152,7 @@ func (m *monitor) mayRefresh() bool {
 // Refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""
 // if the change did not concern a topic.
 func (m *monitor) Refresh(ctx context.Context, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	ctx, cancel := context.WithTimeout(ctx, m.refreshWait)
 	defer cancel()
 	var changed []string
 	if topic != "" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqadmin"
@@ -43,7 +44,7 @@ func TestActionsAreSentToTheNotificationEndpoint(t *testing.T) {
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.LookupdHTTPAddresses, o.NotificationHTTPEndpoint = []string{lookupd.HTTP}, endpoint.URL+"/hook"
 	})
-	in.Await("/api/topics/t", "the nsqd", testkit.Contains(gone.HTTP))
+	in.Await("/api/nodes/"+gone.HTTP, "the statistics of the nsqd", testkit.Contains(`"topic_name":"t"`))
 	in.MustDo("POST", "/api/topics", `{"topic":"u","channel":"c"}`)
 	gone.Close()
 	in.Do("POST", "/api/topics/t?why=not", `{"action":"pause"}`, testkit.AsUser("alice"), func(r *http.Request) { r.Header.Set("User-Agent", "test") })
@@ -56,7 +57,7 @@ func TestActionsAreSentToTheNotificationEndpoint(t *testing.T) {
 		var got received
 		select {
 		case got = <-notes:
-		case <-time.After(30 * time.Second):
+		case <-time.After(nsqtest.Timeout):
 			t.Fatalf("no notification of %s arrived", want.Action)
 		}
 		n := got.note

@@ -24,19 +24,24 @@ func TestNotifyDoesNotWaitForTheEndpoint(t *testing.T) {
 	for _, address := range []string{nsqtest.FreeAddress(t), hung.Addr().String()} {
 		ctx, stop := context.WithCancel(t.Context())
 		b := New(ctx, Config{
-			Client: clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Minute,
+			Client: clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Hour,
 			NotificationEndpoint: "http://" + address, CountNotification: func(string) {}, Log: hclog.NewNullLogger(),
 		})
 		b.Start()
 		r := httptest.NewRequest("POST", "/", nil)
-		started := time.Now()
-		for range 4 * maxNotifications {
-			b.notifier.notify(r, "", &Action{Name: "pause_topic"}, nil, time.Now())
-		}
-		stop()
-		b.Close()
-		if took := time.Since(started); took > 20*time.Second {
-			t.Errorf("%s: queueing and shutdown took %v, want at most 20s", address, took)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for range 4 * maxNotifications {
+				b.notifier.notify(r, "", &Action{Name: "pause_topic"}, nil, time.Now())
+			}
+			stop()
+			b.Close()
+		}()
+		select {
+		case <-done:
+		case <-time.After(nsqtest.Timeout):
+			t.Fatalf("%s: queueing and shutdown did not end within %v", address, nsqtest.Timeout)
 		}
 	}
 }

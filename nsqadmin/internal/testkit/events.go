@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // An EventField is one field of a server-sent event.
@@ -47,7 +49,7 @@ func (in *Instance) OpenEvents(lastID string) <-chan EventField {
 // NextField returns the value of the next field with that name.
 func NextField(t *testing.T, lines <-chan EventField, name string) string {
 	t.Helper()
-	timeout := time.After(30 * time.Second)
+	timeout := time.After(nsqtest.Timeout)
 	for {
 		select {
 		case l, ok := <-lines:

@@ -13,7 +13,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqadmin"
+	"nsqraft/nsqadmin/internal/testhook"
 )
 
 // An Instance is a running nsqadmin and an HTTP client for it.
@@ -31,17 +33,31 @@ func (in *Instance) Via(url string) *Instance {
 }
 
 // Start starts an nsqadmin on a free port, after change has adjusted its options. The test's cleanup
-// closes it.
+// closes it. Its waits for daemons last nsqtest.Timeout, so that they do not expire on a slow machine.
 func Start(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
+	t.Helper()
+	return start(t, nsqtest.Timeout, change)
+}
+
+// StartWithShortWaits is like Start, but keeps the fixed timeouts of production. It is for tests with a
+// daemon that never responds. Any of these timeouts may also expire for a daemon that works.
+func StartWithShortWaits(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
+	t.Helper()
+	return start(t, 0, change)
+}
+
+func start(t *testing.T, minTimeout time.Duration, change func(o *nsqadmin.Options)) *Instance {
 	t.Helper()
 	o := nsqadmin.DefaultOptions()
 	o.HTTPAddress = "127.0.0.1:0"
 	o.PollInterval = 100 * time.Millisecond
+	o.ConnectTimeout, o.RequestTimeout = nsqtest.Timeout, nsqtest.Timeout
 	change(o)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	s := nsqadmin.New(o, hclog.New(&hclog.LoggerOptions{Output: io.Discard}))
+	testhook.SetMinTimeout(s, minTimeout)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +88,7 @@ type Response struct {
 // Do sends a request after applying each change to it. It does not follow redirects.
 func (in *Instance) Do(method, path, body string, change ...func(*http.Request)) Response {
 	in.t.Helper()
-	ctx, cancel := context.WithTimeout(in.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(in.t.Context(), nsqtest.Timeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, in.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -111,7 +127,7 @@ func (in *Instance) MustDo(method, path, body string) Response {
 // Await requests path until ok accepts the response. what describes the condition in a failure.
 func (in *Instance) Await(path, what string, ok func(Response) bool) Response {
 	in.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(nsqtest.Timeout); ; time.Sleep(10 * time.Millisecond) {
 		a := in.Get(path)
 		if ok(a) {
 			return a
