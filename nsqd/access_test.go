@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/api/progress"
@@ -89,14 +90,14 @@ func TestPublishCheckAgreesWithPublishes(t *testing.T) {
 
 func TestRevocationClosesOpenConnections(t *testing.T) {
 	t.Parallel()
-	s, ca := testkit.OpenSecured(t, nil)
+	s, ca := testkit.OpenSecured(t, func(o *Options) { o.ClientTimeout = time.Hour })
 	lost, kept := testkit.DialTLS(t, s, testkit.Presenting(ca, "admin")), testkit.DialTLS(t, s, testkit.Presenting(ca, "viewer"))
 	https, err := tls.Dial("tcp", s.HTTPSAddr().String(), testkit.Presenting(ca, "admin"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer https.Close()
-	https.SetDeadline(time.Now().Add(30 * time.Second))
+	https.SetDeadline(time.Now().Add(time.Minute)) // less than the timeout of an idle connection
 	fmt.Fprint(https, "GET /info HTTP/1.1\r\nHost: nsqd\r\n\r\n")
 	if _, err := https.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
@@ -113,44 +114,48 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 }
 
 func TestRevocationClosesConnectionsToNSQLookupds(t *testing.T) {
-	t.Parallel()
-	listeners := make(map[string]*net.TCPListener)
-	s, ca := testkit.OpenSecured(t, func(o *Options) {
-		o.LookupdTLS = true
-		for _, name := range []string{"admin", "member"} {
-			l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	synctest.Test(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		for _, name := range []string{"nsqd", "revoked", "kept"} {
+			ca.Leaf(name)
+		}
+		l := testkit.NewLab(t, func(o *Options) {
+			o.TLSCert, o.TLSKey, o.TLSRootCAFile = ca.File("nsqd.pem"), ca.File("nsqd.key"), ca.File("ca.pem")
+			o.LookupdTLS, o.LookupdTCPAddresses = true, []string{"revoked:4160", "kept:4160"}
+		})
+		listeners := make(map[string]net.Listener)
+		for _, name := range []string{"revoked", "kept"} {
+			listener, err := l.Network.Listen(name + ":4160")
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { l.Close() })
-			listeners[name], o.LookupdTCPAddresses = l, append(o.LookupdTCPAddresses, l.Addr().String())
+			defer listener.Close()
+			listeners[name] = listener
 		}
-	})
-	conns := make(map[string]net.Conn)
-	for name, l := range listeners {
-		l.SetDeadline(time.Now().Add(30 * time.Second))
-		for conns[name] == nil { // nsqd abandons a connection whose handshake is late
-			raw, err := l.Accept()
+		conns := make(map[string]net.Conn)
+		for name, listener := range listeners {
+			raw, err := listener.Accept()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer raw.Close()
-			conn := tls.Server(raw, testkit.Presenting(ca, name))
-			if _, err := conn.Read(make([]byte, 1)); err == nil {
-				conns[name] = conn
+			conns[name] = tls.Server(raw, testkit.Presenting(ca, name))
+			if _, err := conns[name].Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
 			}
 		}
-	}
-	ca.Revoke("admin")
-	if err := s.Reload(); err != nil {
-		t.Fatal(err)
-	}
-	for name, conn := range conns {
-		conn.SetDeadline(time.Now().Add(time.Second)) // less than nsqd waits for a response
-		if _, err := io.ReadAll(conn); os.IsTimeout(err) != (name == "member") {
-			t.Errorf("reading from the connection to %s: %v; only the revoked one must close", name, err)
+
+		ca.Revoke("revoked")
+		if err := l.Reload(); err != nil {
+			t.Fatal(err)
 		}
-	}
+		for name, conn := range conns {
+			conn.SetDeadline(time.Now().Add(time.Second)) // less than nsqd waits for a response
+			if _, err := io.ReadAll(conn); os.IsTimeout(err) != (name == "kept") {
+				t.Errorf("reading from the connection to %s: %v; only the revoked one must close", name, err)
+			}
+		}
+	})
 }
 
 func TestCheckPeerUsesTheCurrentCAFile(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -151,17 +152,14 @@ func TestReloadKeepsTheAddressOfALocalProxy(t *testing.T) {
 }
 
 func TestGracefulStopLogsNoError(t *testing.T) {
-	logs := new(logRecorder)
-	s := testkit.New(testkit.Options(t), hclog.New(&hclog.LoggerOptions{Output: logs}))
-	if err := s.Open(); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Dial(t, s, testkit.Sub("t", "c")).Want("OK")
-	testkit.Dial(t, s, "PUB u\n\x00\x00\x00\x01x").Want("OK")
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if text := logs.b.String(); strings.Contains(text, "[ERROR]") || strings.Count(text, "exiting ioloop") != 2 {
-		t.Errorf("want two disconnects and no error in\n%s", text)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		logs := new(logRecorder)
+		l := testkit.NewLabLogging(t, hclog.New(&hclog.LoggerOptions{Output: logs}), nil)
+		l.Dial(testkit.Sub("t", "c")).Want("OK")
+		l.Dial(testkit.Pub("u", "x")).Want("OK")
+		l.Shutdown()
+		if text := logs.b.String(); strings.Contains(text, "[ERROR]") || strings.Count(text, "exiting ioloop") != 2 {
+			t.Errorf("want two disconnects and no error in\n%s", text)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -30,7 +31,7 @@ func (l *logRecorder) Write(p []byte) (int, error) {
 func (l *logRecorder) await(t *testing.T, words ...string) {
 	t.Helper()
 	var text string
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(nsqtest.Timeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		l.mu.Lock()
 		text = l.b.String()
 		l.mu.Unlock()

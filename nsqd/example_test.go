@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/nsqio/go-nsq"
@@ -40,7 +41,9 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	consumer, err := nsq.NewConsumer("greetings", "printer", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.DialTimeout, config.WriteTimeout = time.Minute, time.Minute // the defaults are 1 s
+	consumer, err := nsq.NewConsumer("greetings", "printer", config)
 	if err != nil {
 		log.Fatal(err)
 	}

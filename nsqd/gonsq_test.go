@@ -20,6 +20,21 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
+// startServer starts a server whose fixed TCP timeouts do not expire on a slow machine.
+func startServer(t *testing.T, change func(*Options)) *testkit.Server {
+	t.Helper()
+	s := testkit.StartServer(t, change)
+	s.TCP.SetMinTimeout(nsqtest.Timeout)
+	return s
+}
+
+// goNSQConfig returns go-nsq's defaults, with timeouts that do not expire on a slow machine.
+func goNSQConfig() *nsq.Config {
+	config := nsq.NewConfig()
+	config.DialTimeout, config.WriteTimeout = nsqtest.Timeout, nsqtest.Timeout
+	return config
+}
+
 // goNSQProducer and goNSQConsumer return go-nsq clients of the server, which stop when the test ends.
 func goNSQProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Producer {
 	t.Helper()
@@ -73,6 +88,7 @@ func (y *tally) len() int {
 }
 
 func TestGoNSQPublishesAndConsumes(t *testing.T) {
+	t.Parallel()
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	secrets := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -82,7 +98,7 @@ func TestGoNSQPublishesAndConsumes(t *testing.T) {
 		}
 		io.WriteString(w, testkit.Grants(60, testkit.Everything))
 	}))
-	defer secrets.Close()
+	t.Cleanup(secrets.Close)
 	for _, tt := range []struct {
 		name   string
 		server func(*Options)
@@ -99,11 +115,12 @@ func TestGoNSQPublishesAndConsumes(t *testing.T) {
 		{"all synced", func(o *Options) { o.SyncEvery = 1 }, func(*nsq.Config) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := testkit.StartServer(t, func(o *Options) {
+			t.Parallel()
+			s := startServer(t, func(o *Options) {
 				o.TLSCert, o.TLSKey = a.File("nsqd.pem"), a.File("nsqd.key")
 				tt.server(o)
 			})
-			config := nsq.NewConfig()
+			config := goNSQConfig()
 			config.MaxInFlight = 20
 			config.TlsV1, config.TlsConfig = strings.Contains(tt.name, "TLS"), testkit.Trusting(t, a)
 			tt.client(config)
@@ -149,17 +166,18 @@ func TestGoNSQPublishesAndConsumes(t *testing.T) {
 }
 
 func TestGoNSQFailsWithoutValidTLS(t *testing.T) {
+	t.Parallel()
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
-	s := testkit.StartServer(t, func(o *Options) {
+	s := startServer(t, func(o *Options) {
 		o.TLSCert, o.TLSKey, o.TLSRequired = a.File("nsqd.pem"), a.File("nsqd.key"), options.TLSRequiredForAll
 	})
-	config := nsq.NewConfig()
+	config := goNSQConfig()
 	p := goNSQProducer(t, s, config)
 	if err := p.Publish("t", []byte("m")); err == nil || !strings.Contains(err.Error(), "TLS required") && !errors.Is(err, nsq.ErrNotConnected) && !errors.Is(err, nsq.ErrStopped) {
 		t.Errorf("a publish without TLS returned %v, want a refusal", err)
 	}
-	config = nsq.NewConfig()
+	config = goNSQConfig()
 	config.TlsV1, config.TlsConfig = true, new(tls.Config)
 	if err := goNSQProducer(t, s, config).Ping(); err == nil {
 		t.Error("the client accepted a certificate from an unknown CA")
@@ -168,8 +186,9 @@ func TestGoNSQFailsWithoutValidTLS(t *testing.T) {
 
 // A consumer whose handler fails backs off, and eventually receives all messages.
 func TestGoNSQBacksOffAndRecovers(t *testing.T) {
-	s := testkit.StartServer(t, nil)
-	config := nsq.NewConfig()
+	t.Parallel()
+	s := startServer(t, nil)
+	config := goNSQConfig()
 	config.MaxInFlight = 5
 	config.BackoffMultiplier, config.MaxBackoffDuration = time.Millisecond, 20*time.Millisecond
 	config.DefaultRequeueDelay = 0
@@ -198,13 +217,14 @@ func TestGoNSQBacksOffAndRecovers(t *testing.T) {
 // A restart loses no message, and a go-nsq consumer reconnects. A producer would too, but go-nsq has a data race
 // in that path.
 func TestGoNSQConsumerReconnectsAfterARestart(t *testing.T) {
+	t.Parallel()
 	for _, memory := range []int64{10000, 0} {
 		dir, address := t.TempDir(), nsqtest.FreeAddress(t)
 		start := func() *testkit.Server {
-			return testkit.StartServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = dir, address, memory })
+			return startServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = dir, address, memory })
 		}
 		s := start()
-		config := nsq.NewConfig()
+		config := goNSQConfig()
 		config.LookupdPollInterval = 20 * time.Millisecond // also the reconnect delay
 		config.MaxInFlight = 7
 		const n = 50

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -48,7 +49,7 @@ func TestServerPushesStatsdUnderItsAddress(t *testing.T) {
 	}
 	want := fmt.Sprintf("nsq.a_b_%d.topic.t.depth:0|g\n", listen.Port(s.HTTPAddr()))
 	buf := make([]byte, 1000)
-	daemon.SetReadDeadline(time.Now().Add(10 * time.Second))
+	daemon.SetReadDeadline(time.Now().Add(nsqtest.Timeout))
 	for {
 		n, _, err := daemon.ReadFrom(buf)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -25,6 +26,7 @@ import (
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
+	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -315,11 +317,7 @@ func TestHTTPReportsTheConnectionLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	for deadline := time.Now().Add(10 * time.Second); !s.TCP.Full(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the server is not full with one client and --max-connections=1")
-		}
-	}
+	testkit.Eventually(t, "the server is full with one client and --max-connections=1", s.TCP.Full)
 	if got := c.Call("GET /readyz", nil); !strings.HasPrefix(got, "200 OK - ") || !strings.Contains(got, "--max-connections") {
 		t.Errorf("/readyz returned %s, want 200 with a note on --max-connections", got)
 	}
@@ -424,7 +422,7 @@ func TestHTTPRefusesOversizedAndMalformedBodies(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
-				conn.SetDeadline(time.Now().Add(30 * time.Second))
+				conn.SetDeadline(time.Now().Add(nsqtest.Timeout))
 				go io.WriteString(conn, tt.request) // may fail, because the server stops reading
 				if tt.want == "" {                  // the server waits for more, until httpapi's timeout
 					return
@@ -552,23 +550,33 @@ func TestHTTPCanBeDisabled(t *testing.T) {
 
 // Close waits for a request in progress, but for no longer than httpDrain.
 func TestCloseBoundsTheWaitForHTTPRequests(t *testing.T) {
-	s := testkit.OpenServer(t, testkit.Options(t))
-	conn, err := net.Dial("tcp", s.HTTPAddr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	io.WriteString(conn, "POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nha") // the rest of the body is never sent
-	begun := time.Now()
-	if err := s.Close(); err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(begun); took > httpDrain+5*time.Second {
-		t.Errorf("Close took %v, want about %v at most", took, httpDrain)
-	}
-	if _, err := net.DialTimeout("tcp", s.HTTPAddr().String(), time.Second); err == nil {
-		t.Error("the port is open after Close")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		o := testkit.Options(t)
+		o.TCPAddress, o.HTTPAddress = "nsqd:4150", "nsqd:4151"
+		s := testkit.New(o, hclog.NewNullLogger())
+		s.RunOn(testhook.Host{Name: "nsqd", Listen: network.Listen})
+		if err := s.Open(); err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		conn, err := network.Dial(t.Context(), "peer", o.HTTPAddress)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		io.WriteString(conn, "POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nha") // the rest of the body is never sent
+		synctest.Wait()
+
+		begun := time.Now()
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+		testkit.Elapsed(t, begun, httpDrain, "closed")
+		if _, err := network.Dial(t.Context(), "peer", o.HTTPAddress); err == nil {
+			t.Error("the port is open after Close")
+		}
+	})
 }
 
 func TestOpenFailsIfTheHTTPPortIsInUse(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -150,7 +151,7 @@ func TestStatsdPushesInEachInterval(t *testing.T) {
 	done := make(chan struct{})
 	go func() { p.run(ctx); close(done) }()
 	buf := make([]byte, 1000)
-	daemon.SetReadDeadline(time.Now().Add(10 * time.Second))
+	daemon.SetReadDeadline(time.Now().Add(nsqtest.Timeout))
 	for range 2 {
 		n, _, err := daemon.ReadFrom(buf)
 		if want := "p.topic.t.message_count:0|c\n"; err != nil || !strings.HasPrefix(string(buf[:n]), want) {

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/logline"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testhook"
@@ -259,3 +260,11 @@ func TestInterruptedConnectionsLeakNothing(t *testing.T) {
 
 // serverOf returns the Server of a testkit.Server.
 func serverOf(s testhook.TCP) *Server { return s.(*Server) }
+
+// startServer starts a server on real sockets whose fixed timeouts do not expire on a slow machine.
+func startServer(t *testing.T, change func(*options.Options)) *testkit.Server {
+	t.Helper()
+	s := testkit.StartServer(t, change)
+	s.TCP.SetMinTimeout(nsqtest.Timeout)
+	return s
+}

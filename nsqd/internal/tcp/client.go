@@ -56,6 +56,7 @@ type client struct {
 	srv       *Server
 	conn      net.Conn
 	connected time.Time
+	grace     time.Duration // see disconnectTimeout
 
 	// Owned by the goroutine in serve.
 	layer          io.ReadWriter // the connection, or TLS over it
@@ -129,7 +130,7 @@ type disconnection struct {
 // disconnect closes the connection after the commands already received have been processed, because
 // discarding a FIN would cause a duplicate delivery. It does not block.
 func (c *client) disconnect(why error) {
-	last := &disconnection{reason: why, until: time.Now().Add(disconnectTimeout)}
+	last := &disconnection{reason: why, until: time.Now().Add(c.grace)}
 	if !c.disconnecting.CompareAndSwap(nil, last) {
 		return
 	}
@@ -145,7 +146,7 @@ func (c *client) disconnect(why error) {
 // stopReading is disconnect without any further read. It leaves the socket open for input, so that the client cannot
 // cause a reset that would discard its last responses; see discardInput. It does not block.
 func (c *client) stopReading(why error) {
-	last := &disconnection{reason: why, until: time.Now().Add(disconnectTimeout), abrupt: true}
+	last := &disconnection{reason: why, until: time.Now().Add(c.grace), abrupt: true}
 	if c.disconnecting.CompareAndSwap(nil, last) {
 		c.conn.SetWriteDeadline(last.until)
 		c.conn.SetReadDeadline(time.Now())
@@ -221,11 +222,11 @@ func (c *client) closeWrite(reason error) (lingers bool) {
 	return false
 }
 
-// discardInput reads from conn until the client closes it, for at most lingerTimeout. Closing a
+// discardInput reads from conn until the client closes it, for at most timeout. Closing a
 // socket with unread input resets the connection, and a client that is still sending commands could
 // then lose the error frame and the responses before it.
-func discardInput(conn net.Conn) {
-	if conn.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
+func discardInput(conn net.Conn, timeout time.Duration) {
+	if conn.SetReadDeadline(time.Now().Add(timeout)) == nil {
 		io.Copy(io.Discard, conn) // ends at EOF or at the deadline
 	}
 }

@@ -33,17 +33,17 @@ func (cs *clients) remove(c *client) {
 }
 
 // shutDownClients disconnects the clients. It returns when the commands already received have been
-// processed, or after disconnectTimeout.
-func shutDownClients(all []*client) {
+// processed, or after timeout.
+func shutDownClients(all []*client, timeout time.Duration) {
 	for _, c := range all {
 		c.shutDown()
 	}
-	awaitClients(all, disconnectTimeout, func(c *client) <-chan struct{} { return c.done })
+	awaitClients(all, timeout, func(c *client) <-chan struct{} { return c.done })
 }
 
-// awaitClosed returns when the clients have ended, or after answerTimeout.
-func (cs *clients) awaitClosed() {
-	awaitClients(cs.list(), answerTimeout, func(c *client) <-chan struct{} { return c.closed })
+// awaitClosed returns when the clients have ended, or after timeout.
+func (cs *clients) awaitClosed(timeout time.Duration) {
+	awaitClients(cs.list(), timeout, func(c *client) <-chan struct{} { return c.closed })
 }
 
 // awaitClients waits until the event of each client has occurred, or the timeout has passed.

@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
@@ -43,6 +44,7 @@ func FuzzCommands(f *testing.F) {
 		f.Fatal(err)
 	}
 	s := testkit.New(o, hclog.NewNullLogger())
+	s.TCP.SetMinTimeout(nsqtest.Timeout)
 	if err := s.OpenDataPath(); err != nil {
 		f.Fatal(err)
 	}

@@ -254,7 +254,7 @@ func (c *client) upgradeTLS() error {
 		c.setHeartbeat(time.Duration(c.heartbeat.Load()))
 	}()
 
-	deadline := time.Now().Add(handshakeTimeout)
+	deadline := time.Now().Add(c.srv.timeout(handshakeTimeout))
 	if err := c.conn.SetReadDeadline(deadline); err != nil {
 		return err
 	}
@@ -351,7 +351,7 @@ func (l baseConn) Write(p []byte) (int, error) {
 	}
 	if last := l.c.disconnecting.Load(); last != nil {
 		until := last.until
-		if late := l.c.lastAnswer().Add(disconnectTimeout); late.After(until) { // the disk or the replica was slow
+		if late := l.c.lastAnswer().Add(l.c.grace); late.After(until) { // the disk or the replica was slow
 			until = late
 		}
 		l.c.conn.SetWriteDeadline(until)

@@ -37,9 +37,9 @@ func wantAdvice(p *testkit.Peer, topic, want string) {
 }
 
 func TestIdentifyAdvisesBatchesOnlyWhereTheyShareAnFsyncAndLoseNothing(t *testing.T) {
-	wantAdvice(testkit.Dial(t, testkit.StartServer(t, nil)), "t", "")
+	wantAdvice(testkit.Dial(t, startServer(t, nil)), "t", "")
 
-	s := testkit.StartServer(t, func(o *options.Options) { o.SyncEvery = 1 })
+	s := startServer(t, func(o *options.Options) { o.SyncEvery = 1 })
 	for _, sub := range [][2]string{{"durable", "c"}, {"tailed", "c"}, {"tailed", "c#ephemeral"}, {"stored#ephemeral", "c"}} {
 		testkit.Dial(t, s, testkit.Sub(sub[0], sub[1])).Want("OK")
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
@@ -390,6 +391,13 @@ func TestDecompressionUsesBoundedMemory(t *testing.T) {
 	}
 }
 
+// fillRandom fills b with incompressible bytes.
+func fillRandom(random *rand.Rand, b []byte) {
+	for i := range b {
+		b[i] = byte(random.Uint32())
+	}
+}
+
 // writeRecorder is a connection that keeps each write.
 type writeRecorder struct {
 	net.Conn
@@ -418,7 +426,7 @@ func TestCompressedFrameIsOneWrite(t *testing.T) {
 				t.Fatal(err)
 			}
 			incompressible := make([]byte, 4000)
-			rand.NewChaCha8([32]byte{}).Read(incompressible)
+			fillRandom(seeded.Rand(t, 0, 0), incompressible)
 			var want []byte
 			for i, payload := range [][]byte{okText, incompressible, bytes.Repeat([]byte("text "), 2000), protocol.Heartbeat} {
 				c.writeFrame(protocol.FrameResponse, payload)
@@ -437,14 +445,13 @@ func TestCompressedFrameIsOneWrite(t *testing.T) {
 
 // pynsq closes its connection if a read completes no snappy block. It reads at most 64 KiB.
 func TestEveryWriteCompletesASnappyBlock(t *testing.T) {
-	source := rand.NewChaCha8([32]byte{})
-	random := rand.New(source)
+	random := seeded.Rand(t, 0, 0)
 	for range 50 {
 		conn := new(writeRecorder)
 		c := &client{layer: conn}
 		c.upgradeSnappy()
 		payload := make([]byte, 1+random.IntN(200<<10))
-		source.Read(payload[:random.IntN(len(payload))]) // the rest is compressible
+		fillRandom(random, payload[:random.IntN(len(payload))]) // the rest is compressible
 		c.writeFrame(protocol.FrameResponse, payload)
 		var got []byte
 		for i, write := range conn.writes {

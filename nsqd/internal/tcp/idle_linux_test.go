@@ -6,26 +6,13 @@ import (
 	"net"
 	"os"
 	"strings"
-	"syscall"
 	"testing"
+	"time"
 
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
 )
-
-// raiseFileLimit raises the limit on open files to n or the hard limit, and returns the new limit.
-func raiseFileLimit(t *testing.T, n uint64) int {
-	t.Helper()
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Skip(err)
-	}
-	limit.Cur = min(n, limit.Max)
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Skip(err)
-	}
-	return int(limit.Cur)
-}
 
 // resident returns the process's resident memory in bytes.
 func resident(t *testing.T) int64 {
@@ -42,17 +29,13 @@ func resident(t *testing.T) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// Each connection needs two file descriptors.
 func TestIdleConnectionsUseLittleMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("with -short")
-	}
-	const others = 200
-	n := (raiseFileLimit(t, 40_000+others) - others) / 2
-	if n < 5000 {
-		t.Skipf("only %d connections are allowed", n)
-	}
-	s := testkit.StartServer(t, nil)
+	wantLittleMemoryPerIdleConnection(t, 400) // fits into the usual limit of 1,024 open files
+}
+
+// wantLittleMemoryPerIdleConnection opens n connections, each of which needs two file descriptors.
+func wantLittleMemoryPerIdleConnection(t *testing.T, n int) {
+	s := testkit.StartServer(t, func(o *options.Options) { o.ClientTimeout = time.Hour }) // the clients answer no heartbeat
 	before, heapBefore := resident(t), testkit.Heap()
 	conns := make([]net.Conn, n)
 	errs := make(chan error, 8)

@@ -20,9 +20,12 @@ func dialWithPipeline(l *testkit.Lab) *testkit.Peer {
 	return p
 }
 
-// wantSilence fails the test unless the connection stays open for p.Timeout without any frame.
+// wantSilence fails the test unless the connection stays open for 600 heartbeat intervals of 1 s without
+// any frame.
 func wantSilence(p *testkit.Peer) {
 	p.T.Helper()
+	defer func(timeout time.Duration) { p.Timeout = timeout }(p.Timeout)
+	p.Timeout = 10 * time.Minute
 	if _, payload, err := p.Next(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		p.T.Fatalf("got %q and error %v, want a read timeout", payload, err)
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
@@ -177,7 +177,7 @@ func TestIncompleteCommandDelaysNoResponse(t *testing.T) {
 }
 
 func TestHalfCloseGetsAllResponses(t *testing.T) {
-	s := testkit.StartServer(t, func(o *options.Options) { o.SyncEvery = 1 })
+	s := startServer(t, func(o *options.Options) { o.SyncEvery = 1 })
 	p := testkit.Dial(t, s, strings.Repeat(testkit.Pub("t", "m"), 3*maxPending))
 	if err := p.Conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestResponsesOfAPipelineKeepTheOrderOfTheCommands(t *testing.T) {
 	for seed := range uint64(10) {
 		inSlowLab(t, func(o *options.Options) { o.NonfatalPublishErrors = true }, func(l *testkit.Lab, _ *slowLog) {
 			testkit.ReceivePolicies(l.T, l.Server, policy.Policy{Selector: testkit.On("u", ""), MaxDepth: depth})
-			rng, p := rand.New(rand.NewPCG(seed, 0)), l.Dial()
+			rng, p := seeded.Rand(t, seed, 0), l.Dial()
 			var want []string
 			limited := 1
 			for step := range 300 {
@@ -505,7 +505,7 @@ func TestClientCanWriteWhileItsLastResponsesArePending(t *testing.T) {
 
 // A reset would make a client or a proxy discard the responses that it has not processed yet.
 func TestShutdownDoesNotResetAPipeliningPublisher(t *testing.T) {
-	s := testkit.StartServer(t, func(o *options.Options) { o.SyncEvery = 1 })
+	s := startServer(t, func(o *options.Options) { o.SyncEvery = 1 })
 	p := testkit.Dial(t, s)
 	written := flood(p, 1_000_000, 100)
 	const before = 2 * maxPending

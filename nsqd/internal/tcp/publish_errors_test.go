@@ -15,6 +15,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
@@ -131,7 +132,7 @@ func TestFatalErrorDoesNotResetAClientThatIsStillWriting(t *testing.T) {
 		"consumer":   {testkit.Sub("first", "c"), testkit.Pub("full", "x"), "E_PUB_FAILED PUB" + fullQueueText},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := testkit.StartServer(t, nil)
+			s := startServer(t, nil)
 			p := testkit.Dial(t, s)
 			fillTopic(t, s, p)
 			p.Send(tt.first + tt.refused + rest)
@@ -147,6 +148,7 @@ func TestFatalErrorDoesNotResetAClientThatIsStillWriting(t *testing.T) {
 }
 
 func TestClientThatIgnoresAFatalErrorReleasesItsConnection(t *testing.T) {
+	t.Parallel() // waits for lingerTimeout
 	s := testkit.StartServer(t, func(o *options.Options) { o.MaxConnections = 1 })
 	testkit.Dial(t, s, "BAD\n").Want("E_INVALID invalid command BAD")
 	testkit.Dial(t, s, testkit.Pub("t", "m")).Want("OK")
@@ -154,7 +156,7 @@ func TestClientThatIgnoresAFatalErrorReleasesItsConnection(t *testing.T) {
 
 func TestShutdownDoesNotReportAnInterruptedPublishAsBad(t *testing.T) {
 	for _, command := range []string{testkit.Pub("t", "body"), testkit.MPub("t", "one", "two"), testkit.DPub("t", "1", "body")} {
-		s := testkit.StartServer(t, nil)
+		s := startServer(t, nil)
 		p := testkit.Dial(t, s, testkit.Pub("t", "m"), command[:len(command)-1])
 		p.Want("OK")
 		if err := s.Close(); err != nil {
@@ -228,7 +230,7 @@ func (w *pipeliningWriter) receive() bool {
 func TestPipeliningClientNeverReportsARejectedPublishAsAccepted(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			testkit.InLab(t, nil, func(l *testkit.Lab) { runPipeliningWriter(l, rand.New(rand.NewPCG(seed, 0))) })
+			testkit.InLab(t, nil, func(l *testkit.Lab) { runPipeliningWriter(l, seeded.Rand(t, seed, 0)) })
 		})
 	}
 }

@@ -68,6 +68,7 @@ type Server struct {
 	clients    clients
 	publishers clients      // those that have had a pipeline, until their connections are closed
 	pending    atomic.Int64 // the bytes in the windows of all pipelines
+	minTimeout atomic.Int64 // in nanoseconds; see SetMinTimeout
 }
 
 // New returns a Server that does not listen yet.
@@ -80,6 +81,15 @@ func New(c Config) *Server {
 
 // Secure sets the server's Security. It must precede Open and Accept.
 func (s *Server) Secure(security Security) { s.security = security }
+
+// SetMinTimeout raises the fixed timeouts of later connections, such as handshakeTimeout, to at least d.
+// Tests on the real clock call it, so that a slow machine does not reach them.
+func (s *Server) SetMinTimeout(d time.Duration) { s.minTimeout.Store(int64(d)) }
+
+// timeout returns the value of a fixed timeout after SetMinTimeout.
+func (s *Server) timeout(d time.Duration) time.Duration {
+	return max(d, time.Duration(s.minTimeout.Load()))
+}
 
 // Addr returns the address of the listener, or nil before Open.
 func (s *Server) Addr() net.Addr { return s.addr }
@@ -116,7 +126,8 @@ func (s *Server) Accept(ln net.Listener) {
 // DisconnectDurableConsumers disconnects the consumers of durable channels, for a shutdown. It returns when their
 // received commands have been processed, or after disconnectTimeout.
 func (s *Server) DisconnectDurableConsumers() {
-	shutDownClients(slices.DeleteFunc(s.clients.list(), func(c *client) bool { return !c.consumesDurable() }))
+	durable := slices.DeleteFunc(s.clients.list(), func(c *client) bool { return !c.consumesDurable() })
+	shutDownClients(durable, s.timeout(disconnectTimeout))
 }
 
 // Close closes the listener, and disconnects the clients after their received commands have been
@@ -127,8 +138,8 @@ func (s *Server) Close() error {
 	}
 	s.log.Info("TCP: closing " + s.addr.String())
 	err := s.conns.StopAccepting()
-	shutDownClients(s.clients.list())
-	s.publishers.awaitClosed()
+	shutDownClients(s.clients.list(), s.timeout(disconnectTimeout))
+	s.publishers.awaitClosed(s.timeout(answerTimeout))
 	s.conns.Close()
 	s.accepting.Wait()
 	return err
@@ -145,7 +156,7 @@ func (s *Server) serve(conn net.Conn) {
 	}()
 
 	if lingers := s.serveClient(c); lingers {
-		discardInput(conn)
+		discardInput(conn, s.timeout(lingerTimeout))
 	}
 }
 
@@ -154,6 +165,7 @@ func (s *Server) newClient(conn net.Conn) *client {
 		srv:          s,
 		conn:         conn,
 		connected:    time.Now(),
+		grace:        s.timeout(disconnectTimeout),
 		lastCommand:  time.Now(),
 		timeout:      s.opts.MsgTimeout,
 		outputBuffer: new(features).outputBuffer(s.opts),

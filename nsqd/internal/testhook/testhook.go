@@ -78,6 +78,7 @@ type Host struct {
 type TCP interface {
 	Accept(net.Listener)
 	Full() bool
+	SetMinTimeout(time.Duration)
 }
 
 // Replication is the server's message replication.

@@ -30,7 +30,9 @@ func OpenSecured(t *testing.T, change func(*options.Options)) (*Server, *nsqtest
 	if change != nil {
 		change(o)
 	}
-	return OpenServer(t, o), ca
+	s := OpenServer(t, o)
+	s.TCP.SetMinTimeout(nsqtest.Timeout)
+	return s, ca
 }
 
 // Presenting returns a TLS configuration with the named certificate, which verifies no peer.
