@@ -21,6 +21,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// runWithLongTimeouts is run with timeouts that do not expire on a slow machine.
+var runWithLongTimeouts = commandtest.With(run, commandtest.HTTPTimeouts())
+
 func TestInvalidFlags(t *testing.T) {
 	const from = "--topic=t --channel=c --nsqd-http-address=a:1 "
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
@@ -123,7 +126,7 @@ func TestCountsAreSummedOverNSQDs(t *testing.T) {
 		{"--channel=d", 3, 3},
 	} {
 		args := append(strings.Fields(tt.args), "--json", "--count=2", "--interval=10ms", "--nsqd-http-address="+x.HTTP, "--nsqd-http-address="+y.HTTP)
-		c := commandtest.Start(t, run, args...)
+		c := commandtest.Start(t, runWithLongTimeouts, args...)
 		if code := c.Wait(); code != 0 {
 			t.Errorf("%s: exit code %d, want 0", tt.args, code)
 		}
@@ -142,7 +145,7 @@ func TestCountsAreSummedOverNSQDs(t *testing.T) {
 // The rates reflect messages that enter and leave a channel. TestRatesBetweenSamples checks their values.
 func TestRatesReflectTraffic(t *testing.T) {
 	x, y := fill(t)
-	c := commandtest.Start(t, run, "--topic=a", "--channel=c", "--json", "--interval=50ms", "--nsqd-http-address="+x.HTTP, "--nsqd-http-address="+y.HTTP)
+	c := commandtest.Start(t, runWithLongTimeouts, "--topic=a", "--channel=c", "--json", "--interval=50ms", "--nsqd-http-address="+x.HTTP, "--nsqd-http-address="+y.HTTP)
 	c.Stdout.Await(t, `"message_count":3`)
 	for i := range 20 {
 		y.Publish("a", fmt.Sprint(i))
@@ -171,7 +174,7 @@ func TestFailsIfQueueOrDaemonIsMissing(t *testing.T) {
 		{"--topic=a --nsqd-http-address=" + dead, "ERROR: failed to get nsqd stats: " + dead},
 		{"--topic=a --lookupd-http-address=" + dead, "ERROR: failed to get topic producers: .*" + dead},
 	} {
-		c := commandtest.Start(t, run, strings.Fields(tt.args)...)
+		c := commandtest.Start(t, runWithLongTimeouts, strings.Fields(tt.args)...)
 		if code := c.Wait(); code != 1 || c.Stdout.String() != "" {
 			t.Errorf("%s: exit code %d, stdout %q; want 1 and no output", tt.args, code, c.Stdout.String())
 		}
@@ -185,7 +188,7 @@ func TestContinuesWhileSomeDaemonsAreDown(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	x, y := fill(t, lookupd.TCP)
 	lookupd.AwaitProducers("a", 2)
-	c := commandtest.Start(t, run, "--topic=a", "--channel=c", "--json", "--interval=20ms",
+	c := commandtest.Start(t, runWithLongTimeouts, "--topic=a", "--channel=c", "--json", "--interval=20ms",
 		"--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
 	c.Stdout.Await(t, `"depth":3,.*"nodes":2,"failed_nodes":0`)
 	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 requests failed: ")
@@ -233,7 +236,7 @@ token_sha256 = "%x"
 		{"no CA", certificate("watcher"), "certificate signed by unknown authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := commandtest.Start(t, run, append(strings.Fields(tt.args), "--json", "--interval=20ms", "--lookupd-http-address=https://"+lookupd.HTTP)...)
+			c := commandtest.Start(t, runWithLongTimeouts, append(strings.Fields(tt.args), "--json", "--interval=20ms", "--lookupd-http-address=https://"+lookupd.HTTP)...)
 			if tt.refusal == "" {
 				c.Stdout.Await(t, `"nodes":1,"failed_nodes":0`) // once the nsqd has registered
 				if code := c.Stop(); code != 0 {
@@ -256,7 +259,7 @@ func TestExitsWhenStdoutIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	c := commandtest.StartWith(t, run, nil, w, "--interval=5ms", "--nsqd-http-address="+(&url.URL{Scheme: "http", Host: x.HTTP}).String())
+	c := commandtest.StartWith(t, runWithLongTimeouts, nil, w, "--interval=5ms", "--nsqd-http-address="+(&url.URL{Scheme: "http", Host: x.HTTP}).String())
 	if _, err := r.Read(make([]byte, 10)); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// runWithLongTimeouts is run with timeouts that do not expire on a slow machine.
+var runWithLongTimeouts = commandtest.With(run, commandtest.ClientTimeouts("--consumer-opt"))
+
 func TestInvalidFlags(t *testing.T) {
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
@@ -30,8 +33,9 @@ func TestInvalidFlags(t *testing.T) {
 }
 
 func TestInvalidTopicName(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
-	c := commandtest.Start(t, run, "--topic=a b", "--nsqd-tcp-address="+n.TCP)
+	c := commandtest.Start(t, runWithLongTimeouts, "--topic=a b", "--nsqd-tcp-address="+n.TCP)
 	if code := c.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
@@ -39,6 +43,7 @@ func TestInvalidTopicName(t *testing.T) {
 }
 
 func TestOutputFormats(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	bodies := []string{"plain", "two\nlines", "", "<&>\x01", "\xff\xfe"}
 	n.Post("/topic/create?topic=a", "")
@@ -54,16 +59,16 @@ func TestOutputFormats(t *testing.T) {
 		return append([]string{"--nsqd-tcp-address=" + n.TCP, "--topic=a", "-n=4"}, more...)
 	}
 
-	text := commandtest.Start(t, run, args("--channel=text")...)
+	text := commandtest.Start(t, runWithLongTimeouts, args("--channel=text")...)
 	if code, want := text.Wait(), "plain\ntwo\nlines\n<&>\x01\n\xff\xfe\n"; code != 0 || text.Stdout.String() != want {
 		t.Errorf("exit code %d, %q; want 0, %q", code, text.Stdout.String(), want)
 	}
-	withTopic := commandtest.Start(t, run, args("--channel=topic", "--print-topic")...)
+	withTopic := commandtest.Start(t, runWithLongTimeouts, args("--channel=topic", "--print-topic")...)
 	if code, want := withTopic.Wait(), "a | plain\na | two\nlines\na | <&>\x01\na | \xff\xfe\n"; code != 0 || withTopic.Stdout.String() != want {
 		t.Errorf("exit code %d, %q; want 0, %q", code, withTopic.Stdout.String(), want)
 	}
 
-	objects := commandtest.Start(t, run, args("--channel=json", "--json")...)
+	objects := commandtest.Start(t, runWithLongTimeouts, args("--channel=json", "--json")...)
 	if code := objects.Wait(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}
@@ -94,11 +99,12 @@ func TestOutputFormats(t *testing.T) {
 
 // Messages beyond the limit of -n stay in the channel.
 func TestUnprintedMessagesStayQueued(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	n.Post("/topic/create?topic=a", "")
 	n.Post("/channel/create?topic=a&channel=c", "")
 	n.Publish("a", "1", "2", "3", "4", "5", "6", "7")
-	c := commandtest.Start(t, run, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c", "-n=3")
+	c := commandtest.Start(t, runWithLongTimeouts, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c", "-n=3")
 	if code := c.Wait(); code != 0 || c.Stdout.String() != "1\n2\n3\n" {
 		t.Errorf("exit code %d, %q; want 0 and three messages", code, c.Stdout.String())
 	}
@@ -106,8 +112,9 @@ func TestUnprintedMessagesStayQueued(t *testing.T) {
 }
 
 func TestSeveralTopics(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
-	c := commandtest.Start(t, run, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--topic=b", "--print-topic")
+	c := commandtest.Start(t, runWithLongTimeouts, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--topic=b", "--print-topic")
 	c.Stderr.Await(t, `tailing topic b`)
 	n.AwaitChannel("a", "", func(c nsqdtest.Channel) bool { return c.Clients == 1 })
 	n.AwaitChannel("b", "", func(c nsqdtest.Channel) bool { return c.Clients == 1 })
@@ -123,6 +130,7 @@ func TestSeveralTopics(t *testing.T) {
 // If the reader closes the pipe, as head does, nsq_tail exits with code 0 and requeues the message
 // that it could not print. Other write errors are failures.
 func TestStdoutWriteErrors(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	n.Post("/topic/create?topic=a", "")
 	n.Post("/channel/create?topic=a&channel=c", "")
@@ -131,7 +139,7 @@ func TestStdoutWriteErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	c := commandtest.StartWith(t, run, nil, w, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c")
+	c := commandtest.StartWith(t, runWithLongTimeouts, nil, w, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c")
 	n.Publish("a", "read")
 	if _, err := r.Read(make([]byte, 10)); err != nil {
 		t.Fatal(err)
@@ -143,7 +151,7 @@ func TestStdoutWriteErrors(t *testing.T) {
 	}
 	n.AwaitChannel("a", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 && c.InFlight == 0 })
 
-	c = commandtest.StartWith(t, run, nil, full{}, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c")
+	c = commandtest.StartWith(t, runWithLongTimeouts, nil, full{}, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c")
 	if code := c.Wait(); code != 1 {
 		t.Errorf("exit code %d with a full disk, want 1", code)
 	}

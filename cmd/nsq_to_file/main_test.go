@@ -20,6 +20,7 @@ import (
 
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
@@ -29,6 +30,9 @@ func TestMain(m *testing.M) {
 	time.Local = time.FixedZone("EAT", 3*60*60)
 	goleak.VerifyTestMain(m)
 }
+
+// runWithLongTimeouts is run with timeouts that do not expire on a slow machine.
+var runWithLongTimeouts = commandtest.With(run, commandtest.ClientTimeouts("--consumer-opt"), commandtest.HTTPTimeouts())
 
 func TestCommandLine(t *testing.T) {
 	dir := t.TempDir()
@@ -113,7 +117,7 @@ type program struct {
 func start(t *testing.T, args ...string) *program {
 	ctx, stop := context.WithCancel(t.Context())
 	p := &program{t: t, stop: stop, exitCode: make(chan int, 1)}
-	go func() { p.exitCode <- run(ctx, args, nil, nil, &p.stderr) }()
+	go func() { p.exitCode <- runWithLongTimeouts(ctx, args, nil, nil, &p.stderr) }()
 	t.Cleanup(stop)
 	return p
 }
@@ -200,7 +204,7 @@ func TestTopicsAreListedOnlyAtTheStartAndAtEachRefresh(t *testing.T) {
 	})
 }
 
-var eventually = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}.NoError
+var eventually = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Millisecond}.NoError
 
 func TestClientLogConvertsLevels(t *testing.T) {
 	var out bytes.Buffer

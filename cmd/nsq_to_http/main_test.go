@@ -17,12 +17,16 @@ import (
 	"go.uber.org/goleak"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/internal/version"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// runWithLongTimeouts is run with timeouts that do not expire on a slow machine.
+var runWithLongTimeouts = commandtest.With(run, commandtest.ClientTimeouts("--consumer-opt"), commandtest.HTTPTimeouts())
 
 func TestInvalidFlags(t *testing.T) {
 	const from = "--topic=t --nsqd-tcp-address=a:1 "
@@ -90,7 +94,7 @@ func (s *fakeServer) received() []request {
 
 // start runs nsq_to_http on topic t of n, with backoff disabled.
 func start(t *testing.T, n *nsqdtest.NSQD, args ...string) *commandtest.Command {
-	return commandtest.Start(t, run, append([]string{"--topic=t", "--channel=c", "--nsqd-tcp-address=" + n.TCP,
+	return commandtest.Start(t, runWithLongTimeouts, append([]string{"--topic=t", "--channel=c", "--nsqd-tcp-address=" + n.TCP,
 		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s"}, args...)...)
 }
 
@@ -99,6 +103,7 @@ func finished(messages int64) func(nsqdtest.Channel) bool {
 }
 
 func TestPost(t *testing.T) {
+	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	s.status.Store(http.StatusAccepted)
 	c := start(t, n, "--post="+s.URL+"/in?a=%20b", "--content-type=text/x", "--header=X-Key: v: w ", "--header=user-agent:me")
@@ -119,6 +124,7 @@ func TestPost(t *testing.T) {
 }
 
 func TestGet(t *testing.T) {
+	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	start(t, n, "--get="+s.URL+"/%20%%20?m=%s&n=1")
 	n.Publish("t", "a & b%s")
@@ -134,6 +140,7 @@ func TestGet(t *testing.T) {
 
 // After a redirect, a moved endpoint receives the same method, message and headers.
 func TestRedirectKeepsTheMessage(t *testing.T) {
+	t.Parallel()
 	const message = "a & b/c"
 	for _, status := range []int{301, 302, 307, 308} {
 		for _, flag := range []string{"--post=%s/old", "--get=%s/old?m=%%s"} {
@@ -167,6 +174,7 @@ func TestRedirectKeepsTheMessage(t *testing.T) {
 // If a redirect would drop the message, the message is requeued. The log gives the reason but not
 // the message body.
 func TestRedirectWithoutTheMessageFails(t *testing.T) {
+	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login", http.StatusMovedPermanently))
 	defer old.Close()
@@ -181,6 +189,7 @@ func TestRedirectWithoutTheMessageFails(t *testing.T) {
 
 // A message is requeued unless a GET returns 200 or a POST returns a 2xx status.
 func TestRejectedMessageIsRequeued(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		flag   string
 		status int64
@@ -213,6 +222,7 @@ func startFull(t *testing.T) (_ *nsqdtest.NSQD, url string) {
 
 // More messages wait than there are handlers. They use no attempt, and another destination receives each once.
 func TestWaitsForAFullNSQD(t *testing.T) {
+	t.Parallel()
 	from, other := nsqdtest.Start(t), newFakeServer(t)
 	to, full := startFull(t)
 	from.Publish("t", "1", "2", "3")
@@ -231,6 +241,7 @@ func TestWaitsForAFullNSQD(t *testing.T) {
 
 // Each stop returns the waiting message to its channel and uses an attempt, but the next run still sends it.
 func TestWaitingMessageOutlastsMaxAttempts(t *testing.T) {
+	t.Parallel()
 	from := nsqdtest.Start(t)
 	_, full := startFull(t)
 	from.Publish("t", "m")
@@ -245,6 +256,7 @@ func TestWaitingMessageOutlastsMaxAttempts(t *testing.T) {
 }
 
 func TestDropsAfterMaxAttempts(t *testing.T) {
+	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	s.status.Store(http.StatusTooManyRequests) // the body shows that this is not nsqd
 	c := start(t, n, "--post="+s.URL)
@@ -258,9 +270,9 @@ func TestDropsAfterMaxAttempts(t *testing.T) {
 
 // The log of a failed request contains neither the message nor secrets from the URL.
 func TestConnectionErrorIsLoggedWithoutSecrets(t *testing.T) {
-	n, s := nsqdtest.Start(t), newFakeServer(t)
-	s.Close()
-	c := start(t, n, "--get="+s.URL+"/%s?api_key=secret")
+	t.Parallel()
+	n := nsqdtest.Start(t)
+	c := start(t, n, "--get=http://"+nsqtest.FreeAddress(t)+"/%s?api_key=secret")
 	n.Publish("t", "secret-words")
 	c.Stderr.Await(t, `GET \S+/%s\?api_key=\*\*\*: dial tcp \S+: connect`)
 	if strings.Contains(c.Stderr.String(), "secret") {
@@ -269,6 +281,7 @@ func TestConnectionErrorIsLoggedWithoutSecrets(t *testing.T) {
 }
 
 func TestSampleRateZeroSendsNothing(t *testing.T) {
+	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	start(t, n, "--post="+s.URL, "--sample=0")
 	n.Publish("t", "1", "2", "3")
@@ -279,6 +292,7 @@ func TestSampleRateZeroSendsNothing(t *testing.T) {
 }
 
 func TestRoundRobin(t *testing.T) {
+	t.Parallel()
 	n, a, b := nsqdtest.Start(t), newFakeServer(t), newFakeServer(t)
 	c := start(t, n, "--mode=round-robin", "--post="+a.URL, "--post="+b.URL, "--status-every=5")
 	for i := range 10 {
@@ -294,6 +308,7 @@ func TestRoundRobin(t *testing.T) {
 
 // After a signal, active requests complete and their messages are finished.
 func TestStopWaitsForActiveRequests(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	begun, end := make(chan struct{}), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -319,6 +334,7 @@ func TestStopWaitsForActiveRequests(t *testing.T) {
 }
 
 func TestLastFailedAttemptCanBecomeADeadLetter(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxAttempts: 5, DeadLetterTopic: "dead"})
 	s := newFakeServer(t)
 	s.status.Store(http.StatusInternalServerError)
@@ -330,6 +346,7 @@ func TestLastFailedAttemptCanBecomeADeadLetter(t *testing.T) {
 }
 
 func TestLongResponseIsReadToItsEnd(t *testing.T) {
+	t.Parallel()
 	written := make(chan error, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, err := w.Write(make([]byte, 32<<20)) // exceeds the socket buffers
@@ -345,6 +362,7 @@ func TestLongResponseIsReadToItsEnd(t *testing.T) {
 }
 
 func TestOnlyTwoConnectionsStayIdle(t *testing.T) {
+	t.Parallel()
 	const concurrent = 10
 	var arrived, sending sync.WaitGroup
 	arrived.Add(concurrent)

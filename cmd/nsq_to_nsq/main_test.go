@@ -16,6 +16,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// runWithLongTimeouts is run with timeouts that do not expire on a slow machine.
+var runWithLongTimeouts = commandtest.With(run, commandtest.ClientTimeouts("--consumer-opt"), commandtest.ClientTimeouts("--producer-opt"))
+
 func TestInvalidFlags(t *testing.T) {
 	const from, to = "--topic=t --nsqd-tcp-address=a:1 ", "--destination-nsqd-tcp-address=b:1 "
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
@@ -76,7 +79,7 @@ func TestFilter(t *testing.T) {
 
 // start runs nsq_to_nsq with n as its source, and with backoff disabled.
 func start(t *testing.T, n *nsqdtest.NSQD, args ...string) *commandtest.Command {
-	return commandtest.Start(t, run, append([]string{"--channel=c", "--nsqd-tcp-address=" + n.TCP,
+	return commandtest.Start(t, runWithLongTimeouts, append([]string{"--channel=c", "--nsqd-tcp-address=" + n.TCP,
 		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s", "--consumer-opt=max_attempts,0"}, args...)...)
 }
 
@@ -91,6 +94,7 @@ func createSink(n *nsqdtest.NSQD, topic string) {
 }
 
 func TestForwardsToSameOrDestinationTopic(t *testing.T) {
+	t.Parallel()
 	from, to := nsqdtest.Start(t), nsqdtest.Start(t)
 	createSink(to, "a")
 	createSink(to, "b")
@@ -113,6 +117,7 @@ func TestForwardsToSameOrDestinationTopic(t *testing.T) {
 }
 
 func TestFilterDropsOrRequeuesMessages(t *testing.T) {
+	t.Parallel()
 	from, to := nsqdtest.Start(t), nsqdtest.Start(t)
 	createSink(to, "t")
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+to.TCP, "--require-json-field=f", "--require-json-value=1", "--whitelist-json-field=g")
@@ -126,8 +131,10 @@ func TestFilterDropsOrRequeuesMessages(t *testing.T) {
 
 // While a destination is down, the others receive its messages. No message is lost.
 func TestFailsOverToAnotherDestination(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []string{"hostpool", "round-robin", "epsilon-greedy"} {
 		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
 			from, a, b := nsqdtest.Start(t), nsqdtest.Start(t), nsqdtest.Start(t)
 			createSink(a, "t")
 			createSink(b, "t")
@@ -152,6 +159,7 @@ func TestFailsOverToAnotherDestination(t *testing.T) {
 
 // If no destination is reachable, no message is finished, and a signal still stops the program.
 func TestUnreachableDestinationKeepsMessages(t *testing.T) {
+	t.Parallel()
 	from := nsqdtest.Start(t)
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+nsqtest.FreeAddress(t))
 	from.Publish("t", "m")
@@ -164,6 +172,7 @@ func TestUnreachableDestinationKeepsMessages(t *testing.T) {
 }
 
 func TestWaitsForAFullDestination(t *testing.T) {
+	t.Parallel()
 	from, to := nsqdtest.Start(t), nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
 	createSink(to, "t")
 	to.Publish("t", "first")
@@ -180,6 +189,7 @@ func TestWaitsForAFullDestination(t *testing.T) {
 }
 
 func TestDropsAfterMaxAttempts(t *testing.T) {
+	t.Parallel()
 	from := nsqdtest.Start(t)
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+nsqtest.FreeAddress(t), "--consumer-opt=max_attempts,2")
 	from.Publish("t", "m")

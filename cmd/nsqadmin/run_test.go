@@ -3,11 +3,13 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/testing/nsqtest"
@@ -41,11 +43,16 @@ func TestSignalsReloadAndStopTheServer(t *testing.T) {
 		resp.Body.Close()
 		return resp.StatusCode
 	}
-	if got := program.Run([]string{"--check-health=" + url + "/livez"}, noEnv, out, out); got != 0 {
+	if got := checkHealth(t, url+"/livez", out); got != 0 {
 		t.Errorf("the health check exits with %d, want 0", got)
 	}
-	if got := status(); got != http.StatusOK {
-		t.Errorf("an anonymous client gets %d, want 200", got)
+	var first int
+	nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 10 * time.Millisecond}.Until(t, "the first poll", func() bool {
+		first = status()
+		return first != http.StatusBadGateway
+	})
+	if first != http.StatusOK {
+		t.Errorf("an anonymous client gets %d, want 200", first)
 	}
 	write(users, "[users]\n")
 	write(config, "nsqlookupd_http_addresses = [\"127.0.0.1:1\"]\nlog_level = \"debug\"\n")
@@ -69,7 +76,7 @@ func TestSignalsReloadAndStopTheServer(t *testing.T) {
 		if got != 0 {
 			t.Errorf("exit code %d, want 0:\n%s", got, out)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(nsqtest.Timeout):
 		t.Fatalf("nsqadmin did not exit after SIGTERM:\n%s", out)
 	}
 	http.DefaultClient.CloseIdleConnections()
@@ -80,4 +87,15 @@ func send(t *testing.T, sig syscall.Signal) {
 	if err := syscall.Kill(os.Getpid(), sig); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// checkHealth returns the exit code of --check-health. The simulated clock stands still during the real
+// request, so that a slow machine does not reach the check's timeout.
+func checkHealth(t *testing.T, url string, out io.Writer) (code int) {
+	http.DefaultClient.CloseIdleConnections() // a bubble must not share connections
+	synctest.Test(t, func(*testing.T) {
+		code = program.Run([]string{"--check-health=" + url}, noEnv, out, out)
+		http.DefaultClient.CloseIdleConnections()
+	})
+	return code
 }

@@ -3,12 +3,14 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/testing/nsqtest"
@@ -56,7 +58,7 @@ func TestNSQDRegistersReloadsAndExits(t *testing.T) {
 			post("/topic/create?topic=t")
 			post("/channel/create?topic=t&channel=c")
 			out.Await(t, `LOOKUPD\(\S+\): channel REGISTER t c\n`)
-			if got := program.Run([]string{"--check-health=http://" + addr + "/ping"}, noEnv, out, out); got != 0 {
+			if got := checkHealth(t, "http://"+addr+"/ping", out); got != 0 {
 				t.Errorf("the health check exited with %d, want 0", got)
 			}
 
@@ -69,7 +71,7 @@ func TestNSQDRegistersReloadsAndExits(t *testing.T) {
 				if got != 0 {
 					t.Errorf("exit code %d, want 0:\n%s", got, out)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(nsqtest.Timeout):
 				t.Fatalf("nsqd did not exit:\n%s", out)
 			}
 			if !strings.Contains(out.String(), tt.logs) {
@@ -90,4 +92,15 @@ func send(t *testing.T, sig syscall.Signal) {
 	if err := syscall.Kill(os.Getpid(), sig); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// checkHealth returns the exit code of --check-health. The simulated clock stands still during the real
+// request, so that a slow machine does not reach the check's timeout.
+func checkHealth(t *testing.T, url string, out io.Writer) (code int) {
+	http.DefaultClient.CloseIdleConnections() // a bubble must not share connections
+	synctest.Test(t, func(*testing.T) {
+		code = program.Run([]string{"--check-health=" + url}, noEnv, out, out)
+		http.DefaultClient.CloseIdleConnections()
+	})
+	return code
 }

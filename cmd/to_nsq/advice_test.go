@@ -19,6 +19,7 @@ import (
 )
 
 func TestEachNSQDDecidesWhetherItReceivesBatches(t *testing.T) {
+	t.Parallel()
 	nsqds := []*nsqdtest.NSQD{nsqdtest.Start(t), nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)}
 	flags, publishes := make([]string, len(nsqds)), make([]*atomic.Int64, len(nsqds))
 	for i, n := range nsqds {
@@ -40,12 +41,13 @@ func TestEachNSQDDecidesWhetherItReceivesBatches(t *testing.T) {
 }
 
 func TestBatchesEndWhenAnEphemeralChannelAppears(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.StartWith(t, syncEach)
 	sink(n)
 	address, publishes := countPublishes(t, n)
 	r, w := io.Pipe()
 	defer w.Close()
-	c := commandtest.StartWith(t, run, r, nil, "--topic=t", address)
+	c := commandtest.StartWith(t, runWithLongTimeouts, r, nil, "--topic=t", address)
 	for range 4 {
 		before := publishes.Load()
 		fmt.Fprint(w, strings.Repeat("x\n", 1000))
@@ -62,12 +64,13 @@ func TestBatchesEndWhenAnEphemeralChannelAppears(t *testing.T) {
 
 // Behind a load balancer, the next connection can reach an nsqd with other flags.
 func TestAdviceEndsWithItsConnection(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.StartWith(t, syncEach)
 	sink(n)
 	address, publishes := countPublishes(t, n)
 	r, w := io.Pipe()
 	defer w.Close()
-	c := commandtest.StartWith(t, run, r, nil, "--topic=t", address)
+	c := commandtest.StartWith(t, runWithLongTimeouts, r, nil, "--topic=t", address)
 	fmt.Fprint(w, "1\n2\n3\n")
 	n.AwaitChannel("t", "sink", func(nsqdtest.Channel) bool { return publishes.Load() > 0 })
 
@@ -85,6 +88,7 @@ func TestAdviceEndsWithItsConnection(t *testing.T) {
 }
 
 func TestLostAdviceIsNotReportedAsAPossiblePublish(t *testing.T) {
+	t.Parallel()
 	address := filterFrames(t, nsqdtest.StartWith(t, syncEach), func(frame string) bool { return !strings.Contains(frame, "batch_publishes") })
 	c := start(t, numbered(3), address)
 	if code := c.Wait(); code != 1 {
@@ -119,6 +123,7 @@ func serveOneIdentify(conn net.Conn) (lines []string) {
 }
 
 func TestServerThatRefusesASecondIdentifyReceivesSingleRecords(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func syncEach(o *nsqd.Options) { o.SyncEvery = 1 }
 
 // start runs to_nsq for topic t, with the records as its input.
 func start(t *testing.T, records []string, flags ...string) *commandtest.Command {
-	return commandtest.StartWith(t, run, strings.NewReader(strings.Join(records, "\n")+"\n"), nil, append(flags, "--topic=t")...)
+	return commandtest.StartWith(t, runWithLongTimeouts, strings.NewReader(strings.Join(records, "\n")+"\n"), nil, append(flags, "--topic=t")...)
 }
 
 // expectExactly fails unless the channel "sink" receives the records in order, and no others.
@@ -103,6 +103,7 @@ func countPublishes(t *testing.T, n *nsqdtest.NSQD) (flag string, publishes *ato
 }
 
 func TestAvailableRecordsArePublishedTogether(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.StartWith(t, syncEach)
 	sink(n)
 	address, publishes := countPublishes(t, n)
@@ -114,6 +115,7 @@ func TestAvailableRecordsArePublishedTogether(t *testing.T) {
 }
 
 func TestLoadsAQueueThatIsSmallerThanABatch(t *testing.T) {
+	t.Parallel()
 	// nsqd closes the connection after a refusal unless it recognizes go-nsq.
 	for _, agent := range []string{"go-nsq/1.1.0", "custom"} {
 		t.Run(agent, func(t *testing.T) {
@@ -140,6 +142,7 @@ func TestLoadsAQueueThatIsSmallerThanABatch(t *testing.T) {
 
 // A TCP reset can destroy the error frame for an oversized MPUB.
 func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name      string
 		limit     func(*nsqd.Options)
@@ -171,6 +174,7 @@ func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
 }
 
 func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
+	t.Parallel()
 	first, second := nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)
 	sink(second)
 	var publishes atomic.Int64
@@ -186,6 +190,7 @@ func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
 }
 
 func TestDiscoveredNSQDReceivesSmallerBatchesAfterARefusal(t *testing.T) {
+	t.Parallel()
 	lookupd := lookupdtest.Start(t)
 	n := nsqdtest.StartWith(t, func(o *nsqd.Options) {
 		syncEach(o)

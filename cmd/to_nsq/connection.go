@@ -16,14 +16,13 @@ import (
 	"nsqraft/internal/ctxtime"
 )
 
-// pingPatience is the timeout for pinging a discovered nsqd, and for asking an nsqd for its limits.
-const pingPatience = 2 * time.Second
-
 // A dialer makes connections for one topic.
 type dialer struct {
 	topic  string
 	config *nsq.Config
 	log    *log.Logger
+
+	pingTimeout time.Duration // see timeouts.ping
 }
 
 // connection returns a connection to addr, which connects on first use.
@@ -117,7 +116,7 @@ func (c *connection) sendMany(s *session, batch []load.Record) error {
 	return err
 }
 
-// ping connects to the nsqd, waiting at most pingPatience. After a timeout, the connection
+// ping connects to the nsqd, waiting at most pingTimeout. After a timeout, the connection
 // stays open until go-nsq's read_timeout.
 func (c *connection) ping() error {
 	answered := make(chan error, 1)
@@ -128,9 +127,9 @@ func (c *connection) ping() error {
 	select {
 	case err := <-answered:
 		return err
-	case <-time.After(pingPatience):
+	case <-time.After(c.pingTimeout):
 		c.stop()
-		return fmt.Errorf("no response after %v", pingPatience)
+		return fmt.Errorf("no response after %v", c.pingTimeout)
 	}
 }
 

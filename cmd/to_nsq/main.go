@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -47,14 +48,29 @@ type options struct {
 	nsqds     command.List // TCP addresses; excludes lookupds
 	lookupds  command.List // HTTP addresses; excludes nsqds
 	producer  *nsq.Config
+	timeouts  timeouts
 }
 
+// timeouts are the time limits that have no flag.
+type timeouts struct {
+	ping   time.Duration // for pinging a discovered nsqd, and for asking an nsqd for its limits
+	stop   time.Duration // for a publish that is in progress at a signal
+	lookup time.Duration // for connecting to an nsqlookupd, and for a request; 0: the client's defaults
+}
+
+var defaultTimeouts = timeouts{ping: 2 * time.Second, stop: 5 * time.Second}
+
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return defaultTimeouts.run(ctx, args, stdin, stdout, stderr)
+}
+
+// run runs the command with these timeouts.
+func (t timeouts) run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
 	flags.Help = help
 	flags.Verbatim = []string{"delimiter"}
-	o := options{producer: consume.NewConfig(app)}
+	o := options{producer: consume.NewConfig(app), timeouts: t}
 	o.register(flags)
 	if code, done := flags.Parse(args, stdout); done {
 		return code

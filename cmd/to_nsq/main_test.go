@@ -11,13 +11,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/cli/command"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
+
+// runWithPingTimeout returns the command with the given ping timeout. Its other timeouts do not expire on
+// a slow machine.
+func runWithPingTimeout(ping time.Duration) command.Run {
+	limits := timeouts{ping: ping, stop: nsqtest.Timeout, lookup: nsqtest.Timeout}
+	return commandtest.With(limits.run, commandtest.ClientTimeouts("--producer-opt"))
+}
+
+var runWithLongTimeouts = runWithPingTimeout(nsqtest.Timeout)
 
 func TestInvalidFlags(t *testing.T) {
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
@@ -51,6 +62,7 @@ func received(t *testing.T, n *nsqdtest.NSQD, messages int64) []string {
 }
 
 func TestRecordsArePublishedToEveryNSQD(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		input, delimiter string
 		want             []string
@@ -70,7 +82,7 @@ func TestRecordsArePublishedToEveryNSQD(t *testing.T) {
 		a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 		sink(a)
 		sink(b)
-		c := commandtest.StartWith(t, run, strings.NewReader(tt.input), nil,
+		c := commandtest.StartWith(t, runWithLongTimeouts, strings.NewReader(tt.input), nil,
 			"--topic=t", "--delimiter="+tt.delimiter, "--nsqd-tcp-address="+a.TCP, "--nsqd-tcp-address="+b.TCP, "--nsqd-tcp-address="+a.TCP)
 		if code := c.Wait(); code != 0 || c.Stdout.String() != "" {
 			t.Errorf("%.20q: exit code %d, stdout %q; want 0 and no output", tt.input, code, c.Stdout.String())
@@ -87,6 +99,7 @@ func TestRecordsArePublishedToEveryNSQD(t *testing.T) {
 }
 
 func TestErrorsNameTheRecord(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	sink(n)
 	dead := nsqtest.FreeAddress(t)
@@ -101,7 +114,7 @@ func TestErrorsNameTheRecord(t *testing.T) {
 		{"read error", n.TCP, io.MultiReader(strings.NewReader("a\n"), broken{}), "ERROR: read record 2: input/output error"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := commandtest.StartWith(t, run, tt.stdin, nil, "--topic=t", "--nsqd-tcp-address="+tt.addr)
+			c := commandtest.StartWith(t, runWithLongTimeouts, tt.stdin, nil, "--topic=t", "--nsqd-tcp-address="+tt.addr)
 			if code := c.Wait(); code != 1 {
 				t.Errorf("exit code %d, want 1", code)
 			}
@@ -120,11 +133,12 @@ type broken struct{}
 func (broken) Read([]byte) (int, error) { return 0, fmt.Errorf("input/output error") }
 
 func TestSignalStopsWhileWaitingForInput(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	sink(n)
 	r, w := io.Pipe()
 	defer w.Close()
-	c := commandtest.StartWith(t, run, r, nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
+	c := commandtest.StartWith(t, runWithLongTimeouts, r, nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
 	fmt.Fprint(w, "a\nb\nunfinished")
 	n.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth == 2 })
 	if code := c.Stop(); code != 0 {
@@ -135,6 +149,7 @@ func TestSignalStopsWhileWaitingForInput(t *testing.T) {
 // to_nsq prefers an nsqd that has the topic, and switches to another when that nsqd fails. One
 // unreachable nsqlookupd is tolerated.
 func TestDiscoversAnNSQDAndFailsOver(t *testing.T) {
+	t.Parallel()
 	lookupd := lookupdtest.Start(t)
 	nsqds := []*nsqdtest.NSQD{nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)}
 	for _, n := range nsqds {
@@ -145,7 +160,7 @@ func TestDiscoversAnNSQDAndFailsOver(t *testing.T) {
 	lookupd.AwaitProducers("t", 1)
 
 	r, w := io.Pipe()
-	c := commandtest.StartWith(t, run, r, nil, "--topic=t", "--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
+	c := commandtest.StartWith(t, runWithLongTimeouts, r, nil, "--topic=t", "--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
 	fmt.Fprint(w, "1\n2\n")
 	if got, want := received(t, nsqds[1], 2), []string{"1", "2"}; !slices.Equal(got, want) {
 		t.Errorf("published %q, want %q", got, want)
@@ -164,6 +179,7 @@ func TestDiscoversAnNSQDAndFailsOver(t *testing.T) {
 }
 
 func TestFailsIfNoDiscoveredNSQDAcceptsTheRecord(t *testing.T) {
+	t.Parallel()
 	lookupd := lookupdtest.Start(t)
 	n := nsqdtest.Start(t, lookupd.TCP)
 	sink(n)
@@ -175,7 +191,11 @@ func TestFailsIfNoDiscoveredNSQDAcceptsTheRecord(t *testing.T) {
 		{"hung", hung, "a", "(?s)ERROR: nsqd 127.0.0.1:.*: no response after 2s\n.*ERROR: record 1: none of the 1 registered nsqds is reachable and accepts the message\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := commandtest.StartWith(t, run, strings.NewReader(tt.input), nil, "--topic=t", "--lookupd-http-address="+tt.lookupd)
+			ping := nsqtest.Timeout
+			if tt.lookupd == hung {
+				ping = defaultTimeouts.ping
+			}
+			c := commandtest.StartWith(t, runWithPingTimeout(ping), strings.NewReader(tt.input), nil, "--topic=t", "--lookupd-http-address="+tt.lookupd)
 			if code := c.Wait(); code != 1 {
 				t.Errorf("exit code %d, want 1", code)
 			}
@@ -185,6 +205,7 @@ func TestFailsIfNoDiscoveredNSQDAcceptsTheRecord(t *testing.T) {
 }
 
 func TestSecretIsSentToLookupdOnlyIfEnabled(t *testing.T) {
+	t.Parallel()
 	for enabled, want := range map[string]string{"true": "Bearer s3cret", "false": ""} {
 		sent := make(chan string, 1)
 		lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -196,7 +217,7 @@ func TestSecretIsSentToLookupdOnlyIfEnabled(t *testing.T) {
 		}))
 		t.Cleanup(lookupd.Close)
 		// go-nsq names the option for the opposite of its meaning.
-		commandtest.StartWith(t, run, strings.NewReader("a"), nil, "--topic=t", "--lookupd-http-address="+lookupd.Listener.Addr().String(),
+		commandtest.StartWith(t, runWithLongTimeouts, strings.NewReader("a"), nil, "--topic=t", "--lookupd-http-address="+lookupd.Listener.Addr().String(),
 			"--producer-opt=auth_secret,s3cret", "--producer-opt=skip_lookupd_authorization,"+enabled).Wait()
 		if got := <-sent; got != want {
 			t.Errorf("lookupd authorization %s: sent %q, want %q", enabled, got, want)
@@ -242,16 +263,17 @@ func TestSplitAtReturnsEveryRecord(t *testing.T) {
 }
 
 func TestWaitsForAFullQueue(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
 	sink(n)
-	c := commandtest.StartWith(t, run, strings.NewReader("a\nb\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
+	c := commandtest.StartWith(t, runWithLongTimeouts, strings.NewReader("a\nb\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
 	c.Stderr.Await(t, "WARNING: waiting for space: .*queue is full")
 	if got := n.Take("t", "sink", 2); !slices.Equal(got, []string{"a", "b"}) || c.Wait() != 0 {
 		t.Errorf("received %q, want a and b, and exit code 0", got)
 	}
 
 	n.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Clients == 0 })
-	c = commandtest.StartWith(t, run, strings.NewReader("c\nd\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
+	c = commandtest.StartWith(t, runWithLongTimeouts, strings.NewReader("c\nd\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
 	c.Stderr.Await(t, "WARNING: waiting for space")
 	if code := c.Stop(); code != 1 {
 		t.Errorf("exit code %d after a signal, want 1", code)

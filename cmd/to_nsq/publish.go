@@ -30,13 +30,15 @@ type publisher interface {
 }
 
 func (o *options) publisher(log *log.Logger) publisher {
-	d := &dialer{topic: o.topic, config: o.producer, log: log}
+	d := &dialer{topic: o.topic, config: o.producer, log: log, pingTimeout: o.timeouts.ping}
 	batcher := load.NewBatcher(classify)
 	if len(o.lookupds) > 0 {
 		client := clusterinfo.NewClient(clusterinfo.Options{
-			UserAgent:    o.producer.UserAgent,
-			TLS:          o.producer.TlsConfig,
-			LookupdToken: consume.LookupdToken(o.producer),
+			ConnectTimeout: o.timeouts.lookup,
+			RequestTimeout: o.timeouts.lookup,
+			UserAgent:      o.producer.UserAgent,
+			TLS:            o.producer.TlsConfig,
+			LookupdToken:   consume.LookupdToken(o.producer),
 		})
 		return &toAny{dialer: d, lookupds: o.lookupds, client: client, batcher: batcher}
 	}

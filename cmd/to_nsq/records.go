@@ -14,21 +14,16 @@ import (
 	"nsqraft/internal/cli/typed"
 )
 
-const (
-	// maxRecord is the maximum record size in bytes. It guards against input without
-	// delimiters. nsqd's own limit is lower, 1 MiB by default.
-	maxRecord = 128 << 20
-
-	// stopPatience is how long a publish in progress may continue after a signal.
-	stopPatience = 5 * time.Second
-)
+// maxRecord is the maximum record size in bytes. It guards against input without
+// delimiters. nsqd's own limit is lower, 1 MiB by default.
+const maxRecord = 128 << 20
 
 // publishAll publishes the records of stdin until its end, or until ctx is canceled. On
 // cancellation it completes the current batch. Unless it has published everything, it logs which
 // records were acknowledged.
 func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logger) error {
 	p := o.publisher(log)
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopPatience, p.stop) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(o.timeouts.stop, p.stop) })()
 
 	if o.delimiter == "\n" {
 		stdin = typed.Text(stdin)

@@ -81,13 +81,13 @@ func (s sizes) exceeds(other sizes) bool { return s.body > other.body || s.messa
 // whose message is too large for any nsqd. That publishes nothing, and leaves nothing unread.
 func (c *connection) sizeRefusal(size sizes) error {
 	config := *c.config
-	config.ReadTimeout = pingPatience
+	config.ReadTimeout = c.pingTimeout
 	s, err := dial(c.addr, &config, nil)
 	if err != nil {
 		return nil
 	}
 	defer s.close()
-	defer time.AfterFunc(pingPatience, s.close).Stop()
+	defer time.AfterFunc(c.pingTimeout, s.close).Stop()
 
 	start := fmt.Appendf(nil, "MPUB %s\n", c.topic)
 	for _, field := range []uint32{uint32(size.body), 1, math.MaxInt32} { // body size, count, message size

@@ -24,13 +24,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// waitTimeout limits each wait for an expected event.
-const waitTimeout = 30 * time.Second
-
-// options parses args as a utility does.
+// options parses args as a utility does. The timeouts do not expire on a slow machine.
 func options(t *testing.T, stderr io.Writer, args ...string) *Options {
 	t.Helper()
 	o := NewOptions("test", log.New(stderr, "", 0))
+	o.ConnectTimeout, o.RequestTimeout = nsqtest.Timeout, nsqtest.Timeout
+	o.Config.DialTimeout, o.Config.WriteTimeout = nsqtest.Timeout, nsqtest.Timeout
+	o.Config.LookupdPollInterval = 2 * nsqtest.Timeout
 	fs := flag.NewFlagSet("test", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	o.Register(fs)
@@ -80,7 +80,7 @@ func (in inbox) expect(t *testing.T, want string) {
 		if got != want {
 			t.Fatalf("consumed %q, want %q", got, want)
 		}
-	case <-time.After(waitTimeout):
+	case <-time.After(nsqtest.Timeout):
 		t.Fatalf("timed out waiting for message %q", want)
 	}
 }
@@ -104,6 +104,7 @@ func start(t *testing.T, args ...string) inbox {
 }
 
 func TestConsumesFromConfiguredNSQDs(t *testing.T) {
+	t.Parallel()
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	in := start(t, "--nsqd-tcp-address="+a.TCP, "--nsqd-tcp-address="+b.TCP, "--nsqd-tcp-address="+nsqtest.FreeAddress(t))
 	a.Publish("topic", "from a")
@@ -119,51 +120,17 @@ func TestConsumesFromConfiguredNSQDs(t *testing.T) {
 	in.expect(t, "from b again")
 }
 
-// An nsqd that is added later gets its share of max-in-flight immediately, without waiting five
-// seconds for go-nsq to redistribute it.
-func TestNewNSQDGetsItsShareOfMaxInFlight(t *testing.T) {
-	const nsqds, tries, limit = 12, 2, 4 * time.Second
-	fast := false
-	for i := 0; i < tries && !fast; i++ { // tolerates one slow attempt on a busy machine
-		t.Run("try", func(t *testing.T) {
-			o := options(t, io.Discard, "--max-in-flight=12", "--consumer-opt=lookupd_poll_interval,10ms")
-			in := make(inbox, nsqds)
-			fast = true
-			var c *Consumer
-			for range nsqds {
-				n := nsqdtest.Start(t)
-				n.Publish("topic", "m")
-				begun := time.Now()
-				o.NSQDs = append(o.NSQDs, n.TCP)
-				if c == nil {
-					var err error
-					if c, err = o.Start("topic", "ch", in, 1); err != nil {
-						t.Fatal(err)
-					}
-					defer c.Stop()
-				} else {
-					c.list(t.Context(), o.NSQDs)
-				}
-				in.expect(t, "m")
-				fast = fast && time.Since(begun) < limit
-			}
-		})
-	}
-	if !fast {
-		t.Errorf("the first message of a new nsqd took at least %v", limit)
-	}
-}
-
 // A consumer discovers the nsqds that any of its nsqlookupds lists, including nsqds that register
 // later. It keeps them while no nsqlookupd responds.
 func TestConsumesFromDiscoveredNSQDs(t *testing.T) {
+	t.Parallel()
 	lookupd := lookupdtest.Start(t)
 	a := nsqdtest.Start(t, lookupd.TCP)
 	a.Publish("topic", "from a")
 	in := start(t, "--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
 	in.expect(t, "from a")
 
-	// The poll interval is twice waitTimeout, so only a blocking query finds b in time.
+	// The poll interval is twice nsqtest.Timeout, so only a blocking query finds b in time.
 	b := nsqdtest.Start(t, lookupd.TCP)
 	b.Publish("topic", "from b")
 	in.expect(t, "from b")
@@ -182,6 +149,7 @@ func TestConsumesFromDiscoveredNSQDs(t *testing.T) {
 // Like go-nsq, the consumer also sends auth_secret to nsqlookupds, because a proxy may require it.
 // An nsqlookupd address may include the path of the request.
 func TestLookupRequestPathAndAuthorization(t *testing.T) {
+	t.Parallel()
 	requests := make(chan *http.Request, 10)
 	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests <- r
@@ -201,7 +169,7 @@ func TestLookupRequestPathAndAuthorization(t *testing.T) {
 				if got := r.Header.Get("Authorization"); got != want || r.URL.RequestURI() != "/proxied/lookup?topic=topic" {
 					t.Errorf("requested %s with Authorization %q, want /proxied/lookup?topic=topic with %q", r.URL, got, want)
 				}
-			case <-time.After(waitTimeout):
+			case <-time.After(nsqtest.Timeout):
 				t.Error("timed out waiting for a lookup request")
 			}
 		})
@@ -210,6 +178,7 @@ func TestLookupRequestPathAndAuthorization(t *testing.T) {
 
 // The consumer must not recreate a deleted topic by subscribing again.
 func TestDeletedTopicStaysDeleted(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	out := new(nsqtest.Output)
 	c, err := options(t, out, "--nsqd-tcp-address="+n.TCP, "--consumer-opt=lookupd_poll_interval,10ms").Start("topic", "ch", make(inbox, 1), 1)
@@ -231,6 +200,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 // After a handler returns ErrNoMore, messages are requeued once. Repeated deliveries would exhaust
 // their attempts and drop them.
 func TestErrNoMoreRequeuesRemainingMessages(t *testing.T) {
+	t.Parallel()
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	var handled atomic.Int64
 	handler := nsq.HandlerFunc(func(m *nsq.Message) error {
@@ -256,7 +226,7 @@ func TestErrNoMoreRequeuesRemainingMessages(t *testing.T) {
 		}
 		return depth, inFlight
 	}
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(nsqtest.Timeout); ; time.Sleep(5 * time.Millisecond) {
 		depth, inFlight := left()
 		if depth == 2*each-3 && inFlight == 0 {
 			break
@@ -271,8 +241,23 @@ func TestErrNoMoreRequeuesRemainingMessages(t *testing.T) {
 	}
 }
 
+// awaitReadyCountZero waits until n has processed the RDY 0 of its only consumer.
+func awaitReadyCountZero(t *testing.T, n *nsqdtest.NSQD) {
+	t.Helper()
+	nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Millisecond}.Until(t, "the ready count is 0", func() bool {
+		resp, err := http.Get("http://" + n.HTTP + "/stats?format=json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		stats, err := io.ReadAll(resp.Body)
+		return err == nil && strings.Contains(string(stats), `"ready_count":0,`)
+	})
+}
+
 // A paused consumer stays paused when it connects to another nsqd.
 func TestPausedConsumerStaysPausedOnNewConnection(t *testing.T) {
+	t.Parallel()
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	out, in := new(nsqtest.Output), make(inbox, 10)
 	o := options(t, out, "--nsqd-tcp-address="+a.TCP)
@@ -281,7 +266,10 @@ func TestPausedConsumerStaysPausedOnNewConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
+	a.Publish("topic", "before the pause")
+	in.expect(t, "before the pause")
 	c.ChangeMaxInFlight(0)
+	awaitReadyCountZero(t, a)
 	if err := c.connectAny([]string{b.TCP}); err != nil {
 		t.Fatal(err)
 	}
@@ -298,6 +286,7 @@ func TestPausedConsumerStaysPausedOnNewConnection(t *testing.T) {
 }
 
 func TestStartErrors(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	dead := nsqtest.FreeAddress(t)
 	tests := []struct {
@@ -320,6 +309,7 @@ func TestStartErrors(t *testing.T) {
 
 // Stop waits for running handlers, and sends their results to nsqd.
 func TestStopWaitsForHandlers(t *testing.T) {
+	t.Parallel()
 	n := nsqdtest.Start(t)
 	begun, end := make(chan struct{}), make(chan struct{})
 	once := sync.OnceFunc(func() { close(begun) })

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -68,7 +69,10 @@ func pick(p *Pool, n int, broken string) []string {
 	return picked
 }
 
-func TestModesSelectDestinations(t *testing.T) {
+// The clock is simulated, because go-hostpool tries a failed destination again after 30 s.
+func TestModesSelectDestinations(t *testing.T) { synctest.Test(t, testModesSelectDestinations) }
+
+func testModesSelectDestinations(t *testing.T) {
 	abc := []string{"a", "b", "a", "c"}
 	for _, tt := range []struct{ mode, broken, want string }{
 		{"round-robin", "", "bacaba"},

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // describe returns records as text, such as "1:a 3:b".
@@ -91,7 +93,7 @@ func classify(err error) Refusal {
 
 // Whatever the limits are, batches publish the same records as single publishes would.
 func TestBatcherPublishesEachRecordOnceAndInOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		maxMessage := rapid.IntRange(1, 70).Draw(t, "max-msg-size")
 		maxBody := rapid.IntRange(1, 3000).Draw(t, "max-body-size")
 		maxDepth := rapid.IntRange(1, 100).Draw(t, "max-depth")

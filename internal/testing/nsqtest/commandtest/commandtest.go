@@ -4,6 +4,7 @@ package commandtest
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,5 +90,26 @@ func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
 		if code != w.Code || !strings.Contains(said, w.Says) || code == 1 && strings.Count(said, "\n") != 1 || stdout.String() != "" {
 			t.Errorf("%s: exit code %d, want %d with %q; stdout %q, stderr:\n%s", w.Args, code, w.Code, w.Says, stdout.String(), said)
 		}
+	}
+}
+
+// ClientTimeouts returns the arguments that raise go-nsq's dial and write timeouts from 1 s to
+// nsqtest.Timeout. flag is "--consumer-opt" or "--producer-opt".
+func ClientTimeouts(flag string) []string {
+	limit := nsqtest.Timeout.String()
+	return []string{flag + "=dial_timeout," + limit, flag + "=write_timeout," + limit}
+}
+
+// HTTPTimeouts returns the arguments that raise a utility's HTTP timeouts to nsqtest.Timeout.
+func HTTPTimeouts() []string {
+	limit := nsqtest.Timeout.String()
+	return []string{"--http-client-connect-timeout=" + limit, "--http-client-request-timeout=" + limit}
+}
+
+// With returns a utility that receives the lists of arguments before those of its caller.
+func With(run command.Run, lists ...[]string) command.Run {
+	first := slices.Concat(lists...)
+	return func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+		return run(ctx, slices.Concat(first, args), stdin, stdout, stderr)
 	}
 }
