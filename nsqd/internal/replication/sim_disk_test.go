@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -29,7 +30,7 @@ func openDisk(d *simdisk.Disk) Disk { return diskOn(d.Mount(context.Background()
 
 // newStoreDisk returns a disk with the empty directory "copy".
 func newStoreDisk() *simdisk.Disk {
-	d := newSimDisk(rand.New(rand.NewPCG(1, 0)))
+	d := newSimDisk(seeded.Pinned(1, 0))
 	if err := openDisk(d).makeDir("copy"); err != nil {
 		panic(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -38,8 +39,9 @@ func TestHolderReportsProgressWhileAHeartbeatWaitsForTheDisk(t *testing.T) {
 		answered <- err
 	}()
 
+	// A goroutine that waits for a mutex keeps the clock of synctest from advancing, so this is real time.
 	for begun := time.Now(); c.Progress() == nil; time.Sleep(time.Millisecond) {
-		if time.Since(begun) > 10*time.Second {
+		if time.Since(begun) > nsqtest.Timeout {
 			t.Error("the holder reports no progress")
 			break
 		}

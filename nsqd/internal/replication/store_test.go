@@ -2,11 +2,11 @@ package replication
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -51,7 +51,7 @@ func TestStoreMatchesModel(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rng := rand.New(rand.NewPCG(1, 0))
+	rng := seeded.Rand(t, 1, 0)
 	disk := openDisk(newStoreDisk())
 	s, _, err := openStore(disk, "copy", 1000)
 	check(err)
@@ -315,7 +315,7 @@ func TestStoreListsOnlyDurableMessagesAfterAFailedSync(t *testing.T) {
 
 // A read skips blocks, but no wanted message, whatever the order of the keys and of the earlier reads.
 func TestReadReturnsTheFirstWantedMessages(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 0))
+	rng := seeded.Rand(t, 1, 0)
 	disk := openDisk(newStoreDisk())
 	var s *store
 	model := make(map[string][]simMessage)

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +21,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
@@ -141,9 +142,16 @@ func (w *world) want(t *testing.T, messages []string) {
 
 func openWorld(t *testing.T, dir string) (*world, *Service) {
 	w := &world{assigned: make(map[string]cluster.Copy), records: make(map[string]replicaset.Status)}
+	var mu sync.Mutex // the node draws numbers on several goroutines
+	rng := seeded.Rand(t, 1, 1)
+	random := func() uint64 {
+		mu.Lock()
+		defer mu.Unlock()
+		return rng.Uint64()
+	}
 	o := &replication.Options{
 		ID: "SELF", Self: func() replicaset.Node { return replicaset.Node{ID: "SELF", HTTP: self} }, Copies: 1, DiskPercent: 50,
-		SegmentSize: replication.DefaultSegmentSize, Queues: w, Registry: w, Log: hclog.NewNullLogger(), Now: time.Now, Random: rand.Uint64,
+		SegmentSize: replication.DefaultSegmentSize, Queues: w, Registry: w, Log: hclog.NewNullLogger(), Now: time.Now, Random: random,
 		Disk: replication.Disk{FS: datadir.OS, Path: dir, Admit: func(int64) (func(), error) {
 			if w.diskFull {
 				return nil, errors.New("the disk is full")
@@ -310,7 +318,7 @@ func TestStreamReachesALegacyReplica(t *testing.T) {
 	w, s := openWorld(t, t.TempDir())
 	stream, session := streamTo(t, s)
 	stream.Complete()
-	r := rand.New(rand.NewPCG(1, 2))
+	r := seeded.Rand(t, 1, 2)
 	unfinished := make(map[copies.ID]int)
 	for i := range 300 {
 		id := copies.ID(fmt.Appendf(nil, "%016x", r.Uint64()))
