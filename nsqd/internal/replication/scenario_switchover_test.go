@@ -150,3 +150,28 @@ func TestPrimaryReturnsToItsRecordedReplicaWithoutAQuorum(t *testing.T) {
 		})
 	}
 }
+
+func TestPrimaryKeepsAReplicaThatIsRecordedDuringItsProbe(t *testing.T) {
+	s := newRequiredScenario(t, 3)
+	s.fill(s.a, 300)
+	s.noQuorum, s.b.isolated = true, true
+	s.advance(20 * time.Second)
+	a := s.a.process
+	successor := a.primary.unrecordable()
+	if successor == nil {
+		t.Fatalf("the primary has no unrecorded replica:%s", s.describe())
+	}
+
+	s.b.isolated = false
+	probed := false
+	a.inProbe = func() {
+		s.noQuorum = false
+		s.until("the successor is recorded", successor.recorded)
+		probed = true
+	}
+	s.until("the former replica has answered a probe", func() bool { return probed })
+	if successor.Ended() {
+		t.Errorf("the primary has left its recorded replica:%s", s.describe())
+	}
+	s.publishFor(3*time.Second, time.Second)
+}

@@ -10,12 +10,17 @@ import (
 	"time"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/testing/seeded"
 )
 
 var (
 	simSeeds = flag.Int("seeds", 120, "the number of seeds that TestSimulation runs")
 	simSeed  = flag.Int("seed", -1, "run only this seed of TestSimulation, and print its events")
 )
+
+// firstSeed returns the start of the range of seeds that the seed of the run selects. A seed of the simulation
+// names the same history in every run.
+func firstSeed(t *testing.T) uint64 { return seeded.Seed(t) * 100_000 }
 
 // A profile is a family of runs. The milder the faults, the fewer duplicates are allowed.
 type profile struct {
@@ -61,8 +66,9 @@ func TestSimulation(t *testing.T) {
 	}
 	var total tally
 	failed := 0
-	for seed := 0; seed < *simSeeds && failed < 10; seed++ {
-		s, err := simulate(uint64(seed), false)
+	first := firstSeed(t)
+	for seed := first; seed < first+uint64(*simSeeds) && failed < 10; seed++ {
+		s, err := simulate(seed, false)
 		if err != nil {
 			failed++
 			t.Errorf("-seed=%d (%s): %v", seed, s.name, err)
@@ -76,7 +82,8 @@ func TestSimulation(t *testing.T) {
 }
 
 func TestSimulationReplaysExactly(t *testing.T) {
-	for seed := range uint64(len(profiles)) {
+	for i := range uint64(len(profiles)) {
+		seed := firstSeed(t) + i
 		first, _ := simulate(seed, false)
 		second, _ := simulate(seed, false)
 		if first.trace.Sum64() != second.trace.Sum64() {
@@ -91,6 +98,7 @@ type tally struct{ faults, destructive, deliveries, duplicates int }
 type fate struct {
 	published time.Time
 	moved     time.Time // when it last left a topic
+	moves     int       // how often it has left a topic
 	receipt   Receipt
 	origin    *process
 	protected bool // it has had two copies
@@ -134,6 +142,7 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s := newSimulation(seed, profiles[seed%uint64(len(profiles))], 2+int(seed/7%3))
 	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
 	s.syncWrites = seed%5 < 2
+	s.slowProbes = true
 	for i, h := range s.hosts {
 		if seed%11 < 5 { // the replicas then move during the faults
 			h.zone = fmt.Sprint("zone", i/2)
@@ -222,7 +231,9 @@ func (s *simulation) act() {
 }
 
 func (s *simulation) moved(m simMessage) {
+	s.logf("message %d moves from the topic to its channels", m.body)
 	f := s.messages[m.body]
+	f.moves++
 	if !s.faultWithin(3*s.window, f.moved) { // a crash may repeat the move
 		f.moved = s.now
 	}
@@ -252,14 +263,16 @@ func (s *simulation) consume(p *process, channel int, finish bool) {
 	m := q.current[i]
 	c := &s.messages[m.body].channels[channel]
 	s.logf("%s delivers message %d from %s; finished: %v", p.host.id, m.body, name, finish)
-	if s.single && m.attempts < c.attempts && p != s.messages[m.body].origin && !s.faultWithin(3*time.Second, c.requeued) {
+	failedOver := p != s.messages[m.body].origin
+	hasTwin := s.messages[m.body].moves > 1 // a repeated move queues a second message, which counts its own attempts
+	if s.single && m.attempts < c.attempts && failedOver && !hasTwin && !s.faultWithin(3*time.Second, c.requeued) {
 		s.fail("message %d has lost its attempts in %s", m.body, name)
 	}
 	q.current = slices.Delete(slices.Clone(q.current), i, i+1)
 	if !finish {
 		m.attempts++
 		c.attempts, c.requeued = m.attempts, s.now
-		if p != s.messages[m.body].origin {
+		if failedOver {
 			c.attempts = 0 // a crash of the new primary resets the attempts, as it does without replication
 		}
 		q.current = append(q.current, m)

@@ -21,6 +21,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -30,7 +31,7 @@ type world struct {
 	now      time.Time
 	events   eventHeap
 	sequence int
-	nested   bool        // events run inside a request to the registry
+	nested   bool        // events run inside a request to the registry or a probe
 	trace    hash.Hash64 // of everything that happens
 	verbose  bool
 
@@ -40,6 +41,7 @@ type world struct {
 	required          bool
 	quickDials        bool // a dial fails without a timeout
 	silentDials       bool // a dial fails only with a timeout
+	slowProbes        bool // other events may run during a probe
 	ownRegion         bool
 	syncWrites        bool
 	segmentSize       int64 // 0 for tiny segments
@@ -77,7 +79,7 @@ func (h *eventHeap) Pop() any {
 var simStart = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newWorld(seed uint64) *world {
-	return &world{rng: rand.New(rand.NewPCG(seed, 0)), now: simStart, trace: fnv.New64a(), registry: fsm.New(), takeover: 3 * time.Second}
+	return &world{rng: seeded.Pinned(seed, 0), now: simStart, trace: fnv.New64a(), registry: fsm.New(), takeover: 3 * time.Second}
 }
 
 func (w *world) logf(format string, args ...any) {
@@ -199,6 +201,7 @@ type process struct {
 	unhealthy error
 	thaw      time.Time // it is frozen until then
 	probed    time.Time // when it last asked for loads
+	inProbe   func()    // if not nil, the next probe calls it before it returns
 	dead      bool
 	fuse      int    // disk operations until it dies; 0 if none is set
 	blow      func() // kills it then
@@ -456,6 +459,14 @@ func (p *process) Loads(_ context.Context, probes []Probe, _ bool) []int {
 			loads[i] = math.MaxInt
 		}
 	}
+
+	if during := p.inProbe; during != nil {
+		p.inProbe = nil
+		during()
+	}
+	if p.world.slowProbes {
+		p.world.mayWait(time.Second)
+	}
 	return loads
 }
 
@@ -471,14 +482,19 @@ func (p *process) reach(address string) *process {
 
 var errUnavailable = errors.New("the registry is unavailable")
 
+// mayWait sometimes runs the events of up to d inside the current step.
+func (w *world) mayWait(d time.Duration) {
+	if !w.nested && w.rng.IntN(4) == 0 {
+		w.nested = true
+		w.advance(w.upTo(d))
+		w.nested = false
+	}
+}
+
 // roundTrip lets other events run while a request to the registry or its response is under way.
 func (p *process) roundTrip(needsQuorum bool) error {
 	w := p.world
-	if !w.nested && w.rng.IntN(4) == 0 {
-		w.nested = true
-		w.advance(w.upTo(200 * time.Millisecond))
-		w.nested = false
-	}
+	w.mayWait(200 * time.Millisecond)
 	if p.dead || p.host.offline || needsQuorum && w.noQuorum || w.lossy && w.rng.IntN(5) == 0 {
 		return errUnavailable
 	}
