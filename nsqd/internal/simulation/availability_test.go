@@ -14,20 +14,21 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
-// runScript runs a scenario on three nsqds with --copies-required=2, for a tenth of the seeds. It records no
-// fault, so no check excuses a loss or a duplicate. Only the script publishes.
+// runScript runs a scenario on three nsqds with --copies-required=2, for a tenth of the seeds and at least
+// scriptSeeds. It records no fault, so no check excuses a loss or a duplicate. Only the script publishes.
 func runScript(t *testing.T, script func(*world, *rand.Rand) error) {
 	runScriptWith(t, func(*config) {}, script)
 }
 
 // runScriptWith is runScript with changes to the configuration.
 func runScriptWith(t *testing.T, configure func(*config), script func(*world, *rand.Rand) error) {
-	for seed := range uint64(max(2, *seeds/10)) {
+	for _, seed := range seedRange(t, 0, max(scriptSeeds, *seeds/10)) {
 		synctest.Test(t, func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
+			rng := seeded.Pinned(uint64(seed), 0)
 			w := &world{config: config{
 				Hosts: 3, Replicated: true, Required: true, SyncEvery: []int64{1, 2500}[seed%2], SegmentSize: 256 << 10,
 				TakeoverAfter: 5 * time.Second, Latency: pick(rng, simdisk.SolidState, simdisk.Rotating), LargestBody: 500,

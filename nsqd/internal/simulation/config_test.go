@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/internal/testing/shipped"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -106,7 +107,7 @@ const hugeBody = 300_000
 
 // vary makes the choices that the regressions do not have.
 func (c *config) vary(seed uint64) opening {
-	rng := rand.New(rand.NewPCG(seed, 4))
+	rng := seeded.Pinned(seed, 4)
 	c.CompactThreshold, c.ParkThreshold = pick(rng, 0, 4, 32), pick(rng, 0, 1, 4)
 	c.HugeBodies = rng.IntN(6) == 0 && !c.SmallDisks
 	c.Tenants = pick(rng, 0, 0, 0, 0, 0, 2, 2, 12)
@@ -131,7 +132,7 @@ func (c *config) vary(seed uint64) opening {
 
 	o := openings[seed%uint64(len(openings))]
 	if hasZones(seed) {
-		o = zoneOpening(rand.New(rand.NewPCG(seed, 18)))
+		o = zoneOpening(seeded.Pinned(seed, 18))
 	}
 	if o.run != nil {
 		c.Opening = o.name
@@ -250,4 +251,4 @@ func between(rng *rand.Rand, shortest, longest time.Duration) time.Duration {
 }
 
 // fork returns a generator for another goroutine.
-func fork(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }
+func fork(rng *rand.Rand) *rand.Rand { return seeded.Pinned(rng.Uint64(), rng.Uint64()) }

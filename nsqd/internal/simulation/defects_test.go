@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/testing/defect"
 	"nsqraft/internal/testing/defect/patch"
+	"nsqraft/internal/testing/seeded"
 )
 
 var defects = flag.Bool("defects", false, "compile the simulation with seeded defects, and check that it finds each")
@@ -122,7 +123,7 @@ func TestSimulationFindsDefects(t *testing.T) {
 	for _, d := range defect.Simulated {
 		t.Run(string(d.Name), func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSimulation$", "-test.failfast", "-seeds=5000")
-			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name))
+			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name), seeded.Variable+"=0")
 			out, _ := cmd.CombinedOutput()
 			seed, violation := failedSeed.FindSubmatch(out), checksOf(d.Name).Find(out)
 			if seed == nil || violation == nil {

@@ -12,6 +12,9 @@
 // it usually determines the order of goroutines too. Under a plain go test, that order is random.
 // If the patch does not fit the installed Go, both targets report that and run without it.
 //
+// NSQRAFT_SEED selects another range of seeds. It does not change what a seed does, so the replay of a failed seed
+// does not need the variable.
+//
 // # Faults
 //
 // Each seed selects its flags, policies, clients, faults and operator commands. A third use the settings of

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -29,7 +30,7 @@ func (w *world) hangDisks(h *host, rng *rand.Rand) bool {
 	seed := rng.Uint64()
 	var faults sync.WaitGroup
 	for _, h := range w.hosts {
-		faults.Go(func() { diskFault(simdisk.Hanging)(w, h, rand.New(rand.NewPCG(seed, 0))) }) // equally long
+		faults.Go(func() { diskFault(simdisk.Hanging)(w, h, seeded.Pinned(seed, 0)) }) // equally long
 	}
 	faults.Wait()
 	return true

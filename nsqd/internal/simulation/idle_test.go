@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -90,7 +91,7 @@ func (w *world) visitIdle(rng *rand.Rand) {
 // consumeIdle runs the consumer of events/idle on a process, from the end of the backlog phase to checkExpires.
 func (w *world) consumeIdle(p *process) {
 	<-w.backlog.Done()
-	rng := rand.New(rand.NewPCG(uint64(p.host.number), 0))
+	rng := seeded.Pinned(uint64(p.host.number), 0)
 	w.reconnect(p, func(conn *clientConn) error {
 		defer context.AfterFunc(w.idle.consumed, func() { conn.Close() })()
 		if err := w.consume(conn, eventsIdle, rng); w.idle.consumed.Err() == nil {

@@ -5,11 +5,11 @@ package simulation
 import (
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -60,7 +60,7 @@ type fate struct {
 
 // filler provides the bodies. It has no zeros, so that a zeroed block changes any body.
 var filler = func() []byte {
-	b, rng := make([]byte, 4096+hugeBody), rand.New(rand.NewPCG(1, 1))
+	b, rng := make([]byte, 4096+hugeBody), seeded.Pinned(1, 1)
 	for i := range b {
 		b[i] = byte(1 + rng.IntN(255))
 	}

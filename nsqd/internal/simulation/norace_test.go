@@ -2,5 +2,5 @@
 
 package simulation
 
-// sample is the default number of seeds.
-const sample = 40
+// scriptSeeds is the least number of seeds for a scripted test.
+const scriptSeeds = 4

@@ -2,5 +2,5 @@
 
 package simulation
 
-// sample is the default number of seeds. The race detector makes each many times slower.
-const sample = 10
+// scriptSeeds is the least number of seeds for a scripted test. The race detector makes each many times slower.
+const scriptSeeds = 2

@@ -17,11 +17,15 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/seeded"
 )
+
+// sample is the default number of seeds. TestSimulationExhaustive runs the next ones.
+const sample = 10
 
 var (
 	seeds     = flag.Int("seeds", sample, "the number of seeds to run")
-	firstSeed = flag.Int("first-seed", 0, "the first of these seeds")
+	firstSeed = flag.Int("first-seed", 0, "the first of these seeds, before "+seeded.Variable+" shifts them")
 	onlySeed  = flag.Int("seed", -1, "run only this seed")
 	printLogs = flag.Bool("logs", false, "print the daemons' logs among the operations of a failed run")
 )
@@ -32,13 +36,21 @@ var regressions = []int{
 	2855, // an I/O error keeps an nsqd with a nearly full disk unhealthy
 }
 
-func selectedSeeds() (all []int) {
+// seedRange returns n consecutive seeds, from first if the seed of the run is 0. Any other value shifts the range,
+// so that a seed of the simulation names the same history in every run.
+func seedRange(t *testing.T, first, n int) (all []int) {
+	first += int(seeded.Seed(t)) * 100_000
+	for i := range n {
+		all = append(all, first+i)
+	}
+	return all
+}
+
+func selectedSeeds(t *testing.T) []int {
 	if *onlySeed >= 0 {
 		return []int{*onlySeed}
 	}
-	for i := range *seeds {
-		all = append(all, *firstSeed+i)
-	}
+	all := seedRange(t, *firstSeed, *seeds)
 	if *firstSeed == 0 && *seeds == sample {
 		all = append(all, regressions...)
 	}
@@ -61,6 +73,14 @@ func TestSimulation(t *testing.T) {
 		serveParent(t)
 		return
 	}
+	selected := selectedSeeds(t)
+	s := runSeries(t, selected)
+	checkReached(t, s.runs, s.occurrences)
+	s.checkReplays(t, selected)
+}
+
+// runSeries runs each seed in a subtest.
+func runSeries(t *testing.T, seeds []int) *series {
 	s := &series{
 		program: buildReplay(t), fingerprints: make(map[int]string),
 		total: tally{Lost: make(map[limit]int)}, occurrences: make(map[string]int),
@@ -75,15 +95,14 @@ func TestSimulation(t *testing.T) {
 			}
 		})
 	}
-	for _, seed := range selectedSeeds() {
+	for _, seed := range seeds {
 		next <- seed
 	}
 	close(next)
 	workers.Wait()
 
 	t.Logf("messages per channel: %+v; actions and mechanisms: %v", s.total, s.occurrences)
-	checkReached(t, s.runs, s.occurrences)
-	s.checkReplays(t, selectedSeeds())
+	return s
 }
 
 func (s *series) run(t *testing.T, seed int) {
@@ -141,18 +160,18 @@ func runHere(t *testing.T, seed int) outcome {
 
 // simulate runs one seed, and returns the first violation.
 func simulate(seed uint64) (*world, error) {
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seeded.Pinned(seed, 0)
 	w := &world{config: newConfig(rng)}
-	idle := rand.New(rand.NewPCG(seed, 1)) // leaves the other choices of a seed as they are without max-idle
+	idle := seeded.Pinned(seed, 1) // leaves the other choices of a seed as they are without max-idle
 	w.MaxIdle = pick(idle, 0, 0, 0, 0, 4*time.Second, 12*time.Second)
-	flood := rand.New(rand.NewPCG(seed, 2)) // likewise
+	flood := seeded.Pinned(seed, 2) // likewise
 	w.Flood = flood.IntN(6) == 0
-	w.MemQueueBytes = pick[int64](rand.New(rand.NewPCG(seed, 3)), 0, 0, 4<<10, 64<<10)
+	w.MemQueueBytes = pick[int64](seeded.Pinned(seed, 3), 0, 0, 4<<10, 64<<10)
 	var first opening
 	if !slices.Contains(regressions, int(seed)) {
 		first = w.vary(seed)
-		w.Memory = newMemoryCycle(rand.New(rand.NewPCG(seed, 16)))
-		w.Pipelining = rand.New(rand.NewPCG(seed, 17)).IntN(2) == 0
+		w.Memory = newMemoryCycle(seeded.Pinned(seed, 16))
+		w.Pipelining = seeded.Pinned(seed, 17).IntN(2) == 0
 	}
 	if !w.mayShowDefect() {
 		return w, nil
@@ -172,7 +191,7 @@ func simulate(seed uint64) (*world, error) {
 	w.startIdle(idle)
 	for _, phase := range []func() error{
 		func() error {
-			w.open(first, rand.New(rand.NewPCG(seed, 5)))
+			w.open(first, seeded.Pinned(seed, 5))
 			if w.Flood {
 				w.flood(flood)
 			}
