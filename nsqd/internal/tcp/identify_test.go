@@ -93,8 +93,8 @@ func publishAndConsume(t *testing.T, l *testkit.Lab, p *testkit.Peer) {
 	for _, body := range []string{"small", large, "x", large, "y"} {
 		p.Fin(p.WantMessage(body, 1))
 	}
-	p.WantNone(time.Hour) // heartbeats also pass through the layers
-	l.Channel("t", "c")   // waits until the server is idle
+	p.WantNone(5 * time.Minute) // heartbeats also pass through the layers
+	l.Channel("t", "c")         // waits until the server is idle
 }
 
 func TestMessagesPassThroughTLSAndCompression(t *testing.T) {
