@@ -8,4 +8,8 @@ import (
 
 func init() {
 	listenhook.Set = func(server any, listen func(string) (net.Listener, error)) { server.(*Server).listenTCP = listen }
+	listenhook.SetLookupd = func(server any, sockets listenhook.Sockets) {
+		s := server.(*Server)
+		s.listenTCP, s.dialer.Replacement = sockets.Listen, sockets.Dial
+	}
 }

@@ -4,13 +4,21 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	routing "nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/listenhook"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testhook"
 )
 
-func init() { testhook.New = newForTests }
+func init() {
+	testhook.New = newForTests
+	listenhook.SetNSQD = func(server any, sockets listenhook.Sockets) {
+		s := server.(*Server)
+		s.tcp.Listen, s.http.Listen, s.http.ListenSecure = sockets.Listen, sockets.Listen, sockets.Listen
+		s.dialer.Replacement = sockets.Dial
+	}
+}
 
 // newForTests implements testhook.New.
 func newForTests(fsys datadir.FS, opts *Options, log hclog.Logger) *testhook.Server {

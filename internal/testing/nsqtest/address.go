@@ -10,6 +10,9 @@ import (
 // listens on it.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
+	if l := loopbackOf(t); l != nil {
+		return l.freeAddress()
+	}
 	addr, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)

@@ -32,8 +32,8 @@ const (
 
 // Listeners owns the HTTP and HTTPS listeners and their servers.
 type Listeners struct {
-	// Listen opens the HTTP listener. A test may replace it before Open.
-	Listen func(address string) (net.Listener, error)
+	// Listen and ListenSecure open the HTTP and the HTTPS listener. A test may replace them before Open.
+	Listen, ListenSecure func(address string) (net.Listener, error)
 
 	// Read-only.
 	opts    *options.Options
@@ -61,7 +61,10 @@ type tlsClient struct {
 
 // NewListeners returns Listeners that do not listen yet. fail reports the failure of a listener.
 func NewListeners(opts *options.Options, log hclog.Logger, clients *clientwatch.Recorder, fail func(error)) *Listeners {
-	return &Listeners{Listen: listen.Listen, opts: opts, log: log, clients: clients, fail: fail, tlsConns: make(map[*tls.Conn]tlsClient)}
+	return &Listeners{
+		Listen: listen.Listen, ListenSecure: func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
+		opts: opts, log: log, clients: clients, fail: fail, tlsConns: make(map[*tls.Conn]tlsClient),
+	}
 }
 
 // Open opens the configured listeners and starts serving handler. config is nil if there is no
@@ -79,7 +82,7 @@ func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error
 		}
 	}
 	if config != nil && h.opts.HTTPSAddress != "" {
-		if h.secure, err = net.Listen("tcp", h.opts.HTTPSAddress); err != nil {
+		if h.secure, err = h.ListenSecure(h.opts.HTTPSAddress); err != nil {
 			return fmt.Errorf("listen for HTTPS: %w; check --https-address", err)
 		}
 	}

@@ -13,9 +13,6 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// exitTimeout is how long a utility may take to exit.
-const exitTimeout = time.Minute
-
 // A Command is a running utility.
 type Command struct {
 	Stdout, Stderr nsqtest.Output
@@ -63,8 +60,8 @@ func (c *Command) Wait() int {
 	select {
 	case <-c.ended:
 		return c.code
-	case <-time.After(exitTimeout):
-		c.t.Fatalf("the utility did not exit within %v", exitTimeout)
+	case <-time.After(nsqtest.Timeout):
+		c.t.Fatalf("the utility did not exit within %v", nsqtest.Timeout)
 		return -1
 	}
 }

@@ -11,11 +11,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
 )
 
-// A Lookupd is one nsqlookupd in memory, on real sockets.
+// A Lookupd is one nsqlookupd in memory. It uses real sockets, unless nsqtest.Simulate runs the test.
 type Lookupd struct {
 	TCP, HTTP string // addresses
 	server    *lookupd.Server
@@ -45,6 +46,9 @@ func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 		t.Fatal(err)
 	}
 	l := &Lookupd{t: t, server: lookupd.New(o, hclog.NewNullLogger())}
+	if nsqtest.Simulated(t) {
+		listenhook.SetLookupd(l.server, listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+	}
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -58,13 +62,14 @@ func (l *Lookupd) Close() {
 	if err := l.server.Close(); err != nil {
 		l.t.Error(err)
 	}
+	nsqtest.AwaitForks()
 }
 
 // AwaitProducers waits until it lists n producers of topic, and fails the test if that
-// takes half a minute.
+// takes longer than nsqtest.Timeout.
 func (l *Lookupd) AwaitProducers(topic string, n int) {
 	l.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); l.producers(topic) != n; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(nsqtest.Timeout); l.producers(topic) != n; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("%d producers of topic %s, want %d", l.producers(topic), topic, n)
 		}
@@ -73,7 +78,7 @@ func (l *Lookupd) AwaitProducers(topic string, n int) {
 
 func (l *Lookupd) producers(topic string) int {
 	l.t.Helper()
-	resp, err := http.Get("http://" + l.HTTP + "/lookup?topic=" + url.QueryEscape(topic))
+	resp, err := nsqtest.HTTPClient(l.t).Get("http://" + l.HTTP + "/lookup?topic=" + url.QueryEscape(topic))
 	if err != nil {
 		l.t.Fatal(err)
 	}

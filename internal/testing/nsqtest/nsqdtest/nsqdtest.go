@@ -5,21 +5,20 @@ package nsqdtest
 import (
 	"bytes"
 	"encoding/json"
-	"io"
-	"log"
 	"net/http"
 	"net/url"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/nsqio/go-nsq"
 
+	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
 )
 
-// An NSQD is one nsqd on real sockets, with its data in a temporary directory.
+// An NSQD is one nsqd with its data in a temporary directory. It uses real sockets, unless
+// nsqtest.Simulate runs the test.
 type NSQD struct {
 	TCP, HTTP string // addresses
 	Data      string // data directory
@@ -63,11 +62,17 @@ func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	o := nsqd.DefaultOptions()
 	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress, o.BroadcastAddress = nsqtest.FreeAddress(t), nsqtest.FreeAddress(t), "", "127.0.0.1"
 	o.DataPath = t.TempDir()
+	if !nsqtest.Simulated(t) {
+		o.HTTPConnectTimeout, o.HTTPRequestTimeout = nsqtest.Timeout, nsqtest.Timeout
+	}
 	change(o)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	n := &NSQD{t: t, Data: o.DataPath, server: nsqd.New(o, hclog.NewNullLogger())}
+	if nsqtest.Simulated(t) {
+		listenhook.SetNSQD(n.server, listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+	}
 	if err := n.server.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -81,6 +86,7 @@ func (n *NSQD) Close() {
 	if err := n.server.Close(); err != nil {
 		n.t.Error(err)
 	}
+	nsqtest.AwaitForks()
 }
 
 // Publish publishes bodies to topic, one after the other.
@@ -94,7 +100,7 @@ func (n *NSQD) Publish(topic string, bodies ...string) {
 // Post sends a request such as "/topic/create?topic=a", and requires status 200.
 func (n *NSQD) Post(request, body string) {
 	n.t.Helper()
-	resp, err := http.Post("http://"+n.HTTP+request, "", bytes.NewBufferString(body))
+	resp, err := nsqtest.HTTPClient(n.t).Post("http://"+n.HTTP+request, "", bytes.NewBufferString(body))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -102,51 +108,6 @@ func (n *NSQD) Post(request, body string) {
 	if resp.StatusCode != http.StatusOK {
 		n.t.Fatalf("POST %s: %s", request, resp.Status)
 	}
-}
-
-// Take consumes count messages of a channel and returns their bodies in order. It fails the
-// test after 30 seconds.
-func (n *NSQD) Take(topic, channel string, count int) []string {
-	n.t.Helper()
-	if count == 0 {
-		return nil
-	}
-	config := nsq.NewConfig()
-	consumer, err := nsq.NewConsumer(topic, channel, config)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	consumer.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelError)
-	taken := make(chan string)
-	done := make(chan struct{})
-	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		select {
-		case taken <- string(m.Body):
-			return nil
-		case <-done:
-			m.RequeueWithoutBackoff(0)
-			return nil
-		}
-	}))
-	if err := consumer.ConnectToNSQD(n.TCP); err != nil {
-		n.t.Fatal(err)
-	}
-	defer func() {
-		close(done)
-		consumer.Stop()
-		<-consumer.StopChan
-	}()
-	var bodies []string
-	timeout := time.After(30 * time.Second)
-	for len(bodies) < count {
-		select {
-		case body := <-taken:
-			bodies = append(bodies, body)
-		case <-timeout:
-			n.t.Fatalf("%d messages in %s/%s, want %d", len(bodies), topic, channel, count)
-		}
-	}
-	return bodies
 }
 
 // A Channel holds a channel's statistics from /stats.
@@ -163,7 +124,7 @@ type Channel struct {
 // Channel returns the current statistics of a channel; ok is false if it does not exist.
 func (n *NSQD) Channel(topic, channel string) (c Channel, ok bool) {
 	n.t.Helper()
-	resp, err := http.Get("http://" + n.HTTP + "/stats?format=json&include_clients=false&topic=" + url.QueryEscape(topic) + "&channel=" + url.QueryEscape(channel))
+	resp, err := nsqtest.HTTPClient(n.t).Get("http://" + n.HTTP + "/stats?format=json&include_clients=false&topic=" + url.QueryEscape(topic) + "&channel=" + url.QueryEscape(channel))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -185,10 +146,10 @@ func (n *NSQD) Channel(topic, channel string) (c Channel, ok bool) {
 }
 
 // AwaitChannel waits until is returns true for the channel's statistics. It fails the
-// test after 30 seconds.
+// test after nsqtest.Timeout.
 func (n *NSQD) AwaitChannel(topic, channel string, is func(Channel) bool) {
 	n.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(nsqtest.Timeout)
 	for {
 		c, ok := n.Channel(topic, channel)
 		if ok && is(c) {
