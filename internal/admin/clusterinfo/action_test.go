@@ -5,12 +5,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A recorder is a daemon that records its requests.
@@ -64,7 +65,7 @@ func TestActionsSendTheExpectedRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lookupd, nsqd := new(recorder), new(recorder)
-			results := tt.act(newClient(), Targets{Lookupds: []string{serve(t, lookupd)}, NSQDs: []string{serve(t, nsqd)}})
+			results := tt.act(newClient(t), Targets{Lookupds: []string{serve(t, lookupd)}, NSQDs: []string{serve(t, nsqd)}})
 			equal(t, "lookupd", lookupd.requests(), tt.lookupd)
 			equal(t, "nsqd", nsqd.requests(), tt.nsqd)
 			equal(t, "failures", failures(results), []string(nil))
@@ -91,7 +92,7 @@ func TestActionDeniedByAnNSQLookupdSkipsTheNSQDs(t *testing.T) {
 			t.Run(name+" "+status, func(t *testing.T) {
 				nsqd := new(recorder)
 				lookupd := serve(t, &recorder{answer: status + ` {"message":"FORBIDDEN: x is viewer"}`})
-				results := act(newClient(), Targets{Lookupds: []string{lookupd}, NSQDs: []string{serve(t, nsqd)}})
+				results := act(newClient(t), Targets{Lookupds: []string{lookupd}, NSQDs: []string{serve(t, nsqd)}})
 				equal(t, "nsqd", nsqd.requests(), "")
 				equal(t, "failures", failures(results), []string{
 					"nsqlookupd: returned " + status + " FORBIDDEN: x is viewer",
@@ -109,7 +110,7 @@ func TestDeleteTreatsNotFoundAsSuccess(t *testing.T) {
 		lookupds := []string{serve(t, &recorder{answer: gone}), serve(t, &recorder{answer: gone}), dead(t)}
 		there := new(recorder)
 		nsqds := []string{serve(t, &recorder{answer: gone}), dead(t), serve(t, there)}
-		c := newClient()
+		c := newClient(t)
 		for what, results := range map[string][]Result{
 			"topic":   c.DeleteTopic(t.Context(), Targets{Lookupds: lookupds, NSQDs: nsqds}, "t"),
 			"channel": c.DeleteChannel(t.Context(), Targets{Lookupds: lookupds, NSQDs: nsqds}, "t", "c"),
@@ -129,19 +130,22 @@ func TestDeleteTreatsNotFoundAsSuccess(t *testing.T) {
 }
 
 func TestDeletesReachLookupdsFirst(t *testing.T) {
-	var mu sync.Mutex
-	var order []string
-	note := func(kind string, pause time.Duration) string {
-		return serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(pause) // the nsqlookupd must be first although it is slower
-			mu.Lock()
-			defer mu.Unlock()
-			order = append(order, kind)
-		}))
-	}
-	targets := Targets{Lookupds: []string{note("l", 50*time.Millisecond)}, NSQDs: []string{note("n", 0)}}
-	newClient().DeleteTopic(t.Context(), targets, "t")
-	equal(t, "order", order, []string{"l", "n"})
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var order []string
+		note := func(kind string, pause time.Duration) string {
+			return serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(pause) // the nsqlookupd must be first although it is slower
+				mu.Lock()
+				defer mu.Unlock()
+				order = append(order, kind)
+			}))
+		}
+		targets := Targets{Lookupds: []string{note("l", 50*time.Millisecond)}, NSQDs: []string{note("n", 0)}}
+		newClient(t).DeleteTopic(t.Context(), targets, "t")
+		equal(t, "order", order, []string{"l", "n"})
+	})
 }
 
 func TestHungDaemonDelaysNoOtherAction(t *testing.T) {
@@ -161,42 +165,43 @@ func TestHungDaemonDelaysNoOtherAction(t *testing.T) {
 }
 
 func TestUnansweredActionHasAnUnknownOutcome(t *testing.T) {
-	closed := httptest.NewServer(http.NotFoundHandler())
-	closed.Close()
-	cut := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-	for name, tt := range map[string]struct {
-		address string
-		unknown bool
-	}{
-		"hangs":                      {hanging(t), true},
-		"closes the connection":      {serve(t, cut), true},
-		"reports an unknown outcome": {serve(t, &recorder{answer: `504 {"message":"UNKNOWN_OUTCOME"}`}), true},
-		"refuses":                    {serve(t, &recorder{answer: `400 {"message":"INVALID_REQUEST"}`}), false},
-		"has no leader":              {serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`}), false},
-		"refuses to connect":         {strings.TrimPrefix(closed.URL, "http://"), false},
-		"has an invalid address":     {":", false},
-	} {
-		c := NewClient(Options{RequestTimeout: 200 * time.Millisecond})
-		for _, r := range []Result{
-			c.Empty(t.Context(), Targets{NSQDs: []string{tt.address}}, "t", "c")[0],
-			c.DeleteTopic(t.Context(), Targets{Lookupds: []string{tt.address}}, "t")[0],
-			{Err: c.Publish(t.Context(), tt.address, "t", []byte("x"), 0)},
-			{Err: c.Drain(t.Context(), tt.address)},
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		cut := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		for name, tt := range map[string]struct {
+			address string
+			unknown bool
+		}{
+			"hangs":                      {hanging(t), true},
+			"closes the connection":      {serve(t, cut), true},
+			"reports an unknown outcome": {serve(t, &recorder{answer: `504 {"message":"UNKNOWN_OUTCOME"}`}), true},
+			"refuses":                    {serve(t, &recorder{answer: `400 {"message":"INVALID_REQUEST"}`}), false},
+			"has no leader":              {serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`}), false},
+			"refuses to connect":         {dead(t), false},
+			"has an invalid address":     {":", false},
 		} {
-			if r.Err == nil || r.Unknown() != tt.unknown {
-				t.Errorf("a daemon that %s: got %v, unknown %v, want %v", name, r.Err, r.Unknown(), tt.unknown)
+			c := NewClient(Options{RequestTimeout: 200 * time.Millisecond, Dial: nsqtest.Dial(t)})
+			for _, r := range []Result{
+				c.Empty(t.Context(), Targets{NSQDs: []string{tt.address}}, "t", "c")[0],
+				c.DeleteTopic(t.Context(), Targets{Lookupds: []string{tt.address}}, "t")[0],
+				{Err: c.Publish(t.Context(), tt.address, "t", []byte("x"), 0)},
+				{Err: c.Drain(t.Context(), tt.address)},
+			} {
+				if r.Err == nil || r.Unknown() != tt.unknown {
+					t.Errorf("a daemon that %s: got %v, unknown %v, want %v", name, r.Err, r.Unknown(), tt.unknown)
+				}
 			}
 		}
-	}
-	c := NewClient(Options{RequestTimeout: 50 * time.Millisecond})
-	if _, err := c.Topics(t.Context(), []string{hanging(t)}); errors.Is(err, ErrUnknownOutcome) {
-		t.Errorf("a query that timed out returned %v, want no unknown outcome", err)
-	}
+		c := NewClient(Options{RequestTimeout: 50 * time.Millisecond, Dial: nsqtest.Dial(t)})
+		if _, err := c.Topics(t.Context(), []string{hanging(t)}); errors.Is(err, ErrUnknownOutcome) {
+			t.Errorf("a query that timed out returned %v, want no unknown outcome", err)
+		}
+	})
 }
 
 func TestPauseReportsMissingTopicsAndRegistryFailures(t *testing.T) {
 	nsqd := serve(t, &recorder{answer: `404 {"message":"TOPIC_NOT_FOUND"}`})
-	results := newClient().Pause(t.Context(), Targets{NSQDs: []string{nsqd}}, "t", "", true)
+	results := newClient(t).Pause(t.Context(), Targets{NSQDs: []string{nsqd}}, "t", "", true)
 	if e, ok := errors.AsType[*StatusError](results[0].Err); !ok || e.Text != "TOPIC_NOT_FOUND" {
 		t.Errorf("got %v, want the refusal", results[0].Err)
 	}
@@ -211,18 +216,18 @@ func TestPauseReportsMissingTopicsAndRegistryFailures(t *testing.T) {
 		{[]string{dead(t)}, 0},
 		{[]string{dead(t), serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`})}, 1},
 	} {
-		results := newClient().Pause(t.Context(), Targets{Lookupds: tt.lookupds, NSQDs: []string{serve(t, new(recorder))}}, "t", "", true)
+		results := newClient(t).Pause(t.Context(), Targets{Lookupds: tt.lookupds, NSQDs: []string{serve(t, new(recorder))}}, "t", "", true)
 		if len(failures(results)) != tt.failed || len(results) != tt.failed+1 {
 			t.Errorf("got %+v, want %d failures", results, tt.failed)
 		}
 	}
 	// If no nsqd has the topic, the only result is the nsqlookupd's.
-	noted := newClient().Pause(t.Context(), Targets{Lookupds: []string{dead(t), serve(t, new(recorder))}}, "t", "", true)
+	noted := newClient(t).Pause(t.Context(), Targets{Lookupds: []string{dead(t), serve(t, new(recorder))}}, "t", "", true)
 	if len(noted) != 1 || noted[0].Kind != "nsqlookupd" || noted[0].Err != nil {
 		t.Errorf("got %+v, want one successful result from an nsqlookupd", noted)
 	}
 	// A 404 for an unknown route does not mean that the topic is missing.
-	results = newClient().DeleteTopic(t.Context(), Targets{NSQDs: []string{serve(t, http.NotFoundHandler())}}, "t")
+	results = newClient(t).DeleteTopic(t.Context(), Targets{NSQDs: []string{serve(t, http.NotFoundHandler())}}, "t")
 	if results[0].Err == nil {
 		t.Error("a deletion on a server that is not an nsqd succeeded")
 	}
@@ -232,7 +237,7 @@ func TestInvalidNamesAreNeverSent(t *testing.T) {
 	r := new(recorder)
 	address := serve(t, r)
 	on := Targets{Lookupds: []string{address}, NSQDs: []string{address}}
-	c := newClient()
+	c := newClient(t)
 	for _, name := range []string{"*", "", "a b", "<script>", "a/b", strings.Repeat("x", 65)} {
 		for what, results := range map[string][]Result{
 			"create topic":            c.CreateTopic(t.Context(), on, name),
@@ -260,7 +265,7 @@ func TestInvalidNamesAreNeverSent(t *testing.T) {
 func TestTombstoneAlsoDeletesTheTopicOnTheNSQD(t *testing.T) {
 	lookupd, nsqd := new(recorder), new(recorder)
 	node := serve(t, nsqd)
-	results := newClient().Tombstone(t.Context(), []string{serve(t, lookupd)}, "http://"+node+"/", "t")
+	results := newClient(t).Tombstone(t.Context(), []string{serve(t, lookupd)}, "http://"+node+"/", "t")
 	equal(t, "failures", failures(results), []string(nil))
 	equal(t, "lookupd", lookupd.requests(), "POST /topic/tombstone?node="+strings.Replace(node, ":", "%3A", 1)+"&topic=t")
 	equal(t, "nsqd", nsqd.requests(), "POST /topic/delete?topic=t")
@@ -269,7 +274,7 @@ func TestTombstoneAlsoDeletesTheTopicOnTheNSQD(t *testing.T) {
 func TestPublishDrainAndMembershipSendTheExpectedRequests(t *testing.T) {
 	r := new(recorder)
 	address := serve(t, r)
-	c := newClient()
+	c := newClient(t)
 	for _, err := range []error{
 		c.Publish(t.Context(), address, "t", []byte("hello"), 0),
 		c.Publish(t.Context(), address, "t", []byte("later"), 1500*time.Millisecond),

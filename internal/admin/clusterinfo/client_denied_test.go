@@ -35,6 +35,7 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 			"an admin's token":       {Options{TLS: presenting(), NSQDToken: "admin"}, true},
 			"an admin's certificate": {Options{TLS: presenting("admin")}, true},
 		} {
+			tt.options.ConnectTimeout, tt.options.RequestTimeout = testTimeout, testTimeout
 			c := NewClient(tt.options)
 			for range 2 { // the second request uses the cached discovery
 				err := errors.Join(c.MayDrain(t.Context(), n.HTTP), c.Publish(t.Context(), n.HTTP, "t", []byte("x"), 0))

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"reflect"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A daemon is an HTTP handler with fixed response bodies, by path.
@@ -33,27 +34,23 @@ func (d daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // testTimeout is how long a test waits for an expected event.
-const testTimeout = 30 * time.Second
+const testTimeout = nsqtest.Timeout
 
-// newClient returns a Client whose timeouts suit a slow machine.
-func newClient() *Client {
-	return NewClient(Options{ConnectTimeout: testTimeout, RequestTimeout: testTimeout})
+// newClient returns a Client for the servers of t, whose timeouts suit a slow machine.
+func newClient(t testing.TB) *Client {
+	return NewClient(Options{ConnectTimeout: testTimeout, RequestTimeout: testTimeout, Dial: nsqtest.Dial(t)})
 }
 
 // serve starts a server with the handler and returns its address.
 func serve(t testing.TB, h http.Handler) string {
 	t.Helper()
-	srv := httptest.NewServer(h)
-	t.Cleanup(srv.Close)
-	return strings.TrimPrefix(srv.URL, "http://")
+	return nsqtest.Serve(t, h).Listener.Addr().String()
 }
 
 // dead returns the address of a closed port.
 func dead(t testing.TB) string {
 	t.Helper()
-	srv := httptest.NewServer(http.NotFoundHandler())
-	srv.Close()
-	return strings.TrimPrefix(srv.URL, "http://")
+	return nsqtest.FreeAddress(t)
 }
 
 // hanging returns the address of a daemon that accepts requests and never answers.
@@ -80,7 +77,7 @@ func equal(t *testing.T, what string, got, want any) {
 func TestNamesAreTheUnionOfAllLookupds(t *testing.T) {
 	a := serve(t, daemon{"/topics": `{"topics":["b","a"]}`, "/channels": `{"channels":["y"]}`})
 	b := serve(t, daemon{"/topics": `{"topics":["c","b","<script>","../../etc",""]}`, "/channels": `{"channels":["x","y",";rm"]}`})
-	c := newClient()
+	c := newClient(t)
 	topics, err := c.Topics(t.Context(), []string{a, b, a})
 	equal(t, "topics", topics, []string{"a", "b", "c"})
 	equal(t, "error", err, nil)
@@ -96,7 +93,7 @@ func TestErrorsNameTheFailedDaemons(t *testing.T) {
 	up := serve(t, daemon{"/topics": `{"topics":["a"]}`})
 	failing := serve(t, daemon{"/topics": `500 {"message":"INTERNAL_ERROR"}`})
 	down := dead(t)
-	c := newClient()
+	c := newClient(t)
 
 	topics, err := c.Topics(t.Context(), []string{up, failing, down})
 	equal(t, "topics", topics, []string{"a"})
@@ -129,7 +126,7 @@ func TestProducersAreMergedByAddress(t *testing.T) {
 	b := serve(t, daemon{"/nodes": `{"producers":[` +
 		row("n2", 4151, `,"topics":["t","u"],"tombstones":[false,false,true]`) + `,` +
 		row("n1", 70000, ``) + `,` + row("", 4151, ``) + `]}`})
-	producers, err := newClient().Producers(t.Context(), []string{a, b})
+	producers, err := newClient(t).Producers(t.Context(), []string{a, b})
 	if err != nil || len(producers) != 2 {
 		t.Fatalf("got %v, %v, want two producers", producers, err)
 	}
@@ -147,7 +144,7 @@ func TestListsOfDifferentLengthsAreHarmless(t *testing.T) {
 		`"topics":[],"tombstones":[true,true]`, `"topics":null,"tombstones":[true]`,
 	} {
 		address := serve(t, daemon{"/nodes": `{"producers":[{"broadcast_address":"n","tcp_port":1,"http_port":2,` + lists + `}]}`})
-		producers, err := newClient().Producers(t.Context(), []string{address})
+		producers, err := newClient(t).Producers(t.Context(), []string{address})
 		if err != nil || len(producers) != 1 {
 			t.Errorf("%s: got %v, %v; want one producer", lists, producers, err)
 		}
@@ -155,7 +152,7 @@ func TestListsOfDifferentLengthsAreHarmless(t *testing.T) {
 }
 
 func TestTopicProducersHandlesEnvelopesAndUnknownTopics(t *testing.T) {
-	c := newClient()
+	c := newClient(t)
 	unknown := serve(t, daemon{"/lookup": `404 {"message":"TOPIC_NOT_FOUND"}`})
 	old := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // before 1.0
 		equal(t, "requested topic", r.URL.Query().Get("topic"), "a&b")
@@ -187,7 +184,7 @@ func TestStatsAreDecodedAndValidated(t *testing.T) {
 		asked = r.URL.Query()
 		io.WriteString(w, someStats)
 	}))
-	c := newClient()
+	c := newClient(t)
 	stats, err := c.Stats(t.Context(), address, StatsFilter{Topic: "t", Channel: "c", Clients: true})
 	if err != nil {
 		t.Fatal(err)
@@ -218,7 +215,7 @@ func TestStatsAreDecodedAndValidated(t *testing.T) {
 }
 
 func TestUnparsableResponseIsAnError(t *testing.T) {
-	c := newClient()
+	c := newClient(t)
 	for name, body := range map[string]string{
 		"empty":           ``,
 		"text":            `hello`,
@@ -250,43 +247,46 @@ func TestUnparsableResponseIsAnError(t *testing.T) {
 }
 
 func TestResponsesAreBoundedInSizeAndTime(t *testing.T) {
-	endless := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		chunk := []byte(strings.Repeat(`"aaaaaaaa",`, 10_000))
-		io.WriteString(w, `{"members":[`)
-		for {
-			if _, err := w.Write(chunk); err != nil {
-				return
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		endless := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			chunk := []byte(strings.Repeat(`"aaaaaaaa",`, 10_000))
+			io.WriteString(w, `{"members":[`)
+			for {
+				if _, err := w.Write(chunk); err != nil {
+					return
+				}
+			}
+		})
+		c := newClient(t)
+		if _, err := c.Cluster(t.Context(), serve(t, endless)); !errors.Is(err, errTooLong) {
+			t.Errorf("endless: got %v, want %v", err, errTooLong)
+		}
+		drip := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			for r.Context().Err() == nil {
+				io.WriteString(w, " ")
+				w.(http.Flusher).Flush()
+				time.Sleep(time.Millisecond)
+			}
+		})
+		c = NewClient(Options{RequestTimeout: 50 * time.Millisecond, Dial: nsqtest.Dial(t)})
+		for name, address := range map[string]string{"drip": serve(t, drip), "hanging": hanging(t)} {
+			_, err := c.Topics(t.Context(), []string{address})
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no response within 50ms") {
+				t.Errorf("%s: got %v, want an error that names the timeout", name, err)
 			}
 		}
-	})
-	c := NewClient(Options{RequestTimeout: time.Minute})
-	if _, err := c.Cluster(t.Context(), serve(t, endless)); !errors.Is(err, errTooLong) {
-		t.Errorf("endless: got %v, want %v", err, errTooLong)
-	}
-	drip := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		for r.Context().Err() == nil {
-			io.WriteString(w, " ")
-			w.(http.Flusher).Flush()
-			time.Sleep(time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := c.Topics(ctx, []string{hanging(t)}); !errors.Is(err, context.Canceled) {
+			t.Errorf("cancelled: got %v, want context.Canceled", err)
 		}
 	})
-	c = NewClient(Options{RequestTimeout: 50 * time.Millisecond})
-	for name, address := range map[string]string{"drip": serve(t, drip), "hanging": hanging(t)} {
-		_, err := c.Topics(t.Context(), []string{address})
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no response within 50ms") {
-			t.Errorf("%s: got %v, want an error that names the timeout", name, err)
-		}
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := c.Topics(ctx, []string{hanging(t)}); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: got %v, want context.Canceled", err)
-	}
 }
 
 func TestLongErrorBodiesAreTruncated(t *testing.T) {
 	address := serve(t, daemon{"/topics": "500 " + strings.Repeat("x\x1b\n", 100_000)})
-	_, err := newClient().Topics(t.Context(), []string{address})
+	_, err := newClient(t).Topics(t.Context(), []string{address})
 	if err == nil || len(err.Error()) > textLimit+100 {
 		t.Errorf("the error has %d bytes, want at most %d", len(err.Error()), textLimit+100)
 	}
@@ -310,14 +310,14 @@ func TestAddressesAreParsedAsBaseURLs(t *testing.T) {
 		}
 	}
 	address := serve(t, daemon{"/proxied/topics": `{"topics":["a"]}`})
-	topics, err := newClient().Topics(t.Context(), []string{"http://" + address + "/proxied/"})
+	topics, err := newClient(t).Topics(t.Context(), []string{"http://" + address + "/proxied/"})
 	if err != nil || len(topics) != 1 {
 		t.Errorf("with a path prefix: got %v, %v; want one topic", topics, err)
 	}
 }
 
 func TestClusterRecognizesUpstreamAndInvalidResponses(t *testing.T) {
-	c := newClient()
+	c := newClient(t)
 	if _, err := c.Cluster(t.Context(), serve(t, daemon{})); !errors.Is(err, ErrNotClustered) {
 		t.Errorf("upstream: got %v, want %v", err, ErrNotClustered)
 	}

@@ -43,7 +43,7 @@ func TestClientSwitchesToHTTPSWhenTLSIsRequired(t *testing.T) {
 	equal(t, "refusals", refusals, 1) // the HTTPS port is cached
 
 	// An untrusted certificate is an error, and causes no fallback to plain HTTP.
-	if _, err := newClient().Topics(t.Context(), []string{plain}); err == nil {
+	if _, err := newClient(t).Topics(t.Context(), []string{plain}); err == nil {
 		t.Error("a certificate from an unknown CA was accepted")
 	}
 	// The daemon restarts without TLS.
@@ -56,7 +56,7 @@ func TestClientSwitchesToHTTPSWhenTLSIsRequired(t *testing.T) {
 
 func TestRefusalsWithoutAPortAreErrors(t *testing.T) {
 	for _, body := range []string{`{"message":"TLS_REQUIRED","https_port":0}`, `{"message":"FORBIDDEN"}`, `{"message":"TLS_REQUIRED","https_port":70000}`} {
-		_, err := newClient().Topics(t.Context(), []string{serve(t, daemon{"/topics": "403 " + body})})
+		_, err := newClient(t).Topics(t.Context(), []string{serve(t, daemon{"/topics": "403 " + body})})
 		if e, ok := errors.AsType[*StatusError](err); !ok || e.Status != http.StatusForbidden {
 			t.Errorf("%s: got %v, want its 403", body, err)
 		}

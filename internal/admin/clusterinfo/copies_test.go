@@ -47,7 +47,7 @@ func TestDiscardsReachCopiesFirst(t *testing.T) {
 				daemon{r.URL.Path: answer}.ServeHTTP(w, r)
 			}))}
 		}
-		tt.act(newClient(), Targets{Lookupds: start("lookupd", tt.lookupd), NSQDs: start("nsqd", ""), Holders: start("holder", discardedFromA)})
+		tt.act(newClient(t), Targets{Lookupds: start("lookupd", tt.lookupd), NSQDs: start("nsqd", ""), Holders: start("holder", discardedFromA)})
 		if got := strings.Join(got, ", "); got != tt.want {
 			t.Errorf("%s: the requests are\n%s\nwant\n%s", name, got, tt.want)
 		}
@@ -75,7 +75,7 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 			{Address: holder, State: Up, Copies: &cluster.Copies{Kept: []cluster.Kept{{ID: "A", Owner: "a:4151", Connected: true}}}},
 			{Address: serve(t, upstream), State: Up},
 		}}
-		c := newClient()
+		c := newClient(t)
 		holders := c.CopyHolders(t.Context(), v)
 		p := c.PreviewCopies(t.Context(), v, holders, Discard{Topic: "t"})
 		if warnings := strings.Join(p.Warnings, " "); p.Messages != tt.messages || !strings.Contains(warnings, tt.warning) || tt.warning == "" && warnings != "" {
@@ -93,7 +93,7 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 func TestHoldersIncludeAFailoverThatHasEndedSinceTheView(t *testing.T) {
 	for kept, want := range map[string]int{`{"kept":[{"id":"A","connected":true}]}`: 0, `{"kept":[]}`: 1} {
 		holder := &Node{Address: serve(t, daemon{"/copies": kept}), State: Up, Copies: &cluster.Copies{Kept: []cluster.Kept{{ID: "A", Connected: true}}}}
-		if got := newClient().CopyHolders(t.Context(), &View{Nodes: []*Node{holder}}); len(got) != want {
+		if got := newClient(t).CopyHolders(t.Context(), &View{Nodes: []*Node{holder}}); len(got) != want {
 			t.Errorf("with %s, the holders are %v, want %d", kept, got, want)
 		}
 	}
@@ -105,7 +105,7 @@ func TestPreviewWarnsOfAbsentHoldersAndPrimaries(t *testing.T) {
 		Lookupds: []*Lookupd{{State: Up, Cluster: &Cluster{Kept: []cluster.Copy{{NSQD: "a:4151", Keeper: "b:4151"}}}}},
 		Nodes:    []*Node{absent("a:4151"), absent("b:4151")},
 	}
-	got := newClient().PreviewCopies(t.Context(), v, nil, Discard{Topic: "t", Empty: true}).Warnings
+	got := newClient(t).PreviewCopies(t.Context(), v, nil, Discard{Topic: "t", Empty: true}).Warnings
 	if len(got) != 2 || !strings.HasPrefix(got[0], "The copies on nsqd b:4151 cannot be reached") || !strings.Contains(got[1], "a:4151 and b:4151 may restore the messages") {
 		t.Errorf("the warnings are %q, want one for the holder and one for both disks", got)
 	}
@@ -113,10 +113,10 @@ func TestPreviewWarnsOfAbsentHoldersAndPrimaries(t *testing.T) {
 
 func TestCopyErrorsAreTyped(t *testing.T) {
 	nsqd := serve(t, daemon{"/copies/take": `507 {"message":"NO_SPACE"}`})
-	if _, err := newClient().TakeCopies(t.Context(), nsqd, "A"); !errors.Is(err, ErrFailoverWaits) {
+	if _, err := newClient(t).TakeCopies(t.Context(), nsqd, "A"); !errors.Is(err, ErrFailoverWaits) {
 		t.Errorf("TakeCopies returned %v, want ErrFailoverWaits", err)
 	}
-	if _, err := newClient().RemoveCopy(t.Context(), nsqd, "A"); !errors.Is(err, ErrCopiesReadOnly) {
+	if _, err := newClient(t).RemoveCopy(t.Context(), nsqd, "A"); !errors.Is(err, ErrCopiesReadOnly) {
 		t.Errorf("RemoveCopy on an older nsqd returned %v, want ErrCopiesReadOnly", err)
 	}
 }
@@ -153,8 +153,8 @@ func TestDeadLetterAuthWarning(t *testing.T) {
 		nsqd := serve(t, daemon{"/config/auth_http_addresses": servers})
 		v := &View{Nodes: []*Node{{Address: nsqd, State: Up, Copies: new(cluster.Copies), Stats: &NodeStats{Copies: new(cluster.OwnCopies)}}}}
 		got := []bool{
-			newClient().DeadLetterAuthWarning(t.Context(), v, &policy.Policy{DeadLetterTopic: "dead"}) != "",
-			newClient().DeadLetterAuthWarning(t.Context(), v, &policy.Policy{MaxDepth: 1}) != "",
+			newClient(t).DeadLetterAuthWarning(t.Context(), v, &policy.Policy{DeadLetterTopic: "dead"}) != "",
+			newClient(t).DeadLetterAuthWarning(t.Context(), v, &policy.Policy{MaxDepth: 1}) != "",
 		}
 		if want := []bool{servers != `[]`, false}; !slices.Equal(got, want) {
 			t.Errorf("auth servers %s: warnings with and without a dead-letter topic are %v, want %v", servers, got, want)

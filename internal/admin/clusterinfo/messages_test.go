@@ -21,7 +21,7 @@ func TestMessagesAreFilteredLocallyForAnOlderNSQD(t *testing.T) {
 		fmt.Fprint(w, `{"depth":900,"messages":[{"id":"a","attempts":1},{"id":"b","attempts":7}]}`)
 	}))
 	defer nsqd.Close()
-	c := NewClient(Options{})
+	c := newClient(t)
 	page, err := c.MessagePage(t.Context(), nsqd.URL, MessageQuery{Topic: "t", Limit: 10, Filter: wire.MessageFilter{MinAttempts: 2}})
 	if err != nil || len(page.Messages) != 1 || page.Messages[0].ID != "b" || !errors.Is(page.Incomplete, errNoPaging) {
 		t.Errorf("the page is %+v, %v; want only message b, and errNoPaging", page, err)

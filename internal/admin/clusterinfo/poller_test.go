@@ -115,7 +115,7 @@ func (n *fakeNet) nsqd(host string, depth int) {
 
 // poll runs a Poller on net until the test ends.
 func poll(t *testing.T, net http.RoundTripper, o PollerOptions) *Poller {
-	c := newClient()
+	c := newClient(t)
 	c.http = &http.Client{Transport: net}
 	p := NewPoller(c, o, hclog.NewNullLogger())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -147,7 +147,7 @@ func TestViewSumsTheStatsOfAllNSQDs(t *testing.T) {
 		net.nsqd("n1:4151", 5)
 		net.nsqd("n2:4151", 7)
 		o := PollerOptions{Lookupds: []string{"l1:1", "l2:1"}}
-		if v := NewPoller(newClient(), o, hclog.NewNullLogger()).View(); v == nil || !v.At.IsZero() {
+		if v := NewPoller(newClient(t), o, hclog.NewNullLogger()).View(); v == nil || !v.At.IsZero() {
 			t.Fatal("the View before the first response is not empty")
 		}
 		p := poll(t, net, o)
@@ -562,7 +562,7 @@ func TestLargeResponsesAreReadOneAtATime(t *testing.T) {
 		net := newFakeNet()
 		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*largeResponse))
 		net.set("short:1", "/stats", `{"topics":[]}`)
-		c := newClient()
+		c := newClient(t)
 		c.http = &http.Client{Transport: net}
 		c = c.forPolling(time.Second)
 		c.turns <- struct{}{} // another large response is being read
@@ -597,7 +597,7 @@ func TestExpensiveDaemonsArePolledLessOften(t *testing.T) {
 		{40 * time.Millisecond, 4 * time.Second, 8 * time.Second, 24 * time.Second},
 		{time.Hour, 2 * time.Hour, 30 * time.Second, 90 * time.Second},
 	} {
-		p := NewPoller(newClient(), PollerOptions{}, hclog.NewNullLogger())
+		p := NewPoller(newClient(t), PollerOptions{}, hclog.NewNullLogger())
 		for range 100 {
 			if got := p.pause(tt.cost, tt.total); got < tt.least || got > tt.most {
 				t.Errorf("cost %v of %v: pause %v, want %v to %v", tt.cost, tt.total, got, tt.least, tt.most)
@@ -608,7 +608,7 @@ func TestExpensiveDaemonsArePolledLessOften(t *testing.T) {
 
 func TestFailingDaemonDoesNotSlowThePollingOfOthers(t *testing.T) {
 	net := newFakeNet()
-	c := newClient()
+	c := newClient(t)
 	c.http = &http.Client{Transport: net}
 	p := NewPoller(c, PollerOptions{NSQDs: []string{"endless:1", "healthy:1"}}, hclog.NewNullLogger())
 	endless, healthy := &p.nodes["endless:1"].pollState, &p.nodes["healthy:1"].pollState

@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestRedriveMovesBatchesUpToItsLimit(t *testing.T) {
+	t.Parallel()
 	const missing, old = `{"message":"CHANNEL_NOT_FOUND"}`, `{"message":"NOT_FOUND"}`
 	batch := func(moved, remaining int) string { return fmt.Sprintf(`{"moved":%d,"remaining":%d}`, moved, remaining) }
 	for _, tt := range []struct {
@@ -30,27 +32,29 @@ func TestRedriveMovesBatchesUpToItsLimit(t *testing.T) {
 		{"an interrupted batch is counted", []string{batch(3, 7)}, true, []string{"c:10"}, 3, context.Canceled.Error()},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			var requests []string
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				response := tt.responses[min(len(requests), len(tt.responses)-1)]
-				requests = append(requests, r.FormValue("channel")+":"+r.FormValue("limit"))
-				if tt.interrupt {
-					cancel()
+			nsqtest.Simulate(t, func(t *testing.T) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				var requests []string
+				server := nsqtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					response := tt.responses[min(len(requests), len(tt.responses)-1)]
+					requests = append(requests, r.FormValue("channel")+":"+r.FormValue("limit"))
+					if tt.interrupt {
+						cancel()
+					}
+					if response == missing || response == old {
+						w.WriteHeader(http.StatusNotFound)
+					}
+					io.WriteString(w, response)
+				}))
+				var moved int64
+				r := Redrive{Topic: "dead", Queues: []string{"c", ""}, To: "orders", ToChannel: "billing"}
+				err := newClient(t).Redrive(ctx, server.URL, r, 10, func(n int64) { moved += n })
+				server.Close()
+				if (err == nil) != (tt.err == "") || !strings.Contains(fmt.Sprint(err), tt.err) || moved != tt.moved || !slices.Equal(requests, tt.requests) {
+					t.Errorf("moved %d with requests %v and error %v, want %d, %v and %q", moved, requests, err, tt.moved, tt.requests, tt.err)
 				}
-				if response == missing || response == old {
-					w.WriteHeader(http.StatusNotFound)
-				}
-				io.WriteString(w, response)
-			}))
-			var moved int64
-			r := Redrive{Topic: "dead", Queues: []string{"c", ""}, To: "orders", ToChannel: "billing"}
-			err := NewClient(Options{}).Redrive(ctx, server.URL, r, 10, func(n int64) { moved += n })
-			server.Close()
-			if (err == nil) != (tt.err == "") || !strings.Contains(fmt.Sprint(err), tt.err) || moved != tt.moved || !slices.Equal(requests, tt.requests) {
-				t.Errorf("moved %d with requests %v and error %v, want %d, %v and %q", moved, requests, err, tt.moved, tt.requests, tt.err)
-			}
+			})
 		})
 	}
 }

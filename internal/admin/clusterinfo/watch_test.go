@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
@@ -66,46 +67,50 @@ func these(names ...string) func([]string) bool {
 
 func create(t *testing.T, lookupd, topic string) {
 	t.Helper()
-	if failed := failures(newClient().CreateTopic(t.Context(), Targets{Lookupds: []string{lookupd}}, topic)); failed != nil {
+	if failed := failures(newClient(t).CreateTopic(t.Context(), Targets{Lookupds: []string{lookupd}}, topic)); failed != nil {
 		t.Fatal(failed)
 	}
 }
 
 // The polling interval is an hour, so only blocking queries can report the changes.
 func TestWatchContinuesAfterARestartOfTheLookupd(t *testing.T) {
-	l := lookupdtest.Start(t)
-	c := newClient()
-	hosts, failed := watchHosts(t, c, time.Hour, l.HTTP)
-	until(t, hosts, "at first", these())
-	var nsqds []net.Conn
-	for i, want := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}} {
-		start := time.Now()
-		nsqds = append(nsqds, registerHost(t, l.TCP, want[i]))
-		until(t, hosts, "registered", these(want...))
-		t.Logf("reported %v after the request", time.Since(start))
-	}
-	nsqds[1].Close()
-	until(t, hosts, "disconnected", these("a", "c"))
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		l := lookupdtest.Start(t)
+		c := newClient(t)
+		hosts, failed := watchHosts(t, c, time.Hour, l.HTTP)
+		until(t, hosts, "at first", these())
+		var nsqds []net.Conn
+		for i, want := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}} {
+			nsqds = append(nsqds, registerHost(t, l.TCP, want[i]))
+			until(t, hosts, "registered", these(want...))
+		}
+		nsqds[1].Close()
+		until(t, hosts, "disconnected", these("a", "c"))
 
-	// A restarted nsqlookupd has lost its data, and has a lower index.
-	l.Close()
-	until(t, failed, "while it is down", func(err error) bool { return err != nil })
-	l = lookupdtest.StartAt(t, l.TCP, l.HTTP)
-	until(t, hosts, "restarted", these())
-	registerHost(t, l.TCP, "d")
-	until(t, hosts, "registered", these("d"))
+		// A restarted nsqlookupd has lost its data, and has a lower index.
+		l.Close()
+		until(t, failed, "while it is down", func(err error) bool { return err != nil })
+		l = lookupdtest.StartAt(t, l.TCP, l.HTTP)
+		until(t, hosts, "restarted", these())
+		registerHost(t, l.TCP, "d")
+		until(t, hosts, "registered", these("d"))
+	})
 }
 
 func TestWatchUsesTheOtherLookupdsWhileOneFails(t *testing.T) {
-	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
-	registerHost(t, a.TCP, "a")
-	registerHost(t, b.TCP, "b")
-	hosts, _ := watchHosts(t, newClient(), time.Hour, a.HTTP, b.HTTP, dead(t))
-	until(t, hosts, "both", these("a", "b"))
-	b.Close()
-	until(t, hosts, "one", these("a"))
-	registerHost(t, a.TCP, "c")
-	until(t, hosts, "registered", these("a", "c"))
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		a, b := lookupdtest.Start(t), lookupdtest.Start(t)
+		registerHost(t, a.TCP, "a")
+		registerHost(t, b.TCP, "b")
+		hosts, _ := watchHosts(t, newClient(t), time.Hour, a.HTTP, b.HTTP, dead(t))
+		until(t, hosts, "both", these("a", "b"))
+		b.Close()
+		until(t, hosts, "one", these("a"))
+		registerHost(t, a.TCP, "c")
+		until(t, hosts, "registered", these("a", "c"))
+	})
 }
 
 // register registers an nsqd with the topic until the connection closes.
@@ -122,7 +127,7 @@ func registerHost(t *testing.T, lookupd, letter string) net.Conn {
 
 func registerAs(t *testing.T, lookupd, hostname string, port int, topic string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", lookupd)
+	conn, err := nsqtest.Dial(t)(t.Context(), lookupd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,31 +149,34 @@ func registerAs(t *testing.T, lookupd, hostname string, port int, topic string) 
 }
 
 func TestWatchReportsNewProducersImmediately(t *testing.T) {
-	l := lookupdtest.Start(t)
-	seen := make(chan []*Producer, 100)
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		newClient().WatchProducers(ctx, []string{l.HTTP}, "t", time.Hour, func(p []*Producer) { seen <- p }, nil)
-	}()
-	defer func() {
-		cancel()
-		<-done
-	}()
-	ports := func(want ...int) func([]*Producer) bool {
-		return func(got []*Producer) bool {
-			return slices.EqualFunc(got, want, func(p *Producer, port int) bool { return p.TCPPort == port })
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		l := lookupdtest.Start(t)
+		seen := make(chan []*Producer, 100)
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			newClient(t).WatchProducers(ctx, []string{l.HTTP}, "t", time.Hour, func(p []*Producer) { seen <- p }, nil)
+		}()
+		defer func() {
+			cancel()
+			<-done
+		}()
+		ports := func(want ...int) func([]*Producer) bool {
+			return func(got []*Producer) bool {
+				return slices.EqualFunc(got, want, func(p *Producer, port int) bool { return p.TCPPort == port })
+			}
 		}
-	}
-	until(t, seen, "an unknown topic", ports())
-	create(t, l.HTTP, "another")
-	first := register(t, l.TCP, 1000, "t")
-	until(t, seen, "registered", ports(1000))
-	register(t, l.TCP, 2000, "t")
-	until(t, seen, "the second", ports(1000, 2000))
-	first.Close()
-	until(t, seen, "without the first", ports(2000))
+		until(t, seen, "an unknown topic", ports())
+		create(t, l.HTTP, "another")
+		first := register(t, l.TCP, 1000, "t")
+		until(t, seen, "registered", ports(1000))
+		register(t, l.TCP, 2000, "t")
+		until(t, seen, "the second", ports(1000, 2000))
+		first.Close()
+		until(t, seen, "without the first", ports(2000))
+	})
 }
 
 // lookupOf returns a /lookup response with the comma-separated hosts.
@@ -185,7 +193,7 @@ func TestWatchPollsUpstream(t *testing.T) {
 		fake := newFakeNet()
 		fake.set("l1:1", "/lookup", lookupOf("a"))
 		fake.set("l2:1", "/lookup", lookupOf("b"))
-		c := newClient()
+		c := newClient(t)
 		c.http = &http.Client{Transport: fake}
 		hosts, failed := watchHosts(t, c, 10*time.Second, "l1:1", "l2:1", "l1:1")
 		synctest.Wait()
@@ -228,7 +236,7 @@ func TestWatchPollsUpstream(t *testing.T) {
 func TestWatchLimitsItsRateIfQueriesDoNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
-		c := newClient()
+		c := newClient(t)
 		c.http = &http.Client{Transport: transport(func(r *http.Request) string {
 			asked.Add(1)
 			return lookupOf("a")
@@ -259,7 +267,7 @@ func TestFirstResultWaitsBrieflyForSlowLookupds(t *testing.T) {
 		fake := newFakeNet()
 		fake.set("l1:1", "/lookup", lookupOf("a"))
 		fake.hang("l2:1", true)
-		c := newClient()
+		c := newClient(t)
 		c.http = &http.Client{Transport: fake}
 		start := time.Now()
 		hosts, _ := watchHosts(t, c, time.Minute, "l1:1", "l2:1")

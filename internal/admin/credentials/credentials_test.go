@@ -49,7 +49,7 @@ func TestReadBuildsTLSConfiguration(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			creds, err := tt.given.Read(func(key string) (string, bool) { v, ok := tt.env[key]; return v, ok })
 			if err == nil {
-				client := clusterinfo.NewClient(clusterinfo.Options{TLS: creds.TLS})
+				client := clusterinfo.NewClient(clusterinfo.Options{TLS: creds.TLS, ConnectTimeout: nsqtest.Timeout, RequestTimeout: nsqtest.Timeout})
 				_, err = client.Topics(t.Context(), []string{daemon.URL})
 			}
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
