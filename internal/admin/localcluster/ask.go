@@ -35,11 +35,13 @@ var ErrNoLeader = errors.New("the cluster has no leader")
 // An Answer is a daemon's HTTP response.
 type Answer = httpclient.Response
 
+func (c *Config) requestTimeout() time.Duration { return max(askWithin, c.MinTimeout) }
+
 // newHTTPClient returns a client that reuses connections and ignores proxy settings. secure
 // may be nil.
-func newHTTPClient(secure *tls.Config) *http.Client {
+func newHTTPClient(secure *tls.Config, dialTimeout time.Duration) *http.Client {
 	return &http.Client{Transport: &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: askWithin}).DialContext,
+		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
 		TLSClientConfig:     secure,
 		MaxIdleConnsPerHost: 8,
 		IdleConnTimeout:     time.Minute,
@@ -47,9 +49,9 @@ func newHTTPClient(secure *tls.Config) *http.Client {
 }
 
 // Ask sends one HTTP request to p. target is a path with an optional query. The request times
-// out after 3 s, and the body is truncated at 4 MiB.
+// out after 3 s or Config.MinTimeout, and the body is truncated at 4 MiB.
 func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.requestTimeout())
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, c.URL(p)+target, nil)
 	if err != nil {

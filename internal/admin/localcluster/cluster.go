@@ -44,6 +44,8 @@ type Config struct {
 	// Programs overrides executables and adds flags. The key is a process name or a program
 	// name; a process name takes precedence.
 	Programs map[string]Program
+	// MinTimeout raises the time limits of requests and of Close. Tests set it for slow machines.
+	MinTimeout time.Duration
 }
 
 // A Program overrides how a process is run.
@@ -84,7 +86,7 @@ type Cluster struct {
 
 // New returns a Cluster that has not been started.
 func New(cfg Config) *Cluster {
-	return &Cluster{cfg: cfg, net: newNetwork(), http: newHTTPClient(nil), exits: make(chan Exit, maxExits)}
+	return &Cluster{cfg: cfg, net: newNetwork(), http: newHTTPClient(nil, cfg.requestTimeout()), exits: make(chan Exit, maxExits)}
 }
 
 // Validate checks that the process counts are in range.
@@ -123,7 +125,7 @@ func (c *Cluster) Open() error {
 		if err != nil {
 			return err
 		}
-		c.http = newHTTPClient(operator)
+		c.http = newHTTPClient(operator, c.cfg.requestTimeout())
 		if member, err = c.secureConfig(MemberName); err != nil {
 			return err
 		}
@@ -399,7 +401,7 @@ func (c *Cluster) Close() error {
 }
 
 func (c *Cluster) stop(processes []*Process) error {
-	ctx, cancel := context.WithTimeout(context.Background(), endWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), max(endWithin, c.cfg.MinTimeout))
 	defer cancel()
 	errs := make([]error, len(processes))
 	var wg sync.WaitGroup
