@@ -41,7 +41,7 @@ func (al *auditLog) record(ctx context.Context, lookupds []string, e cluster.Eve
 
 // appendEvent is like record but returns the error instead of printing it.
 func (al *auditLog) appendEvent(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), al.daemons.limit(auditTimeout))
 	defer cancel()
 	e.At, e.Kind, e.User = time.Now(), "action", operatorName()
 	e.ID, e.Text = uint64(e.At.UnixMilli()), e.User+" "+text

@@ -55,7 +55,7 @@ func (cc *clusterCommands) wait(cmd *cobra.Command, state string, members, nsqds
 	if cmd.Flags().Changed("timeout") {
 		limit = cc.daemons.timeout
 	}
-	cc.daemons.timeout = min(cc.daemons.timeout, 5*time.Second)
+	cc.daemons.timeout = min(cc.daemons.timeout, cc.daemons.limit(5*time.Second))
 	waiting, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons, moves: moveGate{deadline: time.Now().Add(limit)}}

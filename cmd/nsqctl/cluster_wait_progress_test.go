@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestWaitProgressPrintsChangedReasonsAtIntervals(t *testing.T) {
@@ -41,20 +42,22 @@ func (w *interruptingWriter) Write(p []byte) (int, error) {
 
 func TestClusterWaitShowsTheUnreachableAddressWhileItWaits(t *testing.T) {
 	t.Parallel()
-	args := []string{"cluster", "wait", "--members=3"}
-	for _, c := range []*clusterinfo.Cluster{
-		{NodeID: "n3", Members: []*clusterinfo.Member{}, Waits: "waiting for n1 to form the cluster"},
-		{NodeID: "n1", Members: []*clusterinfo.Member{}, Waits: "waiting for n3 at nsq3:4162"},
-	} {
-		args = append(args, "--lookupd-http-address", serveClusterStatus(t, func(uint64) *clusterinfo.Cluster { return c }))
-	}
+	nsqtest.Simulate(t, func(t *testing.T) {
+		args := []string{"cluster", "wait", "--members=3"}
+		for _, c := range []*clusterinfo.Cluster{
+			{NodeID: "n3", Members: []*clusterinfo.Member{}, Waits: "waiting for n1 to form the cluster"},
+			{NodeID: "n1", Members: []*clusterinfo.Member{}, Waits: "waiting for n3 at nsq3:4162"},
+		} {
+			args = append(args, "--lookupd-http-address", serveClusterStatus(t, func(uint64) *clusterinfo.Cluster { return c }))
+		}
 
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	out := &interruptingWriter{cancel: cancel}
-	code := run(ctx, args, strings.NewReader(""), out, out, noEnvironment)
-	const reason = "No cluster yet: waiting for n3 at nsq3:4162.\n"
-	if want := "waiting: " + reason + "nsqctl cluster wait: interrupted: " + reason; code != exitFailed || out.String() != want {
-		t.Errorf("code %d and output %q, want 1 and %q", code, out, want)
-	}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		out := &interruptingWriter{cancel: cancel}
+		code := runInTest(ctx, t, args, strings.NewReader(""), out, out, noEnvironment)
+		const reason = "No cluster yet: waiting for n3 at nsq3:4162.\n"
+		if want := "waiting: " + reason + "nsqctl cluster wait: interrupted: " + reason; code != exitFailed || out.String() != want {
+			t.Errorf("code %d and output %q, want 1 and %q", code, out, want)
+		}
+	})
 }

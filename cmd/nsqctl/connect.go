@@ -35,15 +35,22 @@ type daemonClient struct {
 	assumed  bool          // lookupds is the default, because the user gave none
 	timeout  time.Duration // limit for requests to the daemons
 
+	// Only tests set these.
+	dialTCP    func(ctx context.Context, address string) (net.Conn, error) // replaces the network
+	minTimeout time.Duration                                               // see limit
+
 	// Set by program.configure.
 	credentials credentials.Credentials
 	client      *clusterinfo.Client
 }
 
+// limit returns the time limit d, raised to minTimeout.
+func (dc *daemonClient) limit(d time.Duration) time.Duration { return max(d, dc.minTimeout) }
+
 // newClient returns the client for requests to the daemons.
 func (dc *daemonClient) newClient() *clusterinfo.Client {
 	return clusterinfo.NewClient(clusterinfo.Options{
-		ConnectTimeout: min(pollTimeout, dc.timeout),
+		ConnectTimeout: min(dc.limit(pollTimeout), dc.timeout),
 		RequestTimeout: dc.timeout,
 		TLS:            dc.credentials.TLS,
 		UserAgent:      "nsqctl/" + version.Version,
@@ -51,6 +58,7 @@ func (dc *daemonClient) newClient() *clusterinfo.Client {
 		NSQDToken:      dc.credentials.NSQDToken,
 		Hosts:          dc.hosts(),
 		UseOrigins:     true,
+		Dial:           dc.dialTCP,
 	})
 }
 
@@ -134,7 +142,7 @@ func (dc *daemonClient) fetchStatuses(ctx context.Context, cancel func(), lookup
 			c, err := dc.client.Cluster(ctx, address)
 			answers[i] = statusResponse{address, c, err}
 			if err == nil && c.Voters > 0 {
-				first.Do(func() { time.AfterFunc(discoveryGrace, cancel) })
+				first.Do(func() { time.AfterFunc(dc.limit(discoveryGrace), cancel) })
 			}
 		})
 	}

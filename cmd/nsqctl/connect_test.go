@@ -21,44 +21,46 @@ import (
 // A daemon that rejects a certificate is running, so the hint must not suggest starting it.
 func TestRejectedCertificateIsExplained(t *testing.T) {
 	t.Parallel()
-	ca, otherCA := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
-	ca.Leaf("good")
-	ca.Leaf("revoked")
-	ca.Revoke("revoked")
-	ca.Leaf("expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
-	otherCA.Leaf("foreign")
-	lookupd := lookupdtest.StartClosed(t, ca, `anonymous = "viewer"`)
 	const hint = "\nhint: the nsqlookupd is running but rejected the client certificate from --tls-cert or NSQ_TLS_CERT; its log has the reason\n"
-	for _, tt := range []struct {
-		name   string
-		signer *nsqtest.Authority
-		alert  string
-	}{
-		{"good", ca, ""},
-		{"revoked", ca, "bad certificate"},
-		{"expired", ca, "expired certificate"},
-		{"foreign", otherCA, "unknown certificate authority"},
+	for _, tt := range []struct{ name, alert string }{
+		{"good", ""},
+		{"revoked", "bad certificate"},
+		{"expired", "expired certificate"},
+		{"foreign", "unknown certificate authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			nsqctl := func(command ...string) (code int, messages string) {
-				var stdout, stderr bytes.Buffer
-				code = run(t.Context(), append(command, "--lookupd-http-address=https://"+lookupd.HTTP, "--tls-root-ca-file="+ca.File("ca.pem"),
-					"--tls-cert="+tt.signer.File(tt.name+".pem"), "--tls-key="+tt.signer.File(tt.name+".key")), strings.NewReader(""), &stdout, &stderr, noEnvironment)
-				return code, stderr.String()
-			}
-			code, messages := nsqctl("cluster", "status")
-			if tt.alert == "" {
-				if code != exitOK || messages != "" {
-					t.Errorf("code %d, stderr %q; want 0 and no message", code, messages)
+			nsqtest.Simulate(t, func(t *testing.T) {
+				ca := nsqtest.NewAuthority(t)
+				ca.Leaf("good")
+				ca.Leaf("revoked")
+				ca.Revoke("revoked")
+				ca.Leaf("expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
+				signer := ca
+				if tt.name == "foreign" {
+					signer = nsqtest.NewAuthority(t)
+					signer.Leaf("foreign")
 				}
-				return
-			}
-			if code != exitUnreachable || !strings.Contains(messages, errDenied.Error()) || !strings.HasSuffix(messages, tt.alert+hint) {
-				t.Errorf("code %d, stderr %q; want %q and its hint", code, messages, tt.alert)
-			}
-			if code, messages := nsqctl("doctor"); code != exitUnreachable || messages != "nsqctl doctor: "+errDenied.Error()+"\n" {
-				t.Errorf("doctor: code %d, stderr %q; want %d and %q", code, messages, exitUnreachable, errDenied)
-			}
+				lookupd := lookupdtest.StartClosed(t, ca, `anonymous = "viewer"`)
+				nsqctl := func(command ...string) (code int, messages string) {
+					var stdout, stderr bytes.Buffer
+					code = runInTest(t.Context(), t, append(command, "--lookupd-http-address=https://"+lookupd.HTTP, "--tls-root-ca-file="+ca.File("ca.pem"),
+						"--tls-cert="+signer.File(tt.name+".pem"), "--tls-key="+signer.File(tt.name+".key")), strings.NewReader(""), &stdout, &stderr, noEnvironment)
+					return code, stderr.String()
+				}
+				code, messages := nsqctl("cluster", "status")
+				if tt.alert == "" {
+					if code != exitOK || messages != "" {
+						t.Errorf("code %d, stderr %q; want 0 and no message", code, messages)
+					}
+					return
+				}
+				if code != exitUnreachable || !strings.Contains(messages, errDenied.Error()) || !strings.HasSuffix(messages, tt.alert+hint) {
+					t.Errorf("code %d, stderr %q; want %q and its hint", code, messages, tt.alert)
+				}
+				if code, messages := nsqctl("doctor"); code != exitUnreachable || messages != "nsqctl doctor: "+errDenied.Error()+"\n" {
+					t.Errorf("doctor: code %d, stderr %q; want %d and %q", code, messages, exitUnreachable, errDenied)
+				}
+			})
 		})
 	}
 }
@@ -84,7 +86,7 @@ token_sha256 = "%x"
 	})
 	queue.Post("/topic/create?topic=orders", "")
 	queue.Post("/channel/create?topic=orders&channel=billing", "")
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), nsqtest.Timeout)
 	defer cancel()
 	var publishing sync.WaitGroup
 	defer publishing.Wait()
@@ -98,7 +100,7 @@ token_sha256 = "%x"
 	})
 	env := map[string]string{"NSQ_LOOKUPD_TOKEN": "TOKEN", "NSQ_TLS_ROOT_CA_FILE": ca.File("ca.pem"), "NSQ_LOOKUPD_HTTP_ADDRESSES": "https://" + lookupd.HTTP}
 	var stdout, stderr bytes.Buffer
-	code := run(ctx, []string{"tail", "orders", "-n", "1"}, strings.NewReader(""), &stdout, &stderr, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
+	code := runInTest(ctx, t, []string{"tail", "orders", "-n", "1"}, strings.NewReader(""), &stdout, &stderr, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
 	if code != exitOK || stdout.String() != "hello\n" {
 		t.Errorf("code %d, stdout %q, stderr %q; want 0 and hello", code, stdout.String(), stderr.String())
 	}
@@ -108,8 +110,9 @@ token_sha256 = "%x"
 // has one reason.
 func TestViewerCannotChangeAnything(t *testing.T) {
 	t.Parallel()
-	ca := nsqtest.NewAuthority(t)
-	lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
+	nsqtest.Simulate(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
 [users.queue]
 role = "nsqd"
 token_sha256 = "%x"
@@ -117,45 +120,49 @@ token_sha256 = "%x"
 role = "viewer"
 token_sha256 = "%x"
 `, sha256.Sum256([]byte("QUEUE")), sha256.Sum256([]byte("VIEW"))))
-	queue := nsqdtest.StartWith(t, func(o *nsqd.Options) {
-		o.TLSRootCAFile, o.LookupdTCPAddresses, o.LookupdTLS, o.LookupdToken = ca.File("ca.pem"), []string{lookupd.TCP}, true, "QUEUE"
+		queue := nsqdtest.StartWith(t, func(o *nsqd.Options) {
+			o.TLSRootCAFile, o.LookupdTCPAddresses, o.LookupdTLS, o.LookupdToken = ca.File("ca.pem"), []string{lookupd.TCP}, true, "QUEUE"
+		})
+		queue.Publish("orders", "hello")
+		env := map[string]string{"NSQ_LOOKUPD_TOKEN": "VIEW", "NSQ_TLS_ROOT_CA_FILE": ca.File("ca.pem"), "NSQ_LOOKUPD_HTTP_ADDRESSES": "https://" + lookupd.HTTP}
+		nsqctl := func(command string) (code int, stdout, stderr string) {
+			var out, messages bytes.Buffer
+			code = runInTest(t.Context(), t, strings.Fields(command), strings.NewReader(""), &out, &messages, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
+			return code, out.String(), messages.String()
+		}
+		for begun := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+			if _, topics, _ := nsqctl("topic ls"); strings.Contains(topics, "orders") {
+				break
+			}
+			if time.Since(begun) > nsqtest.Timeout {
+				t.Fatal("the topic is not registered")
+			}
+		}
+		for _, command := range []string{"topic delete orders --yes", "topic empty orders --yes", "topic pause orders", "topic create more"} {
+			code, _, messages := nsqctl(command)
+			if code != exitFailed || !strings.Contains(messages, "returned 403 FORBIDDEN: role operator is required, but watcher has role viewer") || strings.Contains(messages, "audit log") {
+				t.Errorf("%s: code %d, stderr %q; want 1 and only the 403 error", command, code, messages)
+			}
+		}
+		stats, err := newTestClient(t).Stats(t.Context(), queue.HTTP, clusterinfo.StatsFilter{})
+		if err != nil || len(stats.Topics) != 1 || stats.Topics[0].Depth != 1 || stats.Topics[0].Paused {
+			t.Errorf("the nsqd has %+v, %v; want one unchanged topic", stats, err)
+		}
 	})
-	queue.Publish("orders", "hello")
-	env := map[string]string{"NSQ_LOOKUPD_TOKEN": "VIEW", "NSQ_TLS_ROOT_CA_FILE": ca.File("ca.pem"), "NSQ_LOOKUPD_HTTP_ADDRESSES": "https://" + lookupd.HTTP}
-	nsqctl := func(command string) (code int, stdout, stderr string) {
-		var out, messages bytes.Buffer
-		code = run(t.Context(), strings.Fields(command), strings.NewReader(""), &out, &messages, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
-		return code, out.String(), messages.String()
-	}
-	for begun := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		if _, topics, _ := nsqctl("topic ls"); strings.Contains(topics, "orders") {
-			break
-		}
-		if time.Since(begun) > waitTimeout {
-			t.Fatal("the topic is not registered")
-		}
-	}
-	for _, command := range []string{"topic delete orders --yes", "topic empty orders --yes", "topic pause orders", "topic create more"} {
-		code, _, messages := nsqctl(command)
-		if code != exitFailed || !strings.Contains(messages, "returned 403 FORBIDDEN: role operator is required, but watcher has role viewer") || strings.Contains(messages, "audit log") {
-			t.Errorf("%s: code %d, stderr %q; want 1 and only the 403 error", command, code, messages)
-		}
-	}
-	stats, err := clusterinfo.NewClient(clusterinfo.Options{}).Stats(t.Context(), queue.HTTP, clusterinfo.StatsFilter{})
-	if err != nil || len(stats.Topics) != 1 || stats.Topics[0].Depth != 1 || stats.Topics[0].Paused {
-		t.Errorf("the nsqd has %+v, %v; want one unchanged topic", stats, err)
-	}
 }
 
 // An address may contain a password for a proxy in front of the daemon.
 func TestPasswordsInAddressesAreMasked(t *testing.T) {
-	for _, command := range []string{"doctor", "status", "topic ls"} {
-		var messages bytes.Buffer
-		code := run(t.Context(), append(strings.Fields(command), "--lookupd-http-address=http://me:4711@127.0.0.1:1"), strings.NewReader(""), &messages, &messages, noEnvironment)
-		if code == exitOK || strings.Contains(messages.String(), "4711") || !strings.Contains(messages.String(), "http://***@127.0.0.1:1") {
-			t.Errorf("%s: code %d, want a failure with a masked password: %s", command, code, &messages)
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		for _, command := range []string{"doctor", "status", "topic ls"} {
+			var messages bytes.Buffer
+			code := runInTest(t.Context(), t, append(strings.Fields(command), "--lookupd-http-address=http://me:4711@127.0.0.1:1"), strings.NewReader(""), &messages, &messages, noEnvironment)
+			if code == exitOK || strings.Contains(messages.String(), "4711") || !strings.Contains(messages.String(), "http://***@127.0.0.1:1") {
+				t.Errorf("%s: code %d, want a failure with a masked password: %s", command, code, &messages)
+			}
 		}
-	}
+	})
 }
 
 // Members that run but reject lookups are named, and the hint gives the cause.

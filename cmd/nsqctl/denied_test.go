@@ -15,35 +15,37 @@ import (
 
 func TestDenialsNameTheirCause(t *testing.T) {
 	t.Parallel()
-	ca := nsqtest.NewAuthority(t)
-	for _, name := range []string{"lookupd", "boss", "guest"} {
-		ca.Leaf(name)
-	}
-	for users, commands := range map[string][]string{
-		"":                         {"status", "doctor", "topic ls"},
-		"anonymous = \"viewer\"\n": {"topic create t", "policy set t --max-depth=1 --yes", "cluster snapshot", "silence cluster"},
-	} {
-		file := filepath.Join(t.TempDir(), "users.toml")
-		if err := os.WriteFile(file, []byte(users+"[users.boss]\nrole = \"admin\"\ncertificate = \"boss\"\n"), 0o600); err != nil {
-			t.Fatal(err)
+	nsqtest.Simulate(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		for _, name := range []string{"lookupd", "boss", "guest"} {
+			ca.Leaf(name)
 		}
-		l := lookupdtest.StartWith(t, func(o *lookupd.Options) {
-			o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.AuthFile = ca.File("lookupd.pem"), ca.File("lookupd.key"), ca.File("ca.pem"), file
-		})
-		for _, command := range commands {
-			for _, tt := range []struct{ scheme, user, want string }{
-				{"", "boss", "plain HTTP cannot present --tls-cert"},
-				{"https://", "guest", "use a different --tls-cert"},
-			} {
-				var out bytes.Buffer
-				args := append(strings.Fields(command), "--lookupd-http-address="+tt.scheme+l.HTTP,
-					"--tls-root-ca-file="+ca.File("ca.pem"), "--tls-cert="+ca.File(tt.user+".pem"), "--tls-key="+ca.File(tt.user+".key"))
-				if code := run(t.Context(), args, strings.NewReader(""), &out, &out, noEnvironment); code == exitOK || !strings.Contains(out.String(), tt.want) {
-					t.Errorf("%s as %s: code %d, want a failure with %q:\n%s", command, tt.user, code, tt.want, &out)
+		for users, commands := range map[string][]string{
+			"":                         {"status", "doctor", "topic ls"},
+			"anonymous = \"viewer\"\n": {"topic create t", "policy set t --max-depth=1 --yes", "cluster snapshot", "silence cluster"},
+		} {
+			file := filepath.Join(t.TempDir(), "users.toml")
+			if err := os.WriteFile(file, []byte(users+"[users.boss]\nrole = \"admin\"\ncertificate = \"boss\"\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			l := lookupdtest.StartWith(t, func(o *lookupd.Options) {
+				o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.AuthFile = ca.File("lookupd.pem"), ca.File("lookupd.key"), ca.File("ca.pem"), file
+			})
+			for _, command := range commands {
+				for _, tt := range []struct{ scheme, user, want string }{
+					{"", "boss", "plain HTTP cannot present --tls-cert"},
+					{"https://", "guest", "use a different --tls-cert"},
+				} {
+					var out bytes.Buffer
+					args := append(strings.Fields(command), "--lookupd-http-address="+tt.scheme+l.HTTP,
+						"--tls-root-ca-file="+ca.File("ca.pem"), "--tls-cert="+ca.File(tt.user+".pem"), "--tls-key="+ca.File(tt.user+".key"))
+					if code := runInTest(t.Context(), t, args, strings.NewReader(""), &out, &out, noEnvironment); code == exitOK || !strings.Contains(out.String(), tt.want) {
+						t.Errorf("%s as %s: code %d, want a failure with %q:\n%s", command, tt.user, code, tt.want, &out)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 func TestPartlyDeniedActionAdvisesOtherCredentials(t *testing.T) {

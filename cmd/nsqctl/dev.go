@@ -1,13 +1,15 @@
 package main
 
 import (
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/devcluster"
 )
 
-func newDevCommand(con *console) *cobra.Command {
-	var o devcluster.Options
+func newDevCommand(con *console, minTimeout time.Duration) *cobra.Command {
+	o := devcluster.Options{MinTimeout: minTimeout}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a local cluster for development and failure testing",

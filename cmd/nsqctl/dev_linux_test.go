@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func init() {
-	devSystemTests = map[string]func(*testing.T, string){"keys": devKeys, "a process exits unexpectedly": devUnexpectedExit}
+	devPlatformTests = map[string]func(*testing.T, string){"keys": devKeys, "a process exits unexpectedly": devUnexpectedExit}
 }
 
 // openTerminal returns the two ends of a pseudo terminal.
@@ -62,10 +64,10 @@ func devKeys(t *testing.T, bin string) {
 			code := make(chan int, 1)
 			go func() {
 				noEnv := func(string) (string, bool) { return "", false }
-				code <- run(ctx, []string{"dev", "--free-ports", "--no-admin", "--bin-dir", bin}, program, program, program, noEnv)
+				code <- runInTest(ctx, t, []string{"dev", "--free-ports", "--no-admin", "--bin-dir", bin}, program, program, program, noEnv)
 			}()
 			screen := bufio.NewReader(keyboard)
-			overdue := time.AfterFunc(devLimit, func() { end(); program.Close() }) // ends a blocking read of keyboard
+			overdue := time.AfterFunc(nsqtest.Timeout, func() { end(); program.Close() }) // ends a blocking read of keyboard
 			defer overdue.Stop()
 			expect := func(what string) {
 				t.Helper()
@@ -103,7 +105,7 @@ func devKeys(t *testing.T, bin string) {
 				if c != 0 {
 					t.Errorf("exit code %d, want 0", c)
 				}
-			case <-time.After(devLimit):
+			case <-time.After(nsqtest.Timeout):
 				t.Fatal("nsqctl dev did not exit")
 			}
 			if after := settings(t, program); !reflect.DeepEqual(before, after) {

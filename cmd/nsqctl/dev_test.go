@@ -18,9 +18,6 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// devLimit is the timeout of each step. It is long enough for a busy machine.
-const devLimit = time.Minute
-
 // A devRun is a running nsqctl dev, with its input and output.
 type devRun struct {
 	t      *testing.T
@@ -39,7 +36,7 @@ func startDev(t *testing.T, flags ...string) *devRun {
 	d := &devRun{t: t, send: func(line string) { fmt.Fprintln(typed, line) }, output: bufio.NewScanner(read), code: make(chan int, 1), end: end}
 	go func() {
 		noEnv := func(string) (string, bool) { return "", false }
-		d.code <- run(ctx, append([]string{"dev", "--free-ports"}, flags...), in, out, out, noEnv)
+		d.code <- runInTest(ctx, t, append([]string{"dev", "--free-ports"}, flags...), in, out, out, noEnv)
 		out.Close()
 		in.Close()
 	}()
@@ -56,7 +53,7 @@ func startDev(t *testing.T, flags ...string) *devRun {
 func (d *devRun) expect(pattern string) []string {
 	d.t.Helper()
 	re := regexp.MustCompile(pattern)
-	overdue := time.AfterFunc(devLimit, d.end)
+	overdue := time.AfterFunc(nsqtest.Timeout, d.end)
 	defer overdue.Stop()
 	var seen []string
 	for d.output.Scan() {
@@ -81,12 +78,17 @@ func (d *devRun) expectExit(want int) {
 	}
 }
 
-// gapPattern matches the report of a failure that the other members survive.
-const gapPattern = ` -> (n\d) is the leader \(\d+ ms\); next committed write after \d+ ms; 0 of [\d,]+ lookups on n\d and n\d failed$`
+func writeExecutable(t *testing.T, path, script string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	nsqtest.AwaitForks() // a file cannot be executed while it is open for writing
+}
 
-// devSystemTests holds the subtests of TestDev that are specific to an operating system. bin is the
+// devPlatformTests holds the subtests of TestDev that are specific to an operating system. bin is the
 // directory of the programs.
-var devSystemTests map[string]func(t *testing.T, bin string)
+var devPlatformTests map[string]func(t *testing.T, bin string)
 
 func TestDev(t *testing.T) {
 	t.Parallel()
@@ -127,7 +129,7 @@ func TestDev(t *testing.T) {
 			env["NSQ_TLS_KEY"] = strings.TrimSuffix(env["NSQ_TLS_CERT"], "pem") + "key"
 			ask := func() (int, string) {
 				var out bytes.Buffer
-				code := run(t.Context(), []string{"cluster", "wait", "--members=3"}, strings.NewReader(""), &out, &out, func(name string) (string, bool) {
+				code := runInTest(t.Context(), t, []string{"cluster", "wait", "--members=3"}, strings.NewReader(""), &out, &out, func(name string) (string, bool) {
 					value, ok := env[name]
 					return value, ok
 				})
@@ -141,79 +143,10 @@ func TestDev(t *testing.T) {
 			if code, out := ask(); code == 0 || !strings.Contains(out, "a token or a client certificate is required") {
 				t.Errorf("without a certificate: code %d, want an authentication error:\n%s", code, out)
 			}
-			d.send("kill")
-			d.expect(`killed (n\d) \(leader\)` + gapPattern)
-			d.send("restart")
-			d.expect(`started n\d`)
-			d.send("partition")
-			d.expect(gapPattern)
-			d.send("heal")
-			d.expect(`healed n\d`)
 			d.send("q")
 			d.expectExit(0)
 		}
 	})
-	t.Run("line commands", func(t *testing.T) {
-		t.Parallel()
-		d := startDev(t, flags...)
-		d.expect(`data is deleted on exit`)
-		d.expect(`Ready in \d+\.\d s: a write is committed`)
-		dir := d.expect(`data, logs +(/\S+)$`)[1]
-
-		d.send("k")
-		m := d.expect(`killed (n\d) \(leader\)` + gapPattern)
-		if m[1] == m[2] {
-			t.Errorf("%s is the leader after it was killed", m[1])
-		}
-		d.send("")
-		d.send("restart")
-		d.expect(`started ` + m[1] + ` -> caught up with the other members \(\d+ ms\)$`)
-
-		d.send("partition")
-		m = d.expect(`partitioned (n\d) \(leader\)` + gapPattern)
-		d.expect(m[1] + ` still answers lookups with status 200, marked \d+ ms stale; p heals the partition$`)
-		d.send("p")
-		d.expect(`healed ` + m[1] + ` -> caught up with the other members`)
-		d.send("heal")
-		d.expect(`no member is partitioned`)
-
-		d.send("stop nsqd1")
-		d.expect(`stopped nsqd1 -> no longer listed by n1, n2 and n3 \(\d+ ms\)`)
-		d.send("r nsqd1")
-		d.expect(`started nsqd1 -> listed by n1, n2 and n3 \(\d+ ms\)`)
-		d.send("r")
-		d.expect(`no stopped process to restart`)
-
-		d.send("s")
-		d.expect(`stop requires a process name: n1, n2, n3, nsqd1 and nsqd2$`)
-		d.send("s n3")
-		d.expect(`stopped n3 \((leader|follower)\) -> `)
-		d.send("s n2")
-		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 members is not a quorum; discovery continues; 0 of [\d,]+ lookups on n1 failed`)
-		d.send("kill")
-		d.expect(`the cluster has no leader: 1 of 3 members are running and connected, and the quorum is 2`)
-		d.send("kill n2")
-		d.expect(`kill n2: it is not running`)
-
-		d.send("dance")
-		d.expect(`unknown command "dance"; \? lists the commands`)
-		d.send("kill n7")
-		d.expect(`unknown process "n7"; the processes are n1, n2, n3, nsqd1 and nsqd2`)
-		d.send("p nsqd2")
-		d.expect(`only nsqlookupd members can be partitioned`)
-		d.send("?")
-		d.expect(`k, kill \[NAME\] +kill -9 the leader`)
-		d.send("logs n1")
-		d.expect(`n1: .*/n1\.log`)
-		d.expect(`HTTP: listening on|INFO|WARN`)
-
-		d.send("quit")
-		d.expectExit(0)
-		if _, err := os.Stat(dir); !os.IsNotExist(err) {
-			t.Errorf("the data directory still exists: %v", err)
-		}
-	})
-
 	t.Run("data is kept after a signal", func(t *testing.T) {
 		t.Parallel()
 		dir := filepath.Join(t.TempDir(), "data")
@@ -299,9 +232,7 @@ func TestDev(t *testing.T) {
 			}
 		}
 		script := "#!/bin/sh\nprintf 'no\\tway\\n\\033[2Jout\\n'\nexit 1\n"
-		if err := os.WriteFile(filepath.Join(bad, "nsqlookupd"), []byte(script), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		writeExecutable(t, filepath.Join(bad, "nsqlookupd"), script)
 		d := startDev(t, "--no-admin", "--bin-dir", bad, "--lookupds=1", "--nsqds=0")
 		d.expect(`^Last log lines of n1:$`)
 		d.expect(`^    no    way$`)
@@ -313,16 +244,14 @@ func TestDev(t *testing.T) {
 	t.Run("a member hangs", func(t *testing.T) {
 		t.Parallel()
 		bad := t.TempDir()
-		if err := os.WriteFile(filepath.Join(bad, "nsqlookupd"), []byte("#!/bin/sh\nexec sleep 100\n"), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		writeExecutable(t, filepath.Join(bad, "nsqlookupd"), "#!/bin/sh\nexec sleep 1000\n")
 		d := startDev(t, "--no-admin", "--bin-dir", bad, "--lookupds=1", "--nsqds=0")
 		d.expect(`^waiting: not ready: request to n1: .*refused`)
 		d.end()
 		d.expectExit(exitOK)
 	})
 
-	for name, test := range devSystemTests {
+	for name, test := range devPlatformTests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, bin)

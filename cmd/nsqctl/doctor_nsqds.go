@@ -40,10 +40,7 @@ func (d *doctor) checkBroadcast(ctx context.Context, v *clusterinfo.View) {
 
 // dial returns nil if address accepts a TCP connection.
 func (dc *daemonClient) dial(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, dc.timeout))
-	defer cancel()
-	var dialer net.Dialer
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := dc.client.Dial(ctx, address)
 	if err != nil {
 		return err
 	}

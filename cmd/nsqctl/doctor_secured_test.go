@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/lookupd"
 	"nsqraft/nsqd"
@@ -20,7 +19,7 @@ import (
 func doctorReport(t *testing.T, ca *nsqtest.Authority, flags ...string) string {
 	var out bytes.Buffer
 	args := append([]string{"doctor", "--tls-root-ca-file=" + ca.File("ca.pem")}, flags...)
-	run(t.Context(), args, strings.NewReader(""), &out, &out, noEnvironment)
+	runInTest(t.Context(), t, args, strings.NewReader(""), &out, &out, noEnvironment)
 	return out.String()
 }
 
@@ -54,63 +53,64 @@ func startNSQDWithRoles(t *testing.T, ca *nsqtest.Authority, change func(*nsqd.O
 
 func TestDoctorReportsAnNSQDThatMissedARevocation(t *testing.T) {
 	t.Parallel()
-	ca := nsqtest.NewAuthority(t)
-	for _, name := range []string{"server", "shop"} {
-		ca.Leaf(name)
-	}
-	outdated := snapshotCA(t, ca)
-	ca.Revoke("shop")
-	current := snapshotCA(t, ca)
-
-	finding := regexp.MustCompile(`(?m)^fail +certificates +nsqd \S+ +it still accepts 1 certificate that this host's CA file revokes`)
-	for name, tt := range map[string]struct {
-		file     string
-		reported bool
-	}{
-		"an outdated file": {outdated, true},
-		"the current file": {current, false},
-		"another CA":       {nsqtest.NewAuthority(t).File("ca.pem"), false},
-	} {
-		report := doctorReport(t, ca, startNSQDWithRoles(t, ca, func(o *nsqd.Options) { o.TLSRootCAFile = tt.file }))
-		if finding.MatchString(report) != tt.reported || !strings.Contains(report, "topic permissions are enforced") {
-			t.Errorf("with %s, want reported = %t:\n%s", name, tt.reported, report)
+	nsqtest.Simulate(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		for _, name := range []string{"server", "shop"} {
+			ca.Leaf(name)
 		}
-	}
+		outdated := snapshotCA(t, ca)
+		ca.Revoke("shop")
+		current := snapshotCA(t, ca)
+
+		finding := regexp.MustCompile(`(?m)^fail +certificates +nsqd \S+ +it still accepts 1 certificate that this host's CA file revokes`)
+		for name, tt := range map[string]struct {
+			file     string
+			reported bool
+		}{
+			"an outdated file": {outdated, true},
+			"the current file": {current, false},
+			"another CA":       {nsqtest.NewAuthority(t).File("ca.pem"), false},
+		} {
+			report := doctorReport(t, ca, startNSQDWithRoles(t, ca, func(o *nsqd.Options) { o.TLSRootCAFile = tt.file }))
+			if finding.MatchString(report) != tt.reported || !strings.Contains(report, "topic permissions are enforced") {
+				t.Errorf("with %s, want reported = %t:\n%s", name, tt.reported, report)
+			}
+		}
+	})
 }
 
 func TestDoctorReportsAnNSQLookupdThatMissedARevocation(t *testing.T) {
 	t.Parallel()
-	ca := nsqtest.NewAuthority(t)
-	ca.Leaf("server")
-	ca.Leaf("shop")
-	o := lookupd.DefaultOptions()
-	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
-	o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA = ca.File("server.pem"), ca.File("server.key"), snapshotCA(t, ca)
-	server := lookupd.New(o, hclog.NewNullLogger())
-	if err := server.Open(); err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
-	ca.Revoke("shop")
+	nsqtest.Simulate(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		ca.Leaf("server")
+		ca.Leaf("shop")
+		server := lookupdtest.StartWith(t, func(o *lookupd.Options) {
+			o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA = ca.File("server.pem"), ca.File("server.key"), snapshotCA(t, ca)
+		})
+		ca.Revoke("shop")
 
-	report := doctorReport(t, ca, "--lookupd-http-address="+server.HTTPAddr().String())
-	if !regexp.MustCompile(`(?m)^fail +certificates +nsqlookupd \S+ +it still accepts 1 certificate`).MatchString(report) {
-		t.Errorf("doctor does not report the missed revocation:\n%s", report)
-	}
+		report := doctorReport(t, ca, "--lookupd-http-address="+server.HTTP)
+		if !regexp.MustCompile(`(?m)^fail +certificates +nsqlookupd \S+ +it still accepts 1 certificate`).MatchString(report) {
+			t.Errorf("doctor does not report the missed revocation:\n%s", report)
+		}
+	})
 }
 
 func TestDoctorWarnsOfPermissionsWithoutVerifiedCertificates(t *testing.T) {
 	t.Parallel()
-	ca := nsqtest.NewAuthority(t)
-	ca.Leaf("server")
-	ca.Leaf("client")
-	for name, change := range map[string]func(*nsqd.Options){
-		"no CA file":         func(*nsqd.Options) {},
-		"the policy require": func(o *nsqd.Options) { o.TLSRootCAFile, o.TLSClientAuthPolicy = ca.File("ca.pem"), "require" },
-	} {
-		report := doctorReport(t, ca, startNSQDWithRoles(t, ca, change), "--tls-cert="+ca.File("client.pem"), "--tls-key="+ca.File("client.key"))
-		if !strings.Contains(report, "topic permissions refuse all TCP clients, because the nsqd does not verify") || strings.Contains(report, "are enforced") {
-			t.Errorf("with %s, doctor does not report that all TCP clients are refused:\n%s", name, report)
+	nsqtest.Simulate(t, func(t *testing.T) {
+		ca := nsqtest.NewAuthority(t)
+		ca.Leaf("server")
+		ca.Leaf("client")
+		for name, change := range map[string]func(*nsqd.Options){
+			"no CA file":         func(*nsqd.Options) {},
+			"the policy require": func(o *nsqd.Options) { o.TLSRootCAFile, o.TLSClientAuthPolicy = ca.File("ca.pem"), "require" },
+		} {
+			report := doctorReport(t, ca, startNSQDWithRoles(t, ca, change), "--tls-cert="+ca.File("client.pem"), "--tls-key="+ca.File("client.key"))
+			if !strings.Contains(report, "topic permissions refuse all TCP clients, because the nsqd does not verify") || strings.Contains(report, "are enforced") {
+				t.Errorf("with %s, doctor does not report that all TCP clients are refused:\n%s", name, report)
+			}
 		}
-	}
+	})
 }

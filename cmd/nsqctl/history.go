@@ -12,7 +12,7 @@ import (
 // loadHistory reads from the audit log when the paused topics and channels in v were paused, which a
 // single View does not show. Call loadHistory before the health check examines v.
 func (hc *healthChecker) loadHistory(ctx context.Context, v *clusterinfo.View) {
-	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, hc.daemons.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(hc.daemons.limit(pollTimeout), hc.daemons.timeout))
 	defer cancel()
 	paused := func(t *clusterinfo.Topic) bool {
 		return t.Paused || slices.ContainsFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Paused })

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // newPipe returns both ends of a pipe. The test's cleanup closes them.
@@ -38,7 +40,7 @@ func TestSignalDeclinesAConfirmation(t *testing.T) {
 		if yes {
 			t.Error("a signal confirmed the action")
 		}
-	case <-time.After(waitTimeout):
+	case <-time.After(nsqtest.Timeout):
 		t.Fatal("the prompt still waits after the signal")
 	}
 }
@@ -66,7 +68,7 @@ func TestSignalInterruptsPubWhileItReads(t *testing.T) {
 			code := make(chan int)
 			go func() {
 				args := append([]string{"pub", "orders", "--nsqd-http-address", "127.0.0.1:1"}, tt.file...)
-				code <- run(ctx, args, stdin, &stdout, &stderr, noEnvironment)
+				code <- runInTest(ctx, t, args, stdin, &stdout, &stderr, noEnvironment)
 			}()
 			end()
 			select {
@@ -74,7 +76,7 @@ func TestSignalInterruptsPubWhileItReads(t *testing.T) {
 				if got != exitFailed {
 					t.Errorf("code %d, want %d", got, exitFailed)
 				}
-			case <-time.After(waitTimeout):
+			case <-time.After(nsqtest.Timeout):
 				t.Fatal("pub still waits after the signal")
 			}
 			if text := stderr.String(); !strings.Contains(text, tt.want) || !strings.Contains(text, "interrupted") || strings.Contains(text, "not known") {
@@ -86,7 +88,7 @@ func TestSignalInterruptsPubWhileItReads(t *testing.T) {
 		return
 	}
 	// Release the goroutine that waits, or is about to wait, to open the pipe.
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(nsqtest.Timeout); ; time.Sleep(time.Millisecond) {
 		w, err := os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails while there is no reader
 		if err == nil {
 			w.Close()
@@ -103,7 +105,7 @@ func TestInterruptedPubSendsNoFurtherMessage(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	var stderr bytes.Buffer
-	code := run(ctx, []string{"pub", "orders", "-m", "x", "--nsqd-http-address", "127.0.0.1:1"}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
+	code := runInTest(ctx, t, []string{"pub", "orders", "-m", "x", "--nsqd-http-address", "127.0.0.1:1"}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
 	if code != exitFailed || !strings.Contains(stderr.String(), "pub: interrupted\n") {
 		t.Errorf("code %d, stderr %q; want 1 and only the interruption", code, stderr.String())
 	}
@@ -117,7 +119,7 @@ func TestConfigRequiresARegularFile(t *testing.T) {
 	}
 	for _, what := range []string{"check", "show"} {
 		var stderr bytes.Buffer
-		code := run(t.Context(), []string{"config", what, fifo}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
+		code := runInTest(t.Context(), t, []string{"config", what, fifo}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
 		if code != exitUsage || !strings.Contains(stderr.String(), "nsqd.cfg is not a regular file") {
 			t.Errorf("code %d, stderr %q; want a usage error", code, stderr.String())
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // bigFile is the script command "bigfile NAME BYTES".
@@ -28,10 +28,10 @@ func bigFile(_ *world, ts *testscript.TestScript, args []string) {
 func (w *world) requeue(ts *testscript.TestScript, args []string) {
 	n, err := strconv.Atoi(args[3])
 	ts.Check(err)
-	conn, err := net.Dial("tcp", w.nsqds[args[0]].TCP)
+	conn, err := nsqtest.Dial(w.t)(w.t.Context(), w.nsqds[args[0]].TCP)
 	ts.Check(err)
 	ts.Defer(func() { conn.Close() })
-	ts.Check(conn.SetDeadline(time.Now().Add(waitTimeout)))
+	ts.Check(conn.SetDeadline(time.Now().Add(nsqtest.Timeout)))
 	_, err = fmt.Fprintf(conn, "  V2SUB %s %s\nRDY %d\n", args[1], args[2], n)
 	ts.Check(err)
 	commands := "RDY 0\n"
@@ -50,8 +50,8 @@ func (w *world) requeue(ts *testscript.TestScript, args []string) {
 }
 
 // messageID is the script command "messageid NSQD TOPIC CHANNEL TEXT".
-func messageID(_ *world, ts *testscript.TestScript, args []string) {
-	page, err := clusterinfo.NewClient(clusterinfo.Options{}).MessagePage(context.Background(), ts.Getenv(args[0]),
+func messageID(w *world, ts *testscript.TestScript, args []string) {
+	page, err := newTestClient(w.t).MessagePage(context.Background(), ts.Getenv(args[0]),
 		clusterinfo.MessageQuery{Topic: args[1], Channel: args[2], Filter: wire.MessageFilter{Contains: args[3]}, Limit: 1})
 	ts.Check(err)
 	if len(page.Messages) == 0 {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/api/cluster"
@@ -32,17 +33,20 @@ func TestBestCopyPrefersTheRegisteredReplica(t *testing.T) {
 }
 
 func TestReplicaStateText(t *testing.T) {
-	before := time.Now().Add(-90 * time.Second)
-	for want, row := range map[string]replicaRow{
-		"in sync":                                         {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
-		"nobody would deliver them":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true, Problem: "nobody would deliver them"}},
-		"syncing: its disk is full":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Problem: "its disk is full"}},
-		"primary stopped gracefully 1m30s ago":            {Keeper: "k", Kept: cluster.Kept{Left: true, Heard: before}},
-		"primary disconnected for 1m30s: another cluster": {Keeper: "k", Kept: cluster.Kept{Heard: before, Problem: "another cluster"}},
-		"no replica: there is no other nsqd":              {Kept: cluster.Kept{Problem: "there is no other nsqd"}},
-	} {
-		if got := replicaState(row).Text; got != want {
-			t.Errorf("%+v is %q, want %q", row, got, want)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		before := time.Now().Add(-90 * time.Second)
+		for want, row := range map[string]replicaRow{
+			"in sync":                                         {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
+			"nobody would deliver them":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true, Problem: "nobody would deliver them"}},
+			"syncing: its disk is full":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Problem: "its disk is full"}},
+			"primary stopped gracefully 1m30s ago":            {Keeper: "k", Kept: cluster.Kept{Left: true, Heard: before}},
+			"primary disconnected for 1m30s: another cluster": {Keeper: "k", Kept: cluster.Kept{Heard: before, Problem: "another cluster"}},
+			"no replica: there is no other nsqd":              {Kept: cluster.Kept{Problem: "there is no other nsqd"}},
+		} {
+			if got := replicaState(row).Text; got != want {
+				t.Errorf("%+v is %q, want %q", row, got, want)
+			}
 		}
-	}
+	})
 }

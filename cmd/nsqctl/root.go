@@ -60,7 +60,11 @@ func newProgram(con *console) *program {
 // run executes nsqctl and returns its exit code. It stops gracefully when ctx is cancelled.
 // env is os.LookupEnv or a replacement for tests.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	p := newProgram(&console{stdin: stdin, stdout: stdout, stderr: stderr, env: env})
+	return newProgram(&console{stdin: stdin, stdout: stdout, stderr: stderr, env: env}).run(ctx, args)
+}
+
+// run executes one command line and returns its exit code.
+func (p *program) run(ctx context.Context, args []string) int {
 	root := newRootCommand(p)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -103,7 +107,7 @@ func newRootCommand(p *program) *cobra.Command {
 			"(default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
 	flags.StringVarP(&p.console.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
 	flags.BoolVar(&p.console.noColor, "no-color", false, "disable colours (also disabled if stdout is not a terminal or NO_COLOR is set)")
-	flags.DurationVar(&p.daemons.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
+	flags.DurationVar(&p.daemons.timeout, "timeout", p.daemons.limit(5*time.Second), "how long to wait for responses from the daemons")
 	flags.DurationVar(&p.console.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
 	flags.Lookup("watch").NoOptDefVal = "2s"
 	p.credentialFlags.Register(flags)
@@ -139,7 +143,7 @@ func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  "
 // commands returns the top-level commands.
 func commands(p *program) []*cobra.Command {
 	return []*cobra.Command{
-		newDevCommand(p.console),
+		newDevCommand(p.console, p.daemons.minTimeout),
 		newStatusCommand(p),
 		newSilenceCommand(p),
 		newKnownCommand(p),

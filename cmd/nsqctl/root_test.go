@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
@@ -116,32 +117,35 @@ func TestConfirmationPromptStatesTheConsequences(t *testing.T) {
 
 // A bundle can be written to a pipe, and each of its files stays within the size limit.
 func TestBundleToStdout(t *testing.T) {
-	l := lookupdtest.Start(t)
-	var stdout, stderr bytes.Buffer
-	code := run(t.Context(), []string{"debug", "bundle", "-f", "-", "--lookupd-http-address", l.HTTP}, strings.NewReader(""), &stdout, &stderr, func(string) (string, bool) { return "", false })
-	if code != exitOK {
-		t.Fatalf("code %d: %s", code, stderr.String())
-	}
-	gz, err := gzip.NewReader(&stdout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := 0
-	for r := tar.NewReader(gz); ; files++ {
-		h, err := r.Next()
-		if err == io.EOF {
-			break
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		l := lookupdtest.Start(t)
+		var stdout, stderr bytes.Buffer
+		code := runInTest(t.Context(), t, []string{"debug", "bundle", "-f", "-", "--lookupd-http-address", l.HTTP}, strings.NewReader(""), &stdout, &stderr, func(string) (string, bool) { return "", false })
+		if code != exitOK {
+			t.Fatalf("code %d: %s", code, stderr.String())
 		}
+		gz, err := gzip.NewReader(&stdout)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Size > bundleFile || h.Mode != 0o600 || !strings.HasPrefix(h.Name, "nsqctl-bundle-") || strings.Contains(h.Name, "..") {
-			t.Errorf("file %s has %d bytes and mode %o, want a bounded file with mode 600 in the bundle's directory", h.Name, h.Size, h.Mode)
+		files := 0
+		for r := tar.NewReader(gz); ; files++ {
+			h, err := r.Next()
+			if err == io.EOF {
+				break
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if h.Size > bundleFile || h.Mode != 0o600 || !strings.HasPrefix(h.Name, "nsqctl-bundle-") || strings.Contains(h.Name, "..") {
+				t.Errorf("file %s has %d bytes and mode %o, want a bounded file with mode 600 in the bundle's directory", h.Name, h.Size, h.Mode)
+			}
 		}
-	}
-	if files < 10 {
-		t.Errorf("%d files, want at least 10", files)
-	}
+		if files < 10 {
+			t.Errorf("%d files, want at least 10", files)
+		}
+	})
 }
 
 // The total size is limited, and the manifest names the omitted files.
@@ -181,13 +185,15 @@ func (w *pageCounter) Write(b []byte) (int, error) {
 
 func TestWatchRepeatsTheOutputUntilInterrupted(t *testing.T) {
 	t.Parallel()
-	l := lookupdtest.Start(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	out := &pageCounter{most: 3, end: cancel}
-	var stderr bytes.Buffer
-	code := run(ctx, []string{"status", "--watch=100ms", "--lookupd-http-address", l.HTTP}, strings.NewReader(""), out, &stderr, func(string) (string, bool) { return "", false })
-	if code != exitOK || out.pages != 3 || stderr.Len() > 0 {
-		t.Errorf("code %d after %d pages, stderr %q; want 0 after 3", code, out.pages, stderr.String())
-	}
+	nsqtest.Simulate(t, func(t *testing.T) {
+		l := lookupdtest.Start(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		out := &pageCounter{most: 3, end: cancel}
+		var stderr bytes.Buffer
+		code := runInTest(ctx, t, []string{"status", "--watch=100ms", "--lookupd-http-address", l.HTTP}, strings.NewReader(""), out, &stderr, func(string) (string, bool) { return "", false })
+		if code != exitOK || out.pages != 3 || stderr.Len() > 0 {
+			t.Errorf("code %d after %d pages, stderr %q; want 0 after 3", code, out.pages, stderr.String())
+		}
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path"
 	"path/filepath"
@@ -36,8 +35,28 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"))
 }
 
-// waitTimeout limits how long a test waits for a condition.
-const waitTimeout = 30 * time.Second
+// realClockScripts measure the disk, or subscribe with go-nsq, which requires real sockets. The other
+// scripts run in simulated time.
+var realClockScripts = []string{"doctor_fsync", "messages", "subscribe"}
+
+// A scriptT lets testscript run each script in its own simulation.
+type scriptT struct{ *testing.T }
+
+func (t scriptT) Run(name string, script func(testscript.T)) {
+	t.T.Run(name, func(t *testing.T) {
+		t.Parallel()
+		if slices.Contains(realClockScripts, name) {
+			script(scriptT{t})
+			return
+		}
+		nsqtest.Simulate(t, func(t *testing.T) { script(scriptT{t}) })
+	})
+}
+
+// Parallel does nothing. Run has called the test's method, which is not allowed within a simulation.
+func (scriptT) Parallel() {}
+
+func (scriptT) Verbose() bool { return testing.Verbose() }
 
 // TestScripts runs the scripts in testdata. In addition to testscript's commands, they can use:
 //
@@ -71,12 +90,12 @@ const waitTimeout = 30 * time.Second
 // UPDATE=1 writes the output into the scripts.
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	testscript.Run(t, testscript.Params{
+	testscript.RunT(scriptT{t}, testscript.Params{
 		Dir:                 "testdata",
 		UpdateScripts:       os.Getenv("UPDATE") != "",
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
-			env.Values[worldKey{}] = &world{t: env.T().(testing.TB), stops: make(map[string]func()), names: make(map[string]string),
+			env.Values[worldKey{}] = &world{t: env.T().(scriptT).T, stops: make(map[string]func()), names: make(map[string]string),
 				nsqds: make(map[string]*nsqdtest.NSQD)}
 			return nil
 		},
@@ -180,7 +199,7 @@ func (w *world) add(ts *testscript.TestScript, name, http, tcp string, stop func
 
 func (w *world) stub(ts *testscript.TestScript, args []string) {
 	dir := ts.MkAbs(args[1])
-	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+	server := nsqtest.Serve(w.t, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		body, err := os.ReadFile(filepath.Join(dir, filepath.FromSlash(path.Clean("/"+r.URL.Path))))
 		if err != nil || r.Method != http.MethodGet {
 			http.Error(rw, `{"message":"NOT_FOUND"}`, http.StatusNotFound)
@@ -189,7 +208,6 @@ func (w *world) stub(ts *testscript.TestScript, args []string) {
 		rw.Header().Set("X-NSQ-Content-Type", "nsq; version=1.0")
 		rw.Write(body)
 	}))
-	w.t.Cleanup(server.Close)
 	address := server.Listener.Addr().String()
 	ts.Setenv("NSQ_LOOKUPD_HTTP_ADDRESSES", address)
 	w.add(ts, args[0], address, address, server.Close)
@@ -214,10 +232,10 @@ func (w *world) primary(ts *testscript.TestScript, args []string) {
 	w.registered()
 }
 
-func httpRequest(_ *world, ts *testscript.TestScript, args []string) {
+func httpRequest(w *world, ts *testscript.TestScript, args []string) {
 	req, err := http.NewRequest(args[0], args[1], nil)
 	ts.Check(err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := nsqtest.HTTPClient(w.t).Do(req)
 	ts.Check(err)
 	defer resp.Body.Close()
 	if _, err := io.Copy(ts.Stdout(), resp.Body); err != nil || resp.StatusCode != http.StatusOK {
@@ -253,14 +271,14 @@ func (w *world) nsqdsOf(ts *testscript.TestScript, tcp, args []string, token str
 // registered waits until each nsqlookupd lists all nsqds.
 func (w *world) registered() {
 	for _, l := range w.lookupds {
-		w.await("all nsqds are listed", func() bool { return producersOf(l.HTTP) >= len(w.nsqds) })
+		w.await("all nsqds are listed", func() bool { return w.producersOf(l.HTTP) >= len(w.nsqds) })
 	}
 }
 
 func (w *world) listed(ts *testscript.TestScript, args []string) {
 	for _, l := range w.lookupds {
 		w.await("the channel and an nsqd are listed", func() bool {
-			resp, err := http.Get("http://" + l.HTTP + "/lookup?topic=" + args[0])
+			resp, err := nsqtest.HTTPClient(w.t).Get("http://" + l.HTTP + "/lookup?topic=" + args[0])
 			ts.Check(err)
 			defer resp.Body.Close()
 			var answer struct {
@@ -273,8 +291,8 @@ func (w *world) listed(ts *testscript.TestScript, args []string) {
 	}
 }
 
-func producersOf(lookupd string) int {
-	resp, err := http.Get("http://" + lookupd + "/nodes")
+func (w *world) producersOf(lookupd string) int {
+	resp, err := nsqtest.HTTPClient(w.t).Get("http://" + lookupd + "/nodes")
 	if err != nil {
 		return 0
 	}
@@ -321,7 +339,9 @@ func (w *world) settles(ts *testscript.TestScript, args []string) {
 
 // repeat runs nsqctl until right accepts its normalized stdout.
 func (w *world) repeat(ts *testscript.TestScript, args []string, right func(string) bool) {
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+	// The pauses grow, because each run costs CPU time.
+	deadline := time.Now().Add(nsqtest.Timeout)
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		var stdout, stderr bytes.Buffer
 		w.run(ts, args, &stdout, &stderr)
 		is := w.steady(ts, stdout.String())
@@ -331,6 +351,7 @@ func (w *world) repeat(ts *testscript.TestScript, args []string, right func(stri
 		if time.Now().After(deadline) {
 			ts.Fatalf("timed out; the last output was:\n%s%s", is, stderr.String())
 		}
+		time.Sleep(pause)
 	}
 }
 
@@ -345,14 +366,14 @@ func (w *world) begin(ts *testscript.TestScript, args []string) {
 	})
 	go func() {
 		defer close(b.ended)
-		b.code = run(ctx, args, strings.NewReader(""), &b.stdout, &b.stderr, env)
+		b.code = runInTest(ctx, w.t, args, strings.NewReader(""), &b.stdout, &b.stderr, env)
 	}()
 }
 
 func (w *world) end(ts *testscript.TestScript, _ []string) {
 	select {
 	case <-w.background.ended:
-	case <-time.After(waitTimeout):
+	case <-time.After(nsqtest.Timeout):
 		ts.Fatalf("the background nsqctl did not exit")
 	}
 	w.exit = w.background.code
@@ -371,7 +392,7 @@ func (w *world) watched(_ *testscript.TestScript, args []string) {
 // watchers returns the number of ephemeral channels with a consumer, in topic or, if it is empty, in
 // all topics.
 func (w *world) watchers(node, topic string) (watchers int) {
-	client := clusterinfo.NewClient(clusterinfo.Options{})
+	client := newTestClient(w.t)
 	stats, err := client.Stats(w.t.Context(), w.nsqds[node].HTTP, clusterinfo.StatsFilter{Topic: topic})
 	if err != nil {
 		w.t.Fatal(err)
@@ -388,7 +409,7 @@ func (w *world) watchers(node, topic string) (watchers int) {
 
 // await waits until holds returns true.
 func (w *world) await(what string, holds func() bool) {
-	nsqtest.Poll{Timeout: waitTimeout, Interval: 5 * time.Millisecond}.Until(w.t, what, holds)
+	nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Millisecond}.Until(w.t, what, holds)
 }
 
 func (w *world) try(ts *testscript.TestScript, args []string) {
@@ -411,7 +432,7 @@ func (w *world) run(ts *testscript.TestScript, args []string, stdout, stderr *by
 	if n := len(args); n > 1 && args[n-2] == "<" {
 		stdin, args = ts.ReadFile(args[n-1]), args[:n-2]
 	}
-	w.exit = run(context.Background(), w.inside(ts, args), strings.NewReader(stdin), stdout, stderr, w.env(ts))
+	w.exit = runInTest(context.Background(), w.t, w.inside(ts, args), strings.NewReader(stdin), stdout, stderr, w.env(ts))
 }
 
 // env returns a snapshot of the script's environment.
@@ -426,7 +447,7 @@ func (w *world) env(ts *testscript.TestScript) func(string) (string, bool) {
 // inside resolves arguments that start with ./ against the script's directory, which is not the
 // working directory of the test.
 func (w *world) inside(ts *testscript.TestScript, args []string) []string {
-	var out []string
+	out := []string{} // cobra replaces nil by the test's own arguments
 	for _, arg := range args {
 		if name, ok := strings.CutPrefix(arg, "./"); ok {
 			arg = ts.MkAbs(name)

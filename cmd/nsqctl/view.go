@@ -53,7 +53,7 @@ const searchTimeout = time.Second
 
 // withRegistryOnly returns v with the registry-only channels that can be found within searchTimeout.
 func (p *program) withRegistryOnly(ctx context.Context, v *clusterinfo.View) *clusterinfo.View {
-	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.daemons.limit(searchTimeout))
 	defer cancel()
 	v, err := p.daemons.client.FindRegistryOnly(ctx, v)
 	if err != nil {
@@ -210,7 +210,7 @@ func (p *program) viewOf(ctx context.Context, lookupds []string) (*clusterinfo.V
 // startPoller starts a Poller and waits for its first round, in which requests may fail. The caller
 // must call stop.
 func (dc *daemonClient) startPoller(ctx context.Context, o clusterinfo.PollerOptions) (poller *clusterinfo.Poller, stop func(), err error) {
-	o.Timeout = min(pollTimeout, dc.timeout/2) // after a hung nsqlookupd, leave time to query the nsqds
+	o.Timeout = min(dc.limit(pollTimeout), dc.timeout/2) // after a hung nsqlookupd, leave time to query the nsqds
 	poller = clusterinfo.NewPoller(dc.client, o, hclog.NewNullLogger())
 	running, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

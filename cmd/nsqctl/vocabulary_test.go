@@ -19,9 +19,9 @@ import (
 func newTestRoot() *cobra.Command { return newRootCommand(newProgram(&console{})) }
 
 // runOffline runs a command line that makes no request.
-func runOffline(ctx context.Context, args ...string) (code int, output string) {
+func runOffline(ctx context.Context, t *testing.T, args ...string) (code int, output string) {
 	var out bytes.Buffer
-	code = run(ctx, args, strings.NewReader(""), &out, &out, func(string) (string, bool) { return "", false })
+	code = runInTest(ctx, t, args, strings.NewReader(""), &out, &out, func(string) (string, bool) { return "", false })
 	return code, out.String()
 }
 
@@ -159,7 +159,7 @@ func TestEveryDurationFlagAcceptsDays(t *testing.T) {
 			case kind == "duration" || kind == "time": // the command parses the text
 				example, _, _ := strings.Cut(cmd.Example, "\n")
 				args := append(strings.Fields(example)[1:], "--"+f.Name+"=7d", "--lookupd-http-address="+l.HTTP)
-				if code, output := runOffline(interrupted, args...); code == exitUsage {
+				if code, output := runOffline(interrupted, t, args...); code == exitUsage {
 					t.Errorf("%q: %s", args, output)
 				}
 			}
@@ -195,7 +195,7 @@ func TestReleasedNamesAreHiddenAliases(t *testing.T) {
 			lines = append(lines, slices.Concat([]string{"__complete"}, path, []string{""}))
 		}
 		for _, args := range lines {
-			if code, output := runOffline(t.Context(), args...); code != exitOK || former.MatchString(output) {
+			if code, output := runOffline(t.Context(), t, args...); code != exitOK || former.MatchString(output) {
 				t.Errorf("%q exits with %d and shows %q:\n%s", args, code, former.FindString(output), output)
 			}
 		}

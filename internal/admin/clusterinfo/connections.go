@@ -41,6 +41,11 @@ func (o *Options) dial(ctx context.Context, network, address string) (net.Conn, 
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
+// Dial opens a TCP connection to address within Options.ConnectTimeout.
+func (c *Client) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return c.opts.dial(ctx, "tcp", address)
+}
+
 // secure makes new connections use config. Requests in progress complete on their existing
 // connections.
 func (t *connections) secure(config *tls.Config) {

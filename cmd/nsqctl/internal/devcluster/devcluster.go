@@ -26,7 +26,7 @@ const readyTimeout = 30 * time.Second
 // doubles after each report, because a slow machine may take long.
 const progressDelay = 3 * time.Second
 
-// Options configures a development cluster. Its fields are the flags of nsqctl dev.
+// Options configures a development cluster. Except for MinTimeout, its fields are the flags of nsqctl dev.
 type Options struct {
 	Lookupds  int
 	NSQDs     int
@@ -35,6 +35,9 @@ type Options struct {
 	BinDir    string // directory of the daemons' binaries; if empty, they are searched for
 	FreePorts bool   // do not use the standard NSQ ports
 	Secure    bool   // require client certificates and a password
+
+	// MinTimeout raises the time limits of operations that should succeed. Tests set it for slow machines.
+	MinTimeout time.Duration
 }
 
 // Validate returns an error if the number of daemons is out of range.
@@ -46,6 +49,7 @@ func (o Options) Validate() error {
 func (o Options) config() localcluster.Config {
 	cfg := localcluster.Config{
 		Dir: o.DataDir, Lookupds: o.Lookupds, NSQDs: o.NSQDs, Admin: !o.NoAdmin, BinDir: o.BinDir, FreePorts: o.FreePorts,
+		MinTimeout: o.MinTimeout,
 	}
 	if o.NSQDs > 1 { // enable message replication, which wipe demonstrates
 		cfg.Programs = map[string]localcluster.Program{
@@ -94,7 +98,7 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 	}
 	defer func() { err = errors.Join(err, end()) }()
 
-	if err := awaitReady(ctx, stderr, cluster); err != nil {
+	if err := awaitReady(ctx, stderr, cluster, max(readyTimeout, o.MinTimeout)); err != nil {
 		if ctx.Err() != nil {
 			return nil // interrupted by the user
 		}
@@ -109,14 +113,14 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 		return err
 	}
 	defer in.close()
-	s := &session{cluster: cluster, out: in.out, terminal: stdout, keys: in.keys, secrets: cfg.Secure}
+	s := &session{cluster: cluster, out: in.out, terminal: stdout, keys: in.keys, secrets: cfg.Secure, minTimeout: o.MinTimeout}
 	s.printBanner(took, filepath.Clean(cfg.Dir), o.DataDir != "")
 	s.run(ctx, in.input)
 	return nil
 }
 
-// awaitReady waits until cluster is ready, and reports progress if that takes long.
-func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Cluster) error {
+// awaitReady waits until cluster is ready or timeout has passed, and reports progress if that takes long.
+func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Cluster, timeout time.Duration) error {
 	begun := time.Now()
 	for patience := progressDelay; ; patience *= 2 {
 		readying, cancel := context.WithTimeout(ctx, patience)
@@ -129,7 +133,7 @@ func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Clu
 		case errors.As(err, &ended):
 			fmt.Fprintf(stderr, "Last log lines of %s:\n%s\n", ended.Name, indent(ended.LogEnd))
 			return fmt.Errorf("%s exited before the cluster was ready", ended.Name)
-		case time.Since(begun) > readyTimeout:
+		case time.Since(begun) > timeout:
 			return err
 		}
 		fmt.Fprintln(stderr, "waiting: "+render.Escape(err.Error()))

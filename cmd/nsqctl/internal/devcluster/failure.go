@@ -65,7 +65,7 @@ func (s *session) describe(g outage, before *localcluster.Process, survivors []*
 		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues",
 			len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
-		parts = append(parts, fmt.Sprintf("no leader within %v", failoverTimeout))
+		parts = append(parts, fmt.Sprintf("no leader within %v", s.limit(failoverTimeout)))
 	case g.leader == before:
 		parts = append(parts, before.Name+" is still the leader")
 	default:
@@ -76,7 +76,7 @@ func (s *session) describe(g outage, before *localcluster.Process, survivors []*
 	case g.write > 0:
 		parts = append(parts, "next committed write after "+milliseconds(g.write))
 	case !doomed:
-		parts = append(parts, fmt.Sprintf("no write was committed within %v", failoverTimeout))
+		parts = append(parts, fmt.Sprintf("no write was committed within %v", s.limit(failoverTimeout)))
 	}
 
 	if len(survivors) > 0 {
@@ -96,7 +96,7 @@ func (s *session) measure(
 	if len(survivors) == 0 {
 		return outage{}, fault()
 	}
-	within := failoverTimeout
+	within := s.limit(failoverTimeout)
 	if len(survivors) < s.quorum() {
 		within = noQuorumTimeout
 	}

@@ -29,7 +29,12 @@ type session struct {
 	secrets  string    // localcluster.Config.Secure
 
 	choosing []*localcluster.Process // menu that the next key selects from; nil if no menu is open
+
+	minTimeout time.Duration // see limit
 }
+
+// limit returns the time limit d, raised to Options.MinTimeout.
+func (s *session) limit(d time.Duration) time.Duration { return max(d, s.minTimeout) }
 
 // stopTimeout is the time limit for a graceful stop.
 const stopTimeout = 20 * time.Second
@@ -230,7 +235,8 @@ func (s *session) chosen(ctx context.Context, words []string) {
 // there is no leader, it prints the reason and returns nil.
 func (s *session) leader(ctx context.Context) *localcluster.Process {
 	leader, err := s.cluster.Leader(ctx)
-	for begun := time.Now(); err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.quorum() && time.Since(begun) < failoverTimeout; {
+	deadline := time.Now().Add(s.limit(failoverTimeout))
+	for err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.quorum() && time.Now().Before(deadline) {
 		ctxtime.Sleep(ctx, pollInterval)
 		leader, err = s.cluster.Leader(ctx)
 	}
@@ -266,7 +272,7 @@ func (s *session) kill(ctx context.Context, p *localcluster.Process) {
 
 func (s *session) stop(ctx context.Context, p *localcluster.Process) {
 	s.terminate(ctx, p, nil, "stopped", func() error {
-		ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+		ctx, cancel := context.WithTimeout(ctx, s.limit(stopTimeout))
 		defer cancel()
 		return p.Stop(ctx)
 	})
@@ -438,7 +444,7 @@ func (s *session) pollUntil(ctx context.Context, begun time.Time, check func() e
 		if err == nil {
 			return time.Since(begun), nil
 		}
-		if ctx.Err() != nil || time.Since(begun) > recoveryTimeout {
+		if ctx.Err() != nil || time.Since(begun) > s.limit(recoveryTimeout) {
 			return 0, err
 		}
 		time.Sleep(pollInterval)
