@@ -4,6 +4,9 @@ package iolock
 
 import "sync"
 
+// WaitsOnChannels reports whether a simulated clock advances while a goroutine waits for one of the locks.
+const WaitsOnChannels = true
+
 // An RWMutex is like sync.RWMutex. It is granted in the order of the requests.
 type RWMutex struct {
 	mu      sync.Mutex

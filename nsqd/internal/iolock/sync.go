@@ -4,6 +4,9 @@ package iolock
 
 import "sync"
 
+// WaitsOnChannels reports whether a simulated clock advances while a goroutine waits for one of the locks.
+const WaitsOnChannels = false
+
 type (
 	// A Mutex is a mutual exclusion lock.
 	Mutex = sync.Mutex

@@ -101,7 +101,7 @@ func BenchmarkDropOldest(b *testing.B) {
 		b.Run(tt.name, func(b *testing.B) {
 			opts := options.Default()
 			opts.DataPath, opts.MemQueueSize, opts.SyncEvery = b.TempDir(), tt.memory, math.MaxInt32
-			s := newServer(opts, testkit.Log(b))
+			s := withBroker(testkit.New(opts, testkit.Log(b)))
 			if err := s.topics.load(); err != nil {
 				b.Fatal(err)
 			}

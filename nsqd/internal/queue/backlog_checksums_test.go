@@ -78,7 +78,7 @@ func TestCorruptBodiesAreRestoredFromTheReplica(t *testing.T) {
 			}
 		}
 	}
-	runTogether(t, cases, func(t *testing.T, s scenario) {
+	simulateEach(t, cases, func(t *testing.T, s scenario) {
 		r := newReplicatedPair(t)
 		topic, _ := r.queue(r.primary, "t", "c")
 		r.must(topic.SetPaused(s.queue == "t"))
@@ -118,7 +118,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 			cases[fmt.Sprintf("%d bytes, found by %s", size, finder)] = scenario{size, finder}
 		}
 	}
-	runTogether(t, cases, func(t *testing.T, s scenario) {
+	simulateEach(t, cases, func(t *testing.T, s scenario) {
 		r := newReplicatedPair(t)
 		topic, c := r.queue(r.primary, "t", "c")
 		c.mu.Lock()
@@ -168,7 +168,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 
 // After a power failure, the last messages lack their checksums, and one of them lacks a part of its body.
 func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
-	runTogether(t, map[string]bool{"with the replica": true, "only copy": false}, func(t *testing.T, replicaSurvives bool) {
+	simulateEach(t, map[string]bool{"with the replica": true, "only copy": false}, func(t *testing.T, replicaSurvives bool) {
 		r := newReplicatedPair(t)
 		topic, _ := r.queue(r.primary, "t", "c")
 		bodies := r.publishSized(topic, 20, 1000, 0)
@@ -194,84 +194,88 @@ func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
 
 // A message in memory outlives its corrupt copy on disk, which must then no longer reduce the depth.
 func TestDamagedUnreadRewriteLeavesTheDepthCorrect(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	topic, c := r.queue(r.primary, "t", "c")
-	bodies := r.publishSized(topic, 2, 1000, time.Hour)
-	var ids []MessageID
-	_, err := c.browser().eachOnDisk(diskqueue.Position{}, func(_ diskqueue.Position, m *WaitingMessage) bool {
-		ids = append(ids, m.ID)
-		return true
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		topic, c := r.queue(r.primary, "t", "c")
+		bodies := r.publishSized(topic, 2, 1000, time.Hour)
+		var ids []MessageID
+		_, err := c.browser().eachOnDisk(diskqueue.Position{}, func(_ diskqueue.Position, m *WaitingMessage) bool {
+			ids = append(ids, m.ID)
+			return true
+		})
+		r.must(err)
+		_, err = c.change(t.Context(), ids[:1], c.hurrying())
+		r.must(err)
+		_, err = c.change(t.Context(), ids[1:], c.deletion())
+		r.must(err)
+		r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 10, 500, 1500)
+		r.publish(topic, 0, 1, 0)
+		_, err = c.browser().eachOnDisk(diskqueue.Position{}, func(diskqueue.Position, *WaitingMessage) bool { return true })
+		r.must(err)
+		r.wantUnfinished(r.primary, 2)
+		c.mu.Lock()
+		copies := c.backlog.rewrites.count
+		err = c.readAheadUnlocking()
+		c.mu.Unlock()
+		if err != nil || copies != 2 {
+			t.Fatalf("%d unread rewrites, error %v; want 2", copies, err)
+		}
+		r.publish(topic, 1, 3, 0)
+		r.wantUnfinished(r.primary, 4)
+		r.wantDelivered(r.primary, "t", "c", slices.Sorted(slices.Values(append(sortedNumbers(0, 3), bodies[0]))))
+		r.wantSettled(0)
 	})
-	r.must(err)
-	_, err = c.change(t.Context(), ids[:1], c.hurrying())
-	r.must(err)
-	_, err = c.change(t.Context(), ids[1:], c.deletion())
-	r.must(err)
-	r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 10, 500, 1500)
-	r.publish(topic, 0, 1, 0)
-	_, err = c.browser().eachOnDisk(diskqueue.Position{}, func(diskqueue.Position, *WaitingMessage) bool { return true })
-	r.must(err)
-	r.wantUnfinished(r.primary, 2)
-	c.mu.Lock()
-	copies := c.backlog.rewrites.count
-	err = c.readAheadUnlocking()
-	c.mu.Unlock()
-	if err != nil || copies != 2 {
-		t.Fatalf("%d unread rewrites, error %v; want 2", copies, err)
-	}
-	r.publish(topic, 1, 3, 0)
-	r.wantUnfinished(r.primary, 4)
-	r.wantDelivered(r.primary, "t", "c", slices.Sorted(slices.Values(append(sortedNumbers(0, 3), bodies[0]))))
-	r.wantSettled(0)
 }
 
 func TestNSQDWithoutReplicationRemovesOrphanedChecksumFilesAndWritesNone(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	for _, name := range []string{"gone.diskqueue.000003.crc", "kept.diskqueue.000000.crc", "kept.diskqueue.000000.dat", "other.crc"} {
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		for _, name := range []string{"gone.diskqueue.000003.crc", "kept.diskqueue.000000.crc", "kept.diskqueue.000000.dat", "other.crc"} {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	s := startServer(t, func(o *options.Options) { o.DataPath, o.MemQueueSize = dir, 0 })
-	topic, err := s.Topic("t")
-	if err == nil {
-		err = topic.Publish([][]byte{[]byte("body")}, 0)
-	}
-	got, _ := filepath.Glob(filepath.Join(dir, "*.crc"))
-	if want := []string{filepath.Join(dir, "kept.diskqueue.000000.crc"), filepath.Join(dir, "other.crc")}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("the files are %q, error %v; want %q", got, err, want)
-	}
+		s := startServer(t, func(o *options.Options) { o.DataPath, o.MemQueueSize = dir, 0 })
+		topic, err := s.Topic("t")
+		if err == nil {
+			err = topic.Publish([][]byte{[]byte("body")}, 0)
+		}
+		got, _ := filepath.Glob(filepath.Join(dir, "*.crc"))
+		if want := []string{filepath.Join(dir, "kept.diskqueue.000000.crc"), filepath.Join(dir, "other.crc")}; err != nil || !slices.Equal(got, want) {
+			t.Errorf("the files are %q, error %v; want %q", got, err, want)
+		}
+	})
 }
 
 func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T) {
-	r := newReplicatedPair(t)
-	topic, c := r.queue(r.primary, "t", "c")
-	b := &c.backlog
-	c.mu.Lock()
-	b.parkThreshold = 0
-	c.mu.Unlock()
-	bodies := r.publishSized(topic, 5, 1000, time.Hour)
-	readAll := func() {
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		topic, c := r.queue(r.primary, "t", "c")
+		b := &c.backlog
 		c.mu.Lock()
-		defer c.mu.Unlock()
-		for b.onDisk() > 0 {
-			r.must(c.readAheadUnlocking())
+		b.parkThreshold = 0
+		c.mu.Unlock()
+		bodies := r.publishSized(topic, 5, 1000, time.Hour)
+		readAll := func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			for b.onDisk() > 0 {
+				r.must(c.readAheadUnlocking())
+			}
+			if ready := b.memory.len(); ready > 0 || b.parked.Len() != len(bodies) {
+				t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.Len(), len(bodies))
+			}
 		}
-		if ready := b.memory.len(); ready > 0 || b.parked.Len() != len(bodies) {
-			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.Len(), len(bodies))
-		}
-	}
-	readAll()
-	r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 100, 2500)
-	r.primary.health.Damaged()
-	r.await("the message is restored", func() bool { return b.onDisk() > 0 })
+		readAll()
+		r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 100, 2500)
+		r.primary.health.Damaged()
+		r.await("the message is restored", func() bool { return b.onDisk() > 0 })
 
-	c.mu.Lock()
-	b.acquireDiskUnlocking()
-	c.evictParkedUnlocking(slices.Collect(b.parked.All()))
-	b.releaseDiskLocked()
-	c.mu.Unlock()
-	readAll()
+		c.mu.Lock()
+		b.acquireDiskUnlocking()
+		c.evictParkedUnlocking(slices.Collect(b.parked.All()))
+		b.releaseDiskLocked()
+		c.mu.Unlock()
+		readAll()
+	})
 }

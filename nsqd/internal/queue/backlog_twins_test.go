@@ -102,32 +102,33 @@ func TestTwinIsNotTakenForTheCopyOfAFinishedMessage(t *testing.T) {
 }
 
 func TestLedgerDoesNotDiscardTheTwinOfAFinishedTornRecord(t *testing.T) {
-	t.Parallel()
-	synced := func(o *options.Options) { o.SyncEvery, o.SyncTimeout = 1, time.Hour }
-	r := newReplicatedPair(t, synced)
-	topic, _ := r.queue(r.primary, "t", "c")
-	bodies := r.publishSized(topic, 1, 3000, 0)
-	dir := r.crash()
-	r.must(r.replica.Close())
-	r.must(os.Remove(filepath.Join(dir, "nsqd.redo.1"))) // it would repair the record; older versions leave none
-	r.must(os.Truncate(filepath.Join(dir, "t:c.diskqueue.000000.crc"), 0))
-	tear(t, filepath.Join(dir, "t:c.diskqueue.000000.dat"), 1024)
+	simulate(t, func(t *testing.T) {
+		synced := func(o *options.Options) { o.SyncEvery, o.SyncTimeout = 1, time.Hour }
+		r := newReplicatedPair(t, synced)
+		topic, _ := r.queue(r.primary, "t", "c")
+		bodies := r.publishSized(topic, 1, 3000, 0)
+		dir := r.crash()
+		r.must(r.replica.Close())
+		r.must(os.Remove(filepath.Join(dir, "nsqd.redo.1"))) // it would repair the record; older versions leave none
+		r.must(os.Truncate(filepath.Join(dir, "t:c.diskqueue.000000.crc"), 0))
+		tear(t, filepath.Join(dir, "t:c.diskqueue.000000.dat"), 1024)
 
-	r.primary = r.start(withReplica, synced, inDir(dir))
-	_, c := r.queue(r.primary, "t", "c")
-	co := r.subscribe(c)
-	var torn []Delivery
-	r.await("the torn record is delivered", func() bool {
-		torn = c.take(co, nil)
-		return len(torn) > 0
+		r.primary = r.start(withReplica, synced, inDir(dir))
+		_, c := r.queue(r.primary, "t", "c")
+		co := r.subscribe(c)
+		var torn []Delivery
+		r.await("the torn record is delivered", func() bool {
+			torn = c.take(co, nil)
+			return len(torn) > 0
+		})
+		r.must(c.put(singles([]*Message{{ID: torn[0].ID, Timestamp: torn[0].Timestamp, Body: []byte(bodies[0])}}), true))
+		c.finish(co, []MessageID{torn[0].ID}, func(_ MessageID, err error) { t.Error(err) })
+		r.must(r.primary.Close())
+
+		r.primary = r.start(withReplica, synced, inDir(dir))
+		r.wantDelivered(r.primary, "t", "c", bodies)
+		r.replica = r.start()
+		r.awaitSync()
+		r.awaitHeld(0)
 	})
-	r.must(c.put(singles([]*Message{{ID: torn[0].ID, Timestamp: torn[0].Timestamp, Body: []byte(bodies[0])}}), true))
-	c.finish(co, []MessageID{torn[0].ID}, func(_ MessageID, err error) { t.Error(err) })
-	r.must(r.primary.Close())
-
-	r.primary = r.start(withReplica, synced, inDir(dir))
-	r.wantDelivered(r.primary, "t", "c", bodies)
-	r.replica = r.start()
-	r.awaitSync()
-	r.awaitHeld(0)
 }

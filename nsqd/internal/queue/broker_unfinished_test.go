@@ -10,27 +10,29 @@ import (
 )
 
 func TestBatchInThePumpIsUnfinished(t *testing.T) {
-	s := startServer(t, nil)
-	topic, err := s.Topic("t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := topic.Publish(slices.Repeat([][]byte{[]byte("m")}, 5), 0); err != nil {
-		t.Fatal(err)
-	}
-	topic.putting.Lock() // stops the pump between the topic and the channel
-	defer topic.putting.Unlock()
-	testkit.Dial(t, s.Server, testkit.Sub("t", "c")).Want("OK")
-	testkit.Eventually(t, "the pump has taken the batch", func() bool { return topic.backlogDepth() == 0 })
-	if got := s.topics.unfinishedCount(); got != 5 {
-		t.Errorf("%d unfinished messages, want 5", got)
-	}
-	if got := s.Stats(stats.Filter{}).Topics[0].Depth; got != 5 {
-		t.Errorf("the topic's depth is %d, want 5", got)
-	}
-	if s.drain.idle() {
-		t.Error("a drain would end before the consumer has received the batch")
-	}
+	simulate(t, func(t *testing.T) {
+		s := startServer(t, nil)
+		topic, err := s.Topic("t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := topic.Publish(slices.Repeat([][]byte{[]byte("m")}, 5), 0); err != nil {
+			t.Fatal(err)
+		}
+		topic.putting.Lock() // stops the pump between the topic and the channel
+		defer topic.putting.Unlock()
+		s.dial(testkit.Sub("t", "c")).Want("OK")
+		testkit.Eventually(t, "the pump has taken the batch", func() bool { return topic.backlogDepth() == 0 })
+		if got := s.topics.unfinishedCount(); got != 5 {
+			t.Errorf("%d unfinished messages, want 5", got)
+		}
+		if got := s.Stats(stats.Filter{}).Topics[0].Depth; got != 5 {
+			t.Errorf("the topic's depth is %d, want 5", got)
+		}
+		if s.drain.idle() {
+			t.Error("a drain would end before the consumer has received the batch")
+		}
+	})
 }
 
 func TestMovingMessageIsAlwaysUnfinished(t *testing.T) {

@@ -12,12 +12,13 @@ import (
 // Listing does not consume messages, whether they are in memory or on disk. Listed messages can be deleted,
 // hurried or moved.
 func TestQueuedMessagesCanBeListedAndChanged(t *testing.T) {
+	t.Parallel()
 	for _, memory := range []int64{10_000, 0} {
-		t.Run(fmt.Sprint("mem-queue-size ", memory), func(t *testing.T) {
+		simulateSubtest(t, fmt.Sprint("mem-queue-size ", memory), func(t *testing.T) {
 			o := testkit.Options(t)
 			o.MemQueueSize = memory
 			s := openServer(t, o)
-			c := testkit.NewHTTPClient(t, s.Server)
+			c := s.httpClient()
 			topic, err := s.Topic("t")
 			if err != nil {
 				t.Fatal(err)
@@ -37,7 +38,7 @@ func TestQueuedMessagesCanBeListedAndChanged(t *testing.T) {
 			if _, err := topic.Channel("c"); err != nil {
 				t.Fatal(err)
 			}
-			consumer := testkit.Dial(t, s.Server, testkit.Sub("t", "c"), "RDY 1\n")
+			consumer := s.dial(testkit.Sub("t", "c"), "RDY 1\n")
 			consumer.Want("OK")
 			flying := consumer.WantMessage("zero", 1)
 			publish(0, "one", "two", "three")
@@ -89,24 +90,27 @@ func TestQueuedMessagesCanBeListedAndChanged(t *testing.T) {
 
 // Bodies may be confidential, so only clients that may change /config can access them.
 func TestMessageRoutesRequireTheConfigCIDR(t *testing.T) {
-	o := testkit.Options(t)
-	o.AllowConfigFromCIDR = "10.9.8.7/32"
-	c := testkit.NewHTTPClient(t, openServer(t, o).Server)
-	for _, request := range []string{"GET /messages?topic=t", "POST /messages/delete?topic=t&channel=c&id=0123456789abcdef", "POST /messages/move?topic=t&channel=c&to=u&id=0123456789abcdef"} {
-		if got := strings.TrimSpace(c.Call(request, nil)); got != `403 {"message":"FORBIDDEN"}` {
-			t.Errorf("%s: got %s, want 403 FORBIDDEN", request, got)
+	simulate(t, func(t *testing.T) {
+		o := testkit.Options(t)
+		o.AllowConfigFromCIDR = "10.9.8.7/32"
+		c := openServer(t, o).httpClient()
+		for _, request := range []string{"GET /messages?topic=t", "POST /messages/delete?topic=t&channel=c&id=0123456789abcdef", "POST /messages/move?topic=t&channel=c&to=u&id=0123456789abcdef"} {
+			if got := strings.TrimSpace(c.Call(request, nil)); got != `403 {"message":"FORBIDDEN"}` {
+				t.Errorf("%s: got %s, want 403 FORBIDDEN", request, got)
+			}
 		}
-	}
+	})
 }
 
 func TestListingLargeMessagesLoadsBoundedBytes(t *testing.T) {
+	t.Parallel()
 	for _, query := range []string{"topic=t", "topic=t&channel=c"} {
-		t.Run(query, func(t *testing.T) {
+		simulateSubtest(t, query, func(t *testing.T) {
 			const total = 32 // of 1 MiB each
 			o := testkit.Options(t)
 			o.MemQueueSize = 0
 			s := openServer(t, o)
-			c := testkit.NewHTTPClient(t, s.Server)
+			c := s.httpClient()
 			topic, err := s.Topic("t")
 			if err != nil {
 				t.Fatal(err)

@@ -132,7 +132,7 @@ func (b *browsedChannel) completeCompaction() {
 func TestBrowserMatchesLedger(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+		simulateSubtest(t, fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			b := newBrowsedChannel(t, []int64{0, 40, 2500}[seed%3])
 			b.backlog.compactThreshold, b.backlog.parkThreshold = 64, 5
@@ -213,52 +213,56 @@ func TestBrowserMatchesLedger(t *testing.T) {
 }
 
 func TestBrowserFiltersReachBehindBacklog(t *testing.T) {
-	b := newBrowsedChannel(t, 0)
-	b.publish(0, "poison")
-	for range 3 {
-		b.consume(1, true)
-	}
-	b.publish(0, numberedBodies(0, 300)...)
-	b.publish(time.Hour, "later")
-	b.publish(0, strings.Repeat("x", previewSize)+"needle")
-	for prefix, filter := range map[string]wire.MessageFilter{
-		"poison": {MinAttempts: 3}, "later": {State: stateDeferred}, "xxx": {State: stateWaiting, Contains: "needle"},
-	} {
-		for _, q := range []PageQuery{unhurried(1, filter), {Limit: 1, Filter: filter}} { // the deadline of the second has always passed
-			if got := listAll(t, b.browser(), q); len(got) != 1 || !bytes.HasPrefix(got[0].Body, []byte(prefix)) || got[0].Truncated != (prefix == "xxx") {
-				t.Errorf("%+v: %d messages, want only %s", filter, len(got), prefix)
+	simulate(t, func(t *testing.T) {
+		b := newBrowsedChannel(t, 0)
+		b.publish(0, "poison")
+		for range 3 {
+			b.consume(1, true)
+		}
+		b.publish(0, numberedBodies(0, 300)...)
+		b.publish(time.Hour, "later")
+		b.publish(0, strings.Repeat("x", previewSize)+"needle")
+		for prefix, filter := range map[string]wire.MessageFilter{
+			"poison": {MinAttempts: 3}, "later": {State: stateDeferred}, "xxx": {State: stateWaiting, Contains: "needle"},
+		} {
+			for _, q := range []PageQuery{unhurried(1, filter), {Limit: 1, Filter: filter}} { // the deadline of the second has always passed
+				if got := listAll(t, b.browser(), q); len(got) != 1 || !bytes.HasPrefix(got[0].Body, []byte(prefix)) || got[0].Truncated != (prefix == "xxx") {
+					t.Errorf("%+v: %d messages, want only %s", filter, len(got), prefix)
+				}
 			}
 		}
-	}
-	if unread := b.backlog.onDisk(); unread != 302 {
-		t.Errorf("%d messages are unread, want 302", unread)
-	}
-	first := listAll(t, b.browser(), unhurried(1, wire.MessageFilter{Contains: "message 0"}))[0]
-	_, err := b.change(t.Context(), []MessageID{MessageID([]byte(first.ID))}, b.deletion())
-	b.must(err)
-	if n := b.backlog.deferredOnDiskLocked(time.Now().UnixNano()); n != 1 {
-		t.Errorf("%d deferred messages are counted after deleting a queued one, want 1", n)
-	}
+		if unread := b.backlog.onDisk(); unread != 302 {
+			t.Errorf("%d messages are unread, want 302", unread)
+		}
+		first := listAll(t, b.browser(), unhurried(1, wire.MessageFilter{Contains: "message 0"}))[0]
+		_, err := b.change(t.Context(), []MessageID{MessageID([]byte(first.ID))}, b.deletion())
+		b.must(err)
+		if n := b.backlog.deferredOnDiskLocked(time.Now().UnixNano()); n != 1 {
+			t.Errorf("%d deferred messages are counted after deleting a queued one, want 1", n)
+		}
+	})
 }
 
 // A message that a consumer reads between the search and the change is not adopted a second time.
 func TestChangeDoesNotDuplicateAMessageReadDuringTheSearch(t *testing.T) {
-	for _, requeue := range []bool{false, true} {
-		b := newBrowsedChannel(t, 0)
-		b.publish(0, "one")
-		id := MessageID([]byte(listAll(t, b.browser(), unhurried(1, wire.MessageFilter{}))[0].ID))
-		op := b.deletion()
-		apply := op.onDisk
-		op.onDisk = func(batch []unreadMessage, result *wire.Changed) error {
-			b.consume(1, requeue)
-			return apply(batch, result)
+	simulate(t, func(t *testing.T) {
+		for _, requeue := range []bool{false, true} {
+			b := newBrowsedChannel(t, 0)
+			b.publish(0, "one")
+			id := MessageID([]byte(listAll(t, b.browser(), unhurried(1, wire.MessageFilter{}))[0].ID))
+			op := b.deletion()
+			apply := op.onDisk
+			op.onDisk = func(batch []unreadMessage, result *wire.Changed) error {
+				b.consume(1, requeue)
+				return apply(batch, result)
+			}
+			result, err := b.change(t.Context(), []MessageID{id}, op)
+			b.publish(0, "two")
+			if depth, _ := b.browser().counts(); err != nil || (result.Done == 1) != requeue || depth != 1 {
+				t.Errorf("requeue %v: got %+v, depth %d, %v; want depth 1, and a deletion only after a requeue", requeue, result, depth, err)
+			}
 		}
-		result, err := b.change(t.Context(), []MessageID{id}, op)
-		b.publish(0, "two")
-		if depth, _ := b.browser().counts(); err != nil || (result.Done == 1) != requeue || depth != 1 {
-			t.Errorf("requeue %v: got %+v, depth %d, %v; want depth 1, and a deletion only after a requeue", requeue, result, depth, err)
-		}
-	}
+	})
 }
 
 // The clock is simulated, because a slow machine would end a page after pageTime.
@@ -295,53 +299,57 @@ func checkBrowserBoundsBytes(l *lab) {
 }
 
 func TestMessagesRejectsBadParameters(t *testing.T) {
-	c := testkit.NewHTTPClient(t, newBrowsedChannel(t, 0).s.Server)
-	const list, id = "GET /messages?topic=t&channel=c&", "id=0123456789abcdef&"
-	for request, want := range map[string]string{
-		list + "state=gone":          "400 INVALID_STATE",
-		list + "min_attempts=65536":  "400 INVALID_MIN_ATTEMPTS",
-		list + "cursor=d1":           "400 INVALID_CURSOR",
-		list + "cursor=d1--1":        "400 INVALID_CURSOR",
-		list + "cursor=m1":           "400 INVALID_CURSOR",
-		list + "limit=0":             "400 INVALID_LIMIT",
-		list + "id=x":                "400 INVALID_MESSAGE_ID",
-		list + "body=raw":            "400 INVALID_ARG_BODY",
-		list + id + id + "body=full": "400 INVALID_ARG_BODY",
-		list + id + "body=raw":       "404 MESSAGE_NOT_FOUND",
-		"POST /messages/delete?topic=t&channel=c&" + strings.Repeat(id, maxListed+1): "400 TOO_MANY_MESSAGE_IDS",
-	} {
-		status, code, _ := strings.Cut(want, " ")
-		if got := c.Call(request, nil); got != status+` {"message":"`+code+`"}` {
-			t.Errorf("%.80s: %s, want %s", request, got, want)
+	simulate(t, func(t *testing.T) {
+		c := newBrowsedChannel(t, 0).s.httpClient()
+		const list, id = "GET /messages?topic=t&channel=c&", "id=0123456789abcdef&"
+		for request, want := range map[string]string{
+			list + "state=gone":          "400 INVALID_STATE",
+			list + "min_attempts=65536":  "400 INVALID_MIN_ATTEMPTS",
+			list + "cursor=d1":           "400 INVALID_CURSOR",
+			list + "cursor=d1--1":        "400 INVALID_CURSOR",
+			list + "cursor=m1":           "400 INVALID_CURSOR",
+			list + "limit=0":             "400 INVALID_LIMIT",
+			list + "id=x":                "400 INVALID_MESSAGE_ID",
+			list + "body=raw":            "400 INVALID_ARG_BODY",
+			list + id + id + "body=full": "400 INVALID_ARG_BODY",
+			list + id + "body=raw":       "404 MESSAGE_NOT_FOUND",
+			"POST /messages/delete?topic=t&channel=c&" + strings.Repeat(id, maxListed+1): "400 TOO_MANY_MESSAGE_IDS",
+		} {
+			status, code, _ := strings.Cut(want, " ")
+			if got := c.Call(request, nil); got != status+` {"message":"`+code+`"}` {
+				t.Errorf("%.80s: %s, want %s", request, got, want)
+			}
 		}
-	}
+	})
 }
 
 // The files are fixtures of format 1. A file that does not describe the queue hides no message.
 func TestObsoleteFileHidesMessagesOnlyIfValid(t *testing.T) {
-	for name, tt := range map[string]struct {
-		file string
-		want []string
-	}{
-		"valid":         {`{"format":1,"queue":"2\n0,0\n0,66\n","ids":["ID"]}`, []string{"one"}},
-		"queue changed": {`{"format":1,"queue":"3\n0,0\n0,99\n","ids":["ID"]}`, []string{"one", "two"}},
-		"newer format":  {`{"format":2,"queue":"2\n0,0\n0,66\n","ids":["ID"]}`, []string{"one", "two"}},
-		"invalid ID":    {`{"format":1,"queue":"2\n0,0\n0,66\n","ids":["ID","x"]}`, []string{"one", "two"}},
-		"truncated":     {`{"format":1,"que`, []string{"one", "two"}},
-	} {
-		b := newBrowsedChannel(t, 0)
-		b.publish(0, "one", "two")
-		id := listAll(t, b.browser(), unhurried(2, wire.MessageFilter{}))[1].ID
-		b.must(b.s.Close())
-		path := filepath.Join(b.o.DataPath, "t:c.obsolete.dat")
-		b.must(os.WriteFile(path, []byte(strings.Replace(tt.file, "ID", id, 1)), 0o600))
-		b.open()
-		depth, _ := b.browser().counts()
-		if got := b.consume(2, false); !slices.Equal(got, tt.want) || depth != int64(len(tt.want)) {
-			t.Errorf("%s: depth %d, received %q, want %q", name, depth, got, tt.want)
+	simulate(t, func(t *testing.T) {
+		for name, tt := range map[string]struct {
+			file string
+			want []string
+		}{
+			"valid":         {`{"format":1,"queue":"2\n0,0\n0,66\n","ids":["ID"]}`, []string{"one"}},
+			"queue changed": {`{"format":1,"queue":"3\n0,0\n0,99\n","ids":["ID"]}`, []string{"one", "two"}},
+			"newer format":  {`{"format":2,"queue":"2\n0,0\n0,66\n","ids":["ID"]}`, []string{"one", "two"}},
+			"invalid ID":    {`{"format":1,"queue":"2\n0,0\n0,66\n","ids":["ID","x"]}`, []string{"one", "two"}},
+			"truncated":     {`{"format":1,"que`, []string{"one", "two"}},
+		} {
+			b := newBrowsedChannel(t, 0)
+			b.publish(0, "one", "two")
+			id := listAll(t, b.browser(), unhurried(2, wire.MessageFilter{}))[1].ID
+			b.must(b.s.Close())
+			path := filepath.Join(b.o.DataPath, "t:c.obsolete.dat")
+			b.must(os.WriteFile(path, []byte(strings.Replace(tt.file, "ID", id, 1)), 0o600))
+			b.open()
+			depth, _ := b.browser().counts()
+			if got := b.consume(2, false); !slices.Equal(got, tt.want) || depth != int64(len(tt.want)) {
+				t.Errorf("%s: depth %d, received %q, want %q", name, depth, got, tt.want)
+			}
+			if _, err := os.Stat(path); !os.IsNotExist(err) {
+				t.Errorf("%s: the file remains: %v", name, err)
+			}
 		}
-		if _, err := os.Stat(path); !os.IsNotExist(err) {
-			t.Errorf("%s: the file remains: %v", name, err)
-		}
-	}
+	})
 }

@@ -88,7 +88,7 @@ func TestCrashKeepsChangesOlderThanTheSyncTimeout(t *testing.T) {
 }
 
 func TestCrashKeepsChangesOfAReplicatedChannel(t *testing.T) {
-	runTogether(t, crashCases, func(t *testing.T, tt crashCase) {
+	simulateEach(t, crashCases, func(t *testing.T, tt crashCase) {
 		pair := newReplicatedPair(t)
 		rig := func() *deliveryRig { return newDeliveryRig(&lab{&testkit.Lab{T: t}, pair.primary.Broker}, 100) }
 		r := rig()

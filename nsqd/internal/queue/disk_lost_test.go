@@ -15,6 +15,7 @@ import (
 // While the data directory is missing, nsqd reports that and acknowledges only messages that fit in memory. When
 // the directory returns, nsqd is healthy again and has every acknowledged message.
 func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		change func(*options.Options)
 		answer string // to a publish while the directory is missing
@@ -24,8 +25,7 @@ func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
 		"--mem-queue-size=0": {func(o *options.Options) { o.MemQueueSize = 0 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
 		"memory is full":     {func(o *options.Options) { o.MemQueueSize = 1 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simulateSubtest(t, name, func(t *testing.T) {
 			o := testkit.Options(t)
 			o.DataPath = filepath.Join(o.DataPath, "data")
 			if err := os.Mkdir(o.DataPath, 0o700); err != nil {
@@ -37,12 +37,12 @@ func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := newServer(o, log)
+			s := newMachine(t).newNSQD(o, log)
 			if err := s.Open(); err != nil {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			c := testkit.NewHTTPClient(t, s.Server)
+			c := s.httpClient()
 			acknowledged := int64(0)
 			publish := func(want string) {
 				t.Helper()

@@ -63,7 +63,7 @@ func (r *replicationRig) wantChecksumsKey(dir, want string) {
 
 func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 	type scenario struct{ older, newSegment, fullDisk bool }
-	runTogether(t, map[string]scenario{
+	simulateEach(t, map[string]scenario{
 		"an older version extends a segment": {older: true},
 		"an older version starts a segment":  {older: true, newSegment: true},
 		"this version without replication":   {},
@@ -108,18 +108,20 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 }
 
 func TestZeroFilledMessageSurvivesInAQueueThatWasNotListed(t *testing.T) {
-	r := newReplicatedPair(t)
-	dir, body := r.primary.opts.DataPath, strings.Repeat("\x00", 2000)
-	r.must(r.primary.Close())
-	r.runWithoutReplication(dir, body, false)
-	r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[]}`), 0o600)) // killed before the write
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		dir, body := r.primary.opts.DataPath, strings.Repeat("\x00", 2000)
+		r.must(r.primary.Close())
+		r.runWithoutReplication(dir, body, false)
+		r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[]}`), 0o600)) // killed before the write
 
-	r.must(r.start(withReplica, inDir(dir)).Close())
-	r.wantChecksumsKey(dir, "true")
-	r.primary = r.start(withReplica, inDir(dir))
-	if !r.primary.env.dir.SkipsTorn() {
-		t.Fatal("the primary has forgotten its replica")
-	}
-	r.queue(r.primary, "t", "c")
-	r.wantDelivered(r.primary, "t", "c", []string{body})
+		r.must(r.start(withReplica, inDir(dir)).Close())
+		r.wantChecksumsKey(dir, "true")
+		r.primary = r.start(withReplica, inDir(dir))
+		if !r.primary.env.dir.SkipsTorn() {
+			t.Fatal("the primary has forgotten its replica")
+		}
+		r.queue(r.primary, "t", "c")
+		r.wantDelivered(r.primary, "t", "c", []string{body})
+	})
 }

@@ -115,7 +115,7 @@ func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 	volume := onSharedVolume(t)
 	o := testkit.Options(t)
 	volume(o)
-	s := newServer(o, nil)
+	s := newMachine(t).newNSQD(o, nil)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -136,7 +136,7 @@ func TestShutdownWithoutAReserveSavesTheMessagesThatFit(t *testing.T) {
 	o := testkit.Options(t)
 	onVolume(t, smallVolumeSize, 10_000)(o)
 	o.DiskReserve = 0
-	s := newServer(o, nil)
+	s := newMachine(t).newNSQD(o, nil)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}

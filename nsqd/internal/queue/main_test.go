@@ -8,6 +8,4 @@ import (
 	_ "nsqraft/nsqd" // sets testhook.New
 )
 
-// sets testhook.New
-
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -49,22 +49,24 @@ func TestMovedMessagesSurviveAKill(t *testing.T) {
 }
 
 func TestOnlyEphemeralMessagesMoveToAnEphemeralTopic(t *testing.T) {
-	for channel, want := range map[string]string{"c": `400 {"message":"INVALID_ARG_TOPIC"}`, "c%23ephemeral": `200 {"done":1}`} {
-		o := testkit.Options(t)
-		s := openServer(t, o)
-		source := queueOf(t, s.Broker, "t", strings.Replace(channel, "%23", "#", 1))
-		target := queueOf(t, s.Broker, "u#ephemeral", "c#ephemeral")
-		if err := source.topic.Publish([][]byte{[]byte("body")}, 0); err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		for channel, want := range map[string]string{"c": `400 {"message":"INVALID_ARG_TOPIC"}`, "c%23ephemeral": `200 {"done":1}`} {
+			o := testkit.Options(t)
+			s := openServer(t, o)
+			source := queueOf(t, s.Broker, "t", strings.Replace(channel, "%23", "#", 1))
+			target := queueOf(t, s.Broker, "u#ephemeral", "c#ephemeral")
+			if err := source.topic.Publish([][]byte{[]byte("body")}, 0); err != nil {
+				t.Fatal(err)
+			}
+			request := fmt.Sprintf("POST /messages/move?topic=t&channel=%s&to=u%%23ephemeral&id=%s", channel, queuedIDs(t, source.channel)[0])
+			if got := strings.TrimSpace(s.httpClient().Call(request, nil)); got != want {
+				t.Errorf("from channel %s: %s, want %s", channel, got, want)
+			}
+			if left, moved := len(queuedIDs(t, source.channel)), len(queuedIDs(t, target.channel)); left+moved != 1 || (left == 1) != (channel == "c") {
+				t.Errorf("from channel %s: %d messages are left, and %d have moved", channel, left, moved)
+			}
 		}
-		request := fmt.Sprintf("POST /messages/move?topic=t&channel=%s&to=u%%23ephemeral&id=%s", channel, queuedIDs(t, source.channel)[0])
-		if got := strings.TrimSpace(testkit.NewHTTPClient(t, s.Server).Call(request, nil)); got != want {
-			t.Errorf("from channel %s: %s, want %s", channel, got, want)
-		}
-		if left, moved := len(queuedIDs(t, source.channel)), len(queuedIDs(t, target.channel)); left+moved != 1 || (left == 1) != (channel == "c") {
-			t.Errorf("from channel %s: %d messages are left, and %d have moved", channel, left, moved)
-		}
-	}
+	})
 }
 
 func TestMoveIsRefusedLikeAPublish(t *testing.T) {
@@ -90,29 +92,31 @@ func TestMoveIsRefusedLikeAPublish(t *testing.T) {
 }
 
 func TestMovedMessagesSurviveAFailover(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t, func(o *options.Options) { o.CopiesRequired = 2 })
-	topic, c := r.queue(r.primary, "t", "c")
-	to, _ := r.queue(r.primary, "u", "c")
-	r.publish(topic, 0, 100, 0)
-	if result, err := c.change(t.Context(), queuedIDs(t, c), c.moving(to)); err != nil || result.Done != 100 {
-		t.Fatalf("the move returned %+v, %v, want 100 messages", result, err)
-	}
-	r.awaitHeld(100)
-	r.failOver(100)
-	r.wantDelivered(r.replica, "u", "c", sortedNumbers(0, 100))
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t, func(o *options.Options) { o.CopiesRequired = 2 })
+		topic, c := r.queue(r.primary, "t", "c")
+		to, _ := r.queue(r.primary, "u", "c")
+		r.publish(topic, 0, 100, 0)
+		if result, err := c.change(t.Context(), queuedIDs(t, c), c.moving(to)); err != nil || result.Done != 100 {
+			t.Fatalf("the move returned %+v, %v, want 100 messages", result, err)
+		}
+		r.awaitHeld(100)
+		r.failOver(100)
+		r.wantDelivered(r.replica, "u", "c", sortedNumbers(0, 100))
+	})
 }
 
 func TestMoveNeedsTheRequiredReplica(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t, func(o *options.Options) { o.CopiesRequired = 2 })
-	topic, c := r.queue(r.primary, "t", "c")
-	to, _ := r.queue(r.primary, "u", "c")
-	r.publish(topic, 0, 10, 0)
-	r.must(r.replica.Close())
-	r.await("the primary refuses publishes", func() bool { return r.primary.Replication.Status().Refusing })
-	if result, err := c.change(t.Context(), queuedIDs(t, c), c.moving(to)); err == nil || result.Done != 0 {
-		t.Errorf("the move returned %+v, %v, want an error", result, err)
-	}
-	r.wantUnfinished(r.primary, 10)
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t, func(o *options.Options) { o.CopiesRequired = 2 })
+		topic, c := r.queue(r.primary, "t", "c")
+		to, _ := r.queue(r.primary, "u", "c")
+		r.publish(topic, 0, 10, 0)
+		r.must(r.replica.Close())
+		r.await("the primary refuses publishes", func() bool { return r.primary.Replication.Status().Refusing })
+		if result, err := c.change(t.Context(), queuedIDs(t, c), c.moving(to)); err == nil || result.Done != 0 {
+			t.Errorf("the move returned %+v, %v, want an error", result, err)
+		}
+		r.wantUnfinished(r.primary, 10)
+	})
 }

@@ -80,27 +80,28 @@ func TestSnapshotKeepsTheOriginsOfFinishedMessages(t *testing.T) {
 }
 
 func TestPumpWaitsWhileOriginsCannotBeRead(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	r.queue(r.primary, "orders", "billing")
-	r.queue(r.primary, "orders", "email")
-	setPolicies(t, r.primary.Broker, sharedDeadLetters)
-	failInChannels(t, r.primary.Broker, 0, 30, map[string]int{"billing": 3, "email": 2})
-	dead, _ := r.primary.Topic("dead")
-	r.await("the dead letters are moved", func() bool { return dead.unfinished() == 25 && r.primary.Unfinished() == 25 })
-	repair := breakOrigins(t, r.primary.opts.DataPath)
-	_, c := r.queue(r.primary, "dead", "kept")
-	r.await("the pump stops", func() bool {
-		dead.mu.Lock()
-		defer dead.mu.Unlock()
-		return !dead.pumping && (dead.backlog.held.count > 0 || dead.backlog.onDisk() == 0)
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		r.queue(r.primary, "orders", "billing")
+		r.queue(r.primary, "orders", "email")
+		setPolicies(t, r.primary.Broker, sharedDeadLetters)
+		failInChannels(t, r.primary.Broker, 0, 30, map[string]int{"billing": 3, "email": 2})
+		dead, _ := r.primary.Topic("dead")
+		r.await("the dead letters are moved", func() bool { return dead.unfinished() == 25 && r.primary.Unfinished() == 25 })
+		repair := breakOrigins(t, r.primary.opts.DataPath)
+		_, c := r.queue(r.primary, "dead", "kept")
+		r.await("the pump stops", func() bool {
+			dead.mu.Lock()
+			defer dead.mu.Unlock()
+			return !dead.pumping && (dead.backlog.held.count > 0 || dead.backlog.onDisk() == 0)
+		})
+		repair()
+		r.await("the pump is done", func() bool { return c.unfinished() == 25 && dead.unfinished() == 0 })
+		r.must(r.primary.Close())
+		r.takeOver(25)
+		r.await("the replica's pump is done", func() bool { return r.replica.FindTopic("dead").unfinished() == 0 })
+		wantDeadLetters(t, r.replica.Broker, "kept", "[billing attempts:10 email attempts:15]")
 	})
-	repair()
-	r.await("the pump is done", func() bool { return c.unfinished() == 25 && dead.unfinished() == 0 })
-	r.must(r.primary.Close())
-	r.takeOver(25)
-	r.await("the replica's pump is done", func() bool { return r.replica.FindTopic("dead").unfinished() == 0 })
-	wantDeadLetters(t, r.replica.Broker, "kept", "[billing attempts:10 email attempts:15]")
 }
 
 func TestRedriveEmptiesAQueueThatEndsWithDamage(t *testing.T) {

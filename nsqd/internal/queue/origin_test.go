@@ -380,7 +380,7 @@ func TestOriginsSurviveTheLossOfThePrimary(t *testing.T) {
 		r.failOver(25)
 		return r.replica
 	}
-	runTogether(t, map[string]func(*replicationRig) *testServer{
+	simulateEach(t, map[string]func(*replicationRig) *testServer{
 		"streamed": failOver,
 		"pumped": func(r *replicationRig) *testServer {
 			_, c := r.queue(r.primary, "dead", "kept")

@@ -247,7 +247,7 @@ func TestUnreadableReadMarkExemptsAllStoredMessages(t *testing.T) {
 
 func TestLimitKeepsUnfinishedMessagesOfAReplicatedChannel(t *testing.T) {
 	limit := policy.Policy{Selector: testkit.On("t", ""), MaxDepth: crashLimit, Overflow: policy.DropOldest}
-	runTogether(t, map[string]bool{"restart": false, "failover": true}, func(t *testing.T, failover bool) {
+	simulateEach(t, map[string]bool{"restart": false, "failover": true}, func(t *testing.T, failover bool) {
 		r := newReplicatedPair(t)
 		setPolicies(t, r.primary.Broker, limit)
 		topic, c := r.queue(r.primary, "t", "c")

@@ -387,55 +387,58 @@ func TestExpiredMessagesWaitForAFullDeadLetterTopic(t *testing.T) {
 }
 
 func TestHTTPReportsFullQueuesAndRedrives(t *testing.T) {
-	s := openServer(t, testkit.Options(t))
-	c := testkit.NewHTTPClient(t, s.Server)
-	setPolicies(t, s.Broker, policy.Policy{Selector: testkit.On("t", "c"), MaxDepth: 3})
-	queueOf(t, s.Broker, "t", "c")
-	queueOf(t, s.Broker, "t", "other")
-	const redrive = "POST /messages/redrive?topic=dead&to=t&to_channel=c"
-	for _, step := range []struct{ request, body, want string }{
-		{"POST /mpub?topic=t", "1\n2\n3\n4", `413 {"message":"EXCEEDS_QUEUE_LIMIT"}`},
-		{redrive, "", `404 {"message":"TOPIC_NOT_FOUND"}`},
-		{"POST /mpub?topic=dead", "1\n2\n3\n4\n5", "200 OK"},
-		{redrive + "&channel=none", "", `404 {"message":"CHANNEL_NOT_FOUND"}`},
-		{redrive + "&limit=0", "", `400 {"message":"INVALID_LIMIT"}`},
-		{redrive + "%23ephemeral", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
-		{"POST /messages/redrive?topic=dead&to_channel=c", "", `400 {"message":"INVALID_ARG_TOPIC"}`},
-		{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=c", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
-		{redrive + "&limit=2", "", `200 {"moved":2,"remaining":3}`},
-		{redrive, "", `200 {"moved":1,"remaining":2,"blocked":"queue is full: channel t/c would exceed max-depth 3 of policy t/c"}`},
-		{"POST /pub?topic=t", "m", `429 {"message":"QUEUE_FULL"}`},
-		{"POST /messages/redrive?topic=t&channel=other&to=u&to_channel=c", "", `200 {"moved":0,"remaining":0}`},
-		{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=other", "", `200 {"moved":3,"remaining":0}`},
-	} {
-		if got := strings.TrimSpace(c.Call(step.request, strings.NewReader(step.body))); got != step.want {
-			t.Errorf("%s: %s, want %s", step.request, got, step.want)
+	simulate(t, func(t *testing.T) {
+		s := openServer(t, testkit.Options(t))
+		c := s.httpClient()
+		setPolicies(t, s.Broker, policy.Policy{Selector: testkit.On("t", "c"), MaxDepth: 3})
+		queueOf(t, s.Broker, "t", "c")
+		queueOf(t, s.Broker, "t", "other")
+		const redrive = "POST /messages/redrive?topic=dead&to=t&to_channel=c"
+		for _, step := range []struct{ request, body, want string }{
+			{"POST /mpub?topic=t", "1\n2\n3\n4", `413 {"message":"EXCEEDS_QUEUE_LIMIT"}`},
+			{redrive, "", `404 {"message":"TOPIC_NOT_FOUND"}`},
+			{"POST /mpub?topic=dead", "1\n2\n3\n4\n5", "200 OK"},
+			{redrive + "&channel=none", "", `404 {"message":"CHANNEL_NOT_FOUND"}`},
+			{redrive + "&limit=0", "", `400 {"message":"INVALID_LIMIT"}`},
+			{redrive + "%23ephemeral", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
+			{"POST /messages/redrive?topic=dead&to_channel=c", "", `400 {"message":"INVALID_ARG_TOPIC"}`},
+			{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=c", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
+			{redrive + "&limit=2", "", `200 {"moved":2,"remaining":3}`},
+			{redrive, "", `200 {"moved":1,"remaining":2,"blocked":"queue is full: channel t/c would exceed max-depth 3 of policy t/c"}`},
+			{"POST /pub?topic=t", "m", `429 {"message":"QUEUE_FULL"}`},
+			{"POST /messages/redrive?topic=t&channel=other&to=u&to_channel=c", "", `200 {"moved":0,"remaining":0}`},
+			{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=other", "", `200 {"moved":3,"remaining":0}`},
+		} {
+			if got := strings.TrimSpace(c.Call(step.request, strings.NewReader(step.body))); got != step.want {
+				t.Errorf("%s: %s, want %s", step.request, got, step.want)
+			}
 		}
-	}
-	metrics := c.Call(http.MethodGet+" /metrics", nil)
-	for _, want := range []string{`nsqd_policy_rejected_total{channel="c",topic="t"} 5`, `nsqd_publishes_refused_total{reason="queue_full"} 2`} {
-		if !strings.Contains(metrics, want) {
-			t.Errorf("/metrics lacks %s", want)
+		metrics := c.Call(http.MethodGet+" /metrics", nil)
+		for _, want := range []string{`nsqd_policy_rejected_total{channel="c",topic="t"} 5`, `nsqd_publishes_refused_total{reason="queue_full"} 2`} {
+			if !strings.Contains(metrics, want) {
+				t.Errorf("/metrics lacks %s", want)
+			}
 		}
-	}
+	})
 }
 
 func TestDeadLettersSurviveAFailover(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	setPolicies(t, r.primary.Broker, policy.Policy{Selector: testkit.On("t", ""), MaxAttempts: 1, DeadLetterTopic: "dead"})
-	topic, c := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 100, 0)
-	co := r.subscribe(c)
-	r.await("all messages are dead letters", func() bool {
-		for _, d := range c.take(co, nil) {
-			r.must(c.requeue(co, d.ID, 0))
-		}
-		return statusOf(c.Ref()).DeadLettered.Total == 100
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		setPolicies(t, r.primary.Broker, policy.Policy{Selector: testkit.On("t", ""), MaxAttempts: 1, DeadLetterTopic: "dead"})
+		topic, c := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 100, 0)
+		co := r.subscribe(c)
+		r.await("all messages are dead letters", func() bool {
+			for _, d := range c.take(co, nil) {
+				r.must(c.requeue(co, d.ID, 0))
+			}
+			return statusOf(c.Ref()).DeadLettered.Total == 100
+		})
+		r.awaitHeld(100)
+		r.failOver(100)
+		r.wantDelivered(r.replica, "dead", "c", sortedNumbers(0, 100))
 	})
-	r.awaitHeld(100)
-	r.failOver(100)
-	r.wantDelivered(r.replica, "dead", "c", sortedNumbers(0, 100))
 }
 
 // Dead letters circulate between two queues while policies change and consumers fail. Each message is

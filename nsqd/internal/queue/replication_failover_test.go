@@ -14,7 +14,7 @@ import (
 
 // A primary that returns after a failover delivers only new messages, also after another restart.
 func TestPrimaryReturnsAfterFailover(t *testing.T) {
-	runTogether(t, map[string]time.Duration{"automatic": 100 * time.Millisecond, "manual": 0}, func(t *testing.T, delay time.Duration) {
+	simulateEach(t, map[string]time.Duration{"automatic": 100 * time.Millisecond, "manual": 0}, func(t *testing.T, delay time.Duration) {
 		r := newReplicatedPair(t, func(o *options.Options) { o.TakeoverAfter = delay })
 		topic, c := r.queue(r.primary, "t", "c")
 		r.publish(topic, 0, 1000, 0)
@@ -41,48 +41,48 @@ func TestPrimaryReturnsAfterFailover(t *testing.T) {
 
 // Until a returning primary has heard from the nsqd that took over, it delivers nothing.
 func TestPrimaryHoldsDeliveryUntilFailoverIsKnown(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 10, 0)
-	dir := r.failOver(10)
-	r.await("the failover is recorded", func() bool { return r.record().Failover.Replicated })
-	r.must(r.replica.Close())
-	r.primary = r.start(withReplica, inDir(dir))
-	topic, c := r.queue(r.primary, "t", "c")
-	r.publish(topic, 10, 20, 0)
-	co := r.subscribe(c)
-	r.awaitProblem("cannot") // it has tried to reach the replica
-	if early := c.take(co, nil); len(early) > 0 {
-		t.Fatalf("%d messages were delivered, want 0", len(early))
-	}
-	stopTaking(co)
-	r.replica = r.start(inDir(r.replica.opts.DataPath))
-	r.wantDelivered(r.primary, "t", "c", sortedNumbers(10, 20))
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 10, 0)
+		dir := r.failOver(10)
+		r.await("the failover is recorded", func() bool { return r.record().Failover.Replicated })
+		r.must(r.replica.Close())
+		r.primary = r.start(withReplica, inDir(dir))
+		topic, c := r.queue(r.primary, "t", "c")
+		r.publish(topic, 10, 20, 0)
+		co := r.subscribe(c)
+		r.awaitProblem("cannot") // it has tried to reach the replica
+		if early := c.take(co, nil); len(early) > 0 {
+			t.Fatalf("%d messages were delivered, want 0", len(early))
+		}
+		stopTaking(co)
+		r.replica = r.start(inDir(r.replica.opts.DataPath))
+		r.wantDelivered(r.primary, "t", "c", sortedNumbers(10, 20))
+	})
 }
 
 // A returning primary drops the messages that were taken over only once they have two other copies.
 func TestPrimaryKeepsMessagesUntilFailoverIsReplicated(t *testing.T) {
-	t.Parallel()
-	r := newReplicationRig(t)
-	r.replica = r.start(withReplica)
-	refusing := func(o *options.Options) {
-		o.AuthHTTPAddresses, o.LookupdTrust = []string{replicationAuthServer(t)}, true
-	} // no primary can use it as a replica
-	r.primary = r.start(withReplica, refusing)
-	r.awaitSync()
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 10, 0)
-	r.primary = r.start(withReplica, refusing, inDir(r.failOver(10)))
-	r.awaitSync()
-	r.wantUnfinished(r.primary, 10)
-	r.start()
-	r.await("the primary drops the messages", func() bool { return r.primary.topics.unfinishedCount() == 0 })
-	r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, 10))
+	simulate(t, func(t *testing.T) {
+		r := newReplicationRig(t)
+		r.replica = r.start(withReplica)
+		refusing := withAuthServer // no primary can use it as a replica
+		r.primary = r.start(withReplica, refusing)
+		r.awaitSync()
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 10, 0)
+		r.primary = r.start(withReplica, refusing, inDir(r.failOver(10)))
+		r.awaitSync()
+		r.wantUnfinished(r.primary, 10)
+		r.start()
+		r.await("the primary drops the messages", func() bool { return r.primary.topics.unfinishedCount() == 0 })
+		r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, 10))
+	})
 }
 
 func TestFailoverOfAPausedTopicReachesEveryChannel(t *testing.T) {
-	runTogether(t, map[string]bool{"streamed": false, "resent": true}, func(t *testing.T, resent bool) {
+	simulateEach(t, map[string]bool{"streamed": false, "resent": true}, func(t *testing.T, resent bool) {
 		r := newReplicatedPair(t)
 		r.queue(r.replica, "t", "x")
 		topic, _ := r.queue(r.primary, "t", "x")
@@ -105,31 +105,35 @@ func TestFailoverOfAPausedTopicReachesEveryChannel(t *testing.T) {
 
 // Messages that are queued in a topic of the replica go to all channels that a failover creates.
 func TestFailoverCreatesChannelsTogether(t *testing.T) {
-	r, s := &replicationRig{t: t}, startServer(t, nil)
-	topic, err := s.Topic("t")
-	r.must(err)
-	r.publish(topic, 0, 30, 0)
-	r.must(s.replication.Create([]replication.Queue{{Name: "t"}, {Name: "t:one"}, {Name: "t:two"}}))
-	for _, channel := range []string{"one", "two"} {
-		r.wantDelivered(s, "t", channel, sortedNumbers(0, 30))
-	}
+	simulate(t, func(t *testing.T) {
+		r, s := &replicationRig{t: t}, startServer(t, nil)
+		topic, err := s.Topic("t")
+		r.must(err)
+		r.publish(topic, 0, 30, 0)
+		r.must(s.replication.Create([]replication.Queue{{Name: "t"}, {Name: "t:one"}, {Name: "t:two"}}))
+		for _, channel := range []string{"one", "two"} {
+			r.wantDelivered(s, "t", channel, sortedNumbers(0, 30))
+		}
+	})
 }
 
 // The copy is dropped after an import, so a crash must not lose the imported channel.
 func TestImportPersistsMetadata(t *testing.T) {
-	r, s := &replicationRig{t: t}, startServer(t, nil)
-	s.Stop() // ends the background writes of nsqd.dat
-	s.background.Wait()
-	m := &Message{ID: MessageID([]byte("0123456789abcdef")), Timestamp: time.Now().UnixNano(), Body: []byte("m")}
-	r.must(s.replication.Import([]replication.Batch{{Queues: []string{"t:imported"}, Frames: m.appendFrame(nil)}}))
-	if saved, err := os.ReadFile(s.env.dir.Path("nsqd.dat")); err != nil || !strings.Contains(string(saved), `"imported"`) {
-		t.Errorf("nsqd.dat is %s, %v; want it to list the imported channel", saved, err)
-	}
+	simulate(t, func(t *testing.T) {
+		r, s := &replicationRig{t: t}, startServer(t, nil)
+		s.Stop() // ends the background writes of nsqd.dat
+		s.background.Wait()
+		m := &Message{ID: MessageID([]byte("0123456789abcdef")), Timestamp: time.Now().UnixNano(), Body: []byte("m")}
+		r.must(s.replication.Import([]replication.Batch{{Queues: []string{"t:imported"}, Frames: m.appendFrame(nil)}}))
+		if saved, err := os.ReadFile(s.env.dir.Path("nsqd.dat")); err != nil || !strings.Contains(string(saved), `"imported"`) {
+			t.Errorf("nsqd.dat is %s, %v; want it to list the imported channel", saved, err)
+		}
+	})
 }
 
 // A replica that is decommissioned also hands over the copy of an absent primary.
 func TestHandOverIncludesCopiesOfAbsentPrimaries(t *testing.T) {
-	runTogether(t, map[string]bool{"crashed": true, "stopped": false}, func(t *testing.T, crashed bool) {
+	simulateEach(t, map[string]bool{"crashed": true, "stopped": false}, func(t *testing.T, crashed bool) {
 		r := newReplicationRig(t)
 		r.replica = r.start(withReplica)
 		r.primary = r.start(withReplica)
@@ -162,23 +166,24 @@ func TestHandOverIncludesCopiesOfAbsentPrimaries(t *testing.T) {
 }
 
 func TestDeliveryContinuesWhenAHandOverLosesItsReplica(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 100, 0)
-	r.await("the hand-over stops the deliveries", func() bool {
-		r.primary.Node().Primary.HandOver()
-		return r.primary.env.gate.quiesced.Load()
-	})
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 100, 0)
+		r.await("the hand-over stops the deliveries", func() bool {
+			r.primary.Node().Primary.HandOver()
+			return r.primary.env.gate.quiesced.Load()
+		})
 
-	r.must(r.replica.Close())
-	r.primary.HandOver()
-	r.await("the deliveries continue", func() bool { return !r.primary.env.gate.closed() })
-	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+		r.must(r.replica.Close())
+		r.primary.HandOver()
+		r.await("the deliveries continue", func() bool { return !r.primary.env.gate.closed() })
+		r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+	})
 }
 
 func TestHandOverNeedsAReplicaOnlyForMessages(t *testing.T) {
-	runTogether(t, map[string]int{"empty": 0, "not empty": 1}, func(t *testing.T, messages int) {
+	simulateEach(t, map[string]int{"empty": 0, "not empty": 1}, func(t *testing.T, messages int) {
 		r := newReplicationRig(t)
 		s := r.start(withReplica)
 		topic, _ := r.queue(s, "t", "c")
@@ -192,67 +197,70 @@ func TestHandOverNeedsAReplicaOnlyForMessages(t *testing.T) {
 
 // The copy of an nsqd that restarts with --copies=1 is deleted, and so is its record.
 func TestDisablingReplicationDeletesTheCopy(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 100, 0)
-	r.must(r.primary.Close())
-	if problem := r.primary.Replication.Status().Problem; problem != "" {
-		t.Errorf("after a graceful exit, the primary reports %q, want no problem", problem)
-	}
-	if status := r.record(); !status.Stopped || status.State == replicaset.FailedOver {
-		t.Errorf("after a graceful exit, the record is %+v, want it stopped without a failover", status)
-	}
-	r.primary = r.start(inDir(r.primary.opts.DataPath))
-	r.await("the copy and the record are deleted", func() bool { return r.held().ID == "" && r.record().Epoch == 0 })
-	r.wantUnfinished(r.replica, 0)
-	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 100, 0)
+		r.must(r.primary.Close())
+		if problem := r.primary.Replication.Status().Problem; problem != "" {
+			t.Errorf("after a graceful exit, the primary reports %q, want no problem", problem)
+		}
+		if status := r.record(); !status.Stopped || status.State == replicaset.FailedOver {
+			t.Errorf("after a graceful exit, the record is %+v, want it stopped without a failover", status)
+		}
+		r.primary = r.start(inDir(r.primary.opts.DataPath))
+		r.await("the copy and the record are deleted", func() bool { return r.held().ID == "" && r.record().Epoch == 0 })
+		r.wantUnfinished(r.replica, 0)
+		r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+	})
 }
 
 // A primary that restarts with an earlier clock and an older ledger does not reuse the IDs of finished messages.
 // Its replica would treat the new messages as finished.
 func TestPrimaryWithAnEarlierClockReusesNoID(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	r.primary.env.ids.Take(time.Now().Add(time.Hour), 1)
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 10, 0)
-	r.primary.Node().Primary.Save()
-	ledger, err := os.ReadFile(r.primary.opts.DataPath + "/copies.ledger")
-	r.must(err)
-	r.publish(topic, 10, 100, 0)
-	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
-	r.must(r.primary.Close())
-	r.must(os.WriteFile(r.primary.opts.DataPath+"/copies.ledger", ledger, 0o600))
-	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
-	r.awaitSync()
-	topic, _ = r.queue(r.primary, "t", "c")
-	r.publish(topic, 100, 110, 0)
-	r.failOver(10)
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		r.primary.env.ids.Take(time.Now().Add(time.Hour), 1)
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.publish(topic, 0, 10, 0)
+		r.primary.Node().Primary.Save()
+		ledger, err := os.ReadFile(r.primary.opts.DataPath + "/copies.ledger")
+		r.must(err)
+		r.publish(topic, 10, 100, 0)
+		r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+		r.must(r.primary.Close())
+		r.must(os.WriteFile(r.primary.opts.DataPath+"/copies.ledger", ledger, 0o600))
+		r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+		r.awaitSync()
+		topic, _ = r.queue(r.primary, "t", "c")
+		r.publish(topic, 100, 110, 0)
+		r.failOver(10)
+	})
 }
 
 // A publish reuses its buffers before the replica has responded.
 func TestReusedBuffersDoNotCorruptTheCopy(t *testing.T) {
-	t.Parallel()
-	const publishers, batches, perBatch = 4, 5, minPooledChunk / frameHeader * 2
-	const total = publishers * batches * perBatch
-	r := newReplicatedPair(t)
-	topic, _ := r.queue(r.primary, "t", "c")
-	var all sync.WaitGroup
-	for p := range publishers {
-		all.Go(func() {
-			for i := p * batches; i < (p+1)*batches; i++ {
-				var bodies [][]byte
-				for _, number := range sortedNumbers(i*perBatch, (i+1)*perBatch) {
-					bodies = append(bodies, []byte(number))
+	simulate(t, func(t *testing.T) {
+		const publishers, batches, perBatch = 4, 5, minPooledChunk / frameHeader * 2
+		const total = publishers * batches * perBatch
+		r := newReplicatedPair(t)
+		topic, _ := r.queue(r.primary, "t", "c")
+		var all sync.WaitGroup
+		for p := range publishers {
+			all.Go(func() {
+				for i := p * batches; i < (p+1)*batches; i++ {
+					var bodies [][]byte
+					for _, number := range sortedNumbers(i*perBatch, (i+1)*perBatch) {
+						bodies = append(bodies, []byte(number))
+					}
+					if err := topic.Publish(bodies, 0); err != nil {
+						t.Error(err)
+					}
 				}
-				if err := topic.Publish(bodies, 0); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	r.failOver(total)
-	r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, total))
+			})
+		}
+		all.Wait()
+		r.failOver(total)
+		r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, total))
+	})
 }

@@ -15,7 +15,7 @@ func TestRestoredReplicaRecordsThatItLacksItsCopy(t *testing.T) {
 		restoredFlags func(*options.Options)
 	}
 	crash := func(r *replicationRig) { r.crash() }
-	runTogether(t, map[string]testCase{
+	simulateEach(t, map[string]testCase{
 		"after a crash":   {crash, withReplica},
 		"after a stop":    {func(r *replicationRig) { r.must(r.primary.Close()) }, withReplica},
 		"with --copies=1": {crash, nil},

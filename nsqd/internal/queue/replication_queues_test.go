@@ -32,6 +32,7 @@ func (s *subscribedServer) createFromReplica() {
 }
 
 func TestFailoverPausesAConcurrentlyCreatedChannel(t *testing.T) {
+	t.Parallel()
 	for name, createFirst := range map[string]func(*subscribedServer){
 		"the failover": func(*subscribedServer) {},
 		"a client":     func(s *subscribedServer) { s.onNSQD("/channel/create", "a") },
@@ -41,21 +42,16 @@ func TestFailoverPausesAConcurrentlyCreatedChannel(t *testing.T) {
 			testkit.Eventually(s.t, "the registry's channels exist", func() bool { return len(s.FindTopic("t").sorted()) == 2 })
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			s := newSubscribedServer(t)
 			s.restart()
 			s.Close()
 
 			hooked := false
-			server := testkit.New(s.opts, hookedLogger{hclog.NewNullLogger(), "TOPIC(t): created", func() {
+			s.restartLogging(hookedLogger{hclog.NewNullLogger(), "TOPIC(t): created", func() {
 				hooked = true
 				createFirst(s)
 			}})
-			if err := server.Open(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { server.Close() })
-			s.testServer = withBroker(server)
 
 			s.createFromReplica()
 			if !hooked {
@@ -69,15 +65,17 @@ func TestFailoverPausesAConcurrentlyCreatedChannel(t *testing.T) {
 }
 
 func TestFailoverPausesAChannelOnlyOnce(t *testing.T) {
-	s := newSubscribedServer(t)
-	s.restart()
-	s.createFromReplica()
-	s.want("a!=0 b=0")
+	simulate(t, func(t *testing.T) {
+		s := newSubscribedServer(t)
+		s.restart()
+		s.createFromReplica()
+		s.want("a!=0 b=0")
 
-	s.onNSQD("/channel/delete", "a")
-	s.onNSQD("/channel/create", "a")
-	s.want("a=0 b=0")
+		s.onNSQD("/channel/delete", "a")
+		s.onNSQD("/channel/create", "a")
+		s.want("a=0 b=0")
 
-	s.createFromReplica() // an existing channel keeps its own setting
-	s.want("a=0 b=0")
+		s.createFromReplica() // an existing channel keeps its own setting
+		s.want("a=0 b=0")
+	})
 }

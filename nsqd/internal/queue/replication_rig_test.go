@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,21 +15,22 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/testing/nsqtest"
-	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// A replicationRig runs nsqds and an nsqlookupd on real sockets.
+// A replicationRig runs nsqds and an nsqlookupd on one machine. Its tests run in simulate.
 type replicationRig struct {
 	t                *testing.T
-	lookupd          *lookupdtest.Lookupd
+	machine          *machine
+	lookupd          *testLookupd
 	log              nsqtest.Output // of all nsqds
 	primary, replica *testServer
 }
 
 func newReplicationRig(t *testing.T) *replicationRig {
-	r := &replicationRig{t: t, lookupd: lookupdtest.Start(t)}
+	m := newMachine(t)
+	r := &replicationRig{t: t, machine: m, lookupd: m.startLookupd()}
 	r.log.ShowIfFailed(t)
 	return r
 }
@@ -50,30 +50,22 @@ func withReplica(o *options.Options) { o.Copies, o.TakeoverAfter = 2, time.Hour 
 
 func inDir(dir string) func(*options.Options) { return func(o *options.Options) { o.DataPath = dir } }
 
-// runTogether runs subtests at the same time, regardless of -parallel, because they mostly wait.
-func runTogether[T any](t *testing.T, cases map[string]T, run func(*testing.T, T)) {
-	t.Parallel()
-	var all sync.WaitGroup
-	for name, c := range cases {
-		all.Go(func() { t.Run(name, func(t *testing.T) { run(t, c) }) })
-	}
-	all.Wait()
-}
-
 // start starts an nsqd and waits until it is registered. A nil change is ignored.
 func (r *replicationRig) start(changes ...func(*options.Options)) *testServer {
 	r.t.Helper()
 	o := testkit.Options(r.t)
-	o.BroadcastAddress, o.LookupdTCPAddresses = "127.0.0.1", []string{r.lookupd.TCP}
+	o.BroadcastAddress, o.LookupdTCPAddresses = loopback, []string{r.lookupd.TCP}
 	for _, change := range changes {
 		if change != nil {
 			change(o)
 		}
 	}
-	r.must(o.Validate())
-	s := newServer(o, hclog.New(&hclog.LoggerOptions{Output: &r.log, Name: o.DataPath[len(o.DataPath)-3:]}))
+	s := r.machine.newNSQD(o, hclog.New(&hclog.LoggerOptions{Output: &r.log, Name: o.DataPath[len(o.DataPath)-3:]}))
 	r.must(s.Open())
 	r.t.Cleanup(func() { s.Close() }) // some scenarios make it fail
+	if len(o.AuthHTTPAddresses) > 0 {
+		s.Auth().HTTP.Transport = testkit.RoundTrip(answerAsAuthServer)
+	}
 	r.await("the nsqd is registered", func() bool {
 		nodes, _ := s.Registry.Nodes(r.t.Context())
 		return slices.Contains(nodes, s.Self())

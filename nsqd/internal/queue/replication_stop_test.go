@@ -158,49 +158,52 @@ func (r *replicationRig) beginStop() {
 }
 
 func TestStoppingPrimaryWithoutReplicaAcceptsNoFinishAfterAFailedPublish(t *testing.T) {
-	r := newReplicationRig(t)
-	r.replica = r.start(withReplica)
-	r.primary = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
-	r.awaitSync()
-	r.queue(r.primary, "t", "c")
-	publisher := testkit.Dial(t, r.primary.Server, testkit.Pub("t", "0"))
-	publisher.Want("OK")
-	consumer := testkit.Dial(t, r.primary.Server, testkit.Sub("t", "c"), "RDY 1\n")
-	consumer.Want("OK")
-	m := consumer.Message()
+	simulate(t, func(t *testing.T) {
+		r := newReplicationRig(t)
+		r.replica = r.start(withReplica)
+		r.primary = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
+		r.awaitSync()
+		r.queue(r.primary, "t", "c")
+		publisher := r.primary.dial(testkit.Pub("t", "0"))
+		publisher.Want("OK")
+		consumer := r.primary.dial(testkit.Sub("t", "c"), "RDY 1\n")
+		consumer.Want("OK")
+		m := consumer.Message()
 
-	r.beginStop()
-	r.must(r.replica.Close())
-	io.WriteString(publisher.Conn, testkit.Pub("results", "0")) // the connection may be closed
-	if _, response, err := publisher.Frame(); err == nil && string(response) == "OK" {
-		t.Fatal("a publish succeeded without a replica")
-	}
-	fmt.Fprintf(consumer.Conn, "FIN %s\n", m.ID) // the connection should be closed
-	r.must(r.primary.Close())
+		r.beginStop()
+		r.must(r.replica.Close())
+		io.WriteString(publisher.Conn, testkit.Pub("results", "0")) // the connection may be closed
+		if _, response, err := publisher.Frame(); err == nil && string(response) == "OK" {
+			t.Fatal("a publish succeeded without a replica")
+		}
+		fmt.Fprintf(consumer.Conn, "FIN %s\n", m.ID) // the connection should be closed
+		r.must(r.primary.Close())
 
-	r.replica = r.start(withReplica, inDir(r.replica.opts.DataPath))
-	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
-	r.wantDelivered(r.primary, "t", "c", []string{"0"})
+		r.replica = r.start(withReplica, inDir(r.replica.opts.DataPath))
+		r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+		r.wantDelivered(r.primary, "t", "c", []string{"0"})
+	})
 }
 
 // A handler that does not wait for the response to its publish would otherwise finish its message without a result.
 func TestStoppingPrimaryStopsWaitingWhenItRefusesPublishes(t *testing.T) {
+	t.Parallel()
 	for name, handsOver := range map[string]bool{"replica stops": false, "hand-over begins": true} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			r := newReplicationRig(t)
 			r.replica = r.start(withReplica)
 			r.primary = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
 			r.awaitSync()
 			topic, _ := r.queue(r.primary, "t", "c")
 			r.publish(topic, 0, 1, 0)
-			consumer := testkit.Dial(t, r.primary.Server, testkit.Sub("t", "c"), "RDY 1\n")
+			consumer := r.primary.dial(testkit.Sub("t", "c"), "RDY 1\n")
 			consumer.Want("OK")
 			consumer.Message()
 
 			r.beginStop()
 			if handsOver {
 				r.primary.HandOver()
-				handler := testkit.Dial(t, r.primary.Server, testkit.Pub("results", "result"))
+				handler := r.primary.dial(testkit.Pub("results", "result"))
 				handler.Want("E_PUB_FAILED PUB failed exiting")
 			} else {
 				r.must(r.replica.Close())
@@ -219,36 +222,38 @@ func TestStoppingPrimaryStopsWaitingWhenItRefusesPublishes(t *testing.T) {
 }
 
 func TestStoppingPrimaryReplicatesLateFinishesAndPublishes(t *testing.T) {
-	r := newReplicationRig(t)
-	r.replica = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
-	r.primary = r.start(withReplica)
-	r.awaitSync()
-	r.await("each nsqd is the replica of the other", func() bool { return r.replica.Replication.Status().Complete })
-	other, _ := r.queue(r.replica, "other", "c")
-	r.publish(other, 0, 1, 0)
+	simulate(t, func(t *testing.T) {
+		r := newReplicationRig(t)
+		r.replica = r.start(withReplica, func(o *options.Options) { o.CopiesRequired = 2 })
+		r.primary = r.start(withReplica)
+		r.awaitSync()
+		r.await("each nsqd is the replica of the other", func() bool { return r.replica.Replication.Status().Complete })
+		other, _ := r.queue(r.replica, "other", "c")
+		r.publish(other, 0, 1, 0)
 
-	r.queue(r.primary, "t", "c")
-	publisher := testkit.Dial(t, r.primary.Server, testkit.MPub("t", "0", "1"))
-	publisher.Want("OK")
-	consumer := testkit.Dial(t, r.primary.Server, testkit.Sub("t", "c"), "RDY 1\n")
-	consumer.Want("OK")
-	m := consumer.WantMessage("0", 1)
+		r.queue(r.primary, "t", "c")
+		publisher := r.primary.dial(testkit.MPub("t", "0", "1"))
+		publisher.Want("OK")
+		consumer := r.primary.dial(testkit.Sub("t", "c"), "RDY 1\n")
+		consumer.Want("OK")
+		m := consumer.WantMessage("0", 1)
 
-	r.beginStop()
-	if !r.primary.Replication.Status().Stopping {
-		t.Error("the status hides the stop, so a rollout could stop a second nsqd")
-	}
-	r.publish(other, 1, 2, 0) // requires the stopping nsqd as its replica
-	publisher.Send(testkit.Pub("t", "2"))
-	publisher.Want("OK")
+		r.beginStop()
+		if !r.primary.Replication.Status().Stopping {
+			t.Error("the status hides the stop, so a rollout could stop a second nsqd")
+		}
+		r.publish(other, 1, 2, 0) // requires the stopping nsqd as its replica
+		publisher.Send(testkit.Pub("t", "2"))
+		publisher.Want("OK")
 
-	consumer.Fin(m)
-	consumer.WantClosed()
-	r.must(r.primary.Close())
-	r.awaitHeld(2)
+		consumer.Fin(m)
+		consumer.WantClosed()
+		r.must(r.primary.Close())
+		r.awaitHeld(2)
 
-	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
-	if attempts := r.wantDelivered(r.primary, "t", "c", []string{"1", "2"}); attempts != 1 {
-		t.Errorf("the queued message has %d attempts, want 1", attempts)
-	}
+		r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+		if attempts := r.wantDelivered(r.primary, "t", "c", []string{"1", "2"}); attempts != 1 {
+			t.Errorf("the queued message has %d attempts, want 1", attempts)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -8,29 +9,52 @@ import (
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A testServer is a whole nsqd with access to its broker's fields.
 type testServer struct {
 	*testkit.Server
 	*Broker
+	machine *machine // nil for a server without listeners
 }
 
-func withBroker(s *testkit.Server) *testServer { return &testServer{s, s.Queues.(*Broker)} }
+func withBroker(s *testkit.Server) *testServer {
+	return &testServer{Server: s, Broker: s.Queues.(*Broker)}
+}
 
+// usesXFS reports whether TestXFS runs t.
+func usesXFS(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestXFS/") }
+
+// diskOf is testkit.Disk, but keeps the fsyncs on XFS, where they change the free space.
+func diskOf(t testing.TB) datadir.FS {
+	if usesXFS(t) {
+		return datadir.OS
+	}
+	return testkit.Disk(t)
+}
+
+// newServer returns a server for a test that does not open it.
 func newServer(o *options.Options, log hclog.Logger) *testServer {
-	return withBroker(testkit.New(o, log))
+	return withBroker(testhook.New(simdisk.Unsynced, o, log))
 }
 
+// openServer opens a server on a new machine.
 func openServer(t testing.TB, o *options.Options) *testServer {
 	t.Helper()
-	return withBroker(testkit.OpenServer(t, o))
+	return newMachine(t).openNSQD(o, hclog.NewNullLogger())
 }
 
+// startServer is openServer with changed default options. change may be nil.
 func startServer(t testing.TB, change func(*options.Options)) *testServer {
 	t.Helper()
-	return withBroker(testkit.StartServer(t, change))
+	o := testkit.Options(t)
+	if change != nil {
+		change(o)
+	}
+	return newMachine(t).openNSQD(o, testkit.Log(t))
 }
 
 // A lab is a testkit.Lab with access to its broker's fields.
@@ -43,12 +67,12 @@ func labWithBroker(l *testkit.Lab) *lab { return &lab{l, l.Queues.(*Broker)} }
 
 func newLab(t testing.TB, change func(*options.Options)) *lab {
 	t.Helper()
-	return labWithBroker(testkit.NewLab(t, change))
+	return labWithBroker(testkit.NewLabOn(t, diskOf(t), testkit.Log(t), change))
 }
 
 func inLab(t *testing.T, change func(*options.Options), scenario func(l *lab)) {
 	t.Helper()
-	testkit.InLab(t, change, func(l *testkit.Lab) { scenario(labWithBroker(l)) })
+	inLabOn(t, diskOf(t), change, scenario)
 }
 
 // inLabOn is inLab with the given file system.

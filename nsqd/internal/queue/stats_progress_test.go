@@ -157,18 +157,20 @@ func TestGracefulCloseIsNoCrash(t *testing.T) {
 }
 
 func TestOldestAgeSurvivesRestart(t *testing.T) {
-	o := testkit.Options(t)
-	s := openServer(t, o)
-	testkit.NewHTTPClient(t, s.Server).Call("POST /pub?topic=t", strings.NewReader("m"))
-	published := time.Now()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = openServer(t, o)
-	least := progress.Seconds(time.Since(published))
-	if q := s.Stats(stats.Filter{}).Topics[0].Progress; q.OldestAge < least || q.OldestAge > 600 || q.DiskBytes != int64(frameHeader+1) {
-		t.Errorf("%+v, want an age of at least %v s and one message on disk", q, least)
-	}
+	simulate(t, func(t *testing.T) {
+		o := testkit.Options(t)
+		s := openServer(t, o)
+		s.httpClient().Call("POST /pub?topic=t", strings.NewReader("m"))
+		published := time.Now()
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s = openServer(t, o)
+		least := progress.Seconds(time.Since(published))
+		if q := s.Stats(stats.Filter{}).Topics[0].Progress; q.OldestAge < least || q.OldestAge > 600 || q.DiskBytes != int64(frameHeader+1) {
+			t.Errorf("%+v, want an age of at least %v s and one message on disk", q, least)
+		}
+	})
 }
 
 func TestRefusedPublishesAreCounted(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -36,7 +37,7 @@ func loseWrites(t testing.TB, path string) {
 }
 
 func TestTopicKeepsMessagesThatAChannelFailedToSync(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLabOn(t, datadir.OS, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		r := newDeliveryRig(l, 0)
 		l.Publish("t", "first")
 		r.check(r.c.topic.SetPaused(true))

@@ -9,39 +9,43 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/internal/api/stats"
-	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// A subscribedServer is an nsqd with topic t, and its nsqlookupd.
+// A subscribedServer is an nsqd with topic t, and its nsqlookupd. Its tests run in simulate.
 type subscribedServer struct {
 	*testServer
 	t       *testing.T
-	lookupd *lookupdtest.Lookupd
+	lookupd *testLookupd
 	dir     string
 	markers int
 }
 
 func newSubscribedServer(t *testing.T) *subscribedServer {
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	return &subscribedServer{t: t, lookupd: lookupdtest.Start(t), dir: t.TempDir()}
+	return &subscribedServer{t: t, lookupd: newMachine(t).startLookupd(), dir: t.TempDir()}
 }
 
-func (s *subscribedServer) restart() {
+func (s *subscribedServer) restart() { s.restartLogging(hclog.NewNullLogger()) }
+
+func (s *subscribedServer) restartLogging(log hclog.Logger) {
 	if s.testServer != nil {
 		s.Close()
 	}
 	o := options.Default()
 	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress, o.BroadcastAddress = "127.0.0.1:0", "127.0.0.1:0", "", "127.0.0.1"
 	o.DataPath, o.LookupdTCPAddresses = s.dir, []string{s.lookupd.TCP}
-	s.testServer = openServer(s.t, o)
+	s.testServer = s.lookupd.machine.openNSQD(o, log)
 }
+
+func (s *subscribedServer) client() *http.Client { return s.lookupd.machine.client }
 
 func (s *subscribedServer) post(addr, path, channel string) {
 	s.t.Helper()
-	resp, err := http.Post("http://"+addr+path+"?topic=t&channel="+channel, "", strings.NewReader("m"))
+	resp, err := s.client().Post("http://"+addr+path+"?topic=t&channel="+channel, "", strings.NewReader("m"))
 	if err != nil {
 		s.t.Error(err)
 		return
@@ -75,64 +79,69 @@ func (s *subscribedServer) want(want string) {
 }
 
 func TestTopicFollowsTheRegistry(t *testing.T) {
-	s := newSubscribedServer(t)
-	s.inRegistry("/channel/create", "a")
-	s.restart()
-	s.onNSQD("/pub", "")
-	s.want("a=1")
-	s.inRegistry("/channel/create", "b")
-	s.inRegistry("/channel/pause", "b")
-	s.inRegistry("/channel/pause", "a")
-	s.want("a!=1 b!=0")
-	s.inRegistry("/channel/unpause", "a")
-	s.onNSQD("/pub", "")
-	s.want("a=2 b!=1")
+	simulate(t, func(t *testing.T) {
+		s := newSubscribedServer(t)
+		s.inRegistry("/channel/create", "a")
+		s.restart()
+		s.onNSQD("/pub", "")
+		s.want("a=1")
+		s.inRegistry("/channel/create", "b")
+		s.inRegistry("/channel/pause", "b")
+		s.inRegistry("/channel/pause", "a")
+		s.want("a!=1 b!=0")
+		s.inRegistry("/channel/unpause", "a")
+		s.onNSQD("/pub", "")
+		s.want("a=2 b!=1")
 
-	s.onNSQD("/channel/delete", "a")
-	s.onNSQD("/channel/unpause", "b")
-	s.Close()
-	s.inRegistry("/channel/create", "c")
-	s.restart()
-	s.want("b=1 c=0")
+		s.onNSQD("/channel/delete", "a")
+		s.onNSQD("/channel/unpause", "b")
+		s.Close()
+		s.inRegistry("/channel/create", "c")
+		s.restart()
+		s.want("b=1 c=0")
 
-	s.inRegistry("/channel/delete", "a")
-	s.inRegistry("/channel/create", "a")
-	s.inRegistry("/channel/pause", "c")
-	s.want("a=0 b=1 c!=0")
+		s.inRegistry("/channel/delete", "a")
+		s.inRegistry("/channel/create", "a")
+		s.inRegistry("/channel/pause", "c")
+		s.want("a=0 b=1 c!=0")
 
-	s.lookupd.Close()
-	s.lookupd = lookupdtest.StartAt(t, s.lookupd.TCP, s.lookupd.HTTP)
-	s.want("a=0 b=1 c!=0")
+		s.lookupd.close()
+		s.lookupd.open()
+		s.want("a=0 b=1 c!=0")
+	})
 }
 
 func TestClusterWideDeleteRacesWithTheSubscription(t *testing.T) {
-	s := newSubscribedServer(t)
-	s.restart()
-	s.onNSQD("/topic/create", "")
-	s.want("")
-	var operators sync.WaitGroup
-	for i := range 4 {
-		operators.Go(func() {
-			for j := range 25 {
-				name := fmt.Sprint("c", i, "-", j)
-				s.inRegistry("/channel/create", name)
-				s.inRegistry("/channel/delete", name)
-				s.onNSQD("/channel/delete", name)
-			}
-		})
-	}
-	operators.Wait()
-	s.want("")
-	s.restart()
-	s.want("")
+	simulate(t, func(t *testing.T) {
+		s := newSubscribedServer(t)
+		s.restart()
+		s.onNSQD("/topic/create", "")
+		s.want("")
+		var operators sync.WaitGroup
+		for i := range 4 {
+			operators.Go(func() {
+				for j := range 25 {
+					name := fmt.Sprint("c", i, "-", j)
+					s.inRegistry("/channel/create", name)
+					s.inRegistry("/channel/delete", name)
+					s.onNSQD("/channel/delete", name)
+				}
+			})
+		}
+		operators.Wait()
+		s.want("")
+		s.restart()
+		s.want("")
+	})
 }
 
 func TestStoredSubscriptionKeepsDeletionsAndUnpauses(t *testing.T) {
+	t.Parallel()
 	for name, stored := range map[string]string{
 		"older version": ``,
 		"this version":  `,"subscription":{"deleted":["deleted"],"clusters":[{"id":"x","index":7,"paused":["a"],"fence":7}]}`,
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			s := newSubscribedServer(t)
 			file := filepath.Join(s.dir, "nsqd.dat")
 			if err := os.WriteFile(file, []byte(`{"topics":[{"name":"t","channels":[{"name":"a"}]`+stored+`}]}`), 0o600); err != nil {

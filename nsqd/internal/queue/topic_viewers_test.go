@@ -96,21 +96,22 @@ func TestDeadLettersStayProtectedAfterTheirPolicyIsRemoved(t *testing.T) {
 }
 
 func TestDeadLettersStayProtectedAfterAFailoverWithoutAPolicy(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	r.queue(r.primary, "orders", "billing")
-	setPolicies(t, r.primary.Broker, sharedDeadLetters)
-	failInChannels(t, r.primary.Broker, 0, 10, map[string]int{"billing": 1})
-	r.await("the dead letters have moved", func() bool {
-		dead := r.primary.FindTopic("dead")
-		return dead != nil && dead.unfinished() == 10 && r.primary.Unfinished() == 10
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		r.queue(r.primary, "orders", "billing")
+		setPolicies(t, r.primary.Broker, sharedDeadLetters)
+		failInChannels(t, r.primary.Broker, 0, 10, map[string]int{"billing": 1})
+		r.await("the dead letters have moved", func() bool {
+			dead := r.primary.FindTopic("dead")
+			return dead != nil && dead.unfinished() == 10 && r.primary.Unfinished() == 10
+		})
+		r.awaitHeld(10)
+		r.failOver(10)
+		want := sortedNumbers(0, 10)
+		r.wantDelivered(r.replica, "dead", "tail#ephemeral", want)
+		if depth, _ := r.replica.FindTopic("dead").Ref().browser().counts(); depth != 10 {
+			t.Fatalf("after an inspection, %d dead letters are left, want 10", depth)
+		}
+		r.wantDelivered(r.replica, "dead", "c", want)
 	})
-	r.awaitHeld(10)
-	r.failOver(10)
-	want := sortedNumbers(0, 10)
-	r.wantDelivered(r.replica, "dead", "tail#ephemeral", want)
-	if depth, _ := r.replica.FindTopic("dead").Ref().browser().counts(); depth != 10 {
-		t.Fatalf("after an inspection, %d dead letters are left, want 10", depth)
-	}
-	r.wantDelivered(r.replica, "dead", "c", want)
 }

@@ -3,7 +3,6 @@ package queue
 import (
 	"encoding/binary"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -30,7 +28,7 @@ func (s *subscribedServer) another() *subscribedServer {
 // hasRegistration reports whether any nsqd has registered the channel of topic t.
 func (s *subscribedServer) hasRegistration(channel string) bool {
 	s.t.Helper()
-	resp, err := http.Get("http://" + s.lookupd.HTTP + "/debug")
+	resp, err := s.client().Get("http://" + s.lookupd.HTTP + "/debug")
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -72,6 +70,7 @@ func (s *subscribedServer) missDeletion() {
 }
 
 func TestInheritedChannelKeepsMessagesWithoutUndoingItsDeletion(t *testing.T) {
+	t.Parallel()
 	for name, inherit := range map[string]func(*subscribedServer) *subscribedServer{
 		"from the registry": func(s *subscribedServer) *subscribedServer {
 			s.onNSQD("/channel/delete", "a")
@@ -93,7 +92,7 @@ func TestInheritedChannelKeepsMessagesWithoutUndoingItsDeletion(t *testing.T) {
 			return s
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			s := inherit(newServerWithChannel(t))
 			s.publish(0, 3)
 			s.want("a=3")
@@ -108,7 +107,8 @@ func TestInheritedChannelKeepsMessagesWithoutUndoingItsDeletion(t *testing.T) {
 }
 
 func TestChannelThatStaysUnregisteredIsLoggedOnce(t *testing.T) {
-	for deleted, want := range map[bool]int{true: 1, false: 0} {
+	simulateEach(t, map[string]bool{"deleted": true, "not deleted": false}, func(t *testing.T, deleted bool) {
+		want := map[bool]int{true: 1, false: 0}[deleted]
 		s := newServerWithChannel(t)
 		s.Close()
 		if deleted {
@@ -116,24 +116,20 @@ func TestChannelThatStaysUnregisteredIsLoggedOnce(t *testing.T) {
 		}
 
 		var log testkit.LogBuffer
-		server := testkit.New(s.opts, hclog.New(&hclog.LoggerOptions{Output: &log}))
-		if err := server.Open(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { server.Close() })
-		s.testServer = withBroker(server)
+		s.restartLogging(hclog.New(&hclog.LoggerOptions{Output: &log}))
 		s.want("a=0")
 		s.want("a=0")
 		s.wantRegistration("a", !deleted)
 
 		lines := regexp.MustCompile(`TOPIC\(t\): .* stay unregistered.* channels=a\n`).FindAllString(log.String(), -1)
 		if len(lines) != want {
-			t.Errorf("deleted: %t; %d lines name the channel, want %d:\n%s", deleted, len(lines), want, log.String())
+			t.Errorf("%d lines name the channel, want %d:\n%s", len(lines), want, log.String())
 		}
-	}
+	})
 }
 
 func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
+	t.Parallel()
 	for name, restart := range map[string]func(*subscribedServer){
 		"not deleted": (*subscribedServer).restart,
 		"with messages": func(s *subscribedServer) {
@@ -165,12 +161,12 @@ func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
 		},
 		"the registry has lost its data": func(s *subscribedServer) {
 			s.Close()
-			s.lookupd.Close()
-			s.lookupd = lookupdtest.StartAt(s.t, s.lookupd.TCP, s.lookupd.HTTP)
+			s.lookupd.close()
+			s.lookupd.open()
 			s.restart()
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			s := newServerWithChannel(t)
 			restart(s)
 			s.wantRegistration("a", true)
@@ -179,51 +175,53 @@ func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
 }
 
 func TestMaxIdleDeletesAChannelThatMissedItsDeletion(t *testing.T) {
-	s := newServerWithChannel(t)
-	resp, err := http.Post("http://"+s.lookupd.HTTP+"/policy/set", "", strings.NewReader(`{"topic":"t","channel":"a","max_idle":"1s"}`))
-	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("set the policy: %v, %v", resp, err)
-	}
-	resp.Body.Close()
-	s.missDeletion()
-	s.want("")
+	simulate(t, func(t *testing.T) {
+		s := newServerWithChannel(t)
+		resp, err := s.client().Post("http://"+s.lookupd.HTTP+"/policy/set", "", strings.NewReader(`{"topic":"t","channel":"a","max_idle":"1s"}`))
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("set the policy: %v, %v", resp, err)
+		}
+		resp.Body.Close()
+		s.missDeletion()
+		s.want("")
+	})
 }
 
 // The stored text is a fixture: later versions must read it.
 func TestStoredWithheldChannelsStayUnregistered(t *testing.T) {
-	s := newSubscribedServer(t)
-	const stored = `{"topics":[{"name":"t","channels":[{"name":"a"},{"name":"b"},{"name":"c"}],
+	simulate(t, func(t *testing.T) {
+		s := newSubscribedServer(t)
+		const stored = `{"topics":[{"name":"t","channels":[{"name":"a"},{"name":"b"},{"name":"c"}],
 		"subscription":{"phase":"new","in_use":["a"],"withheld":["b"]}}]}`
-	if err := os.WriteFile(filepath.Join(s.dir, "nsqd.dat"), []byte(stored), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.restart()
-	s.want("a=0 b=0 c=0")
-	s.wantRegistration("a", false)
-	s.wantRegistration("b", false)
-	s.wantRegistration("c", true)
+		if err := os.WriteFile(filepath.Join(s.dir, "nsqd.dat"), []byte(stored), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s.restart()
+		s.want("a=0 b=0 c=0")
+		s.wantRegistration("a", false)
+		s.wantRegistration("b", false)
+		s.wantRegistration("c", true)
+	})
 }
 
 func TestDeletedChannelIsNotCopiedFromAnUpstreamNSQD(t *testing.T) {
-	s := newServerWithCopy(t)
-	s.inRegistry("/channel/delete", "a")
-	s.want("")
+	simulate(t, func(t *testing.T) {
+		s := newServerWithCopy(t)
+		s.inRegistry("/channel/delete", "a")
+		s.want("")
 
-	const identity = `{"broadcast_address":"127.0.0.1","tcp_port":1,"http_port":1,"version":"1.3.0"}`
-	upstream, err := net.Dial("tcp", s.lookupd.TCP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer upstream.Close()
-	upstream.Write(binary.BigEndian.AppendUint32([]byte("  V1IDENTIFY\n"), uint32(len(identity))))
-	io.WriteString(upstream, identity+"REGISTER t a\nREGISTER t b\n")
-	s.want("b=100")
+		const identity = `{"broadcast_address":"127.0.0.1","tcp_port":1,"http_port":1,"version":"1.3.0"}`
+		upstream := s.machine.connect(s.lookupd.TCP)
+		upstream.Write(binary.BigEndian.AppendUint32([]byte("  V1IDENTIFY\n"), uint32(len(identity))))
+		io.WriteString(upstream, identity+"REGISTER t a\nREGISTER t b\n")
+		s.want("b=100")
 
-	other := s.another()
-	other.publish(0, 3)
-	other.want("a=3 b=3")
-	other.wantRegistration("b", true)
-	s.want("b=100")
-	other.consume("a", 0, 3)
-	testkit.Eventually(t, "a consumer makes the channel return", func() bool { return s.FindTopic("t").FindChannel("a") != nil })
+		other := s.another()
+		other.publish(0, 3)
+		other.want("a=3 b=3")
+		other.wantRegistration("b", true)
+		s.want("b=100")
+		other.consume("a", 0, 3)
+		testkit.Eventually(t, "a consumer makes the channel return", func() bool { return s.FindTopic("t").FindChannel("a") != nil })
+	})
 }

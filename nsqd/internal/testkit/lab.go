@@ -20,6 +20,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A Lab is a server on an in-memory network, without an HTTP listener, so it can run on synctest's clock. Its
@@ -48,7 +49,15 @@ func NewLab(t testing.TB, change func(*options.Options)) *Lab {
 // NewLabLogging is NewLab with the given logger.
 func NewLabLogging(t testing.TB, log hclog.Logger, change func(*options.Options)) *Lab {
 	t.Helper()
-	return NewLabOn(t, datadir.OS, log, change)
+	return NewLabOn(t, Disk(t), log, change)
+}
+
+// Disk returns the real file system. It omits the fsyncs, except in a benchmark.
+func Disk(t testing.TB) datadir.FS {
+	if _, measured := t.(*testing.B); measured {
+		return datadir.OS
+	}
+	return simdisk.Unsynced
 }
 
 // NewLabOn is NewLabLogging with the given file system.
