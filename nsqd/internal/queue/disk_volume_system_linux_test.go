@@ -1,3 +1,5 @@
+//go:build system
+
 package queue
 
 import (
@@ -41,8 +43,6 @@ func TestXFS(t *testing.T) {
 		t.Run(name, test)
 	}
 }
-
-func usesXFS(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestXFS/") }
 
 // parallelOnTmpfs is t.Parallel for a test that TestXFS repeats.
 func parallelOnTmpfs(t *testing.T) {

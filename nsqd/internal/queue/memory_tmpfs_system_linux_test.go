@@ -1,3 +1,5 @@
+//go:build system
+
 package queue
 
 import (
@@ -47,4 +49,9 @@ func TestBacklogOnTmpfsIsNotWrittenToFiles(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The test is not parallel, because it sets the gauge of the process.
+func TestMemoryHighSetsNoBudgetOnTmpfs(t *testing.T) {
+	memoryHighCase{channel: "c", high: highMemoryLimit}.check(t, mountTmpfs(t, hardMemoryLimit))
 }
