@@ -3,12 +3,13 @@ package copies
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestIDSetMatchesAMap(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := seeded.Rand(t, 1, 2)
 	set, want := newIDSet(), make(map[ID]struct{})
 	id := func() ID {
 		if r.IntN(10) == 0 { // an ID may consist of any bytes

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -574,7 +574,7 @@ func TestOutageDoesNotHideChecksums(t *testing.T) {
 }
 
 func TestEntryReaderFindsEveryValidEntry(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var frames []byte
 	var offsets []int64
 	for i := range 3000 {

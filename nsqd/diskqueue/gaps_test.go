@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -34,7 +34,7 @@ func zero(from, to int) func([]byte) []byte {
 func TestPowerFailuresAreNoCorruption(t *testing.T) {
 	gapFiles := 0
 	for seed := range uint64(300) {
-		random := rand.New(rand.NewPCG(seed, 0))
+		random := seeded.Rand(t, seed, 0)
 		disk := simdisk.New(simdisk.Config{Size: 1 << 30, BlockSize: sectorSize, Journal: simdisk.Journal(seed % 2), Rand: random})
 		var r reports
 		o := checksumOptions(&r)

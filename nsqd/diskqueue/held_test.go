@@ -1,17 +1,18 @@
 package diskqueue
 
 import (
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestHeldMessagesCanBeReadAgain(t *testing.T) {
 	q := mustOpen(t, t.TempDir(), Options{MaxBytesPerFile: 200, Hold: true, SyncEvery: -1})
 	all := numbered(0, 100)
 	mustPut(t, q, all...)
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	for released, read := 0, 0; released < len(all); {
 		messages, err := q.Next(1+r.IntN(6), 1<<20)
 		if err != nil {

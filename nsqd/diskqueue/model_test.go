@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // TestQueueIsAFIFO compares a queue with a slice under random operations. The slice has all written messages, and
 // two indexes mark the released and the read ones.
 func TestQueueIsAFIFO(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "diskqueue")
 		if err != nil {
 			t.Fatal(err)

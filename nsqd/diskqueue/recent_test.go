@@ -2,15 +2,15 @@ package diskqueue
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func openWithBudget(t *testing.T, segmentSize int64) (*Queue, *simdisk.Mount) {
-	mount := simdisk.New(simdisk.Config{Size: 1 << 30, BlockSize: 4096, Rand: rand.New(rand.NewPCG(1, 1))}).Mount(t.Context())
+	mount := simdisk.New(simdisk.Config{Size: 1 << 30, BlockSize: 4096, Rand: seeded.Rand(t, 1, 1)}).Mount(t.Context())
 	q, err := Open(simdisk.Root, "q", Options{FS: mount, Hold: true, Budget: new(Budget), MaxBytesPerFile: segmentSize, SyncEvery: -1, SyncTimeout: time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestReaderThatKeepsUpReadsNoFile(t *testing.T) {
 }
 
 func TestCopiesOfRecentPutsKeepOrderAndLimits(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := seeded.Rand(t, 1, 2)
 	q, _ := openWithBudget(t, 2000)
 	var want [][]byte
 	for i := range 20_000 {

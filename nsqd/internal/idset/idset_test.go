@@ -3,12 +3,13 @@ package idset
 import (
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // A bitmap is the reference model of a set of 64 keys.
@@ -34,7 +35,7 @@ func bitmapOf(t *testing.T, s *Set, base uint64) (b bitmap) {
 
 func TestSetMatchesBitmap(t *testing.T) {
 	for _, base := range []uint64{0, 1000, math.MaxUint64 - 63} {
-		rng := rand.New(rand.NewPCG(base, 0))
+		rng := seeded.Rand(t, base, 0)
 		var sets [2]Set
 		var models [2]bitmap
 		for range 5000 {

@@ -1,11 +1,11 @@
 package origin
 
 import (
-	"math/rand/v2"
 	"strings"
 	"syscall"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/redo"
@@ -28,7 +28,7 @@ func TestAppendAfterAFailedFsyncIsDurable(t *testing.T) {
 		"next process":  {5, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: 512, Rand: rand.New(rand.NewPCG(1, 0))})
+			disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: 512, Rand: seeded.Rand(t, 1, 0)})
 			start := func() *Log {
 				l, err := Open(withoutUndo{disk.Mount(t.Context())}, simdisk.Root+"/t"+Suffix)
 				must(t, err)
@@ -56,7 +56,7 @@ func TestAppendAfterAFailedFsyncIsDurable(t *testing.T) {
 
 func TestUncommittedOriginsSurviveAFailedWriteback(t *testing.T) {
 	for seed := range uint64(10) {
-		disk := simdisk.New(simdisk.Config{Size: 1 << 24, BlockSize: 4096, Rand: rand.New(rand.NewPCG(seed, 0))})
+		disk := simdisk.New(simdisk.Config{Size: 1 << 24, BlockSize: 4096, Rand: seeded.Rand(t, seed, 0)})
 		mount := disk.Mount(t.Context())
 		recovery, err := redo.Recover(mount, simdisk.Root)
 		must(t, err)

@@ -2,12 +2,12 @@ package queue
 
 import (
 	"math"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/testkit"
@@ -19,7 +19,7 @@ func publishedAt(n int) *Message {
 }
 
 func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var s deferredSet
 	var reference []*Message
 	for step, n := range r.Perm(6000) {
@@ -49,7 +49,7 @@ func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
 }
 
 func TestSortByAgeOrdersTheRingAfterEveryChange(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var queue ring
 	ages := r.Perm(100_000)
 	some := func(n int) (messages []*Message) {
@@ -113,10 +113,11 @@ func BenchmarkDropOldest(b *testing.B) {
 			}()
 			setPolicies(b, s.Broker, policy.Policy{Selector: testkit.On("t", "c"), MaxDepth: depth, Overflow: policy.DropOldest})
 			q, bodies := queueOf(b, s.Broker, "t", "c"), slices.Repeat([][]byte{make([]byte, 50)}, batch)
+			random := seeded.Rand(b, 1, 0)
 			publish := func(bodies [][]byte) {
 				var delay time.Duration
 				if tt.deferred {
-					delay = time.Hour + rand.N(time.Hour)
+					delay = time.Hour + time.Duration(random.Int64N(int64(time.Hour)))
 				}
 				if err := q.topic.Publish(bodies, delay); err != nil {
 					b.Fatal(err)

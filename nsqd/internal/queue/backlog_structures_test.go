@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
@@ -32,7 +33,7 @@ func packed(bodies ...string) []chunk {
 
 // A ring returns single and packed messages in order, with every method of removal.
 func TestRingMatchesASlice(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var r ring
 		var reference []string
 		next := 0
@@ -104,7 +105,7 @@ func TestRingMatchesASlice(t *testing.T) {
 }
 
 func TestDeferredHeapReturnsDueMessagesInOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var d deferred
 		var reference []int64
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
@@ -136,7 +137,7 @@ func TestDeferredHeapReturnsDueMessagesInOrder(t *testing.T) {
 }
 
 func TestHeldReleasesTheFinishedPrefix(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var h held
 		finished := make(map[int64]bool) // all tickets that are held
 		var order, tickets []int64
@@ -182,7 +183,7 @@ func TestHeldReleasesTheFinishedPrefix(t *testing.T) {
 }
 
 func TestFlightListIsSorted(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var l flightList
 		var reference []*Message
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
@@ -215,7 +216,7 @@ func TestFlightListIsSorted(t *testing.T) {
 }
 
 func TestMessageRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m := &Message{
 			Timestamp: rapid.Int64().Draw(t, "timestamp"),
 			Attempts:  rapid.Uint16().Draw(t, "attempts"),

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
@@ -42,7 +43,8 @@ const (
 
 type clientGroup struct {
 	*lab
-	channels []string
+	channels   []string
+	generators uint64 // belongs to the test's goroutine
 
 	mu       sync.Mutex
 	finished map[string]map[string]int // by channel and body: FINs that did not fail
@@ -53,6 +55,12 @@ type clientGroup struct {
 
 func newClientGroup(l *lab) *clientGroup {
 	return &clientGroup{lab: l, channels: []string{"a", "b", "c"}, finished: make(map[string]map[string]int), peers: make(map[*testkit.Peer]struct{})}
+}
+
+// newRandom returns a generator for one goroutine.
+func (c *clientGroup) newRandom() *rand.Rand {
+	c.generators++
+	return seeded.Rand(c.T, c.generators, 0)
 }
 
 func (c *clientGroup) run() {
@@ -69,18 +77,21 @@ func (c *clientGroup) run() {
 	var producers, others sync.WaitGroup
 	stop := make(chan struct{})
 	for i := range groupProducers {
-		producers.Go(func() { c.recordError(c.produce(i)) })
+		random := c.newRandom()
+		producers.Go(func() { c.recordError(c.produce(i, random)) })
 	}
 	for _, name := range c.channels {
 		for range groupConsumers {
+			random := c.newRandom()
 			others.Go(func() {
 				for c.running() {
-					c.recordError(c.consume(name))
+					c.recordError(c.consume(name, random))
 				}
 			})
 		}
 	}
-	others.Go(func() { c.recordError(c.togglePauses(topic, stop)) })
+	random := c.newRandom()
+	others.Go(func() { c.recordError(c.togglePauses(topic, stop, random)) })
 	producers.Wait()
 	close(stop)
 	begun := time.Now()
@@ -161,20 +172,20 @@ func (c *clientGroup) leave(p *testkit.Peer) {
 	delete(c.peers, p)
 }
 
-func (c *clientGroup) produce(number int) error {
+func (c *clientGroup) produce(number int, random *rand.Rand) error {
 	p := c.join("")
 	defer c.leave(p)
 	for i := 0; i < groupMessages; {
 		body := func() string { i++; return fmt.Sprintf("%d-%d", number, i) }
 		var command string
-		switch r := rand.IntN(10); {
+		switch r := random.IntN(10); {
 		case r < 6:
 			command = testkit.Pub("t", body())
 		case r < 8:
-			command = testkit.DPub("t", fmt.Sprint(rand.IntN(3000)), body())
+			command = testkit.DPub("t", fmt.Sprint(random.IntN(3000)), body())
 		default:
 			var bodies []string
-			for range min(1+rand.IntN(40), groupMessages-i) {
+			for range min(1+random.IntN(40), groupMessages-i) {
 				bodies = append(bodies, body())
 			}
 			command = testkit.MPub("t", bodies...)
@@ -185,18 +196,18 @@ func (c *clientGroup) produce(number int) error {
 		if _, payload, err := p.Frame(); err != nil || string(payload) != "OK" {
 			return fmt.Errorf("publish returned %q, %v; want OK", payload, err)
 		}
-		time.Sleep(time.Duration(rand.IntN(100)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
 	}
 	return nil
 }
 
 // consume subscribes, finishes, requeues or ignores some messages, and disconnects.
-func (c *clientGroup) consume(channel string) error {
-	p := c.join(testkit.Identify(fmt.Sprintf(`"msg_timeout":%d,"topology_zone":"z%d","topology_region":"r%d"`, groupTimeout.Milliseconds(), rand.IntN(3), rand.IntN(2))) + testkit.Sub("t", channel) + fmt.Sprintf("RDY %d\n", 1+rand.IntN(20)))
+func (c *clientGroup) consume(channel string, random *rand.Rand) error {
+	p := c.join(testkit.Identify(fmt.Sprintf(`"msg_timeout":%d,"topology_zone":"z%d","topology_region":"r%d"`, groupTimeout.Milliseconds(), random.IntN(3), random.IntN(2))) + testkit.Sub("t", channel) + fmt.Sprintf("RDY %d\n", 1+random.IntN(20)))
 	defer c.leave(p)
 	bodies := make(map[MessageID]string)
 	closing := false
-	for left := 1 + rand.IntN(100); ; {
+	for left := 1 + random.IntN(100); ; {
 		kind, payload, err := p.Frame()
 		if err != nil {
 			return err
@@ -220,9 +231,9 @@ func (c *clientGroup) consume(channel string) error {
 		}
 		bodies[m.ID] = string(m.Body)
 		var command string
-		switch r := rand.IntN(20); {
+		switch r := random.IntN(20); {
 		case r < 2:
-			command = fmt.Sprintf("REQ %s %d\n", m.ID, rand.IntN(2)*rand.IntN(2000))
+			command = fmt.Sprintf("REQ %s %d\n", m.ID, random.IntN(2)*random.IntN(2000))
 		case r == 2: // lets the message time out
 		case r == 3:
 			time.Sleep(groupTimeout * 11 / 10)
@@ -235,8 +246,8 @@ func (c *clientGroup) consume(channel string) error {
 		if left == 0 {
 			closing = true
 			command += "CLS\n"
-		} else if rand.IntN(20) == 0 {
-			command += fmt.Sprintf("RDY %d\n", 1+rand.IntN(20))
+		} else if random.IntN(20) == 0 {
+			command += fmt.Sprintf("RDY %d\n", 1+random.IntN(20))
 		}
 		if _, err := io.WriteString(p.Conn, command); err != nil {
 			return err
@@ -254,15 +265,15 @@ func (c *clientGroup) count(channel, body string, n int) {
 }
 
 // togglePauses pauses and resumes until stop is closed.
-func (c *clientGroup) togglePauses(topic *Topic, stop chan struct{}) error {
+func (c *clientGroup) togglePauses(topic *Topic, stop chan struct{}, random *rand.Rand) error {
 	for {
-		ch := topic.FindChannel(c.channels[rand.IntN(len(c.channels))])
+		ch := topic.FindChannel(c.channels[random.IntN(len(c.channels))])
 		for _, paused := range []bool{true, false} {
-			if err := errors.Join(topic.SetPaused(paused && rand.IntN(2) == 0), ch.SetPaused(paused)); err != nil {
+			if err := errors.Join(topic.SetPaused(paused && random.IntN(2) == 0), ch.SetPaused(paused)); err != nil {
 				return err
 			}
 			c.Stats(stats.Filter{Clients: true})
-			time.Sleep(time.Duration(rand.IntN(300)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
 		}
 		select {
 		case <-stop:
@@ -320,9 +331,10 @@ func TestDeleteAndEmptyRaceWithClients(t *testing.T) {
 				}
 				var others sync.WaitGroup
 				for i := range 3 {
+					random := c.newRandom()
 					others.Go(func() {
 						for c.running() {
-							c.publishTo(fmt.Sprint("t", i%2))
+							c.publishTo(fmt.Sprint("t", i%2), random)
 						}
 					})
 				}
@@ -333,20 +345,21 @@ func TestDeleteAndEmptyRaceWithClients(t *testing.T) {
 						}
 					})
 				}
+				random := c.newRandom()
 				for range 60 {
-					time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond)
-					topic := l.FindTopic(fmt.Sprint("t", rand.IntN(2)))
+					time.Sleep(time.Duration(random.IntN(20)) * time.Millisecond)
+					topic := l.FindTopic(fmt.Sprint("t", random.IntN(2)))
 					if topic == nil {
 						continue
 					}
 					var err error
-					switch ch := topic.FindChannel(c.channels[rand.IntN(3)]); {
-					case rand.IntN(4) == 0:
+					switch ch := topic.FindChannel(c.channels[random.IntN(3)]); {
+					case random.IntN(4) == 0:
 						err = l.DeleteTopic(topic.name)
-					case rand.IntN(4) == 0:
+					case random.IntN(4) == 0:
 						err = topic.Empty()
 					case ch == nil:
-					case rand.IntN(2) == 0:
+					case random.IntN(2) == 0:
 						err = ch.Empty()
 					default:
 						if err = topic.DeleteChannel(ch.name); errors.Is(err, ErrChannelNotFound) {
@@ -377,7 +390,7 @@ func TestDeleteAndEmptyRaceWithClients(t *testing.T) {
 }
 
 // publishTo publishes until a publish is refused or the connection closes.
-func (c *clientGroup) publishTo(topic string) {
+func (c *clientGroup) publishTo(topic string, random *rand.Rand) {
 	p := c.join("")
 	defer c.leave(p)
 	for i := 0; ; i++ {
@@ -389,7 +402,7 @@ func (c *clientGroup) publishTo(topic string) {
 				return
 			}
 		}
-		time.Sleep(time.Duration(rand.IntN(5)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(5)) * time.Millisecond)
 	}
 }
 

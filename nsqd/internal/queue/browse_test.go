@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -133,7 +133,7 @@ func TestBrowserMatchesLedger(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
 		simulateSubtest(t, fmt.Sprint(seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(seed, 0))
+			r := seeded.Rand(t, seed, 0)
 			b := newBrowsedChannel(t, []int64{0, 40, 2500}[seed%3])
 			b.backlog.compactThreshold, b.backlog.parkThreshold = 64, 5
 			ledger, published, moved := make(map[string]bool), 0, 0 // by body: whether it is deferred

@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -31,7 +32,7 @@ import (
 // requeued, deferred or time out. For the resource bounds see checkResources.
 func TestNothingIsLostOrDeliveredTwiceAtATime(t *testing.T) {
 	t.Parallel()
-	rapid.Check(t, func(rt *rapid.T) {
+	seeded.Check(t, func(rt *rapid.T) {
 		var err error
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {

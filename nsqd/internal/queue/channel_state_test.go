@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
@@ -109,7 +109,7 @@ func TestCrashKeepsTheStateOfRandomOperations(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MemQueueSize, o.MaxBytesPerFile = 0, 4<<10 }, func(l *lab) {
-				t, rng, want := l.T.(*testing.T), rand.New(rand.NewPCG(seed, 0)), make(map[MessageID]expected)
+				t, rng, want := l.T.(*testing.T), seeded.Rand(t, seed, 0), make(map[MessageID]expected)
 				var r *deliveryRig
 				finishes := 60
 				answer := func(d Delivery) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -221,7 +221,7 @@ func TestPausedRequeueWritesNothing(t *testing.T) {
 // go-nsq and pynsq discard a message after five attempts.
 func TestBriefOutageUsesFewAttempts(t *testing.T) {
 	for seed := range uint64(20) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		storage := slices.Sorted(maps.Keys(storages))[rng.IntN(len(storages))]
 		inLab(t, storages[storage], func(l *lab) {
 			messages := 1 + rng.IntN(30)

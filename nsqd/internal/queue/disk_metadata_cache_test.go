@@ -4,10 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
@@ -39,7 +39,7 @@ func newUnopenedServer(t testing.TB, topics ...string) *testServer {
 }
 
 func TestCachedMetadataEqualsAFreshEncoding(t *testing.T) {
-	s, random := newUnopenedServer(t), rand.New(rand.NewPCG(1, 2))
+	s, random := newUnopenedServer(t), seeded.Rand(t, 1, 2)
 	for range 40 {
 		for range random.IntN(12) {
 			name := fmt.Sprint("t", random.IntN(15), []string{"", "", "#ephemeral"}[random.IntN(3)])

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
@@ -32,7 +32,7 @@ func TestLimitsIgnoreMessagesThatAKillBringsBack(t *testing.T) { checkPolicies(t
 
 func checkPolicies(t *testing.T, crashing bool) {
 	t.Parallel()
-	rapid.Check(t, func(rt *rapid.T) {
+	seeded.Check(t, func(rt *rapid.T) {
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {
 			defer func() { thrown = recover() }() // rapid catches its panics only on its own goroutine
@@ -398,7 +398,7 @@ func (m *policyModel) check() {
 func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(9) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{0, 7, 1000}[seed%3] }, func(l *lab) {
 			p := attemptsPolicy(1 + rng.IntN(5))
 			l.setPolicies(p)
@@ -434,7 +434,7 @@ func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
 func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(48) {
-		rng := rand.New(rand.NewPCG(seed, 1))
+		rng := seeded.Rand(t, seed, 1)
 		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{10_000, 3, 0}[seed%3] }, func(l *lab) {
 			depth, overflow := 1+rng.IntN(12), []policy.Overflow{policy.Reject, policy.DropOldest, policy.DropOldest, policy.DropOldest}[seed%4]
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: int64(depth), Overflow: overflow})

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
@@ -110,7 +111,7 @@ func TestLinesShareChunks(t *testing.T) {
 // another.
 func TestMPUBDecodesBodiesOfAnySize(t *testing.T) {
 	sizes := rapid.OneOf(rapid.IntRange(1, 300), rapid.SampledFrom([]int{protocol.ReadBuffer - 4, protocol.ReadBuffer, protocol.BodyChunk - 8, protocol.BodyChunk - 4, protocol.BodyChunk - 1, protocol.BodyChunk, protocol.BodyChunk + 1, 2*protocol.BodyChunk + 3, 4 * protocol.BodyChunk, 5*protocol.BodyChunk + 1}))
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var bodies []string
 		b := binary.BigEndian.AppendUint32(nil, 0)
 		for i, n := range rapid.SliceOfN(sizes, 1, 12).Draw(t, "sizes") {

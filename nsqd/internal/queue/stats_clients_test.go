@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -148,7 +149,7 @@ func TestVerdictFollowsTheHandler(t *testing.T) {
 	t.Parallel()
 	const breaks, repair, end = 30 * 60, 100 * 60, 190 * 60 // seconds
 	inLab(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour }, func(l *lab) {
-		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, rand.New(rand.NewPCG(*outcomeSeed, 2)))
+		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, seeded.Rand(t, *outcomeSeed, 2))
 		for second := range end {
 			broken := breaks <= second && second < repair
 			for _, a := range all {

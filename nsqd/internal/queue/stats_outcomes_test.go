@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	checks "nsqraft/internal/admin/health"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -254,7 +255,7 @@ func TestOutcomesMatchLedger(t *testing.T) {
 		o.MemQueueSize = 30 // small batches stay in memory, and large ones overflow to disk
 		o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour
 	}
-	inLab(t, change, func(l *lab) { runServices(l, generateServices(l, rand.New(rand.NewPCG(*outcomeSeed, 1)))) })
+	inLab(t, change, func(l *lab) { runServices(l, generateServices(l, seeded.Rand(t, *outcomeSeed, 1))) })
 }
 
 var outcomeSeed = flag.Uint64("outcome-seed", 0, "selects the services of TestOutcomesMatchLedger")

@@ -2,14 +2,15 @@ package redo
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestBufferedAppendsAreReadableAndSurviveCheckpointsAndCrashes(t *testing.T) {
 	for seed := range uint64(50) {
-		rng, r := rand.New(rand.NewPCG(seed, 4)), newRig(t, seed, 2000)
+		rng, r := seeded.Rand(t, seed, 4), newRig(t, seed, 2000)
 		f, err := r.log.OpenFile(pathOf("a.crc"), os.O_RDWR|os.O_CREATE)
 		r.must(err)
 		want, buffered := "", false

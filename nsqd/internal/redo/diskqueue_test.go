@@ -3,13 +3,13 @@ package redo
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
@@ -55,7 +55,7 @@ func TestMessageThatIsWrittenInPartsArrivesIntactOrNotAtAll(t *testing.T) {
 	for name, lastPart := range map[string]error{"all parts fit": nil, "the last part does not fit": syscall.ENOSPC} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(40) {
-				r, rng := newRig(t, seed, 1<<20), rand.New(rand.NewPCG(seed, 2))
+				r, rng := newRig(t, seed, 1<<20), seeded.Rand(t, seed, 2)
 				writePart := func(size int64, write func() error) error {
 					if size < 1000 { // not a part of the large message
 						return write()
@@ -119,7 +119,7 @@ func TestCrashDuringAWriteInPartsLeavesNoDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20) {
-				r, rng := newRig(t, seed, 1<<20), rand.New(rand.NewPCG(seed, 2))
+				r, rng := newRig(t, seed, 1<<20), seeded.Rand(t, seed, 2)
 				writePart := func(size int64, write func() error) error {
 					if size < 1000 { // not a part of the large message
 						return write()

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/testkit/simdisk"
@@ -40,7 +41,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T, seed uint64, size int64) *rig {
-	config := simdisk.Config{Size: 64 << 20, BlockSize: 512, Journal: simdisk.Journal(seed % 2), Rand: rand.New(rand.NewPCG(seed, 1))}
+	config := simdisk.Config{Size: 64 << 20, BlockSize: 512, Journal: simdisk.Journal(seed % 2), Rand: seeded.Rand(t, seed, 1)}
 	r := &rig{T: t, disk: simdisk.New(config), size: size}
 	r.boot()
 	r.must(r.open())
@@ -190,7 +191,7 @@ func (h history) step(r *rig, rng *rand.Rand) error {
 
 func TestCrashAtAnyOperationKeepsCommittedWritesAndTearsNone(t *testing.T) {
 	for seed := range *seeds {
-		rng := rand.New(rand.NewPCG(seed, 2))
+		rng := seeded.Rand(t, seed, 2)
 		r := newRig(t, seed, []int64{1000, 8000, 1 << 20}[rng.IntN(3)])
 		h := history{"0.dat": {""}, "1.dat": {""}, "2.dat": {""}}
 		killWithin := func(operations int64) {

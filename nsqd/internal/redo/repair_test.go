@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -127,7 +128,7 @@ func TestReadIsRepeatedIfARepairOvertakesIt(t *testing.T) {
 // injectFaults changes the state of the disk before random operations, and kills the process at one of them.
 func (r *rig) injectFaults(seed uint64) {
 	var mu sync.Mutex
-	rng, kill := rand.New(rand.NewPCG(seed, 4)), r.kill
+	rng, kill := seeded.Rand(r.T, seed, 4), r.kill
 	left := rng.IntN([]int{60, 400}[rng.IntN(2)])
 	r.mount.Before = func() {
 		mu.Lock()
@@ -166,7 +167,7 @@ func (r *rig) appendRandomly(rng *rand.Rand, acked map[string][]string) {
 
 func TestWriteErrorsAndCrashesAtAnyOperationKeepCommittedWrites(t *testing.T) {
 	for seed := range *seeds {
-		rng := rand.New(rand.NewPCG(seed, 3))
+		rng := seeded.Rand(t, seed, 3)
 		r := newRig(t, seed, []int64{1000, 8000, 1 << 20}[rng.IntN(3)])
 		acked := make(map[string][]string)
 		for range 8 {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -62,7 +63,7 @@ func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 func TestCrashAtAnyOperationKeepsTheLastContentOfSmallFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range *seeds {
-			rng := rand.New(rand.NewPCG(seed, 3))
+			rng := seeded.Rand(t, seed, 3)
 			r := newRig(t, seed, []int64{500, 8000}[rng.IntN(2)])
 			h := history{"small0": {"-"}, "small1": {"-"}, "small2": {"-"}}
 			for range 5 {

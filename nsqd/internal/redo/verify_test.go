@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -163,7 +163,7 @@ func TestReadsReturnCommittedWritesAfterAnyLostWriteback(t *testing.T) {
 }
 
 func checkRandomReads(t *testing.T, seed uint64) {
-	rng := rand.New(rand.NewPCG(seed, 5))
+	rng := seeded.Rand(t, seed, 5)
 	r := newRig(t, seed, []int64{20_000, 1 << 20}[rng.IntN(2)])
 	name, faulty := []string{"a.dat", "a.crc"}[rng.IntN(2)], rng.IntN(4) > 0
 	r.log.Announce(pathOf(name))

@@ -3,12 +3,12 @@ package simdisk
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path"
 	"slices"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -91,7 +91,7 @@ func (v faultyVolume) checkFailedFsync(t *testing.T) {
 func TestFailedFsyncLosesNewBlocks(t *testing.T) {
 	for name, dropCache := range map[string]func(*Disk){"eviction": (*Disk).Evict, "remount": (*Disk).Remount, "power failure": (*Disk).LosePower} {
 		t.Run(name, func(t *testing.T) {
-			d := New(Config{Size: 1 << 20, BlockSize: 4096, Rand: rand.New(rand.NewPCG(1, 0))})
+			d := New(Config{Size: 1 << 20, BlockSize: 4096, Rand: seeded.Rand(t, 1, 0)})
 			m := d.Mount(t.Context())
 			faultyVolume{
 				fs: m, dir: Root,
@@ -108,7 +108,7 @@ func TestFailedFsyncLosesNewBlocks(t *testing.T) {
 
 func TestPartlyFailedWritebackLosesSomeBlocks(t *testing.T) {
 	const blocks, blockSize = 40, 4096
-	d := New(Config{Size: 1 << 20, BlockSize: blockSize, Rand: rand.New(rand.NewPCG(1, 0))})
+	d := New(Config{Size: 1 << 20, BlockSize: blockSize, Rand: seeded.Rand(t, 1, 0)})
 	f, err := d.Mount(t.Context()).OpenFile(path.Join(Root, "a"), os.O_RDWR|os.O_CREATE)
 	must(t, err)
 	_, err = f.Write(bytes.Repeat([]byte("x"), blocks*blockSize))

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"syscall"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -42,8 +42,8 @@ func TestPowerFailureLosesOnlyUnsyncedChanges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := make(map[string]bool)
-			for seed := range uint64(200) {
-				d := New(Config{Size: 100, BlockSize: 1, Journal: tt.journal, Rand: rand.New(rand.NewPCG(seed, 0))})
+			for seed := range uint64(200) { // pinned, because they must reach every possible outcome
+				d := New(Config{Size: 100, BlockSize: 1, Journal: tt.journal, Rand: seeded.Pinned(seed, 0)})
 				m := d.Mount(t.Context())
 				must(t, datadir.ReplaceFile(m, Root+"/a", []byte("A")))
 				must(t, datadir.ReplaceFile(m, Root+"/b", []byte("B")))
@@ -74,7 +74,7 @@ func TestFailedReplacementKeepsTheFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			alive, kill := context.WithCancel(t.Context())
 			defer kill()
-			d := New(Config{Size: 1 << 20, BlockSize: 4096, Rand: rand.New(rand.NewPCG(1, 0))})
+			d := New(Config{Size: 1 << 20, BlockSize: 4096, Rand: seeded.Rand(t, 1, 0)})
 			m := d.Mount(alive)
 			must(t, datadir.ReplaceFile(m, Root+"/a", []byte("old")))
 			tt.fault(d, kill)

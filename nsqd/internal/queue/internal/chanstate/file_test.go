@@ -1,19 +1,19 @@
 package chanstate
 
 import (
-	"math/rand/v2"
 	"os"
 	"reflect"
 	"slices"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
-	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: diskspace.BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: diskspace.BlockSize, Rand: seeded.Rand(t, 1, 1)})
 	f := File{fs: disk.Mount(t.Context()), path: simdisk.Root + "/t:c" + Suffix}
 	var want State
 	for _, step := range []struct {

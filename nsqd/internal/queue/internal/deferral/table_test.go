@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
@@ -47,7 +47,7 @@ func deadlines(table *Table) map[uint64]int64 {
 // The model is a queue of records with few IDs, so most messages have several.
 func TestDeadlineExistsWhileItsMessageHasARecord(t *testing.T) {
 	for seed := range uint64(10) {
-		rng, path := rand.New(rand.NewPCG(seed, 0)), filepath.Join(t.TempDir(), "t"+Suffix)
+		rng, path := seeded.Rand(t, seed, 0), filepath.Join(t.TempDir(), "t"+Suffix)
 		table, until := open(t, path), make(map[uint64]int64)
 		var unread, held []uint64
 		for step := range 300 {

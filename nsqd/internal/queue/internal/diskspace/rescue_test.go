@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
@@ -62,7 +62,7 @@ func TestRescueFileFormat(t *testing.T) {
 }
 
 func TestRescueIsDurableAfterTheFailedFsyncOfAnEarlierOne(t *testing.T) {
-	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
 	f := reserveFile{fs: disk.Mount(t.Context()), path: simdisk.Root + "/" + reserveFileName}
 	if err := f.allocate(0, BlockSize); err != nil {
 		t.Fatal(err)

@@ -2,20 +2,20 @@ package diskspace
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func TestReserveFileCoversAcceptedMessagesOnANearlyFullDisk(t *testing.T) {
-	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
 	opts := options.Default()
 	opts.DataPath = simdisk.Root
 	fsys := disk.Mount(t.Context())
@@ -55,7 +55,7 @@ func TestPublishWaitsForTheReserveWhenSpaceHasJustReturned(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 
-		disk := simdisk.New(simdisk.Config{Size: 4 << 20, BlockSize: BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+		disk := simdisk.New(simdisk.Config{Size: 4 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
 		opts := options.Default()
 		opts.DataPath = simdisk.Root
 		d := New(Config{

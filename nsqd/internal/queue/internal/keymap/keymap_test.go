@@ -2,12 +2,13 @@ package keymap
 
 import (
 	"maps"
-	"math/rand/v2"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestKeyMapMatchesAMap(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var m Map
 	reference := make(map[uint64]int64)
 	for phase := range 4 {

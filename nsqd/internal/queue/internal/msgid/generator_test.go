@@ -2,12 +2,13 @@ package msgid
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 func TestIDsAreLowercaseHexadecimal(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := seeded.Rand(t, 1, 2)
 	for range 2000 {
 		g := Generator{node: rng.Uint64N(maxNodeID)}
 		time, counter := rng.Uint64N(1<<42), rng.Uint64N(1<<idCountBits)

@@ -3,15 +3,15 @@ package parkindex
 import (
 	"cmp"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/idset"
 )
 
 func TestParkedIndexMatchesAMap(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var x Index
 	reference := make(map[int64]Entry)
 	for step := range 5000 {
@@ -47,7 +47,7 @@ func TestParkedIndexMatchesAMap(t *testing.T) {
 }
 
 func TestParkedIndexFindsTheOldestMessageAmongManyPages(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
+	r := seeded.Rand(t, 1, 0)
 	var x Index
 	keys := r.Perm(100 * pageTickets)
 	for ticket, key := range keys {
