@@ -5,28 +5,49 @@ import (
 	"math"
 	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"nsqraft/nsqd/internal/options"
 )
 
 func TestReusedBuffersDoNotOverwriteQueuedMessages(t *testing.T) {
-	t.Run("the first channel is fast", func(t *testing.T) { testReusedBuffers(t, false) })
-	t.Run("the second channel is fast", func(t *testing.T) { testReusedBuffers(t, true) })
+	t.Run("the first channel is fast", func(t *testing.T) { testReusedBuffers(t, 0) })
+	t.Run("the second channel is fast", func(t *testing.T) { testReusedBuffers(t, 1) })
 }
 
-func testReusedBuffers(t *testing.T, swapped bool) {
+// publishAndOverwrite publishes n equal messages. If the publish has released its buffers, it overwrites them, because
+// a sync.Pool need not return them to the next publish. No other test may be running.
+func (r *deliveryRig) publishAndOverwrite(n int, body []byte) (released bool) {
+	var b Batch
+	for i := range n {
+		copy(b.Reserve(len(body), n-i-1), body)
+	}
+	buffers := b.pooled
+	r.check(r.c.topic.PublishBatch(&b, 0))
+	if len(buffers) == 0 || b.pooled != nil {
+		return false
+	}
+	for _, buffer := range buffers {
+		for rest := (*buffer)[:n*(frameHeader+len(body))]; len(rest) > 0; rest = rest[frameSize(rest):] {
+			clear(rest[frameHeader:frameSize(rest)])
+		}
+	}
+	return true
+}
+
+// testReusedBuffers lets one of two channels keep up. fastIndex is its position in the topic's destinations, whose
+// order is random.
+func testReusedBuffers(t *testing.T, fastIndex int) {
 	const batches, perBatch, size = 8, 50, 200
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 2*perBatch + 1 }, func(l *lab) {
-		fast := newDeliveryRig(l, 100)
-		slow := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
-		var err error
-		slow.c, err = fast.c.topic.Channel("second")
-		slow.check(err)
-		slow.check(slow.c.subscribe(slow.co, 0))
-		slow.c.setReady(slow.co, 100)
-		if swapped {
+		fast, slow := newDeliveryRigOf(l, "t", "a", 100), newDeliveryRigOf(l, "t", "b", 100)
+		synctest.Wait()
+		topic := fast.c.topic
+		topic.mu.Lock()
+		if topic.destinations[fastIndex] != fast.c {
 			fast, slow = slow, fast
 		}
+		topic.mu.Unlock()
 
 		got := make(map[string]int)
 		consume := func(r *deliveryRig) {
@@ -38,16 +59,23 @@ func testReusedBuffers(t *testing.T, swapped bool) {
 				r.fin(d)
 			})
 		}
+		body := func(batch int) []byte { return bytes.Repeat([]byte{'a' + byte(batch)}, size+batch%2) }
+		released := 0
 		for i := range batches { // in memory, split, on disk, and in the memory of one channel only
 			if i == batches-3 {
 				consume(fast)
 			}
-			fast.put(perBatch, 'a'+byte(i), size+i%2, 0)
+			if fast.publishAndOverwrite(perBatch, body(i)) {
+				released++
+			}
+		}
+		if released == 0 {
+			l.T.Error("no publish has released its buffers")
 		}
 		consume(fast)
 		consume(slow)
 		for i := range batches {
-			if n := got[string(bytes.Repeat([]byte{'a' + byte(i)}, size+i%2))]; n != 2*perBatch {
+			if n := got[string(body(i))]; n != 2*perBatch {
 				l.T.Errorf("%d messages of batch %d were delivered intact, want %d", n, i, 2*perBatch)
 			}
 		}
