@@ -95,7 +95,9 @@ func (r *rig) write(name string, b []byte) error {
 		return err
 	}
 	defer f.Close()
-	_, err = f.Write(b)
+	buffer := bytes.Clone(b)
+	defer clear(buffer) // as a writer does that reuses it
+	_, err = f.Write(buffer)
 	return err
 }
 
