@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/diskqueue"
 )
 
@@ -47,7 +48,7 @@ func TestKeeperFreesTheSpaceOfFinishedMessages(t *testing.T) {
 	}
 	end()
 	used := int64(messages * size)
-	for end := time.Now().Add(10 * time.Second); used > messages*size*2/3 && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(nsqtest.Timeout); used > messages*size*2/3 && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		used = 0
 		files, _ := filepath.Glob(filepath.Join(dir, "A", "*", "*"))
 		for _, f := range files {

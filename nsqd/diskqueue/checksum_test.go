@@ -15,6 +15,7 @@ import (
 
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // nsqMessage returns a message with nsqd's header.
@@ -529,7 +530,7 @@ func TestSnapshotSkipsOnlyAPersistentBadSector(t *testing.T) {
 		"checksum file": {checksumName(1), 1000, all},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, o := &badSectorDisk{datadir.OS, tt.file, tt.failures}, checksumOptions(new(reports))
+			d, o := &badSectorDisk{simdisk.Unsynced, tt.file, tt.failures}, checksumOptions(new(reports))
 			o.MaxBytesPerFile = 10 * nsqFrameSize
 			q, err := openOn(d, t.TempDir(), o)
 			must(t, err)
@@ -557,7 +558,7 @@ func (d outageDisk) OpenFile(name string, flag int) (file, error) {
 }
 
 func TestOutageDoesNotHideChecksums(t *testing.T) {
-	d, all := outageDisk{&badSectorDisk{datadir.OS, checksumName(0), 100}}, nsqMessages(0, 10)
+	d, all := outageDisk{&badSectorDisk{simdisk.Unsynced, checksumName(0), 100}}, nsqMessages(0, 10)
 	q, err := openOn(d, t.TempDir(), checksumOptions(new(reports)))
 	must(t, err)
 	defer q.Close()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	upstream "github.com/nsqio/go-diskqueue"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func openUpstream(dir string, max int64) upstream.Interface {
@@ -17,7 +19,7 @@ func takeFromUpstream(q upstream.Interface, n int) (all []string) {
 		select {
 		case m := <-q.ReadChan():
 			all = append(all, string(m))
-		case <-time.After(5 * time.Second):
+		case <-time.After(nsqtest.Timeout):
 			return append(all, "timed out")
 		}
 	}

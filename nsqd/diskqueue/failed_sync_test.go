@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A syncOnceDisk fails the first fsync of one file, and fails the test if that file is written afterwards.
@@ -55,7 +56,7 @@ func TestFileIsNotExtendedAfterAFailedFsync(t *testing.T) {
 	for _, name := range []string{segmentName(0), checksumName(0)} {
 		for _, restart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/%t", name, restart), func(t *testing.T) {
-				d, dir, all := &syncOnceDisk{FS: datadir.OS, t: t, name: name}, t.TempDir(), nsqMessages(0, 4)
+				d, dir, all := &syncOnceDisk{FS: simdisk.Unsynced, t: t, name: name}, t.TempDir(), nsqMessages(0, 4)
 				o := checksumOptions(new(reports))
 				o.FS = d
 				q := mustOpen(t, dir, o)
@@ -76,7 +77,7 @@ func TestFileIsNotExtendedAfterAFailedFsync(t *testing.T) {
 }
 
 func TestPutDuringAFailedFsyncIsNotReportedAsSynced(t *testing.T) {
-	d := &syncOnceDisk{FS: datadir.OS, t: t, name: segmentName(0)}
+	d := &syncOnceDisk{FS: simdisk.Unsynced, t: t, name: segmentName(0)}
 	q := mustOpen(t, t.TempDir(), Options{FS: d})
 	d.during = func() { mustPut(t, q, "second") }
 	mustPut(t, q, "first")
@@ -121,7 +122,7 @@ func TestEachFailedFsyncOfARoundIsReported(t *testing.T) {
 	// The round syncs two full segments, the last segment and the directory, and then the positions and the directory.
 	const forMessages, total = 4, 6
 	for failAt := range total + 1 {
-		d := &syncCountingDisk{FS: datadir.OS, failAt: failAt}
+		d := &syncCountingDisk{FS: simdisk.Unsynced, failAt: failAt}
 		q := mustOpen(t, t.TempDir(), Options{FS: d, MaxBytesPerFile: 10, SyncTimeout: time.Hour})
 		for range 3 {
 			mustPut(t, q, "message")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A faultyDisk injects errors into selected operations.
@@ -148,13 +149,13 @@ func (f faultyFile) Truncate(n int64) error {
 // openOn opens the queue "t" in a directory of fsys.
 func openOn(fsys datadir.FS, dir string, o Options) (*Queue, error) {
 	o.FS = fsys
-	return Open(dir, "t", o)
+	return openTest(dir, o)
 }
 
 func openFaulty(t *testing.T, o Options) (*Queue, *faultyDisk, string) {
 	t.Helper()
 	dir := t.TempDir()
-	d := &faultyDisk{FS: datadir.OS, dir: dir, fault: map[string]error{}, room: 21}
+	d := &faultyDisk{FS: simdisk.Unsynced, dir: dir, fault: map[string]error{}, room: 21}
 	q, err := openOn(d, d.dir, o)
 	if err != nil {
 		t.Fatal(err)
@@ -347,7 +348,7 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := Options{MaxBytesPerFile: 1}
+				o := Options{MaxBytesPerFile: 1, SyncTimeout: 2 * time.Second}
 				q, d, dir := openFaulty(t, o)
 				mustPut(t, q, numbered(0, 4)...)
 				d.set("remove", syscall.EIO)
@@ -408,7 +409,7 @@ func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
 		var q *Queue
 		idle := time.Now().Add(1500 * time.Millisecond) // the next tick finds no activity
 		release := sync.OnceFunc(func() { q.Release(1) })
-		q, err := openOn(&hookedDisk{datadir.OS, func() {
+		q, err := openOn(&hookedDisk{simdisk.Unsynced, func() {
 			if time.Now().After(idle) {
 				release()
 			}

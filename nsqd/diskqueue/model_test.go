@@ -49,7 +49,7 @@ func TestQueueIsAFIFO(t *testing.T) {
 			if b := o.Budget; b != nil && (b.used.Load() != 0 || b.queues.Load() != 0 || b.open.Load() != 0) {
 				t.Fatalf("without an open queue, the budget is %+v", b)
 			}
-			q, err := Open(dir, "t", o)
+			q, err := openTest(dir, o)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -60,7 +60,7 @@ func TestPeekReportsDamage(t *testing.T) {
 }
 
 func TestPeekAtReturnsTheUnreadMessagesOfPutAndLocate(t *testing.T) {
-	q, err := Open(t.TempDir(), "q", Options{MaxBytesPerFile: 12})
+	q, err := openTest(t.TempDir(), Options{MaxBytesPerFile: 12})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -38,9 +39,23 @@ func (r *reports) all() []error {
 	return r.got
 }
 
+// openTest opens the queue t. By default it omits the fsyncs, and no timer syncs the queue during the test.
+func openTest(dir string, o Options) (*Queue, error) {
+	if o.FS == nil {
+		o.FS = simdisk.Unsynced
+	}
+	if o.SyncTimeout == 0 {
+		o.SyncTimeout = time.Hour
+	}
+	return Open(dir, "t", o)
+}
+
 func mustOpen(t testing.TB, dir string, o Options) *Queue {
 	t.Helper()
-	q, err := Open(dir, "t", o)
+	if _, measured := t.(*testing.B); measured && o.FS == nil {
+		o.FS = datadir.OS
+	}
+	q, err := openTest(dir, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +333,7 @@ func TestIdleQueueHasNoTimerOrOpenFile(t *testing.T) {
 func TestPositionsAreSavedWithinTheSyncTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		d := &faultyDisk{FS: datadir.OS, dir: dir, fault: map[string]error{}}
+		d := &faultyDisk{FS: simdisk.Unsynced, dir: dir, fault: map[string]error{}}
 		q, err := openOn(d, d.dir, Options{SyncEvery: 10, SyncTimeout: 2 * time.Second, Hold: true})
 		if err != nil {
 			t.Fatal(err)

@@ -52,7 +52,7 @@ func TestIdleQueueFreesTheReleasedMessagesOfAnEarlierProcess(t *testing.T) {
 		pass(t, q, 12)
 		q.Release(1)
 		must(t, q.Close())
-		mustOpen(t, dir, Options{})
+		mustOpen(t, dir, Options{SyncTimeout: 2 * time.Second})
 		time.Sleep(time.Minute)
 		if used := d.used(); used > maxMeta {
 			t.Errorf("the drained queue has %d bytes", used)
@@ -67,7 +67,7 @@ func TestBudgetDoesNotRepeatAFailedRoundAtOnce(t *testing.T) {
 		refusals := make(chan error, 1)
 		refusals <- syscall.EIO
 		close(refusals)
-		q, d, _ := openFaulty(t, Options{Hold: true, MaxBytesPerFile: 1 << 20, Budget: &budget, MayLetGo: func() error { return <-refusals }})
+		q, d, _ := openFaulty(t, Options{Hold: true, MaxBytesPerFile: 1 << 20, SyncTimeout: 2 * time.Second, Budget: &budget, MayLetGo: func() error { return <-refusals }})
 		pass(t, q, 10)
 		if used := d.used(); used < 1_000_000 {
 			t.Errorf("after the refusal, the files have %d bytes, want all messages", used)
