@@ -108,10 +108,14 @@ func (m *machine) connect(address string) net.Conn {
 // newNSQD returns a server that is not open yet.
 func (m *machine) newNSQD(o *options.Options, log hclog.Logger) *testServer {
 	m.t.Helper()
+	o.HTTPSAddress = "" // nsqd opens that port only on the real network
 	if err := o.Validate(); err != nil {
 		m.t.Fatal(err)
 	}
-	time.Sleep(2 * time.Millisecond) // IDs come from the clock, so a restart must take time
+	if iolock.WaitsOnChannels {
+		// IDs come from the clock, and run ahead of a simulated one. A restart must take time, or it would reuse them.
+		time.Sleep(20 * time.Millisecond)
+	}
 
 	s := withBroker(testhook.New(diskOf(m.t), o, log))
 	s.machine = m
