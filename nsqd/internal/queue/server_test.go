@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -80,6 +81,9 @@ func inLabOn(t *testing.T, fsys datadir.FS, change func(*options.Options), scena
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { scenario(labWithBroker(testkit.NewLabOn(t, fsys, testkit.Log(t), change))) })
 }
+
+// checkDiskRarely saves the time of the disk checks in a test that simulates hours, and does not depend on them.
+func (l *lab) checkDiskRarely() { l.env.disk.SetWatchInterval(5 * time.Minute) }
 
 // previewSize is the number of bytes of each body that GET /messages returns by default.
 const previewSize = 16 << 10

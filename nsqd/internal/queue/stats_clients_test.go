@@ -149,6 +149,7 @@ func TestVerdictFollowsTheHandler(t *testing.T) {
 	t.Parallel()
 	const breaks, repair, end = 30 * 60, 100 * 60, 190 * 60 // seconds
 	inLab(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour }, func(l *lab) {
+		l.checkDiskRarely()
 		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, seeded.Rand(t, *outcomeSeed, 2))
 		for second := range end {
 			broken := breaks <= second && second < repair
@@ -316,6 +317,7 @@ func TestVerdictOfAQuietChannel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(*options.Options) {}, func(l *lab) {
+				l.checkDiskRarely()
 				a := &application{fault: alwaysFails, every: math.MaxInt, target: queueOf(l.T, l.Broker, "t", "c").channel,
 					co: &Consumer{timeout: int64(24 * time.Hour), wake: make(chan struct{}, 1)}}
 				if err := a.target.subscribe(a.co, 0); err != nil {

@@ -299,6 +299,7 @@ func generateServices(l *lab, r *rand.Rand) (services []*service) {
 }
 
 func runServices(l *lab, services []*service) {
+	l.checkDiskRarely()
 	routes := testkit.Routes(l.T, l.Server)
 	harmed, quiet := 0, 0
 	for minute := range simulatedMinutes {

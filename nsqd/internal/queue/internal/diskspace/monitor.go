@@ -1,6 +1,7 @@
 package diskspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,7 @@ type Monitor struct {
 	finished diskqueue.Budget
 	free     atomic.Pointer[int64] // bytes at the last check; nil if unknown
 	stalled  atomic.Bool           // set by watchStalls
+	interval atomic.Int64          // see SetWatchInterval; 0 means WatchInterval
 
 	reserveFailed     bool // the last adjustment of the reserve failed; owned by watchDisk
 	moveReserveFailed bool // likewise
@@ -155,6 +157,14 @@ func (d *Monitor) survivesFullDisk(name string) bool {
 // its loss and the next check are lost too.
 const WatchInterval = time.Second
 
+// SetWatchInterval replaces WatchInterval after the next check. It is for tests that simulate hours of a working disk,
+// which would otherwise spend most of their time in these checks.
+func (d *Monitor) SetWatchInterval(interval time.Duration) { d.interval.Store(int64(interval)) }
+
+func (d *Monitor) watchInterval() time.Duration {
+	return cmp.Or(time.Duration(d.interval.Load()), WatchInterval)
+}
+
 // watchDisk periodically checks that the data directory still exists, maintains the reserve and measures
 // the free space. It runs in its own goroutine, because a hung disk blocks the caller of these checks.
 func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
@@ -174,7 +184,7 @@ func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
 		}
 		d.checkSpace()
 		select {
-		case <-time.After(WatchInterval):
+		case <-time.After(d.watchInterval()):
 		case <-growth:
 		case <-ctx.Done():
 			return

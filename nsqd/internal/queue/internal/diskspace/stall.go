@@ -55,7 +55,7 @@ func (d *Monitor) watchStalls(ctx context.Context, reportState func()) {
 		}
 		logged = hung
 
-		interval := WatchInterval
+		interval := d.watchInterval()
 		if suspected {
 			interval = stallInterval
 		}
