@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -151,80 +152,82 @@ func TestEntryThatCannotBeAppliedIsFatal(t *testing.T) {
 // Raft restarts with a snapshot and later log entries. The registry is either empty or has already
 // applied those entries.
 func TestMachineAppliesABatchOnceAcrossARaftRestart(t *testing.T) {
-	logs, stable, snaps := raft.NewInmemStore(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
-	start := func(r *Registry) *raft.Raft {
-		c := raft.DefaultConfig()
-		c.LocalID = "a"
-		c.HeartbeatTimeout = 50 * time.Millisecond
-		c.ElectionTimeout = 50 * time.Millisecond
-		c.LeaderLeaseTimeout = 50 * time.Millisecond
-		c.CommitTimeout = time.Millisecond
-		c.TrailingLogs = 1
-		c.Logger = hclog.NewNullLogger()
-		address, transport := raft.NewInmemTransport("")
-		cluster := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: address}}}
-		if exists, err := raft.HasExistingState(logs, stable, snaps); err != nil {
-			t.Fatal(err)
-		} else if !exists {
-			if err := raft.BootstrapCluster(c, logs, stable, snaps, transport, cluster); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		logs, stable, snaps := raft.NewInmemStore(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
+		start := func(r *Registry) *raft.Raft {
+			c := raft.DefaultConfig()
+			c.LocalID = "a"
+			c.HeartbeatTimeout = 50 * time.Millisecond
+			c.ElectionTimeout = 50 * time.Millisecond
+			c.LeaderLeaseTimeout = 50 * time.Millisecond
+			c.CommitTimeout = time.Millisecond
+			c.TrailingLogs = 1
+			c.Logger = hclog.NewNullLogger()
+			address, transport := raft.NewInmemTransport("")
+			cluster := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: address}}}
+			if exists, err := raft.HasExistingState(logs, stable, snaps); err != nil {
+				t.Fatal(err)
+			} else if !exists {
+				if err := raft.BootstrapCluster(c, logs, stable, snaps, transport, cluster); err != nil {
+					t.Fatal(err)
+				}
+			} else {
+				// Each in-memory transport has a new address.
+				if err := raft.RecoverCluster(c, NewMachine(New(), Hooks{}), logs, stable, snaps, transport, cluster); err != nil {
+					t.Fatal(err)
+				}
+			}
+			node, err := raft.NewRaft(c, NewMachine(r, Hooks{}), logs, stable, snaps, transport)
+			if err != nil {
 				t.Fatal(err)
 			}
-		} else {
-			// Each in-memory transport has a new address.
-			if err := raft.RecoverCluster(c, NewMachine(New(), Hooks{}), logs, stable, snaps, transport, cluster); err != nil {
+			select {
+			case <-node.LeaderCh():
+			case <-time.After(10 * time.Second):
+				t.Fatal("no leader within 10s")
+			}
+			return node
+		}
+		apply := func(node *raft.Raft, b *fsmpb.Batch) Outcome {
+			data, err := Encode(b)
+			if err != nil {
 				t.Fatal(err)
 			}
+			f := node.Apply(data, 5*time.Second)
+			if err := f.Error(); err != nil {
+				t.Fatal(err)
+			}
+			return f.Response().(Outcome)
 		}
-		node, err := raft.NewRaft(c, NewMachine(r, Hooks{}), logs, stable, snaps, transport)
-		if err != nil {
-			t.Fatal(err)
-		}
-		select {
-		case <-node.LeaderCh():
-		case <-time.After(10 * time.Second):
-			t.Fatal("no leader within 10s")
-		}
-		return node
-	}
-	apply := func(node *raft.Raft, b *fsmpb.Batch) Outcome {
-		data, err := Encode(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		f := node.Apply(data, 5*time.Second)
-		if err := f.Error(); err != nil {
-			t.Fatal(err)
-		}
-		return f.Response().(Outcome)
-	}
 
-	r := New()
-	node := start(r)
-	apply(node, createTopic("a", 1, "one"))
-	if err := node.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
-	first := apply(node, createTopic("a", 2, "two"))
-	if err := node.Shutdown().Error(); err != nil {
-		t.Fatal(err)
-	}
-
-	ahead := New()
-	if err := ahead.Restore(bytes.NewReader(snapshotOf(t, r.View()))); err != nil {
-		t.Fatal(err)
-	}
-	for name, restarted := range map[string]*Registry{"empty": New(), "ahead": ahead} {
-		node = start(restarted)
-		if again := apply(node, createTopic("a", 2, "two")); !reflect.DeepEqual(again, first) {
-			t.Errorf("%s: the repeated batch returns %+v, want its first outcome %+v", name, again, first)
+		r := New()
+		node := start(r)
+		apply(node, createTopic("a", 1, "one"))
+		if err := node.Snapshot().Error(); err != nil {
+			t.Fatal(err)
 		}
-		if got, want := restarted.View().Hash(), r.View().Hash(); got != want {
-			t.Errorf("%s: hash %x, want %x\n%v", name, got, want, dumpOf(restarted.View()))
-		}
+		first := apply(node, createTopic("a", 2, "two"))
 		if err := node.Shutdown().Error(); err != nil {
 			t.Fatal(err)
 		}
-	}
+
+		ahead := New()
+		if err := ahead.Restore(bytes.NewReader(snapshotOf(t, r.View()))); err != nil {
+			t.Fatal(err)
+		}
+		for name, restarted := range map[string]*Registry{"empty": New(), "ahead": ahead} {
+			node = start(restarted)
+			if again := apply(node, createTopic("a", 2, "two")); !reflect.DeepEqual(again, first) {
+				t.Errorf("%s: the repeated batch returns %+v, want its first outcome %+v", name, again, first)
+			}
+			if got, want := restarted.View().Hash(), r.View().Hash(); got != want {
+				t.Errorf("%s: hash %x, want %x\n%v", name, got, want, dumpOf(restarted.View()))
+			}
+			if err := node.Shutdown().Error(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
 }
 
 type testSink struct {

@@ -2,13 +2,17 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
+	"sync"
 	"testing"
+	"testing/synctest"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
 )
 
@@ -38,24 +42,43 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"--tcp-address=192.0.2.1:1"}, 1, "failed to instantiate nsqlookupd"},
 	}
 	for _, tt := range tests {
-		var out bytes.Buffer
-		if code := program.Run(tt.args, noEnv, &out, &out); code != tt.code || !strings.Contains(out.String(), tt.out) {
-			t.Errorf("%v: exit code %d, want %d, with %q in:\n%s", tt.args, code, tt.code, tt.out, out.String())
+		var out nsqtest.Output
+		if code := program.Run(tt.args, noEnv, &out, &out); code != tt.code {
+			t.Errorf("%v: exit code %d, want %d:\n%s", tt.args, code, tt.code, &out)
 		}
+		out.Await(t, regexp.QuoteMeta(tt.out)) // Run waits only briefly for its last log lines
 	}
 }
 
 func TestCheckHealth(t *testing.T) {
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/livez" {
-			w.WriteHeader(http.StatusServiceUnavailable)
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		ln, err := network.Listen("n1:4161")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}))
-	defer srv.Close()
-	for url, want := range map[string]int{srv.URL + "/livez": 0, srv.URL + "/readyz": 1, "http://127.0.0.1:1/": 1, "::": 1} {
-		var out bytes.Buffer
-		if got := program.Run([]string{"--check-health=" + url}, noEnv, &out, &out); got != want {
-			t.Errorf("%s: exit code %d, want %d: %s", url, got, want, out.String())
+		srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/livez" {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		})}
+		var serving sync.WaitGroup
+		serving.Go(func() { srv.Serve(ln) })
+		defer serving.Wait()
+		defer srv.Close()
+
+		// The check uses the default client. No test of this package runs in parallel.
+		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+			return network.Dial(ctx, "client", address)
 		}
-	}
+		http.DefaultClient.Transport = &http.Transport{DialContext: dial}
+		defer func() { http.DefaultClient.Transport = nil }()
+
+		for url, want := range map[string]int{"http://n1:4161/livez": 0, "http://n1:4161/readyz": 1, "http://n1:1/": 1, "::": 1} {
+			var out bytes.Buffer
+			if got := program.Run([]string{"--check-health=" + url}, noEnv, &out, &out); got != want {
+				t.Errorf("%s: exit code %d, want %d: %s", url, got, want, out.String())
+			}
+		}
+	})
 }

@@ -3,12 +3,13 @@
 package main
 
 import (
-	"bytes"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A trigger captures a program's output, and calls do once the output contains text.
@@ -17,7 +18,7 @@ type trigger struct {
 	do   func()
 
 	mu   sync.Mutex
-	buf  bytes.Buffer
+	buf  nsqtest.Output
 	done bool
 }
 
@@ -47,11 +48,12 @@ func TestSignalDuringStartupShutsDownGracefully(t *testing.T) {
 			go func() { code <- program.Run(args, noEnv, out, out) }()
 			select {
 			case got := <-code:
-				if got != 0 || !strings.Contains(out.buf.String(), "TCP: closing") {
-					t.Errorf("exit code %d, want 0 and \"TCP: closing\":\n%s", got, out.buf.String())
+				if got != 0 {
+					t.Errorf("exit code %d, want 0:\n%s", got, &out.buf)
 				}
-			case <-time.After(30 * time.Second):
-				t.Fatal("nsqlookupd did not exit within 30s")
+				out.buf.Await(t, "TCP: closing") // Run waits only briefly for its last log lines
+			case <-time.After(nsqtest.Timeout):
+				t.Fatalf("nsqlookupd did not exit within %v", nsqtest.Timeout)
 			}
 		})
 	}

@@ -1,35 +1,58 @@
-//go:build unix
-
 package main
 
 import (
 	"regexp"
-	"syscall"
 	"testing"
+	"testing/synctest"
 
-	"nsqraft/internal/admin/ports"
+	"nsqraft/internal/server/config"
+	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/logline"
+	"nsqraft/internal/testing/nsqtest"
 )
 
-func TestStandaloneStartLogsNoRaftMessageOrWarning(t *testing.T) {
-	unwanted := regexp.MustCompile(`WARNING|ERROR|raft: |leader`)
-	raftAddress, err := ports.Free()
+// unwantedAtStart matches the log lines that a standalone nsqlookupd must not write.
+var unwantedAtStart = regexp.MustCompile(`WARNING|ERROR|raft: |leader`)
+
+func TestSimulatedStandaloneStartLogsNoRaftMessageOrWarning(t *testing.T) {
+	for name, flags := range map[string][]string{
+		"in memory": nil,
+		"data path": {"--data-path=" + t.TempDir()},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			for _, start := range []string{"start", "restart"} {
+				if log := logOfRun(t, flags); unwantedAtStart.MatchString(log) {
+					t.Errorf("%s, %s: want no warning or Raft message:\n%s", name, start, log)
+				}
+			}
+		})
+	}
+}
+
+// logOfRun runs a server on an in-memory network until it is ready, and returns its log.
+func logOfRun(t *testing.T, flags []string) string {
+	t.Helper()
+	out := new(nsqtest.Output)
+	opts := program.Defaults()
+	if _, err := config.Load(program.Name, opts, append(flags, "--broadcast-address=127.0.0.1"), noEnv, out); err != nil {
+		t.Fatal(err)
+	}
+	if warnings, err := opts.Check(); err != nil || len(warnings) > 0 {
+		t.Fatalf("the options have the warnings %q and the error %v, want none", warnings, err)
+	}
+	log, err := logline.New(logline.Options{Level: opts.Common().LogLevel, Output: out})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, flags := range map[string][]string{
-		"in memory": nil,
-		"data path": {"--data-path=" + t.TempDir(), "--raft-address=" + raftAddress},
-	} {
-		for _, start := range []string{"start", "restart"} {
-			out := &trigger{text: "INFO: ready", do: func() {
-				if err := syscall.Kill(syscall.Getpid(), syscall.SIGTERM); err != nil {
-					t.Error(err)
-				}
-			}}
-			args := append([]string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1"}, flags...)
-			if code := program.Run(args, noEnv, out, out); code != 0 || unwanted.Match(out.buf.Bytes()) {
-				t.Errorf("%s, %s: exit code %d, want 0 and no warning or Raft message:\n%s", name, start, code, &out.buf)
-			}
-		}
+
+	server := program.New(opts, log)
+	listenhook.Set(server, nsqtest.NewNetwork().Listen)
+	if err := server.Open(); err != nil {
+		t.Fatal(err)
 	}
+	out.Await(t, "INFO: ready")
+	if err := server.Close(); err != nil {
+		t.Error(err)
+	}
+	return out.String()
 }

@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/fsm"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A record holds the requests of a cluster's clients and their responses, for the checks of package
@@ -61,8 +62,8 @@ func httpStatus(result fsm.Result) int {
 }
 
 // searchTimeout limits the search for one linearization. A search that times out is inconclusive,
-// and fails the test.
-const searchTimeout = 30 * time.Second
+// and fails the test. The search runs on the real clock.
+const searchTimeout = 2 * nsqtest.Timeout
 
 // checked lists the invariants that can be checked on a record.
 var checked = []string{

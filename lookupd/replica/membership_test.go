@@ -34,27 +34,29 @@ func (f *fakeRaft) membership() *membership {
 }
 
 func TestAcceptJoinAddsNewAndReplacedMembers(t *testing.T) {
-	const instance = "0123456789abcdef"
-	for _, tt := range []struct {
-		name  string
-		node  string
-		tweak func(*fakeRaft)
-		want  []string // nil: rejected
-	}{
-		{"a new node", "n4", func(*fakeRaft) {}, []string{"n4/" + instance + " joins at n4:4162"}},
-		{"a running member", "n3", func(*fakeRaft) {}, nil},
-		{"a voter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c") },
-			[]string{"n3/c votes at lost/n3/c", "n3/" + instance + " joins at n3:4162"}},
-		{"a nonvoter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c"); f.members[2].Suffrage = raft.Nonvoter },
-			[]string{"n3/c is removed", "n3/" + instance + " joins at n3:4162"}},
-	} {
-		f := newFakeRaft()
-		tt.tweak(f)
-		err := f.membership().acceptJoin(t.Context(), &peerpb.JoinRequest{Node: tt.node, Instance: instance, Address: tt.node + ":4162"})
-		if !slices.Equal(f.changes, tt.want) || (err == nil) != (tt.want != nil) {
-			t.Errorf("%s: got %q, %v, want %q", tt.name, f.changes, err, tt.want)
+	synctest.Test(t, func(t *testing.T) {
+		const instance = "0123456789abcdef"
+		for _, tt := range []struct {
+			name  string
+			node  string
+			tweak func(*fakeRaft)
+			want  []string // nil: rejected
+		}{
+			{"a new node", "n4", func(*fakeRaft) {}, []string{"n4/" + instance + " joins at n4:4162"}},
+			{"a running member", "n3", func(*fakeRaft) {}, nil},
+			{"a voter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c") },
+				[]string{"n3/c votes at lost/n3/c", "n3/" + instance + " joins at n3:4162"}},
+			{"a nonvoter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c"); f.members[2].Suffrage = raft.Nonvoter },
+				[]string{"n3/c is removed", "n3/" + instance + " joins at n3:4162"}},
+		} {
+			f := newFakeRaft()
+			tt.tweak(f)
+			err := f.membership().acceptJoin(t.Context(), &peerpb.JoinRequest{Node: tt.node, Instance: instance, Address: tt.node + ":4162"})
+			if !slices.Equal(f.changes, tt.want) || (err == nil) != (tt.want != nil) {
+				t.Errorf("%s: got %q, %v, want %q", tt.name, f.changes, err, tt.want)
+			}
 		}
-	}
+	})
 }
 
 func TestAddRefusalNamesTheReason(t *testing.T) {
@@ -75,21 +77,23 @@ func TestAddRefusalNamesTheReason(t *testing.T) {
 }
 
 func TestNewInstanceIsPromotedWhenItHasCaughtUp(t *testing.T) {
-	f := newFakeRaft()
-	f.last = 1000
-	f.members[2].Address = vacated("n3/c")
-	f.members = append(f.members, raft.Server{ID: "n3/d", Address: "n3:4162", Suffrage: raft.Nonvoter})
-	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag - 1}
-	m := f.membership()
-	m.promote(t.Context())
-	if len(f.changes) > 0 {
-		t.Errorf("changes while the instance lags: %q, want none", f.changes)
-	}
-	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag}
-	m.promote(t.Context())
-	if want := []string{"n3/c is removed", "n3/d votes at n3:4162"}; !slices.Equal(f.changes, want) {
-		t.Errorf("got %q, want %q", f.changes, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeRaft()
+		f.last = 1000
+		f.members[2].Address = vacated("n3/c")
+		f.members = append(f.members, raft.Server{ID: "n3/d", Address: "n3:4162", Suffrage: raft.Nonvoter})
+		f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag - 1}
+		m := f.membership()
+		m.promote(t.Context())
+		if len(f.changes) > 0 {
+			t.Errorf("changes while the instance lags: %q, want none", f.changes)
+		}
+		f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag}
+		m.promote(t.Context())
+		if want := []string{"n3/c is removed", "n3/d votes at n3:4162"}; !slices.Equal(f.changes, want) {
+			t.Errorf("got %q, want %q", f.changes, want)
+		}
+	})
 }
 
 func TestRemoveKeepsAQuorumOfLiveVoters(t *testing.T) {

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -21,29 +22,33 @@ func (f *fakeRaft) proposer(answer fakeFuture) *proposer {
 }
 
 func TestRaftErrorsMapToNotLeaderOrUnknown(t *testing.T) {
-	for _, tt := range []struct{ raft, want error }{
-		{raft.ErrNotLeader, ErrNotLeader},
-		{raft.ErrLeadershipTransferInProgress, ErrNotLeader},
-		{raft.ErrEnqueueTimeout, ErrNotLeader},
-		{raft.ErrLeadershipLost, ErrUnknown},
-		{raft.ErrRaftShutdown, ErrUnknown},
-	} {
-		p := newFakeRaft().proposer(fakeFuture{err: tt.raft})
-		if _, err := p.apply(t.Context(), nil); !errors.Is(err, tt.want) {
-			t.Errorf("%v: got %v, want %v", tt.raft, err, tt.want)
+	synctest.Test(t, func(t *testing.T) {
+		for _, tt := range []struct{ raft, want error }{
+			{raft.ErrNotLeader, ErrNotLeader},
+			{raft.ErrLeadershipTransferInProgress, ErrNotLeader},
+			{raft.ErrEnqueueTimeout, ErrNotLeader},
+			{raft.ErrLeadershipLost, ErrUnknown},
+			{raft.ErrRaftShutdown, ErrUnknown},
+		} {
+			p := newFakeRaft().proposer(fakeFuture{err: tt.raft})
+			if _, err := p.apply(t.Context(), nil); !errors.Is(err, tt.want) {
+				t.Errorf("%v: got %v, want %v", tt.raft, err, tt.want)
+			}
 		}
-	}
+	})
 }
 
 func TestStoppingMemberAppendsNoEntry(t *testing.T) {
-	p := newFakeRaft().proposer(fakeFuture{response: fsm.Outcome{Index: 3}})
-	if out, err := p.apply(t.Context(), nil); out.Index != 3 || err != nil {
-		t.Fatalf("got %+v, %v, want index 3", out, err)
-	}
-	p.inflight.end()
-	if _, err := p.apply(t.Context(), nil); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("got %v, want ErrNotLeader", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newFakeRaft().proposer(fakeFuture{response: fsm.Outcome{Index: 3}})
+		if out, err := p.apply(t.Context(), nil); out.Index != 3 || err != nil {
+			t.Fatalf("got %+v, %v, want index 3", out, err)
+		}
+		p.inflight.end()
+		if _, err := p.apply(t.Context(), nil); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("got %v, want ErrNotLeader", err)
+		}
+	})
 }
 
 func TestMutationThatCannotBeCommittedIsRejectedImmediately(t *testing.T) {

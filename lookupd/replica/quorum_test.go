@@ -45,13 +45,15 @@ func TestMemberThatSteppedDownIsNotAKnownLeader(t *testing.T) {
 }
 
 func TestLeadershipIsConfirmedForOneTerm(t *testing.T) {
-	f := newFakeRaft()
-	q := f.quorum()
-	if err := q.confirmLeadership(t.Context(), 7, time.Now()); err != nil {
-		t.Errorf("the leader of term 7: %v", err)
-	}
-	f.onWait = func() { f.term = 9 } // it loses leadership and regains it
-	if err := q.confirmLeadership(t.Context(), 7, time.Now()); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("confirm term 7 in term 9: %v, want ErrNotLeader", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeRaft()
+		q := f.quorum()
+		if err := q.confirmLeadership(t.Context(), 7, time.Now()); err != nil {
+			t.Errorf("the leader of term 7: %v", err)
+		}
+		f.onWait = func() { f.term = 9 } // it loses leadership and regains it
+		if err := q.confirmLeadership(t.Context(), 7, time.Now()); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("confirm term 7 in term 9: %v, want ErrNotLeader", err)
+		}
+	})
 }

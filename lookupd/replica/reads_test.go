@@ -21,20 +21,22 @@ func (f *fakeRaft) reads() *reads {
 }
 
 func TestLeaderConfirmsReadsOnlyAfterTheFirstEntryOfItsTerm(t *testing.T) {
-	f := newFakeRaft()
-	r := f.reads()
-	f.commit = 42
-	if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("before the first entry of its term: %v, want ErrNotLeader", err)
-	}
-	r.beginTerm(7)
-	if index, err := r.sharedConfirm(t.Context()); index != 42 || err != nil {
-		t.Errorf("after the first entry: %d, %v, want 42", index, err)
-	}
-	r.endTerm(7)
-	if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("when the term is over: %v, want ErrNotLeader", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeRaft()
+		r := f.reads()
+		f.commit = 42
+		if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("before the first entry of its term: %v, want ErrNotLeader", err)
+		}
+		r.beginTerm(7)
+		if index, err := r.sharedConfirm(t.Context()); index != 42 || err != nil {
+			t.Errorf("after the first entry: %d, %v, want 42", index, err)
+		}
+		r.endTerm(7)
+		if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("when the term is over: %v, want ErrNotLeader", err)
+		}
+	})
 }
 
 func TestWaitingReadsShareOneRound(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -93,45 +94,47 @@ func TestClusterStatusReportsCountsAndLeadership(t *testing.T) {
 
 func TestClusterStatusReportsDiskUsageAndFsyncLatency(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 1)
-	m := NewMetrics()
-	dir := filepath.Join(t.TempDir(), "n1")
-	s, err := storage.Open(LogStoreWAL, dir, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	used, err := s.Dir.Usage()
-	if err != nil || used.Data < 1 || used.Free < 1 {
-		t.Errorf("usage of a new directory: %+v, %v, want positive sizes", used, err)
-	}
-	n, err := Open(c.options("n1"), Environment{Store: newStorage(s), Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	n.AwaitReady(20 * time.Second)
-	if _, err := n.Snapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	n.maintenance.measureDisk()
-	members := n.ClusterStatus(t.Context()).Members
-	if len(members) != 1 {
-		t.Fatalf("members %+v, want one", members)
-	}
-	if got := members[0]; got.DataBytes <= 0 || got.DiskFreeBytes <= 0 || got.FsyncP99MS <= 0 || got.CommitP99MS <= 0 || got.SnapshotIndex == 0 {
-		t.Errorf("got %+v, want positive sizes, latencies and snapshot index", got)
-	}
-	lost := func() bool { return n.ClusterStatus(t.Context()).DataPathLost }
-	if lost() {
-		t.Error("DataPathLost is true although the directory exists")
-	}
-	if err := os.Rename(dir, dir+"-away"); err != nil {
-		t.Fatal(err)
-	}
-	n.maintenance.measureDisk()
-	if !lost() || !n.ClusterStatus(t.Context()).Members[0].DataPathLost {
-		t.Error("DataPathLost is false after the directory was moved")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		m := NewMetrics()
+		dir := filepath.Join(t.TempDir(), "n1")
+		s, err := storage.Open(LogStoreWAL, dir, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
+		if err != nil {
+			t.Fatal(err)
+		}
+		used, err := s.Dir.Usage()
+		if err != nil || used.Data < 1 || used.Free < 1 {
+			t.Errorf("usage of a new directory: %+v, %v, want positive sizes", used, err)
+		}
+		n, err := Open(c.options("n1"), Environment{Store: newStorage(s), Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		n.AwaitReady(20 * time.Second)
+		if _, err := n.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n.maintenance.measureDisk()
+		members := n.ClusterStatus(t.Context()).Members
+		if len(members) != 1 {
+			t.Fatalf("members %+v, want one", members)
+		}
+		if got := members[0]; got.DataBytes <= 0 || got.DiskFreeBytes <= 0 || got.FsyncP99MS <= 0 || got.CommitP99MS <= 0 || got.SnapshotIndex == 0 {
+			t.Errorf("got %+v, want positive sizes, latencies and snapshot index", got)
+		}
+		lost := func() bool { return n.ClusterStatus(t.Context()).DataPathLost }
+		if lost() {
+			t.Error("DataPathLost is true although the directory exists")
+		}
+		if err := os.Rename(dir, dir+"-away"); err != nil {
+			t.Fatal(err)
+		}
+		n.maintenance.measureDisk()
+		if !lost() || !n.ClusterStatus(t.Context()).Members[0].DataPathLost {
+			t.Error("DataPathLost is false after the directory was moved")
+		}
+	})
 }
 
 func TestLastContactIsNotTakenFromAnEarlierTerm(t *testing.T) {

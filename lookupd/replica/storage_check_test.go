@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"go.etcd.io/bbolt"
 
@@ -74,16 +75,18 @@ func TestEachIntegrityCheckDetectsItsCorruption(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			dir := copyDirectory(t, intact)
-			tt.damage(t, dir)
-			n, _, err := startAlone(dir)
-			if err == nil {
-				n.Close()
-				t.Fatal("the member started, want an error")
-			}
-			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmptyAdvice) {
-				t.Errorf("got %v\nwant an error with %q and the remedy", err, tt.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				dir := copyDirectory(t, intact)
+				tt.damage(t, dir)
+				n, _, err := startAlone(dir)
+				if err == nil {
+					n.Close()
+					t.Fatal("the member started, want an error")
+				}
+				if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmptyAdvice) {
+					t.Errorf("got %v\nwant an error with %q and the remedy", err, tt.want)
+				}
+			})
 		})
 	}
 }

@@ -14,13 +14,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -41,12 +42,14 @@ func TestSubprocessOpensDataDirectories(t *testing.T) {
 	}
 	for _, dir := range strings.Fields(string(dirs)) {
 		fmt.Printf("opening %s\n", dir)
-		hash, err := loadDirectory(dir)
-		if err != nil {
-			fmt.Printf("refused %s\n", strings.ReplaceAll(err.Error(), "\n", " "))
-			continue
-		}
-		fmt.Printf("serves %s\n", hash)
+		synctest.Test(t, func(*testing.T) {
+			hash, err := loadDirectory(dir)
+			if err != nil {
+				fmt.Printf("refused %s\n", strings.ReplaceAll(err.Error(), "\n", " "))
+				return
+			}
+			fmt.Printf("serves %s\n", hash)
+		})
 	}
 	fmt.Println("end")
 }
@@ -73,7 +76,7 @@ func loadDirectory(dir string) (state string, err error) {
 	return fmt.Sprintf("%d topics %x, %s", len(v.TopicNames()), names.Sum(nil)[:8], term), nil
 }
 
-// startAlone starts a single-member cluster on a data directory.
+// startAlone starts a single-member cluster on a data directory. It must run in a synctest bubble.
 func startAlone(dir string) (n *Member, votes string, err error) {
 	s, err := openStore(dir, "n1", printFailure)
 	if err != nil {
@@ -117,6 +120,13 @@ func openAlone(s *storage.Store, dir string, fatal func(error)) (*Member, error)
 func intactDirectory(t *testing.T) (dir string) {
 	t.Helper()
 	dir = memoryDir(t)
+	synctest.Test(t, func(t *testing.T) { fillDirectory(t, dir) })
+	return dir
+}
+
+// fillDirectory writes the content of an intactDirectory. It must run in a synctest bubble.
+func fillDirectory(t *testing.T, dir string) {
+	t.Helper()
 	n, _, err := startAlone(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +148,6 @@ func intactDirectory(t *testing.T) (dir string) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return dir
 }
 
 // format1Directory returns a copy of a data directory in format 1.
@@ -176,24 +185,23 @@ func TestDamagedDisk(t *testing.T) {
 }
 
 func testDamages(t *testing.T, intact string, damages []damage) {
-	hash, err := loadDirectory(copyDirectory(t, intact))
-	if err != nil {
-		t.Fatalf("the intact directory: %v", err)
-	}
+	var hash string
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		if hash, err = loadDirectory(copyDirectory(t, intact)); err != nil {
+			t.Fatalf("the intact directory: %v", err)
+		}
+	})
 	var dirs []string
 	for _, d := range damages {
 		dir := copyDirectory(t, intact)
 		d.do(t, dir)
 		dirs = append(dirs, dir)
 	}
-	results := make([]string, len(dirs))
-	var parts sync.WaitGroup
-	const each = 30 // directories for each subprocess; they run in parallel because a member mostly waits for its election
-	for from := 0; from < len(dirs); from += each {
-		to := min(from+each, len(dirs))
-		parts.Go(func() { copy(results[from:to], openInSubprocess(t, dirs[from:to])) })
+	var results []string
+	for part := range slices.Chunk(dirs, 60) { // few enough for the time limit of a subprocess
+		results = append(results, openInSubprocess(t, part)...)
 	}
-	parts.Wait()
 	refused := 0
 	for i, result := range results {
 		d := damages[i]
@@ -224,10 +232,9 @@ func openInSubprocess(t *testing.T, dirs []string) []string {
 	for len(results) < len(dirs) {
 		list := filepath.Join(t.TempDir(), "folders")
 		if err := os.WriteFile(list, []byte(strings.Join(dirs[len(results):], "\n")), 0o600); err != nil {
-			t.Error(err)
-			return results
+			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*nsqtest.Timeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSubprocessOpensDataDirectories$", "-test.v")
 		cmd.Env = append(os.Environ(), damageEnv+"="+list)
@@ -255,8 +262,7 @@ func openInSubprocess(t *testing.T, dirs []string) []string {
 			results = append(results, "ended"+trouble)
 		}
 		if len(results) == before {
-			t.Errorf("subprocess: %v\n%s", err, out)
-			return results
+			t.Fatalf("subprocess: %v\n%s", err, out)
 		}
 	}
 	return results

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -106,14 +107,16 @@ func TestDataOfALaterVersionIsRejectedButNotReportedAsCorrupt(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			dir := copyDirectory(t, intact)
-			tt.write(t, dir)
-			n, _, err := startAlone(dir)
-			if err == nil {
-				n.Close()
-				t.Fatal("the member started, want an error")
-			}
-			wantLaterVersionError(t, err)
+			synctest.Test(t, func(t *testing.T) {
+				dir := copyDirectory(t, intact)
+				tt.write(t, dir)
+				n, _, err := startAlone(dir)
+				if err == nil {
+					n.Close()
+					t.Fatal("the member started, want an error")
+				}
+				wantLaterVersionError(t, err)
+			})
 		})
 	}
 }
@@ -145,21 +148,23 @@ func inLog(t *testing.T, dir string, entry *raft.Log) {
 // A leader of a later version may replicate an unknown mutation. The member reports the same fatal
 // error as at startup, and does not panic.
 func TestEntryOfALaterVersionIsFatal(t *testing.T) {
-	dir := memoryDir(t)
-	failed := make(chan error, 1)
-	n, err := openAlone(mustOpenStorage(t, dir, "n1"), dir, func(err error) { failed <- err })
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	if _, err := n.Submit(t.Context(), fsm.CreateTopic("before")).Wait(); err != nil {
-		t.Fatal(err)
-	}
-	n.raft.Apply(laterBatch(t), time.Second)
-	select {
-	case err := <-failed:
-		wantLaterVersionError(t, err)
-	case <-time.After(30 * time.Second):
-		t.Error("the member still runs after 30s, want a fatal error")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dir := memoryDir(t)
+		failed := make(chan error, 1)
+		n, err := openAlone(mustOpenStorage(t, dir, "n1"), dir, func(err error) { failed <- err })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		if _, err := n.Submit(t.Context(), fsm.CreateTopic("before")).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		n.raft.Apply(laterBatch(t), time.Second)
+		select {
+		case err := <-failed:
+			wantLaterVersionError(t, err)
+		case <-time.After(30 * time.Second):
+			t.Error("the member still runs after 30s, want a fatal error")
+		}
+	})
 }

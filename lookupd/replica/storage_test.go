@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -118,39 +119,41 @@ func TestClusterFormsAfterAKillDuringBootstrap(t *testing.T) {
 
 // The test copies the data directory after each write of a first start, and starts from each copy.
 func TestFirstStartCanBeRepeatedAfterAKillAtAnyWrite(t *testing.T) {
-	dir := memoryDir(t)
-	var killed []string
-	var writing sync.Mutex // prevents a copy of a partial write
-	wrap := func(write func() error) error {
-		writing.Lock()
-		defer writing.Unlock()
-		err := write()
-		killed = append(killed, copyDirectory(t, dir))
-		return err
-	}
-	s := mustOpenStorage(t, dir, "n1")
-	wrap(func() error { return nil })
-	save := hooks(s).saveIdentity
-	hooks(s).saveIdentity = func(id storage.Identity) error { return wrap(func() error { return save(id) }) }
-	s.Log = raftguard.NewStore(wrappedBackend{s.Log, wrap}, dir, func(err error) { t.Error(err) })
-	n, err := openAlone(s, dir, func(err error) { t.Error(err) })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.Submit(t.Context(), fsm.CreateTopic("t")).Wait(); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if len(killed) < 5 {
-		t.Fatalf("test setup: %d writes, want at least 5", len(killed))
-	}
-	for i, dir := range killed {
-		if _, err := loadDirectory(dir); err != nil {
-			t.Errorf("killed after write %d of %d: %v", i, len(killed), err)
+	synctest.Test(t, func(t *testing.T) {
+		dir := memoryDir(t)
+		var killed []string
+		var writing sync.Mutex // prevents a copy of a partial write
+		wrap := func(write func() error) error {
+			writing.Lock()
+			defer writing.Unlock()
+			err := write()
+			killed = append(killed, copyDirectory(t, dir))
+			return err
 		}
-	}
+		s := mustOpenStorage(t, dir, "n1")
+		wrap(func() error { return nil })
+		save := hooks(s).saveIdentity
+		hooks(s).saveIdentity = func(id storage.Identity) error { return wrap(func() error { return save(id) }) }
+		s.Log = raftguard.NewStore(wrappedBackend{s.Log, wrap}, dir, func(err error) { t.Error(err) })
+		n, err := openAlone(s, dir, func(err error) { t.Error(err) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.Submit(t.Context(), fsm.CreateTopic("t")).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if len(killed) < 5 {
+			t.Fatalf("test setup: %d writes, want at least 5", len(killed))
+		}
+		for i, dir := range killed {
+			if _, err := loadDirectory(dir); err != nil {
+				t.Errorf("killed after write %d of %d: %v", i, len(killed), err)
+			}
+		}
+	})
 }
 
 // A wrappedBackend performs each write through wrap.
@@ -175,79 +178,83 @@ func (b wrappedBackend) StoreLogs(logs []*raft.Log) error {
 func TestFormat1IsMigratedAfterAllMembersSupportFormat2(t *testing.T) {
 	t.Parallel()
 	dir := format1Directory(t, intactDirectory(t))
-	state, err := loadDirectory(copyDirectory(t, dir))
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, _, err := startAlone(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for begun := time.Now(); !n.store.Identity().MayMove; time.Sleep(10 * time.Millisecond) {
-		if time.Since(begun) > 10*time.Second {
-			t.Fatal("the only member has not allowed the migration after 10s")
+	synctest.Test(t, func(t *testing.T) {
+		state, err := loadDirectory(copyDirectory(t, dir))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
-		t.Errorf("before a restart: the entries have format %d and the identity has %d, want 1", actual, declared)
-	}
-	if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
-		t.Fatal(err)
-	}
-	if declared, actual := formatOf(t, dir); declared != 2 || actual != 2 {
-		t.Errorf("after a restart: the entries have format %d and the identity has %d, want 2", actual, declared)
-	}
-	id, err := storage.ReadIdentity(dir)
-	if err != nil || id.MayMove {
-		t.Errorf("identity after the migration: %+v, %v, want MayMove cleared", id, err)
-	}
-	if got, err := loadDirectory(dir); err != nil || got[:30] != state[:30] { // ignores the terms, which have advanced
-		t.Errorf("the state is %s, %v; want %s", got, err, state)
-	}
+		n, _, err := startAlone(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for begun := time.Now(); !n.store.Identity().MayMove; time.Sleep(10 * time.Millisecond) {
+			if time.Since(begun) > 10*time.Second {
+				t.Fatal("the only member has not allowed the migration after 10s")
+			}
+		}
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
+			t.Errorf("before a restart: the entries have format %d and the identity has %d, want 1", actual, declared)
+		}
+		if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
+			t.Fatal(err)
+		}
+		if declared, actual := formatOf(t, dir); declared != 2 || actual != 2 {
+			t.Errorf("after a restart: the entries have format %d and the identity has %d, want 2", actual, declared)
+		}
+		id, err := storage.ReadIdentity(dir)
+		if err != nil || id.MayMove {
+			t.Errorf("identity after the migration: %+v, %v, want MayMove cleared", id, err)
+		}
+		if got, err := loadDirectory(dir); err != nil || got[:30] != state[:30] { // ignores the terms, which have advanced
+			t.Errorf("the state is %s, %v; want %s", got, err, state)
+		}
+	})
 }
 
 // The snapshot is not started, the log is not compacted, and writes continue.
 func TestMemberContinuesWithoutDiskSpaceForASnapshot(t *testing.T) {
-	dir := memoryDir(t)
-	s := mustOpenStorage(t, dir, "n1")
-	var freed atomic.Bool
-	hooks(s).checkSpace = func(int64) error {
-		if freed.Load() {
-			return nil
+	synctest.Test(t, func(t *testing.T) {
+		dir := memoryDir(t)
+		s := mustOpenStorage(t, dir, "n1")
+		var freed atomic.Bool
+		hooks(s).checkSpace = func(int64) error {
+			if freed.Load() {
+				return nil
+			}
+			return storage.ErrNoSpace
 		}
-		return storage.ErrNoSpace
-	}
-	n, err := openAlone(s, dir, printFailure)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	first := func() uint64 {
-		index, err := n.store.Log.FirstIndex()
+		n, err := openAlone(s, dir, printFailure)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return index
-	}
-	before := first()
-	for i := range 3 {
-		if _, err := n.Submit(t.Context(), fsm.CreateTopic(fmt.Sprint("t", i))).Wait(); err != nil {
-			t.Fatal(err)
+		defer n.Close()
+		first := func() uint64 {
+			index, err := n.store.Log.FirstIndex()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return index
 		}
-		if err := n.raft.Snapshot().Error(); err == nil || !strings.Contains(err.Error(), storage.ErrNoSpace.Error()) {
-			t.Errorf("got %v, want %v", err, storage.ErrNoSpace)
+		before := first()
+		for i := range 3 {
+			if _, err := n.Submit(t.Context(), fsm.CreateTopic(fmt.Sprint("t", i))).Wait(); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.raft.Snapshot().Error(); err == nil || !strings.Contains(err.Error(), storage.ErrNoSpace.Error()) {
+				t.Errorf("got %v, want %v", err, storage.ErrNoSpace)
+			}
+			if names, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(names) != 0 || first() != before {
+				t.Errorf("the snapshots are %v and the log begins at %d, want none and %d", names, first(), before)
+			}
 		}
-		if names, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(names) != 0 || first() != before {
-			t.Errorf("the snapshots are %v and the log begins at %d, want none and %d", names, first(), before)
+		freed.Store(true)
+		if err := n.raft.Snapshot().Error(); err != nil {
+			t.Errorf("snapshot after space was freed: %v", err)
 		}
-	}
-	freed.Store(true)
-	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Errorf("snapshot after space was freed: %v", err)
-	}
+	})
 }
 
 func overwrite(t *testing.T, dir, name, content string) {

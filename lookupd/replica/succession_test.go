@@ -19,30 +19,32 @@ func (f *fakeRaft) succession() *succession {
 }
 
 func TestTransferChoosesTheRespondingVoterWithTheLongestLog(t *testing.T) {
-	ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
-	for _, tt := range []struct {
-		name   string
-		n2, n3 raftguard.Contact
-		to     string
-		want   raft.ServerID // "": a Conflict
-	}{
-		{"both respond", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "", "n3/c"},
-		{"the voter with the longest log is silent", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(time.Minute), LastLog: 9}, "", "n2/b"},
-		{"another voter is requested", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "n2", "n2/b"},
-		{"the requested voter is silent", raftguard.Contact{At: ago(0)}, raftguard.Contact{At: ago(time.Minute)}, "n3", ""},
-		{"all are silent", raftguard.Contact{At: ago(time.Minute)}, raftguard.Contact{At: ago(time.Minute)}, "", ""},
-	} {
-		f := newFakeRaft()
-		f.heard["n2/b"], f.heard["n3/c"] = tt.n2, tt.n3
-		err := f.succession().transferLocally(t.Context(), tt.to)
-		if tt.want == "" {
-			if !errors.As(err, new(Conflict)) || len(f.changes) > 0 {
-				t.Errorf("%s: got %v, %v, want a conflict", tt.name, err, f.changes)
+	synctest.Test(t, func(t *testing.T) {
+		ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
+		for _, tt := range []struct {
+			name   string
+			n2, n3 raftguard.Contact
+			to     string
+			want   raft.ServerID // "": a Conflict
+		}{
+			{"both respond", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "", "n3/c"},
+			{"the voter with the longest log is silent", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(time.Minute), LastLog: 9}, "", "n2/b"},
+			{"another voter is requested", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "n2", "n2/b"},
+			{"the requested voter is silent", raftguard.Contact{At: ago(0)}, raftguard.Contact{At: ago(time.Minute)}, "n3", ""},
+			{"all are silent", raftguard.Contact{At: ago(time.Minute)}, raftguard.Contact{At: ago(time.Minute)}, "", ""},
+		} {
+			f := newFakeRaft()
+			f.heard["n2/b"], f.heard["n3/c"] = tt.n2, tt.n3
+			err := f.succession().transferLocally(t.Context(), tt.to)
+			if tt.want == "" {
+				if !errors.As(err, new(Conflict)) || len(f.changes) > 0 {
+					t.Errorf("%s: got %v, %v, want a conflict", tt.name, err, f.changes)
+				}
+			} else if err != nil || len(f.changes) != 1 || f.changes[0] != string(tt.want)+" leads" {
+				t.Errorf("%s: got %v, %v, want %s to lead", tt.name, err, f.changes, tt.want)
 			}
-		} else if err != nil || len(f.changes) != 1 || f.changes[0] != string(tt.want)+" leads" {
-			t.Errorf("%s: got %v, %v, want %s to lead", tt.name, err, f.changes, tt.want)
 		}
-	}
+	})
 }
 
 func TestLeaderThatLostItsLeaseDelaysItsCandidacyIfTheOthersHaveAQuorum(t *testing.T) {

@@ -5,16 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/replica"
@@ -28,145 +31,151 @@ func peerJSON(i int) string {
 
 // The expected responses are those of upstream nsqlookupd. After fill, the index is 9.
 func TestReadRoutesReturnExactResponses(t *testing.T) {
-	a, b, c := peerJSON(0), peerJSON(1), peerJSON(2)
-	tests := []struct {
-		request string
-		status  int
-		body    string
-	}{
-		{"GET /ping", 200, "OK"},
-		{"GET /info", 200, `{"version":"` + version.Version + `"}`},
-		{"GET /lookup?topic=t", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
-		{"GET /lookup?topic=t&topic=u&x=%20", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
-		{"GET /lookup?topic=%74", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
-		{"GET /lookup?topic=u", 200, `{"channels":[],"producers":[` + a + `}]}`},
-		{"GET /lookup?topic=empty", 200, `{"channels":[],"producers":[]}`},
-		{"GET /lookup?topic=v", 200, `{"channels":["w"],"producers":[]}`},
-		{"GET /lookup?topic=nope", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
-		{"GET /lookup?topic=*", 200, `{"channels":["b","c","w"],"producers":[` + a + `},` + b + `}]}`},
-		{"GET /lookup?topic=", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
-		{"GET /lookup?topic", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
-		{"GET /lookup", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
-		{"GET /lookup?Topic=t", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
-		{"GET /lookup?topic=%zz", 400, testkit.ErrorBody("INVALID_REQUEST")},
-		{"GET /lookup?topic=t;u", 400, testkit.ErrorBody("INVALID_REQUEST")},
-		{"POST /lookup?topic=t", 405, testkit.ErrorBody("METHOD_NOT_ALLOWED")},
-		{"GET /topics", 200, `{"topics":["empty","t","u","v"]}`},
-		{"GET /channels?topic=t", 200, `{"channels":["b","c"]}`},
-		{"GET /channels?topic=u", 200, `{"channels":[]}`},
-		{"GET /channels?topic=nope", 200, `{"channels":[]}`},
-		{"GET /channels?topic=*", 200, `{"channels":["b","c","w"]}`},
-		{"GET /channels", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
-		{"GET /nodes", 200, `{"producers":[` + a + `,"tombstones":[false,false],"topics":["t","u"]},` +
-			b + `,"tombstones":[false],"topics":["t"]},` + c + `,"tombstones":[],"topics":[]}]}`},
-		{"GET /create_topic?topic=t", 404, testkit.ErrorBody("NOT_FOUND")},
-		{"GET /livez", 200, "OK"},
-		{"GET /readyz", 200, "[+]raft ok\n"},
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c := peerJSON(0), peerJSON(1), peerJSON(2)
+		tests := []struct {
+			request string
+			status  int
+			body    string
+		}{
+			{"GET /ping", 200, "OK"},
+			{"GET /info", 200, `{"version":"` + version.Version + `"}`},
+			{"GET /lookup?topic=t", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
+			{"GET /lookup?topic=t&topic=u&x=%20", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
+			{"GET /lookup?topic=%74", 200, `{"channels":["b","c"],"producers":[` + a + `},` + b + `}]}`},
+			{"GET /lookup?topic=u", 200, `{"channels":[],"producers":[` + a + `}]}`},
+			{"GET /lookup?topic=empty", 200, `{"channels":[],"producers":[]}`},
+			{"GET /lookup?topic=v", 200, `{"channels":["w"],"producers":[]}`},
+			{"GET /lookup?topic=nope", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
+			{"GET /lookup?topic=*", 200, `{"channels":["b","c","w"],"producers":[` + a + `},` + b + `}]}`},
+			{"GET /lookup?topic=", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
+			{"GET /lookup?topic", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
+			{"GET /lookup", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
+			{"GET /lookup?Topic=t", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
+			{"GET /lookup?topic=%zz", 400, testkit.ErrorBody("INVALID_REQUEST")},
+			{"GET /lookup?topic=t;u", 400, testkit.ErrorBody("INVALID_REQUEST")},
+			{"POST /lookup?topic=t", 405, testkit.ErrorBody("METHOD_NOT_ALLOWED")},
+			{"GET /topics", 200, `{"topics":["empty","t","u","v"]}`},
+			{"GET /channels?topic=t", 200, `{"channels":["b","c"]}`},
+			{"GET /channels?topic=u", 200, `{"channels":[]}`},
+			{"GET /channels?topic=nope", 200, `{"channels":[]}`},
+			{"GET /channels?topic=*", 200, `{"channels":["b","c","w"]}`},
+			{"GET /channels", 400, testkit.ErrorBody("MISSING_ARG_TOPIC")},
+			{"GET /nodes", 200, `{"producers":[` + a + `,"tombstones":[false,false],"topics":["t","u"]},` +
+				b + `,"tombstones":[false],"topics":["t"]},` + c + `,"tombstones":[],"topics":[]}]}`},
+			{"GET /create_topic?topic=t", 404, testkit.ErrorBody("NOT_FOUND")},
+			{"GET /livez", 200, "OK"},
+			{"GET /readyz", 200, "[+]raft ok\n"},
 
-		{"GET /lookup?topic=t&consistent=yes", 400, testkit.ErrorBody("INVALID_ARG_CONSISTENT")},
-		{"GET /lookup?topic=u&consistent=true", 200, `{"channels":[],"producers":[` + a + `}]}`},
-		{"GET /lookup?topic=u&consistent=1", 200, `{"channels":[],"producers":[` + a + `}]}`},
-		{"GET /lookup?topic=u&consistent=false", 200, `{"channels":[],"producers":[` + a + `}]}`},
-		{"GET /topics?max_stale=5", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
-		{"GET /topics?max_stale=-5s", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
-		{"GET /topics?max_stale=", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
-		{"GET /topics?max_stale=0s", 200, `{"topics":["empty","t","u","v"]}`},
-		{"GET /topics?index=-1", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
-		{"GET /topics?index=18446744073709551616", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
-		{"GET /topics?index=1", 200, `{"topics":["empty","t","u","v"]}`},
-		{"GET /topics?index=9&wait=0", 200, `{"topics":["empty","t","u","v"]}`},
-		{"GET /topics?index=9&wait=5", 400, testkit.ErrorBody("INVALID_ARG_WAIT")},
-		{"GET /topics?index=9&wait=-5s", 400, testkit.ErrorBody("INVALID_ARG_WAIT")},
-	}
-	reg := testkit.NewRegistry()
-	fill(t, reg)
-	_, h := newTestAPI(reg)
-	for _, tt := range tests {
-		// The second request gets the cached encoding.
-		for range 2 {
+			{"GET /lookup?topic=t&consistent=yes", 400, testkit.ErrorBody("INVALID_ARG_CONSISTENT")},
+			{"GET /lookup?topic=u&consistent=true", 200, `{"channels":[],"producers":[` + a + `}]}`},
+			{"GET /lookup?topic=u&consistent=1", 200, `{"channels":[],"producers":[` + a + `}]}`},
+			{"GET /lookup?topic=u&consistent=false", 200, `{"channels":[],"producers":[` + a + `}]}`},
+			{"GET /topics?max_stale=5", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
+			{"GET /topics?max_stale=-5s", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
+			{"GET /topics?max_stale=", 400, testkit.ErrorBody("INVALID_ARG_MAX_STALE")},
+			{"GET /topics?max_stale=0s", 200, `{"topics":["empty","t","u","v"]}`},
+			{"GET /topics?index=-1", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
+			{"GET /topics?index=18446744073709551616", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
+			{"GET /topics?index=1", 200, `{"topics":["empty","t","u","v"]}`},
+			{"GET /topics?index=9&wait=0", 200, `{"topics":["empty","t","u","v"]}`},
+			{"GET /topics?index=9&wait=5", 400, testkit.ErrorBody("INVALID_ARG_WAIT")},
+			{"GET /topics?index=9&wait=-5s", 400, testkit.ErrorBody("INVALID_ARG_WAIT")},
+		}
+		reg := testkit.NewRegistry()
+		fill(t, reg)
+		_, h := newTestAPI(reg)
+		for _, tt := range tests {
+			// The second request gets the cached encoding.
+			for range 2 {
+				w := testkit.Request(h, tt.request)
+				if w.Code != tt.status || w.Body.String() != tt.body {
+					t.Errorf("%s:\n got %d %s\nwant %d %s", tt.request, w.Code, w.Body, tt.status, tt.body)
+				}
+				plain := slices.Contains([]string{"GET /ping", "GET /livez", "GET /readyz"}, tt.request)
+				if got := w.Header().Get("X-Nsq-Content-Type"); (got == "nsq; version=1.0") == plain {
+					t.Errorf("%s: X-Nsq-Content-Type is %q; want it to be set: %v", tt.request, got, !plain)
+				}
+			}
+		}
+		if log := reg.Log(); len(log) > 0 {
+			t.Errorf("the reads created the log entries %q, want none", log)
+		}
+	})
+}
+
+func TestWriteRoutesValidateAndCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		long := strings.Repeat("n", 65)
+		tests := []struct {
+			request string
+			status  int
+			body    string
+			log     []string
+		}{
+			{"POST /topic/create?topic=x", 200, "", []string{"create x"}},
+			{"POST /topic/create?topic=t", 200, "", []string{"create t"}},
+			{"POST /topic/create", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
+			{"POST /topic/create?topic=", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
+			{"POST /topic/create?topic=" + long, 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
+			{"POST /topic/create?topic=x%zz", 400, testkit.ErrorBody("INVALID_REQUEST"), nil},
+			{"GET /topic/create?topic=x", 405, testkit.ErrorBody("METHOD_NOT_ALLOWED"), nil},
+			{"POST /topic/delete?topic=t", 200, "", []string{"delete t"}},
+			{"POST /topic/delete?topic=nope", 200, "", []string{"delete nope"}},
+			{"POST /topic/delete?topic=*", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
+			{"POST /topic/delete", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
+			{"POST /topic/tombstone?topic=t&node=hosta:4151", 200, "", []string{"tombstone t hosta:4151"}},
+			{"POST /topic/tombstone?topic=nope&node=x", 200, "", []string{"tombstone nope x"}},
+			{"POST /topic/tombstone?topic=*&node=hosta:4151", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
+			{"POST /topic/tombstone?topic=t", 400, testkit.ErrorBody("MISSING_ARG_NODE"), nil},
+			{"POST /topic/tombstone?topic=t&node=%ff", 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
+			{"POST /topic/tombstone?topic=t&node=%0a", 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
+			{"POST /topic/tombstone?topic=t&node=" + strings.Repeat("x", maxNode+1), 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
+			{"POST /topic/tombstone?node=x", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
+			{"POST /channel/create?topic=x&channel=y%23ephemeral", 200, "", []string{"create x/y#ephemeral"}},
+			{"POST /channel/create?channel=y", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
+			{"POST /channel/create?topic=*&channel=y", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
+			{"POST /channel/create?topic=x", 400, testkit.ErrorBody("MISSING_ARG_CHANNEL"), nil},
+			{"POST /channel/create?topic=x&channel=*", 400, testkit.ErrorBody("INVALID_ARG_CHANNEL"), nil},
+			{"POST /channel/delete?topic=t&channel=c", 200, "", []string{"delete t/c"}},
+			{"POST /channel/delete?topic=t&channel=nope", 404, testkit.ErrorBody("CHANNEL_NOT_FOUND"), []string{"delete t/nope"}},
+			{"POST /channel/delete?topic=nope&channel=c", 404, testkit.ErrorBody("CHANNEL_NOT_FOUND"), []string{"delete nope/c"}},
+			{"POST /channel/delete?topic=t&channel=*", 400, testkit.ErrorBody("INVALID_ARG_CHANNEL"), nil},
+		}
+		for _, tt := range tests {
+			reg := testkit.NewRegistry()
+			fill(t, reg)
+			_, h := newTestAPI(reg)
 			w := testkit.Request(h, tt.request)
 			if w.Code != tt.status || w.Body.String() != tt.body {
 				t.Errorf("%s:\n got %d %s\nwant %d %s", tt.request, w.Code, w.Body, tt.status, tt.body)
 			}
-			plain := slices.Contains([]string{"GET /ping", "GET /livez", "GET /readyz"}, tt.request)
-			if got := w.Header().Get("X-Nsq-Content-Type"); (got == "nsq; version=1.0") == plain {
-				t.Errorf("%s: X-Nsq-Content-Type is %q; want it to be set: %v", tt.request, got, !plain)
+			if got := reg.Log(); !slices.Equal(got, tt.log) {
+				t.Errorf("%s: log entries are %q, want %q", tt.request, got, tt.log)
 			}
 		}
-	}
-	if log := reg.Log(); len(log) > 0 {
-		t.Errorf("the reads created the log entries %q, want none", log)
-	}
-}
-
-func TestWriteRoutesValidateAndCommit(t *testing.T) {
-	long := strings.Repeat("n", 65)
-	tests := []struct {
-		request string
-		status  int
-		body    string
-		log     []string
-	}{
-		{"POST /topic/create?topic=x", 200, "", []string{"create x"}},
-		{"POST /topic/create?topic=t", 200, "", []string{"create t"}},
-		{"POST /topic/create", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
-		{"POST /topic/create?topic=", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
-		{"POST /topic/create?topic=" + long, 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
-		{"POST /topic/create?topic=x%zz", 400, testkit.ErrorBody("INVALID_REQUEST"), nil},
-		{"GET /topic/create?topic=x", 405, testkit.ErrorBody("METHOD_NOT_ALLOWED"), nil},
-		{"POST /topic/delete?topic=t", 200, "", []string{"delete t"}},
-		{"POST /topic/delete?topic=nope", 200, "", []string{"delete nope"}},
-		{"POST /topic/delete?topic=*", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
-		{"POST /topic/delete", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
-		{"POST /topic/tombstone?topic=t&node=hosta:4151", 200, "", []string{"tombstone t hosta:4151"}},
-		{"POST /topic/tombstone?topic=nope&node=x", 200, "", []string{"tombstone nope x"}},
-		{"POST /topic/tombstone?topic=*&node=hosta:4151", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
-		{"POST /topic/tombstone?topic=t", 400, testkit.ErrorBody("MISSING_ARG_NODE"), nil},
-		{"POST /topic/tombstone?topic=t&node=%ff", 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
-		{"POST /topic/tombstone?topic=t&node=%0a", 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
-		{"POST /topic/tombstone?topic=t&node=" + strings.Repeat("x", maxNode+1), 400, testkit.ErrorBody("INVALID_ARG_NODE"), nil},
-		{"POST /topic/tombstone?node=x", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
-		{"POST /channel/create?topic=x&channel=y%23ephemeral", 200, "", []string{"create x/y#ephemeral"}},
-		{"POST /channel/create?channel=y", 400, testkit.ErrorBody("MISSING_ARG_TOPIC"), nil},
-		{"POST /channel/create?topic=*&channel=y", 400, testkit.ErrorBody("INVALID_ARG_TOPIC"), nil},
-		{"POST /channel/create?topic=x", 400, testkit.ErrorBody("MISSING_ARG_CHANNEL"), nil},
-		{"POST /channel/create?topic=x&channel=*", 400, testkit.ErrorBody("INVALID_ARG_CHANNEL"), nil},
-		{"POST /channel/delete?topic=t&channel=c", 200, "", []string{"delete t/c"}},
-		{"POST /channel/delete?topic=t&channel=nope", 404, testkit.ErrorBody("CHANNEL_NOT_FOUND"), []string{"delete t/nope"}},
-		{"POST /channel/delete?topic=nope&channel=c", 404, testkit.ErrorBody("CHANNEL_NOT_FOUND"), []string{"delete nope/c"}},
-		{"POST /channel/delete?topic=t&channel=*", 400, testkit.ErrorBody("INVALID_ARG_CHANNEL"), nil},
-	}
-	for _, tt := range tests {
-		reg := testkit.NewRegistry()
-		fill(t, reg)
-		_, h := newTestAPI(reg)
-		w := testkit.Request(h, tt.request)
-		if w.Code != tt.status || w.Body.String() != tt.body {
-			t.Errorf("%s:\n got %d %s\nwant %d %s", tt.request, w.Code, w.Body, tt.status, tt.body)
-		}
-		if got := reg.Log(); !slices.Equal(got, tt.log) {
-			t.Errorf("%s: log entries are %q, want %q", tt.request, got, tt.log)
-		}
-	}
+	})
 }
 
 func TestReadAfterAWriteIncludesItOnALaggingMember(t *testing.T) {
-	reg := testkit.NewRegistry()
-	_, h := newTestAPI(reg)
-	reg.Lag()
-	for _, step := range []struct{ request, read, want string }{
-		{"POST /channel/create?topic=t&channel=c", "GET /lookup?topic=t", `{"channels":["c"],"producers":[]}`},
-		{"POST /channel/delete?topic=t&channel=c", "GET /lookup?topic=t", `{"channels":[],"producers":[]}`},
-		{"POST /topic/delete?topic=t", "GET /topics", `{"topics":[]}`},
-	} {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
 		reg.Lag()
-		if w := testkit.Request(h, step.request); w.Code != 200 {
-			t.Fatalf("%s: got %d %s, want 200", step.request, w.Code, w.Body)
+		for _, step := range []struct{ request, read, want string }{
+			{"POST /channel/create?topic=t&channel=c", "GET /lookup?topic=t", `{"channels":["c"],"producers":[]}`},
+			{"POST /channel/delete?topic=t&channel=c", "GET /lookup?topic=t", `{"channels":[],"producers":[]}`},
+			{"POST /topic/delete?topic=t", "GET /topics", `{"topics":[]}`},
+		} {
+			reg.Lag()
+			if w := testkit.Request(h, step.request); w.Code != 200 {
+				t.Fatalf("%s: got %d %s, want 200", step.request, w.Code, w.Body)
+			}
+			if got := testkit.Request(h, step.read).Body.String(); got != step.want {
+				t.Errorf("%s after %s: got %s, want %s", step.read, step.request, got, step.want)
+			}
 		}
-		if got := testkit.Request(h, step.read).Body.String(); got != step.want {
-			t.Errorf("%s after %s: got %s, want %s", step.read, step.request, got, step.want)
-		}
-	}
+	})
 }
 
 func TestRegistryErrorsBecomeHTTPErrors(t *testing.T) {
@@ -300,21 +309,23 @@ func TestTombstoneHidesAProducerForItsLifetime(t *testing.T) {
 }
 
 func TestInactiveProducersAreHidden(t *testing.T) {
-	reg := testkit.NewRegistry()
-	fill(t, reg)
-	_, h := newTestAPI(reg)
-	before := testkit.Request(h, "GET /nodes").Body.String()
-	reg.Apply(t, fsm.SetActive(1, false))
-	if got, want := testkit.Request(h, "GET /lookup?topic=t").Body.String(), `{"channels":["b","c"],"producers":[`+peerJSON(1)+`}]}`; got != want {
-		t.Errorf("/lookup: got %s, want %s", got, want)
-	}
-	if got, want := testkit.Request(h, "GET /nodes").Body.String(), `{"producers":[`+peerJSON(1)+`,"tombstones":[false],"topics":["t"]},`+peerJSON(2)+`,"tombstones":[],"topics":[]}]}`; got != want {
-		t.Errorf("/nodes: got %s, want %s", got, want)
-	}
-	reg.Apply(t, fsm.SetActive(1, true))
-	if got := testkit.Request(h, "GET /nodes").Body.String(); got != before {
-		t.Errorf("/nodes: got %s, want %s", got, before)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		fill(t, reg)
+		_, h := newTestAPI(reg)
+		before := testkit.Request(h, "GET /nodes").Body.String()
+		reg.Apply(t, fsm.SetActive(1, false))
+		if got, want := testkit.Request(h, "GET /lookup?topic=t").Body.String(), `{"channels":["b","c"],"producers":[`+peerJSON(1)+`}]}`; got != want {
+			t.Errorf("/lookup: got %s, want %s", got, want)
+		}
+		if got, want := testkit.Request(h, "GET /nodes").Body.String(), `{"producers":[`+peerJSON(1)+`,"tombstones":[false],"topics":["t"]},`+peerJSON(2)+`,"tombstones":[],"topics":[]}]}`; got != want {
+			t.Errorf("/nodes: got %s, want %s", got, want)
+		}
+		reg.Apply(t, fsm.SetActive(1, true))
+		if got := testkit.Request(h, "GET /nodes").Body.String(); got != before {
+			t.Errorf("/nodes: got %s, want %s", got, before)
+		}
+	})
 }
 
 func TestBlockingQueryWaitsForARelevantChange(t *testing.T) {
@@ -459,20 +470,35 @@ func TestClusterRoutesAreTimed(t *testing.T) {
 }
 
 func TestUnusedRequestBodyIsIgnoredUpToALimit(t *testing.T) {
-	_, h := newTestAPI(testkit.NewRegistry())
-	srv := httptest.NewServer(h)
-	defer srv.Close()
-	for size, want := range map[int]int{2: 200, httpapi.MaxIgnoredBody + 1: 413} {
-		resp, err := http.Post(srv.URL+"/topic/create?topic=t", "text/plain", strings.NewReader(strings.Repeat("x", size)))
+	synctest.Test(t, func(t *testing.T) {
+		_, h := newTestAPI(testkit.NewRegistry())
+		network := nsqtest.NewNetwork()
+		ln, err := network.Listen("n1:4161")
 		if err != nil {
 			t.Fatal(err)
 		}
-		io.Copy(io.Discard, resp.Body)
-		resp.Body.Close()
-		if resp.StatusCode != want {
-			t.Errorf("body of %d bytes: got %d, want %d", size, resp.StatusCode, want)
+		srv := &http.Server{Handler: h}
+		var serving sync.WaitGroup
+		serving.Go(func() { srv.Serve(ln) })
+		defer serving.Wait()
+		defer srv.Close()
+		defer time.Sleep(time.Minute) // the server delays the close of a connection with unread input
+		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+			return network.Dial(ctx, "client", address)
 		}
-	}
+		client := &http.Client{Transport: &http.Transport{DialContext: dial}}
+		for size, want := range map[int]int{2: 200, httpapi.MaxIgnoredBody + 1: 413} {
+			resp, err := client.Post("http://n1:4161/topic/create?topic=t", "text/plain", strings.NewReader(strings.Repeat("x", size)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			io.Copy(io.Discard, resp.Body)
+			resp.Body.Close()
+			if resp.StatusCode != want {
+				t.Errorf("body of %d bytes: got %d, want %d", size, resp.StatusCode, want)
+			}
+		}
+	})
 }
 
 func TestMetricsReportTheRegistryRequestsAndRaft(t *testing.T) {

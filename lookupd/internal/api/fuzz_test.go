@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/testkit"
@@ -25,41 +26,43 @@ func FuzzHTTPQuery(f *testing.F) {
 	}
 	known := []int{200, 400, 404}
 	f.Fuzz(func(t *testing.T, query string) {
-		reg := testkit.NewRegistry()
-		fill(t, reg)
-		a, h := newTestAPI(reg)
-		stopped, stop := context.WithCancel(context.Background())
-		stop()
-		a.stopping = stopped // blocking queries return immediately
-		for _, route := range []string{
-			"GET /lookup", "GET /topics", "GET /channels", "GET /nodes", "GET /debug",
-			"POST /topic/create", "POST /topic/delete", "POST /topic/tombstone", "POST /channel/create", "POST /channel/delete",
-			"GET /journal", "POST /journal", "GET /notices", "POST /notices", "POST /notices/withdraw",
-		} {
-			method, path, _ := strings.Cut(route, " ")
-			r := &http.Request{Method: method, URL: &url.URL{Path: path, RawQuery: query}, Body: http.NoBody, Header: make(http.Header)}
-			w := httptest.NewRecorder()
-			h.ServeHTTP(w, r)
-			if !slices.Contains(known, w.Code) {
-				t.Errorf("%s: got %d %s, want one of %v", route, w.Code, w.Body, known)
-			}
-			if w.Body.Len() > 0 && !json.Valid(w.Body.Bytes()) {
-				t.Errorf("%s: got %q, want JSON", route, w.Body)
-			}
+		synctest.Test(t, func(t *testing.T) {
+			reg := testkit.NewRegistry()
+			fill(t, reg)
+			a, h := newTestAPI(reg)
+			stopped, stop := context.WithCancel(context.Background())
+			stop()
+			a.stopping = stopped // blocking queries return immediately
+			for _, route := range []string{
+				"GET /lookup", "GET /topics", "GET /channels", "GET /nodes", "GET /debug",
+				"POST /topic/create", "POST /topic/delete", "POST /topic/tombstone", "POST /channel/create", "POST /channel/delete",
+				"GET /journal", "POST /journal", "GET /notices", "POST /notices", "POST /notices/withdraw",
+			} {
+				method, path, _ := strings.Cut(route, " ")
+				r := &http.Request{Method: method, URL: &url.URL{Path: path, RawQuery: query}, Body: http.NoBody, Header: make(http.Header)}
+				w := httptest.NewRecorder()
+				h.ServeHTTP(w, r)
+				if !slices.Contains(known, w.Code) {
+					t.Errorf("%s: got %d %s, want one of %v", route, w.Code, w.Body, known)
+				}
+				if w.Body.Len() > 0 && !json.Valid(w.Body.Bytes()) {
+					t.Errorf("%s: got %q, want JSON", route, w.Body)
+				}
 
-			got, err := parseQuery(r)
-			params, paramsErr := url.ParseQuery(query)
-			if (err == nil) != (paramsErr == nil) && paramsErr != nil {
-				t.Errorf("parseQuery accepted a query that net/url rejects: %v", paramsErr)
+				got, err := parseQuery(r)
+				params, paramsErr := url.ParseQuery(query)
+				if (err == nil) != (paramsErr == nil) && paramsErr != nil {
+					t.Errorf("parseQuery accepted a query that net/url rejects: %v", paramsErr)
+				}
+				if err == nil && (got.topic != params.Get("topic") || got.hasTopic != params.Has("topic")) {
+					t.Errorf("topic %q, %v, want %q, %v", got.topic, got.hasTopic, params.Get("topic"), params.Has("topic"))
+				}
 			}
-			if err == nil && (got.topic != params.Get("topic") || got.hasTopic != params.Has("topic")) {
-				t.Errorf("topic %q, %v, want %q, %v", got.topic, got.hasTopic, params.Get("topic"), params.Has("topic"))
+			for _, topic := range reg.View().TopicNames() {
+				if !wire.ValidTopic(topic) {
+					t.Errorf("the invalid topic %q was created", topic)
+				}
 			}
-		}
-		for _, topic := range reg.View().TopicNames() {
-			if !wire.ValidTopic(topic) {
-				t.Errorf("the invalid topic %q was created", topic)
-			}
-		}
+		})
 	})
 }

@@ -11,57 +11,59 @@ import (
 )
 
 func TestAuditLogAndSilenceRoutes(t *testing.T) {
-	long := func(size int) string { return `{"x":"` + strings.Repeat("x", size-len(`{"x":""}`)) + `"}` }
-	reg := testkit.NewRegistry()
-	_, h := newTestAPI(reg)
-	for _, step := range []struct {
-		request, body string
-		status        int
-		want          string
-	}{
-		{"GET /journal", "", 200, `{"index":0,"entries":[]}`},
-		{"POST /journal?id=e1", ` { "text": "a < b" } `, 200, ""},
-		{"POST /journal?id=e2", `{}`, 200, ""},
-		{"POST /journal?id=e1", `{"text":"again"}`, 200, ""},
-		{"GET /journal", "", 200, `{"index":3,"entries":[{"index":1,"id":"e1","entry":{"remote_ip":"192.0.2.1","text":"a \u003c b"}},{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
-		{"GET /journal?after=1", "", 200, `{"index":3,"entries":[{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
-		{"GET /journal?after=x", "", 400, testkit.ErrorBody("INVALID_ARG_AFTER")},
-		{"GET /journal?index=x", "", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
-		{"POST /journal?id=e3", "{\"text\":\"caf\xe9\"}", 400, testkit.ErrorBody("INVALID_BODY: the body must be valid UTF-8")},
-		{"POST /journal", `{}`, 400, testkit.ErrorBody("MISSING_ARG_ID")},
-		{"POST /journal?id=", `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
-		{"POST /journal?id=%ff", `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
-		{"POST /journal?id=" + strings.Repeat("x", 513), `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
-		{"POST /journal?id=e3", ``, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
-		{"POST /journal?id=e3", `{`, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
-		{"POST /journal?id=e3", `[{}]`, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
-		{"POST /journal?id=e3", long(fsm.MaxEntry + 1), 413, testkit.ErrorBody("BODY_TOO_BIG: the body must be at most 4096 bytes")},
-		{"POST /journal?id=e3", long(fsm.MaxEntry), 200, ""},
+	synctest.Test(t, func(t *testing.T) {
+		long := func(size int) string { return `{"x":"` + strings.Repeat("x", size-len(`{"x":""}`)) + `"}` }
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		for _, step := range []struct {
+			request, body string
+			status        int
+			want          string
+		}{
+			{"GET /journal", "", 200, `{"index":0,"entries":[]}`},
+			{"POST /journal?id=e1", ` { "text": "a < b" } `, 200, ""},
+			{"POST /journal?id=e2", `{}`, 200, ""},
+			{"POST /journal?id=e1", `{"text":"again"}`, 200, ""},
+			{"GET /journal", "", 200, `{"index":3,"entries":[{"index":1,"id":"e1","entry":{"remote_ip":"192.0.2.1","text":"a \u003c b"}},{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
+			{"GET /journal?after=1", "", 200, `{"index":3,"entries":[{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
+			{"GET /journal?after=x", "", 400, testkit.ErrorBody("INVALID_ARG_AFTER")},
+			{"GET /journal?index=x", "", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
+			{"POST /journal?id=e3", "{\"text\":\"caf\xe9\"}", 400, testkit.ErrorBody("INVALID_BODY: the body must be valid UTF-8")},
+			{"POST /journal", `{}`, 400, testkit.ErrorBody("MISSING_ARG_ID")},
+			{"POST /journal?id=", `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
+			{"POST /journal?id=%ff", `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
+			{"POST /journal?id=" + strings.Repeat("x", 513), `{}`, 400, testkit.ErrorBody("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
+			{"POST /journal?id=e3", ``, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
+			{"POST /journal?id=e3", `{`, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
+			{"POST /journal?id=e3", `[{}]`, 400, testkit.ErrorBody("INVALID_BODY: the body must be a JSON object")},
+			{"POST /journal?id=e3", long(fsm.MaxEntry + 1), 413, testkit.ErrorBody("BODY_TOO_BIG: the body must be at most 4096 bytes")},
+			{"POST /journal?id=e3", long(fsm.MaxEntry), 200, ""},
 
-		{"GET /notices", "", 200, `{"index":4,"notices":[]}`},
-		{"POST /notices?id=disk+full", `{"by":"ann"}`, 200, ""},
-		{"POST /notices?id=orders/billing", `{"by":"bob"}`, 200, ""},
-		{"POST /notices?id=disk+full", `{"by":"bob"}`, 200, ""},
-		{"GET /notices", "", 200, `{"index":7,"notices":[{"id":"orders/billing","notice":{"by":"bob","remote_ip":"192.0.2.1"}},{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
-		{"POST /notices?id=p", long(fsm.MaxNotice + 1), 413, testkit.ErrorBody("BODY_TOO_BIG: the body must be at most 1024 bytes")},
-		{"POST /notices/withdraw", "", 400, testkit.ErrorBody("MISSING_ARG_ID")},
-		{"POST /notices/withdraw?id=orders/billing", "", 200, ""},
-		{"POST /notices/withdraw?id=nothing", "", 200, ""},
-		{"GET /notices", "", 200, `{"index":9,"notices":[{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
-	} {
-		if w := testkit.RequestWithBody(h, step.request, step.body); w.Code != step.status || w.Body.String() != step.want {
-			t.Fatalf("%.60s: %d %s, want %d %s", step.request, w.Code, w.Body, step.status, step.want)
+			{"GET /notices", "", 200, `{"index":4,"notices":[]}`},
+			{"POST /notices?id=disk+full", `{"by":"ann"}`, 200, ""},
+			{"POST /notices?id=orders/billing", `{"by":"bob"}`, 200, ""},
+			{"POST /notices?id=disk+full", `{"by":"bob"}`, 200, ""},
+			{"GET /notices", "", 200, `{"index":7,"notices":[{"id":"orders/billing","notice":{"by":"bob","remote_ip":"192.0.2.1"}},{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
+			{"POST /notices?id=p", long(fsm.MaxNotice + 1), 413, testkit.ErrorBody("BODY_TOO_BIG: the body must be at most 1024 bytes")},
+			{"POST /notices/withdraw", "", 400, testkit.ErrorBody("MISSING_ARG_ID")},
+			{"POST /notices/withdraw?id=orders/billing", "", 200, ""},
+			{"POST /notices/withdraw?id=nothing", "", 200, ""},
+			{"GET /notices", "", 200, `{"index":9,"notices":[{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
+		} {
+			if w := testkit.RequestWithBody(h, step.request, step.body); w.Code != step.status || w.Body.String() != step.want {
+				t.Fatalf("%.60s: %d %s, want %d %s", step.request, w.Code, w.Body, step.status, step.want)
+			}
 		}
-	}
 
-	reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
-	if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || w.Body.String() != testkit.ErrorBody("NO_LEADER") {
-		t.Errorf("without a leader: %d %s, want 503 NO_LEADER", w.Code, w.Body)
-	}
-	reg.Set(func(f *testkit.Registry) { f.Supported = 2 })
-	if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || !strings.Contains(w.Body.String(), "OLDER_MEMBER") {
-		t.Errorf("with an older member: %d %s, want 503 OLDER_MEMBER", w.Code, w.Body)
-	}
+		reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
+		if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || w.Body.String() != testkit.ErrorBody("NO_LEADER") {
+			t.Errorf("without a leader: %d %s, want 503 NO_LEADER", w.Code, w.Body)
+		}
+		reg.Set(func(f *testkit.Registry) { f.Supported = 2 })
+		if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || !strings.Contains(w.Body.String(), "OLDER_MEMBER") {
+			t.Errorf("with an older member: %d %s, want 503 OLDER_MEMBER", w.Code, w.Body)
+		}
+	})
 }
 
 func TestBlockingAuditLogQueryReturnsOnlyForANewEntry(t *testing.T) {

@@ -36,17 +36,19 @@ func failOverToB(epoch uint64) replicaset.Proposal {
 }
 
 func TestReplicationRejectsBadRequests(t *testing.T) {
-	reg := testkit.NewRegistry()
-	_, h := newTestAPI(reg)
-	testkit.WantResponse(t, testkit.Request(h, "GET /replication"), 400, "MISSING_ARG_ID")
-	testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=a/b"), 400, "INVALID_ARG_ID")
-	testkit.WantResponse(t, testkit.Post(h, "/replication", "{"), 400, "INVALID_PROPOSAL: ")
-	testkit.WantResponse(t, testkit.Post(h, "/replication", "{}"), 400, "INVALID_PROPOSAL: ")
-	testkit.WantResponse(t, testkit.Post(h, "/replication", strings.Repeat(" ", maxProposal+1)), 413, "BODY_TOO_BIG")
-	reg.Set(func(f *testkit.Registry) { f.Supported = commandset.Replication - 1 })
-	testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 501, "UNSUPPORTED: ")
-	testkit.WantResponse(t, testkit.Request(h, "GET /replication/nodes"), 501, "UNSUPPORTED: ")
-	testkit.WantResponse(t, proposeTo(h, failOverToB(0)), 501, "UNSUPPORTED: ")
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication"), 400, "MISSING_ARG_ID")
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=a/b"), 400, "INVALID_ARG_ID")
+		testkit.WantResponse(t, testkit.Post(h, "/replication", "{"), 400, "INVALID_PROPOSAL: ")
+		testkit.WantResponse(t, testkit.Post(h, "/replication", "{}"), 400, "INVALID_PROPOSAL: ")
+		testkit.WantResponse(t, testkit.Post(h, "/replication", strings.Repeat(" ", maxProposal+1)), 413, "BODY_TOO_BIG")
+		reg.Set(func(f *testkit.Registry) { f.Supported = commandset.Replication - 1 })
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 501, "UNSUPPORTED: ")
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication/nodes"), 501, "UNSUPPORTED: ")
+		testkit.WantResponse(t, proposeTo(h, failOverToB(0)), 501, "UNSUPPORTED: ")
+	})
 }
 
 func TestReplicationWaitsForTheCommandSetsAfterAnElection(t *testing.T) {
@@ -64,26 +66,28 @@ func TestReplicationWaitsForTheCommandSetsAfterAnElection(t *testing.T) {
 
 // In each case the member's local state lacks the primary's return.
 func TestFailoverDecisionsAreLinearizable(t *testing.T) {
-	body, _ := json.Marshal(failOverToB(3))
-	for _, tt := range []struct {
-		request, body string
-		status        int
-		want          string
-	}{
-		{"GET /replication?id=A", "", 200, `"running":true`},
-		{"POST /replication", string(body), 409, "PRIMARY_RUNNING"},
-		{"POST /copies/take?id=A&keeper=b:4151", "", 409, "OWNER_REGISTERED"},
-	} {
-		reg := testkit.NewRegistry()
-		_, h := newTestAPI(reg)
-		reg.Apply(t, stored.Mutation("A", 0, inSyncAB))
-		reg.Lag()
-		reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("A", "moved", "a2")))
-		testkit.WantResponse(t, testkit.RequestWithBody(h, tt.request, tt.body), tt.status, tt.want)
-		if reg.ConsistentReads == 0 {
-			t.Errorf("%s made no linearizable read", tt.request)
+	synctest.Test(t, func(t *testing.T) {
+		body, _ := json.Marshal(failOverToB(3))
+		for _, tt := range []struct {
+			request, body string
+			status        int
+			want          string
+		}{
+			{"GET /replication?id=A", "", 200, `"running":true`},
+			{"POST /replication", string(body), 409, "PRIMARY_RUNNING"},
+			{"POST /copies/take?id=A&keeper=b:4151", "", 409, "OWNER_REGISTERED"},
+		} {
+			reg := testkit.NewRegistry()
+			_, h := newTestAPI(reg)
+			reg.Apply(t, stored.Mutation("A", 0, inSyncAB))
+			reg.Lag()
+			reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("A", "moved", "a2")))
+			testkit.WantResponse(t, testkit.RequestWithBody(h, tt.request, tt.body), tt.status, tt.want)
+			if reg.ConsistentReads == 0 {
+				t.Errorf("%s made no linearizable read", tt.request)
+			}
 		}
-	}
+	})
 }
 
 // In each case another member changes the record between the read and the commit.
@@ -119,17 +123,19 @@ func TestLostCompareAndSetIsReported(t *testing.T) {
 }
 
 func TestReplicationRecordsAreCapped(t *testing.T) {
-	reg := testkit.NewRegistry()
-	_, h := newTestAPI(reg)
-	b := new(fsmpb.Batch)
-	for i := range maxReplicaSets {
-		id := fmt.Sprint(i)
-		b.Mutations = append(b.Mutations, stored.Mutation(id, 0, replicaset.Config{Primary: replicaset.Member{ID: id}, Epoch: 1}))
-	}
-	reg.ApplyBatch(b)
-	reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("A", "a", "a1")))
-	testkit.WantResponse(t, proposeTo(h, replicaset.Proposal{Kind: replicaset.Start, Primary: primaryA, Instance: "a1"}), 507, "TOO_MANY_RECORDS")
-	testkit.WantResponse(t, proposeTo(h, replicaset.Proposal{Kind: replicaset.Report, Primary: replicaset.Member{ID: "7"}, Epoch: 1, Member: replicaB}), 200, `"epoch":2`)
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		b := new(fsmpb.Batch)
+		for i := range maxReplicaSets {
+			id := fmt.Sprint(i)
+			b.Mutations = append(b.Mutations, stored.Mutation(id, 0, replicaset.Config{Primary: replicaset.Member{ID: id}, Epoch: 1}))
+		}
+		reg.ApplyBatch(b)
+		reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("A", "a", "a1")))
+		testkit.WantResponse(t, proposeTo(h, replicaset.Proposal{Kind: replicaset.Start, Primary: primaryA, Instance: "a1"}), 507, "TOO_MANY_RECORDS")
+		testkit.WantResponse(t, proposeTo(h, replicaset.Proposal{Kind: replicaset.Report, Primary: replicaset.Member{ID: "7"}, Epoch: 1, Member: replicaB}), 200, `"epoch":2`)
+	})
 }
 
 func TestRestoreMergesReplicationRecordsAndIncidents(t *testing.T) {

@@ -3,6 +3,7 @@ package api
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/fsm"
@@ -42,25 +43,27 @@ func TestPendingRegistrationOverridesAbandonment(t *testing.T) {
 }
 
 func TestAbandonmentIsProvisionalWhileATopicDeletionCanCancelIt(t *testing.T) {
-	reg := testkit.NewRegistry()
-	for _, m := range []*fsmpb.Mutation{fsm.EnableAbandonment(), fsm.OpenBeside(1, testkit.Producer(0)), fsm.Register(1, "t", "c"), fsm.Withdraw(1, "t", "c")} {
-		reg.Apply(t, m)
-	}
-	var a abandonments
-	want := func(when string, provisional bool) {
-		t.Helper()
-		settings := topicSettings(reg.View(), reg.View(), "t")
-		a.mark(reg.View(), settings)
-		if c := settings.Channels[0]; !c.Abandoned || c.Provisional != provisional || (a.due != nil) != provisional {
-			t.Errorf("%s: got %+v with a review due: %t; want provisional: %t", when, c, a.due != nil, provisional)
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		for _, m := range []*fsmpb.Mutation{fsm.EnableAbandonment(), fsm.OpenBeside(1, testkit.Producer(0)), fsm.Register(1, "t", "c"), fsm.Withdraw(1, "t", "c")} {
+			reg.Apply(t, m)
 		}
-	}
-	begun := time.Now()
-	want("at first", true)
-	a.review(begun.Add(fsm.TopicDeletionTime - time.Second))
-	want("within the time of a topic deletion", true)
-	a.review(time.Time{})
-	want("without a consistent read", true)
-	a.review(time.Now().Add(fsm.TopicDeletionTime))
-	want("after that time", false)
+		var a abandonments
+		want := func(when string, provisional bool) {
+			t.Helper()
+			settings := topicSettings(reg.View(), reg.View(), "t")
+			a.mark(reg.View(), settings)
+			if c := settings.Channels[0]; !c.Abandoned || c.Provisional != provisional || (a.due != nil) != provisional {
+				t.Errorf("%s: got %+v with a review due: %t; want provisional: %t", when, c, a.due != nil, provisional)
+			}
+		}
+		begun := time.Now()
+		want("at first", true)
+		a.review(begun.Add(fsm.TopicDeletionTime - time.Second))
+		want("within the time of a topic deletion", true)
+		a.review(time.Time{})
+		want("without a consistent read", true)
+		a.review(time.Now().Add(fsm.TopicDeletionTime))
+		want("after that time", false)
+	})
 }

@@ -34,7 +34,7 @@ func TestRevocationReachesAConnectionBeforeItsHandshake(t *testing.T) {
 	roots.AddCert(ca.Pair("ca").Leaf)
 	secure := tls.Client(client, &tls.Config{RootCAs: roots, ServerName: "lookup1", Certificates: []tls.Certificate{ca.Pair("admin")}})
 	go io.Copy(io.Discard, secure) // performs the handshake; ends when the pipe closes
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(nsqtest.Timeout))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "was revoked") {
 		t.Errorf("Read returned %v, want an error about the revocation", err)
 	}

@@ -2,13 +2,11 @@ package session
 
 import (
 	"io"
-	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/internal/testing/nsqtest"
-	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/testkit"
 )
 
@@ -30,60 +28,31 @@ func TestUpstreamTimeoutDoesNotCountAsAnExit(t *testing.T) {
 	} {
 		for _, port := range []string{"plain", "shared with TLS"} {
 			t.Run(c.name+"/"+port, func(t *testing.T) {
-				t.Parallel()
-				nsqd, member := socketPair(t, port != "plain")
-				if _, err := io.WriteString(nsqd, c.commands); err != nil {
-					t.Fatal(err)
-				}
-				if !c.waits {
-					nsqd.Close() // the member is so slow that it has not even read the command
-				}
-				v, handled := newTestServer(testkit.NewRegistry()), make(chan struct{})
-				go func() {
-					defer close(handled)
-					v.Handle(member)
-				}()
-				if c.waits {
-					if _, err := wire.ReadBody(nsqd, maxBody); err != nil {
-						t.Error(err)
+				synctest.Test(t, func(t *testing.T) {
+					nsqd, member := socketPair(t, port != "plain", c.idle)
+					if _, err := io.WriteString(nsqd, c.commands); err != nil {
+						t.Fatal(err)
 					}
-					time.Sleep(c.idle)
-					nsqd.Close()
-				}
-				<-handled
-				if got := v.departures.recent(); len(got) > 0 != c.departs {
-					t.Errorf("departures are %v; want one: %v", got, c.departs)
-				}
+					if !c.waits {
+						nsqd.Close() // the member is so slow that it has not even read the command
+					}
+					v, handled := newTestServer(testkit.NewRegistry()), make(chan struct{})
+					go func() {
+						defer close(handled)
+						v.Handle(member)
+					}()
+					if c.waits {
+						if _, err := wire.ReadBody(nsqd, maxBody); err != nil {
+							t.Error(err)
+						}
+						nsqd.Close()
+					}
+					<-handled
+					if got := v.departures.recent(); len(got) > 0 != c.departs {
+						t.Errorf("departures are %v; want one: %v", got, c.departs)
+					}
+				})
 			})
 		}
 	}
-}
-
-// socketPair returns both ends of a TCP connection on loopback. If sharedWithTLS is set, the listener
-// also accepts TLS.
-func socketPair(t *testing.T, sharedWithTLS bool) (dialed, accepted net.Conn) {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	if sharedWithTLS {
-		ca := nsqtest.NewAuthority(t)
-		ca.Leaf("lookup1")
-		certificates, err := security.LoadCertificates(ca.File("lookup1.pem"), ca.File("lookup1.key"), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		ln = certificates.Listener(ln, false, nil)
-	}
-	if dialed, err = net.Dial("tcp", ln.Addr().String()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { dialed.Close() })
-	if accepted, err = ln.Accept(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { accepted.Close() })
-	return dialed, accepted
 }

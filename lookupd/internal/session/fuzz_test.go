@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/api/wire"
@@ -39,36 +40,38 @@ func FuzzSession(f *testing.F) {
 		f.Add([]byte(in))
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		reg := testkit.NewRegistry()
-		v := newTestServer(reg)
-		conn := &scriptedConn{in: io.MultiReader(strings.NewReader(magicV1), bytes.NewReader(in))}
-		v.Handle(conn)
+		synctest.Test(t, func(t *testing.T) {
+			reg := testkit.NewRegistry()
+			v := newTestServer(reg)
+			conn := &scriptedConn{in: io.MultiReader(strings.NewReader(magicV1), bytes.NewReader(in))}
+			v.Handle(conn)
 
-		replies, err := testkit.SplitFrames(conn.out.Bytes())
-		if err != nil {
-			t.Fatalf("%v in %q", err, conn.out.Bytes())
-		}
-		for i, reply := range replies {
-			if reply == "OK" || reply == testkit.IdentifyResponse {
-				continue
+			replies, err := testkit.SplitFrames(conn.out.Bytes())
+			if err != nil {
+				t.Fatalf("%v in %q", err, conn.out.Bytes())
 			}
-			if !strings.HasPrefix(reply, "E_") || i != len(replies)-1 {
-				t.Errorf("reply %d of %d is %q, want OK, the IDENTIFY response or a final error", i+1, len(replies), reply)
-			}
-		}
-		view := reg.View()
-		if n := view.Counts().Sessions; n != 0 || v.sessions.Len() != 0 {
-			t.Errorf("%d sessions in the registry and %d live after the close, want none", n, v.sessions.Len())
-		}
-		for _, topic := range view.TopicNames() {
-			if !wire.ValidTopic(topic) {
-				t.Errorf("the invalid topic %q was registered", topic)
-			}
-			for _, channel := range view.Topic(topic).Channels() {
-				if !wire.ValidChannel(channel) {
-					t.Errorf("the invalid channel %q was registered", channel)
+			for i, reply := range replies {
+				if reply == "OK" || reply == testkit.IdentifyResponse {
+					continue
+				}
+				if !strings.HasPrefix(reply, "E_") || i != len(replies)-1 {
+					t.Errorf("reply %d of %d is %q, want OK, the IDENTIFY response or a final error", i+1, len(replies), reply)
 				}
 			}
-		}
+			view := reg.View()
+			if n := view.Counts().Sessions; n != 0 || v.sessions.Len() != 0 {
+				t.Errorf("%d sessions in the registry and %d live after the close, want none", n, v.sessions.Len())
+			}
+			for _, topic := range view.TopicNames() {
+				if !wire.ValidTopic(topic) {
+					t.Errorf("the invalid topic %q was registered", topic)
+				}
+				for _, channel := range view.Topic(topic).Channels() {
+					if !wire.ValidChannel(channel) {
+						t.Errorf("the invalid channel %q was registered", channel)
+					}
+				}
+			}
+		})
 	})
 }

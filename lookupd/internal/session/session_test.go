@@ -19,6 +19,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/testkit"
@@ -384,35 +385,23 @@ func TestClientThatNeverReadsIsDisconnectedAfterTheWriteTimeout(t *testing.T) {
 }
 
 func TestHalfClosedConnectionReceivesAllReplies(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	v := newTestServer(testkit.NewRegistry())
-	var serving sync.WaitGroup
-	serving.Go(func() {
-		if conn, err := ln.Accept(); err == nil {
-			v.Handle(conn)
+	synctest.Test(t, func(t *testing.T) {
+		conn, member := socketPair(t, false, 0)
+		v := newTestServer(testkit.NewRegistry())
+		var serving sync.WaitGroup
+		serving.Go(func() { v.Handle(member) })
+		io.WriteString(conn, "  V1"+testkit.IdentifyAs(0)+"REGISTER t\nPING\n")
+		conn.CloseWrite()
+		out, err := io.ReadAll(conn)
+		if err != nil {
+			t.Fatal(err)
 		}
+		got, err := testkit.SplitFrames(out)
+		if want := []string{testkit.IdentifyResponse, "OK", "OK"}; err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %q, %v, want %q", got, err, want)
+		}
+		serving.Wait()
 	})
-	conn, err := net.Dial("tcp", ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
-	io.WriteString(conn, "  V1"+testkit.IdentifyAs(0)+"REGISTER t\nPING\n")
-	conn.(*net.TCPConn).CloseWrite()
-	out, err := io.ReadAll(conn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := testkit.SplitFrames(out)
-	if want := []string{testkit.IdentifyResponse, "OK", "OK"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v, want %q", got, err, want)
-	}
-	serving.Wait()
 }
 
 func TestTableClosesOneOrAllConnections(t *testing.T) {
@@ -442,46 +431,49 @@ func TestStoppingMemberLeavesItsSessionsInTheRegistry(t *testing.T) {
 }
 
 func TestPanicEndsOnlyItsOwnConnectionAndSession(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	reg := testkit.NewRegistry()
-	v := newTestServer(reg)
-	server := wire.NewServer(wire.ServerOptions{Handler: v.Handle, Logger: hclog.NewNullLogger()})
-	var serving sync.WaitGroup
-	serving.Go(func() { server.Serve(ln) })
-	defer serving.Wait()
-	defer server.Close()
-	var conns [2]net.Conn
-	exchange := func(i int, in string) (string, error) {
-		io.WriteString(conns[i], in)
-		reply := make([]byte, 4+len("OK"))
-		_, err := io.ReadFull(conns[i], reply)
-		return string(reply[4:]), err
-	}
-	for i := range conns {
-		if conns[i], err = net.Dial("tcp", ln.Addr().String()); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		ln, err := network.Listen("n1:4160")
+		if err != nil {
 			t.Fatal(err)
 		}
-		defer conns[i].Close()
-		conns[i].SetDeadline(time.Now().Add(10 * time.Second))
-		io.WriteString(conns[i], "  V1"+testkit.IdentifyAs(i))
-		if _, err := io.ReadFull(conns[i], make([]byte, 4+len(testkit.IdentifyResponse))); err != nil {
-			t.Fatal(err)
+		reg := testkit.NewRegistry()
+		v := newTestServer(reg)
+		server := wire.NewServer(wire.ServerOptions{Handler: v.Handle, Logger: hclog.NewNullLogger()})
+		var serving sync.WaitGroup
+		serving.Go(func() { server.Serve(ln) })
+		defer serving.Wait()
+		defer server.Close()
+		var conns [2]net.Conn
+		exchange := func(i int, in string) (string, error) {
+			io.WriteString(conns[i], in)
+			reply := make([]byte, 4+len("OK"))
+			_, err := io.ReadFull(conns[i], reply)
+			return string(reply[4:]), err
 		}
-	}
-	reg.Set(func(f *testkit.Registry) { f.Panics = true })
-	if reply, err := exchange(0, "PING\n"); err != io.EOF {
-		t.Errorf("the reply is %q, %v; want EOF", reply, err)
-	}
-	if n := v.sessions.Len(); n != 1 {
-		t.Errorf("%d sessions are live, want 1", n)
-	}
-	reg.Set(func(f *testkit.Registry) { f.Panics = false })
-	if reply, err := exchange(1, "PING\n"); reply != "OK" || err != nil {
-		t.Errorf("the reply on the other connection is %q, %v; want OK", reply, err)
-	}
+		for i := range conns {
+			if conns[i], err = network.Dial(t.Context(), "nsqd", "n1:4160"); err != nil {
+				t.Fatal(err)
+			}
+			defer conns[i].Close()
+			conns[i].SetDeadline(time.Now().Add(10 * time.Second))
+			io.WriteString(conns[i], "  V1"+testkit.IdentifyAs(i))
+			if _, err := io.ReadFull(conns[i], make([]byte, 4+len(testkit.IdentifyResponse))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reg.Set(func(f *testkit.Registry) { f.Panics = true })
+		if reply, err := exchange(0, "PING\n"); err != io.EOF {
+			t.Errorf("the reply is %q, %v; want EOF", reply, err)
+		}
+		if n := v.sessions.Len(); n != 1 {
+			t.Errorf("%d sessions are live, want 1", n)
+		}
+		reg.Set(func(f *testkit.Registry) { f.Panics = false })
+		if reply, err := exchange(1, "PING\n"); reply != "OK" || err != nil {
+			t.Errorf("the reply on the other connection is %q, %v; want OK", reply, err)
+		}
+	})
 }
 
 func TestIdentifyResponseHasUpstreamsKeyOrder(t *testing.T) {
