@@ -3,8 +3,10 @@ package fsm
 import (
 	"bufio"
 	"bytes"
+	"flag"
 	"reflect"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -13,16 +15,25 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/testing/seeded"
 )
 
 // The test applies random logs with duplicates, gaps, stale epochs and stale terms to a Registry
 // and to the reference model. They must never differ. A second Registry that is restored from
 // snapshots at random must also agree, and no View may change after it was taken.
 func TestRegistryMatchesTheReferenceModel(t *testing.T) {
-	// Rare interactions need more than the hundred logs of one check.
-	for range 7 {
-		rapid.Check(t, compareWithModel)
+	// Rare interactions need more than rapid's usual hundred logs. A second check would repeat the logs
+	// of the first, because it has the same seed.
+	checks := flag.Lookup("rapid.checks").Value
+	usual, err := strconv.Atoi(checks.String())
+	if err != nil {
+		t.Fatal(err)
 	}
+	if err := checks.Set(strconv.Itoa(7 * usual)); err != nil {
+		t.Fatal(err)
+	}
+	defer checks.Set(strconv.Itoa(usual))
+	seeded.Check(t, compareWithModel)
 }
 
 func compareWithModel(t *rapid.T) {

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"nsqraft/internal/testing/seeded"
 )
 
 // The test applies the same changes to a tree and a map while the tree grows and shrinks. Every
@@ -24,7 +26,7 @@ func TestTreeVersionsStayUnchanged(t *testing.T) {
 					got  tree[int, int]
 					want map[int]int
 				}
-				rng := rand.New(rand.NewPCG(seed, 1))
+				rng := seeded.Rand(t, seed, 1)
 				now := version{want: map[int]int{}}
 				var versions []version
 				for step := range steps {
@@ -84,7 +86,7 @@ func compareTree(got tree[int, int], want map[int]int, last int) error {
 // Deleted keys must leave no empty nodes.
 func TestTreeReleasesNodes(t *testing.T) {
 	var numbers tree[int, int]
-	order := rand.New(rand.NewPCG(1, 1)).Perm(5000)
+	order := seeded.Rand(t, 1, 1).Perm(5000)
 	for _, key := range order {
 		numbers.Set(1, key, key)
 	}

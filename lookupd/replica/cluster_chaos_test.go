@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"os"
 	"strconv"
 	"sync"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/testing/seeded"
 )
 
 // chaosLog records the responses to requests that create topics. Each topic is created once.
@@ -43,7 +44,7 @@ func TestRandomFaultsLoseNoAcknowledgedWrite(t *testing.T) {
 	seeds, _ := strconv.Atoi(os.Getenv("NSQRAFT_CHAOS_SEEDS"))
 	for seed := range max(1, seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *testCluster) { chaos(t, c, rand.New(rand.NewSource(int64(seed)))) })
+			inCluster(t, 3, func(t *testing.T, c *testCluster) { chaos(t, c, seeded.Rand(t, uint64(seed), 0)) })
 		})
 	}
 }
@@ -115,13 +116,13 @@ func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 		})
 	}
 	for range 20 {
-		id := c.ids[rng.Intn(3)]
+		id := c.ids[rng.IntN(3)]
 		n := c.nodes[id]
-		switch rng.Intn(8) {
+		switch rng.IntN(8) {
 		case 0, 1:
 			c.net.Isolate(id)
 		case 2:
-			c.net.Cut(id, c.ids[rng.Intn(3)])
+			c.net.Cut(id, c.ids[rng.IntN(3)])
 		case 3, 4:
 			c.net.Heal()
 		case 5:
@@ -142,7 +143,7 @@ func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 				wg.Go(func() { p.Transfer(ctx, "") })
 			}
 		}
-		time.Sleep(time.Duration(rng.Intn(1500)) * time.Millisecond)
+		time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond)
 	}
 	c.net.Heal()
 	for _, id := range c.ids {

@@ -17,6 +17,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -366,7 +367,7 @@ func TestCatchUpBySnapshotSurvivesFaults(t *testing.T) {
 			{members: 3, files: LogStoreWAL}, {members: 3, files: LogStoreBoltDB},
 			{members: 5, files: LogStoreWAL}, {members: 5, files: LogStoreBoltDB},
 		}
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		for _, m := range mishaps {
 			order := rng.Perm(len(drills))
 			for i, at := range []moment{midTransfer, snapshotResponse, entriesRequest, entriesResponse} {

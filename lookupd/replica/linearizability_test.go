@@ -18,6 +18,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"
 )
@@ -99,17 +100,19 @@ const (
 type slowStore struct {
 	*raft.InmemStore
 	most time.Duration
+	rng  *rand.Rand // used only by Raft's main goroutine
 }
 
 func (s slowStore) StoreLogs(logs []*raft.Log) error {
-	time.Sleep(s.most/10 + time.Duration(rand.Int64N(int64(s.most))))
+	time.Sleep(s.most/10 + time.Duration(s.rng.Int64N(int64(s.most))))
 	return s.InmemStore.StoreLogs(logs)
 }
 
 // newDisk returns an empty disk for the member id.
 func (d *drill) newDisk(id string) *storage.Store {
 	s := storage.Memory(id)
-	s.Log = raftguard.NewStore(slowStore{raft.NewInmemStore(), d.fsync}, "memory of "+id, func(error) {})
+	rng := seeded.Rand(d.t, d.seed, uint64(400+slices.Index(d.ids, id)))
+	s.Log = raftguard.NewStore(slowStore{raft.NewInmemStore(), d.fsync, rng}, "memory of "+id, func(error) {})
 	return s
 }
 
@@ -151,13 +154,13 @@ func (d *drill) run(t *testing.T) []string {
 		defer end()
 		d.over = over
 		for i := range 6 {
-			clients.Go(func() { d.toggle(rand.New(rand.NewPCG(d.seed, uint64(i))), i) })
+			clients.Go(func() { d.toggle(seeded.Rand(c.t, d.seed, uint64(i)), i) })
 		}
 		for i := range 3 {
-			clients.Go(func() { d.addElements(rand.New(rand.NewPCG(d.seed, uint64(100+i))), c.ids[i]) })
-			clients.Go(func() { d.readElements(rand.New(rand.NewPCG(d.seed, uint64(200+i)))) })
+			clients.Go(func() { d.addElements(seeded.Rand(c.t, d.seed, uint64(100+i)), c.ids[i]) })
+			clients.Go(func() { d.readElements(seeded.Rand(c.t, d.seed, uint64(200+i))) })
 		}
-		d.injectFaults(rand.New(rand.NewPCG(d.seed, 300)))
+		d.injectFaults(seeded.Rand(c.t, d.seed, 300))
 		end()
 		clients.Wait()
 		d.finalReads()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"math/bits"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/testing/seeded"
 )
 
 var (
@@ -99,7 +101,15 @@ func (c *testCluster) elect(id string) *testNode {
 
 // awaitIdleProbes waits until the probes of a new cluster are at their idle interval, where faults
 // take longest to detect. It returns at a random point of that interval.
-func awaitIdleProbes() { time.Sleep(2*linkTick + hurryPeriod + rand.N(idleProbeInterval)) }
+func awaitIdleProbes(t *testing.T) {
+	rng := seeded.Rand(t, uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0) // each test has its own point
+	time.Sleep(2*linkTick + hurryPeriod + randomDuration(rng, idleProbeInterval))
+}
+
+// randomDuration returns a duration from 0 up to, but not including, limit.
+func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(limit)))
+}
 
 // works reports whether the member commits a write that needs a large packet, and then serves a
 // consistent read that includes it, within workLimit.
@@ -174,7 +184,7 @@ func runPattern(t *testing.T, members int, leader string, p faultPattern) {
 		t.Parallel()
 		inCluster(t, members, func(_ *testing.T, c *testCluster) {
 			c.elect(leader)
-			awaitIdleProbes()
+			awaitIdleProbes(c.t)
 			c.survives(p)
 		})
 	})
@@ -243,7 +253,7 @@ func TestConnectedMajorityWorksInRandomPatterns(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for seed := range *linkSeeds {
-				runPattern(t, tt.members, "n1", randomPattern(rand.New(rand.NewPCG(uint64(seed), 39)), tt.members, tt.blackHoles))
+				runPattern(t, tt.members, "n1", randomPattern(seeded.Rand(t, uint64(seed), 39), tt.members, tt.blackHoles))
 			}
 		})
 	}

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/seeded"
 )
 
 const movingLeadership = "moving leadership to a better-connected member"
@@ -20,7 +20,7 @@ func ledByN1(t *testing.T, members int, scenario func(t *testing.T, c *testClust
 	t.Helper()
 	inCluster(t, members, func(t *testing.T, c *testCluster) {
 		c.elect("n1")
-		awaitIdleProbes()
+		awaitIdleProbes(t)
 		scenario(t, c)
 	})
 }
@@ -272,12 +272,13 @@ func TestFailingAndReturningFollowerMovesNoLeadership(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+				rng := seeded.Rand(t, uint64(len(name)), 0)
 				c.keepsLeader(func() {
 					for range *linkSeeds {
 						repair := fail(c)
-						time.Sleep(time.Second + rand.N(4*time.Second))
+						time.Sleep(time.Second + randomDuration(rng, 4*time.Second))
 						repair()
-						time.Sleep(rand.N(8 * time.Second))
+						time.Sleep(randomDuration(rng, 8*time.Second))
 					}
 				})
 			})
@@ -288,7 +289,7 @@ func TestFailingAndReturningFollowerMovesNoLeadership(t *testing.T) {
 func TestOverloadMovesNoLeadership(t *testing.T) {
 	t.Parallel()
 	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
-		rng := rand.New(rand.NewPCG(39, 1))
+		rng := seeded.Rand(t, 39, 1)
 		for range 4 * *linkSeeds {
 			// Every request waits in queues, some for longer than the probe timeout.
 			c.net.Slow(time.Duration(rng.IntN(500))*time.Millisecond, 50_000)

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -22,6 +21,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -296,7 +296,7 @@ func boltDamages(t *testing.T, intact string) (all []damage) {
 		add(fmt.Sprintf("page %d of the log zeroed", p), inFile(logFile, zeroed(p*page, (p+1)*page)))
 	}
 	add("both meta pages of the log zeroed", inFile(logFile, zeroed(0, 2*page)))
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := seeded.Rand(t, 1, 2)
 	for range 40 {
 		bit := rng.IntN(used * 8)
 		add(fmt.Sprintf("bit %d of byte %d, page %d, of the log flipped", bit%8, bit/8, bit/8/page), inFile(logFile, flipped(bit)))
@@ -329,7 +329,7 @@ func entryDamages(t *testing.T, intact string) (all []damage) {
 	for _, size := range []int{0, 1, 512, used / 2, used - 512, used - 1} {
 		add(fmt.Sprintf("entries of %d bytes truncated to %d", used, size), inFile(file, truncated(size)))
 	}
-	rng := rand.New(rand.NewPCG(3, 4))
+	rng := seeded.Rand(t, 3, 4)
 	for range 30 {
 		from := rng.IntN(used/512) * 512
 		add(fmt.Sprintf("512 of %d bytes of entries zeroed at %d", used, from), inFile(file, zeroed(from, from+512)))
@@ -354,7 +354,7 @@ func otherDamages(t *testing.T, intact string) (all []damage) {
 	add := func(name string, mustServe bool, do func(t *testing.T, dir string)) {
 		all = append(all, damage{name, mustServe, do})
 	}
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := seeded.Rand(t, 1, 2)
 
 	snapshots, err := filepath.Glob(filepath.Join(intact, "snapshots", "*"))
 	if err != nil || len(snapshots) != 2 {

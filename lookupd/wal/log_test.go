@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/raftguard"
 )
 
@@ -119,7 +119,7 @@ func (m *model) store(logs []*raft.Log) {
 func TestLogMatchesAListUnderRandomOperations(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		l, dir := newLog(t)
 		var m model
 		next := uint64(1)

@@ -2,7 +2,6 @@ package maintenance_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/testkit"
@@ -118,7 +118,7 @@ func TestOnlyADeletionStartsTheExpiry(t *testing.T) {
 	expiries := 0
 	for seed := range uint64(100) {
 		synctest.Test(t, func(t *testing.T) {
-			r, reg := rand.New(rand.NewPCG(seed, 0)), testkit.NewRegistry()
+			r, reg := seeded.Rand(t, seed, 0), testkit.NewRegistry()
 			f := simcluster.NewFrontEnds(t, reg)
 			reg.Apply(t, fsm.EnableLifeCycle())
 			reg.Apply(t, fsm.CreateTopic("t"))

@@ -16,6 +16,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -174,7 +175,7 @@ func TestChannelExpiresOnlyAfterAFullPeriod(t *testing.T) {
 	for seed := range *idleSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r, w := rand.New(rand.NewPCG(seed, 0)), &idleWorld{t: t, reg: testkit.NewRegistry(), lastUse: time.Now()}
+				r, w := seeded.Rand(t, seed, 0), &idleWorld{t: t, reg: testkit.NewRegistry(), lastUse: time.Now()}
 				w.reg.Apply(t, fsm.EnableLifeCycle())
 				w.reg.Apply(t, fsm.UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{Topic: "*", MaxIdle: int64(maxIdle)}}}))
 				for i := range 3 {

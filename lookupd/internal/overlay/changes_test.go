@@ -2,13 +2,13 @@ package overlay
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"testing"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/replica"
 )
 
@@ -22,7 +22,7 @@ func TestNetEffectEqualsTheSequenceOfChanges(t *testing.T) {
 		return names
 	}
 	for seed := range uint64(500) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		next := func() *fsmpb.Mutation {
 			topic, channel := []string{"t", "u", "e#ephemeral"}[rng.IntN(3)], []string{"", "c", "d", "e#ephemeral"}[rng.IntN(4)]
 			if rng.IntN(3) == 0 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
@@ -14,8 +15,8 @@ import (
 func TestDeletedEphemeralNamesStayDeleted(t *testing.T) {
 	for seed := range *overlaySeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			simcluster.RunSettled(t, func(_ *testing.T, c *simcluster.Cluster) {
-				deleteEphemeralNames(c, rand.New(rand.NewPCG(uint64(seed), 0)))
+			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+				deleteEphemeralNames(c, seeded.Rand(t, uint64(seed), 0))
 			})
 		})
 	}

@@ -4,12 +4,12 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/testkit"
@@ -245,7 +245,7 @@ func TestOverlayInvariants(t *testing.T) {
 	for seed := range *overlaySeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
-				rng := rand.New(rand.NewPCG(uint64(seed), 0))
+				rng := seeded.Rand(t, uint64(seed), 0)
 				n := c.Members[c.IDs[rng.IntN(3)]]
 				d := n.API
 				conns, model := make(map[string]*testkit.Conn), make(map[string]map[string]bool)

@@ -15,6 +15,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
@@ -131,7 +132,7 @@ func TestNamesAreLinearizable(t *testing.T) {
 	for seed := range *nameSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
-				rng := rand.New(rand.NewPCG(uint64(seed), 0))
+				rng := seeded.Rand(t, uint64(seed), 0)
 				for round := range 8 {
 					h := &nameHistory{t: t, topic: fmt.Sprint("t", round)}
 					runNameRound(h, c, rng)

@@ -2,12 +2,12 @@ package overlay
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/testing/seeded"
 )
 
 // deferredSessions returns the sessions of count nsqds that connected without a quorum.
@@ -38,7 +38,7 @@ func TestIncrementalMergeEqualsARebuild(t *testing.T) {
 	committed.Apply(fsm.CreateChannel("t", "c"))
 	base := committed.View()
 	for seed := range uint64(300) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		// Only the second overlay rebuilds its view for every read.
 		overlays, sessions := [2]*Overlay{}, [2][]*Session{}
 		for i := range overlays {

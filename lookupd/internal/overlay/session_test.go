@@ -2,13 +2,13 @@ package overlay
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/testing/seeded"
 )
 
 // twoSessions returns a registry in which one nsqd has session 1 on each of the members n1 and n2. Both sessions
@@ -37,7 +37,7 @@ func twoSessions(revisions *atomic.Uint64, names, deleted []name) (*fsm.View, *S
 // An nsqd sends each UNREGISTER to all members. One of them can commit it while another one has to defer it.
 func TestDeletedNameNeverReturnsAfterADeferredUnregister(t *testing.T) {
 	for seed := range uint64(500) {
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := seeded.Rand(t, seed, 0)
 		names := make([]name, 8)
 		for i := range names {
 			names[i] = name{[]string{"t", "u", "e#ephemeral"}[rng.IntN(3)], []string{"", "c", "d#ephemeral", "e#ephemeral"}[rng.IntN(4)]}

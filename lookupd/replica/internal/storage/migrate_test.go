@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -39,7 +39,7 @@ func wantLogStore(t *testing.T, dir string, store LogStore) {
 func TestEntriesSurviveChangesOfTheLogStore(t *testing.T) {
 	stores := []LogStore{LogStoreWAL, LogStoreBoltDB}
 	for seed := range uint64(4) {
-		rng, dir := rand.New(rand.NewPCG(seed, 0)), memoryDir(t)
+		rng, dir := seeded.Rand(t, seed, 0), memoryDir(t)
 		store, first := stores[seed%2], uint64(1)
 		var model []string // the data of the entries, starting at first
 		for round := range uint64(16) {
