@@ -48,9 +48,17 @@ func (a *Server) overlayChanged() <-chan struct{} {
 	return nil
 }
 
+// A lagReporter is a registry that knows whether it is far behind a working leader. The method is
+// optional, because replica.Registry is a released interface.
+type lagReporter interface {
+	Lagging() bool
+}
+
+var _ lagReporter = (*replica.Member)(nil)
+
 // lagging reports whether the member is known to be far behind a working leader.
 func (a *Server) lagging() bool {
-	member, ok := a.reg.(interface{ Lagging() bool })
+	member, ok := a.reg.(lagReporter)
 	return ok && member.Lagging()
 }
 
