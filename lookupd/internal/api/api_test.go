@@ -178,6 +178,21 @@ func TestReadAfterAWriteIncludesItOnALaggingMember(t *testing.T) {
 	})
 }
 
+// The topic may be among the entries that the member lacks, unless the read was consistent.
+func TestLaggingMemberDoesNotReportATopicAsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		fill(t, reg)
+		_, h := newTestAPI(reg)
+		testkit.WantResponse(t, testkit.Request(h, "GET /lookup?topic=new"), 404, "TOPIC_NOT_FOUND")
+
+		reg.Set(func(f *testkit.Registry) { f.FarBehind = true })
+		testkit.WantResponse(t, testkit.Request(h, "GET /lookup?topic=new"), 503, "NOT_READY")
+		testkit.WantResponse(t, testkit.Request(h, "GET /lookup?topic=new&consistent=true"), 404, "TOPIC_NOT_FOUND")
+		testkit.WantResponse(t, testkit.Request(h, "GET /lookup?topic=t"), 200, "hosta")
+	})
+}
+
 func TestRegistryErrorsBecomeHTTPErrors(t *testing.T) {
 	tests := []struct {
 		request string

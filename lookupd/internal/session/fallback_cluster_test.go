@@ -111,3 +111,24 @@ func TestClusterStatusNamesDependentNSQDs(t *testing.T) {
 		}
 	})
 }
+
+func TestNSQDWhoseOtherSessionIsOrphanedIsDependent(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		n1 := c.Members["n1"]
+		n1.NSQD("both", simcluster.UpstreamNSQD)
+		c.Members["n2"].NSQD("both", simcluster.UpstreamNSQD)
+		wantDependents := func(want string) {
+			t.Helper()
+			time.Sleep(10 * time.Second) // longer than a lease, and shorter than the grace period
+			if sessions := n1.View().Counts().Sessions; sessions != 2 {
+				t.Fatalf("test setup: the registry has %d sessions, want 2", sessions)
+			}
+			if got := fmt.Sprint(n1.ClusterStatus(t.Context()).Members[0].Dependents); got != want {
+				t.Errorf("the dependents of n1 are %s, want %s", got, want)
+			}
+		}
+		wantDependents("{0 []}")
+		c.Kill("n2")
+		wantDependents("{1 [both:4151]}")
+	})
+}

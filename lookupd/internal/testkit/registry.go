@@ -20,6 +20,7 @@ import (
 type Registry struct {
 	Err             error             // the error of Submit and Consistent
 	NotReady        bool              // Readable fails
+	FarBehind       bool              // the result of Lagging
 	Panics          bool              // View panics
 	Held            bool              // proposals wait for Release
 	Sent            bool              // held proposals count as sent, so their outcome is unknown after a timeout
@@ -117,6 +118,12 @@ func (f *Registry) Freshness() replica.Freshness {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.Fresh
+}
+
+func (f *Registry) Lagging() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.FarBehind
 }
 
 func (f *Registry) Now() time.Time                    { return time.Now() }
