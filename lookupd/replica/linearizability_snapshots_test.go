@@ -169,7 +169,7 @@ func (c *testCluster) useFiles(store LogStore) {
 	c.reopen = true
 	c.disk = func(id string) *storage.Store {
 		if c.nodes[id].store == nil { // new or wiped
-			dirs[id] = c.t.TempDir()
+			dirs[id] = memoryDir(c.t)
 		}
 		s, err := storage.Open(store, dirs[id], id, func(err error) { c.t.Error(err) }, NewMetrics().Fsync, hclog.NewNullLogger())
 		if err != nil {
@@ -360,7 +360,9 @@ var snapshotSeeds = flag.Uint64("snapshot.seeds", 1, "number of seeds for TestCa
 
 // Each seed distributes all combinations of a mishap and a moment, and the other drills' faults, among the
 // cluster sizes and log stores.
-func TestCatchUpBySnapshotSurvivesFaults(t *testing.T) {
+func TestCatchUpBySnapshotSurvivesFaults(t *testing.T) { testCatchUpBySnapshot(t, sampleCases) }
+
+func testCatchUpBySnapshot(t *testing.T, set caseSet) {
 	t.Parallel()
 	for seed := range *snapshotSeeds {
 		drills := []*drill{
@@ -383,8 +385,11 @@ func TestCatchUpBySnapshotSurvivesFaults(t *testing.T) {
 			}})
 		}
 
-		for _, d := range drills {
+		for i, d := range drills {
 			d.seed, d.length, d.oneRound, d.think = rng.Uint64(), time.Hour, true, 400*time.Millisecond
+			if !set.has(i, len(drills)) {
+				continue
+			}
 			t.Run(fmt.Sprintf("seed %d, %d members, %s", seed, d.members, d.files), func(t *testing.T) {
 				t.Parallel()
 				reportProblems(t, d.run(t))

@@ -40,10 +40,10 @@ import (
 // together with random ones among five:
 //
 //	go test -run Histories -drill.seeds=100 ./lookupd/replica
-//	go test -run CatchUpBySnapshot -snapshot.seeds=100 ./lookupd/replica
+//	go test -tags system -run CatchUpBySnapshot -snapshot.seeds=100 ./lookupd/replica
 //	go test ./lookupd/internal/overlay -run NamesAreLinearizable -name-seeds=100
 //	go test ./lookupd/internal/overlay -run OverlayInvariants -overlay-seeds=200
-//	go test ./lookupd/replica -run ConnectedMajority -links.all -links.seeds=100
+//	go test -tags system ./lookupd/replica -run ConnectedMajority -links.all -links.seeds=100
 
 // A drill runs a cluster under load and faults, and records its history.
 type drill struct {
@@ -678,21 +678,30 @@ func (d *drill) upToDate() bool {
 }
 
 // drillSeeds extends the test for long runs. Each seed simulates 40 s of faults in about 3 s.
-var drillSeeds = flag.Uint64("drill.seeds", 2, "number of drills with all faults in TestHistoriesAreLinearizable")
+var drillSeeds = flag.Uint64("drill.seeds", 1, "number of drills with all faults in TestHistoriesAreLinearizable")
 
 func TestHistoriesAreLinearizable(t *testing.T) {
 	t.Parallel()
-	type test struct {
-		name  string
-		drill drill
-	}
-	tests := []test{
+	tests := []namedDrill{
 		{"slow disks", drill{seed: 4, length: 20 * time.Second, faults: []fault{leaderKilled, leaderIsolated, twoKilled}, fsync: 20 * time.Millisecond}},
 		{"a leader that steps down late", drill{seed: 5, length: 20 * time.Second, faults: []fault{slowLeaderIsolated}, slowStepDown: true}},
 	}
 	for seed := range *drillSeeds {
-		tests = append(tests, test{fmt.Sprint("seed ", seed), drill{seed: seed, length: 40 * time.Second, faults: allFaults}})
+		tests = append(tests, drillWithAllFaults(seed))
 	}
+	testHistories(t, tests)
+}
+
+type namedDrill struct {
+	name  string
+	drill drill
+}
+
+func drillWithAllFaults(seed uint64) namedDrill {
+	return namedDrill{fmt.Sprint("seed ", seed), drill{seed: seed, length: 40 * time.Second, faults: allFaults}}
+}
+
+func testHistories(t *testing.T, tests []namedDrill) {
 	for i := range tests {
 		tt := &tests[i]
 		t.Run(tt.name, func(t *testing.T) {
@@ -762,7 +771,9 @@ func every(n int64) func() bool {
 }
 
 // Each case seeds one defect, to prove that the checks can detect it.
-func TestChecksFindDefects(t *testing.T) {
+func TestChecksFindDefects(t *testing.T) { testChecksFindDefects(t, sampleCases) }
+
+func testChecksFindDefects(t *testing.T, set caseSet) {
 	t.Parallel()
 	if raceDetector {
 		t.Skip("the race detector adds nothing to this test")
@@ -868,6 +879,9 @@ func TestChecksFindDefects(t *testing.T) {
 		}, []string{"index decreased:"}},
 	}
 	for i := range tests {
+		if !set.has(i, 4) {
+			continue
+		}
 		tt := &tests[i]
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

@@ -203,14 +203,19 @@ func (p faultPattern) shape(leader int) int {
 }
 
 // The 64 patterns with each of three leaders have 36 different shapes. Without -links.all, the test
-// runs one combination of each shape.
+// and its twin together run one combination of each shape.
 func TestConnectedMajorityWorksInEveryPatternOfThreeMembers(t *testing.T) {
+	testPatternsOfThreeMembers(t, sampleCases)
+}
+
+func testPatternsOfThreeMembers(t *testing.T, set caseSet) {
 	t.Parallel()
 	all, shapes := allLinks(3), make(map[int]bool)
 	for mask := range 1 << len(all) {
 		for leader, id := range []string{"n1", "n2", "n3"} {
 			p := all.subset(mask)
-			if *linksAll || !shapes[p.shape(leader)] {
+			selected := !shapes[p.shape(leader)] && set.has(len(shapes), 4)
+			if selected || (*linksAll && set == sampleCases) {
 				runPattern(t, 3, id, p)
 			}
 			shapes[p.shape(leader)] = true
@@ -240,7 +245,9 @@ func randomPattern(rng *rand.Rand, members int, blackHoles float64) faultPattern
 	}
 }
 
-func TestConnectedMajorityWorksInRandomPatterns(t *testing.T) {
+func TestConnectedMajorityWorksInRandomPatterns(t *testing.T) { testRandomPatterns(t, sampleCases) }
+
+func testRandomPatterns(t *testing.T, set caseSet) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name       string
@@ -253,7 +260,9 @@ func TestConnectedMajorityWorksInRandomPatterns(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for seed := range *linkSeeds {
-				runPattern(t, tt.members, "n1", randomPattern(seeded.Rand(t, uint64(seed), 39), tt.members, tt.blackHoles))
+				if set.has(seed, 3) {
+					runPattern(t, tt.members, "n1", randomPattern(seeded.Rand(t, uint64(seed), 39), tt.members, tt.blackHoles))
+				}
 			}
 		})
 	}

@@ -170,21 +170,29 @@ type damage struct {
 // TestDamagedDisk opens data directories whose files were truncated, overwritten or had single bits
 // flipped. The member must either serve exactly its previous state, or refuse to start with an
 // error that gives the remedy. It must never crash.
-func TestDamagedDisk(t *testing.T) {
+func TestDamagedDisk(t *testing.T) { testDamagedDisk(t, sampleCases) }
+
+func testDamagedDisk(t *testing.T, set caseSet) {
 	t.Parallel()
 	intact := intactDirectory(t)
 	t.Run("format 1", func(t *testing.T) {
 		t.Parallel()
 		older := format1Directory(t, intact)
-		testDamages(t, older, boltDamages(t, older))
+		testDamages(t, set, older, boltDamages(t, older))
 	})
 	t.Run("format 2", func(t *testing.T) {
 		t.Parallel()
-		testDamages(t, intact, slices.Concat(boltDamages(t, intact), entryDamages(t, intact), otherDamages(t, intact)))
+		testDamages(t, set, intact, slices.Concat(boltDamages(t, intact), entryDamages(t, intact), otherDamages(t, intact)))
 	})
 }
 
-func testDamages(t *testing.T, intact string, damages []damage) {
+func testDamages(t *testing.T, set caseSet, intact string, all []damage) {
+	var damages []damage
+	for i, d := range all {
+		if set.has(i, 5) {
+			damages = append(damages, d)
+		}
+	}
 	var hash string
 	synctest.Test(t, func(t *testing.T) {
 		var err error

@@ -13,7 +13,12 @@ import (
 
 // An nsqd deletes its ephemeral names on one member after the other, while random members are partitioned.
 func TestDeletedEphemeralNamesStayDeleted(t *testing.T) {
-	for seed := range *overlaySeeds {
+	testDeletedEphemeralNames(t, 0, *overlaySeeds)
+}
+
+// testDeletedEphemeralNames runs the seeds from first up to, but not including, end.
+func testDeletedEphemeralNames(t *testing.T, first, end int) {
+	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 				deleteEphemeralNames(c, seeded.Rand(t, uint64(seed), 0))

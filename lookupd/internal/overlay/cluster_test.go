@@ -16,7 +16,7 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-var overlaySeeds = flag.Int("overlay-seeds", 6, "number of random histories in TestOverlayInvariants")
+var overlaySeeds = flag.Int("overlay-seeds", 2, "number of random histories in TestOverlayInvariants")
 
 func TestDiscoveryContinuesWithoutAQuorum(t *testing.T) {
 	for _, tt := range []struct{ leader, partitioned bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
@@ -240,9 +240,12 @@ func TestLegacyNSQDStaysListedWhileItReconnects(t *testing.T) {
 //   - a command that was answered with OK is visible to a consistent read;
 //   - a response without X-Nsq-Uncommitted is that of the FSM;
 //   - with a quorum, the overlay empties and the FSM equals the model.
-func TestOverlayInvariants(t *testing.T) {
+func TestOverlayInvariants(t *testing.T) { testOverlayInvariants(t, 0, *overlaySeeds) }
+
+// testOverlayInvariants runs the seeds from first up to, but not including, end.
+func testOverlayInvariants(t *testing.T, first, end int) {
 	topics := []string{"t0", "t1", "t2", "t3"}
-	for seed := range *overlaySeeds {
+	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 				rng := seeded.Rand(t, uint64(seed), 0)

@@ -280,15 +280,33 @@ func TestByeWithInvalidUTF8IsRejected(t *testing.T) {
 }
 
 func TestAbsenceHasTheMessageCountOfTheLastPing(t *testing.T) {
-	for ping, want := range map[string]int64{"PING  42": 42, "PING draining 42": 42, "PING": 0, "PING  -1": 0, "PING  99999999999999999999": 0} {
-		simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
-			s := c.Connect(0, testkit.Identify(`{"hostname":"h","broadcast_address":"a","tcp_port":4150,"http_port":4151,"version":"1","instance":"a","farewell":true}`))
-			s.Exchange("REGISTER t\nPING  7\n"+ping+"\n", 3)
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		nsqds := []struct {
+			host, ping string
+			messages   int64
+		}{
+			{"counted", "PING  42", 42},
+			{"draining", "PING draining 42", 42},
+			{"uncounted", "PING", 0},
+			{"negative", "PING  -1", 0},
+			{"overflowing", "PING  99999999999999999999", 0},
+		}
+		for _, n := range nsqds {
+			const body = `{"hostname":%[1]q,"broadcast_address":%[1]q,"tcp_port":4150,"http_port":4151,"version":"1","instance":%[1]q,"farewell":true}`
+			s := c.Connect(0, testkit.Identify(fmt.Sprintf(body, n.host)))
+			s.Exchange("REGISTER t\nPING  7\n"+n.ping+"\n", 3)
 			s.Close()
-			time.Sleep(2 * time.Minute)
-			if absent := c.Leader().ClusterStatus(t.Context()).Absent; len(absent) != 1 || absent[0].Messages != want {
-				t.Errorf("after %q, the absences are %+v; want one with %d messages", ping, absent, want)
+		}
+		time.Sleep(2 * time.Minute)
+
+		absent := c.Leader().ClusterStatus(t.Context()).Absent
+		if len(absent) != len(nsqds) {
+			t.Errorf("the absences are %+v, want one for each nsqd", absent)
+		}
+		for _, n := range nsqds {
+			if !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return a.NSQD == n.host+":4151" && a.Messages == n.messages }) {
+				t.Errorf("after %q, the absences are %+v; want %s with %d messages", n.ping, absent, n.host, n.messages)
 			}
-		})
-	}
+		}
+	})
 }
