@@ -61,7 +61,10 @@ func TestEntriesSurviveChangesOfTheLogStore(t *testing.T) {
 			case rng.IntN(3) == 0:
 				err, model = s.Log.DeleteRange(first+half, last), model[:half]
 			case rng.IntN(3) == 0:
-				err, first, model = s.Log.DeleteRange(first, first+half-1), first+half, model[half:]
+				// Like Raft, begin at the stored first entry: a deleted prefix may have reappeared.
+				stored, indexErr := s.Log.FirstIndex()
+				err = errors.Join(indexErr, s.Log.DeleteRange(stored, first+half-1))
+				first, model = first+half, model[half:]
 			case rng.IntN(3) == 0: // a snapshot was installed
 				first, model = last+10, nil
 			}
