@@ -23,6 +23,7 @@ import (
 	"nsqraft/nsqadmin/internal/api"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
+	"nsqraft/nsqadmin/internal/testhook"
 	"nsqraft/nsqadmin/internal/web"
 )
 
@@ -49,7 +50,7 @@ type Server struct {
 	stopping context.Context // cancels the goroutines of Open, the peeks and the event streams
 	stop     context.CancelFunc
 
-	minTimeout time.Duration // see backend.Config; only tests set it, before Open
+	test testhook.Settings // zero unless a test sets it before Open
 
 	// Set by Open.
 	listener   net.Listener
@@ -128,6 +129,7 @@ func (s *Server) Open() (err error) {
 		LookupdToken:   s.opts.LookupdToken,
 		NSQDToken:      s.opts.NSQDToken,
 		UseOrigins:     true,
+		Dial:           s.test.Sockets.Dial,
 	})
 	s.newComponents()
 
@@ -136,11 +138,19 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 
-	if s.listener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
+	if s.listener, err = s.listen(); err != nil {
 		return fmt.Errorf("listen (%s) failed - %w; check --http-address", s.opts.HTTPAddress, err)
 	}
 	s.serve(handler)
 	return nil
+}
+
+// listen opens the HTTP port.
+func (s *Server) listen() (net.Listener, error) {
+	if listen := s.test.Sockets.Listen; listen != nil {
+		return listen(s.opts.HTTPAddress)
+	}
+	return net.Listen("tcp", s.opts.HTTPAddress)
 }
 
 // newComponents creates the components that hold state. It starts no goroutine.
@@ -155,7 +165,8 @@ func (s *Server) newComponents() {
 		PollInterval:         o.PollInterval,
 		ConnectTimeout:       o.ConnectTimeout,
 		RequestTimeout:       o.RequestTimeout,
-		MinTimeout:           s.minTimeout,
+		MinTimeout:           s.test.MinTimeout,
+		Dial:                 s.test.Sockets.Dial,
 		NotificationEndpoint: o.NotificationHTTPEndpoint,
 		DisableMessageView:   o.DisableMessageView,
 		Log:                  s.log,
@@ -185,13 +196,11 @@ func (s *Server) newRouter() *router {
 	(&probes{base: s.base, backend: s.backend, metrics: s.metrics}).routes(routes)
 	s.api.Routes(routes)
 	(&configAPI{base: s.base, opts: s.opts, backend: s.backend, log: s.log}).routes(routes)
-	pages := newPageConfig(s.opts)
-	pages.MinTimeout = s.minTimeout
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errorWriter{s.base}, log: s.log,
 		address: s.opts.HTTPAddress, reloads: &s.reloads,
 		api:   routes,
-		pages: web.New(s.backend, pages),
+		pages: web.New(s.backend, newPageConfig(s.opts)),
 	}
 }
 

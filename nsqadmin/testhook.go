@@ -1,11 +1,7 @@
 package nsqadmin
 
-import (
-	"time"
-
-	"nsqraft/nsqadmin/internal/testhook"
-)
+import "nsqraft/nsqadmin/internal/testhook"
 
 func init() {
-	testhook.SetMinTimeout = func(s testhook.Server, d time.Duration) { s.(*Server).minTimeout = d }
+	testhook.Set = func(s testhook.Server, settings testhook.Settings) { s.(*Server).test = settings }
 }

@@ -32,6 +32,8 @@ const (
 	journalInterval = 15 * time.Second
 	// A failed write is retried after firstRetry, with backoff up to lastRetry.
 	firstRetry, lastRetry = time.Second, 5 * time.Second
+	// flushTimeout limits the time for writing the remaining events at shutdown.
+	flushTimeout = time.Second
 )
 
 // merge adds journal entries to the Log. Entries may arrive in any order and more than
@@ -235,8 +237,10 @@ func (j *JournalSync) write(ctx context.Context, e *Event) error {
 	return nil
 }
 
-// Flush writes the remaining events at shutdown, until a write fails or ctx ends.
-func (j *JournalSync) Flush(ctx context.Context) {
+// Flush writes the remaining events at shutdown, for at most flushTimeout.
+func (j *JournalSync) Flush() {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
 	for e, _ := j.activity.nextUnwritten(); e != nil && j.available.Load(); e, _ = j.activity.nextUnwritten() {
 		if err := j.write(ctx, e); err != nil {
 			j.log.Warn("failed to write pending events to the audit log before shutdown", "err", err)

@@ -114,7 +114,6 @@ var errNoNode = errors.New("no nsqd is available")
 type executor struct {
 	client         *clusterinfo.Client
 	requestTimeout time.Duration // for one request to a daemon
-	holdersWait    time.Duration
 	monitor        *monitor
 	history        *series.History // is told when a channel is emptied
 	silences       *silences
@@ -142,7 +141,7 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
 	// a timeout, and an action makes at most four in sequence once its targets are known.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 10*x.holdersWait+5*x.requestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 10*holdersWait+5*x.requestTimeout)
 	defer cancel()
 	v, err := x.resolve(ctx, &a, kind.object)
 	if err != nil {

@@ -18,10 +18,10 @@ func (a *Action) queueAction() clusterinfo.Action {
 func (x *executor) Plan(ctx context.Context, actions ...clusterinfo.Action) []*clusterinfo.Plan {
 	topic, wait := "", x.requestTimeout
 	if len(actions) == 1 {
-		topic, wait = actions[0].Topic, x.holdersWait
+		topic, wait = actions[0].Topic, holdersWait
 	}
 	v := x.client.Reread(ctx, x.monitor.View(), topic, wait)
-	ctx, cancel := context.WithTimeout(ctx, x.holdersWait+wait)
+	ctx, cancel := context.WithTimeout(ctx, holdersWait+wait)
 	defer cancel()
 	return x.client.Plan(ctx, v, actions...)
 }

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -12,9 +13,6 @@ import (
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
-
-// flushWait limits the time for writing the remaining audit log events at shutdown.
-const flushWait = time.Second
 
 // Config configures a Backend. Client, Log and the Count functions are required.
 type Config struct {
@@ -29,9 +27,11 @@ type Config struct {
 	Address              string         // names this nsqadmin in problems
 	Reloads              *reload.Status // of its own files; may be nil
 
-	// MinTimeout raises the fixed timeouts of the waits for daemons, such as firstWait, to at least its
-	// value. Tests set it, so that a slow machine does not reach them. It is 0 in production.
+	// MinTimeout is the least time after which a poll or a peek gives up on a silent daemon. Tests on the
+	// real clock set it, so that a slow machine does not reach the defaults. It is 0 in production.
 	MinTimeout time.Duration
+	// Dial opens the connections to the notification endpoint; nil: TCP. Simulations set it.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// CountAction is called for each action with its outcome: done, partial, failed or unknown.
 	CountAction func(action, outcome string)
@@ -48,10 +48,9 @@ type Backend struct {
 	*messageReader // message bodies
 	*clientLists   // client lists
 
-	stopping  context.Context
-	journal   *audit.JournalSync
-	flushWait time.Duration
-	wg        sync.WaitGroup
+	stopping context.Context
+	journal  *audit.JournalSync
+	wg       sync.WaitGroup
 }
 
 // New returns a Backend without starting it. Polling, peeks and notifications end when stopping ends.
@@ -62,18 +61,16 @@ func New(stopping context.Context, c Config) *Backend {
 		monitor:  m,
 		recorder: &recorder{history: history, activity: activity, silences: silences, address: c.Address, reloads: c.Reloads},
 		executor: &executor{
-			client: c.Client, requestTimeout: c.RequestTimeout, holdersWait: max(holdersWait, c.MinTimeout),
-			monitor: m, history: history, silences: silences,
+			client: c.Client, requestTimeout: c.RequestTimeout, monitor: m, history: history, silences: silences,
 			activity: activity, notifier: newNotifier(c), count: c.CountAction, log: c.Log,
 		},
 		messageReader: &messageReader{
 			client: c.Client, monitor: m, disabled: c.DisableMessageView, connectTimeout: c.ConnectTimeout,
 			peeks: make(chan struct{}, maxPeeks), stopping: stopping, minTimeout: c.MinTimeout,
 		},
-		clientLists: newClientLists(c.Client, m.View, c.RequestTimeout, max(maxClientsWait, c.MinTimeout)),
+		clientLists: newClientLists(c.Client, m.View, c.RequestTimeout),
 		stopping:    stopping,
 		journal:     audit.NewJournalSync(activity, c.Client, m.Lookupds, c.Log),
-		flushWait:   max(flushWait, c.MinTimeout),
 	}
 }
 
@@ -93,10 +90,7 @@ func (b *Backend) Start() {
 func (b *Backend) Close() {
 	b.clientLists.close()
 	b.wg.Wait()
-
-	ctx, cancel := context.WithTimeout(context.Background(), b.flushWait)
-	defer cancel()
-	b.journal.Flush(ctx)
+	b.journal.Flush()
 }
 
 // SetLookupds replaces the nsqlookupds that are polled and that store the audit log. It takes ownership

@@ -27,7 +27,6 @@ type clientLists struct {
 	client     *clusterinfo.Client
 	newestView func() *clusterinfo.View
 	timeout    time.Duration // for one request
-	maxWait    time.Duration // see maxClientsWait
 	ctx        context.Context
 	cancel     context.CancelFunc
 
@@ -52,8 +51,8 @@ type clientList struct {
 	publishers []clusterinfo.Publisher // only in the list of a whole topic
 }
 
-func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, timeout, maxWait time.Duration) *clientLists {
-	l := &clientLists{client: client, newestView: view, timeout: timeout, maxWait: maxWait, lists: make(map[clientListKey]*clientList)}
+func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, timeout time.Duration) *clientLists {
+	l := &clientLists{client: client, newestView: view, timeout: timeout, lists: make(map[clientListKey]*clientList)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -175,7 +174,7 @@ func (l *clientLists) await(ctx context.Context, topic, channel, node string) (a
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, l.maxWait)
+	ctx, cancel := context.WithTimeout(ctx, maxClientsWait)
 	defer cancel()
 	answered = make(map[string]*clientList)
 	for _, n := range nodes {

@@ -103,7 +103,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 		return nil, err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(r.Context(), max(deadLetterSearchTime, mr.minTimeout))
+	ctx, cancel := context.WithTimeout(r.Context(), deadLetterSearchTime)
 	defer cancel()
 
 	list := &DeadLetterList{ConsumerWarning: plan.ConsumerWarning, Overflows: make(clusterinfo.Overflows)}

@@ -18,9 +18,8 @@ const firstWait = 2 * time.Second
 // A monitor provides the Views of the cluster and the current nsqlookupd addresses. It is safe
 // for concurrent use.
 type monitor struct {
-	poller       *clusterinfo.Poller
-	firstWaitEnd time.Time
-	refreshWait  time.Duration
+	poller *clusterinfo.Poller
+	opened time.Time
 
 	addresses   atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
 	refreshedAt atomic.Int64             // when mayRefresh last returned true, in Unix nanoseconds
@@ -28,13 +27,12 @@ type monitor struct {
 
 // newMonitor returns a monitor for the daemons that c names. The caller runs its poller.
 func newMonitor(c Config) *monitor {
-	m := &monitor{firstWaitEnd: time.Now().Add(max(firstWait, c.MinTimeout)), refreshWait: max(refreshWait, c.MinTimeout)}
-	m.poller = clusterinfo.NewPoller(c.Client, clusterinfo.PollerOptions{
+	m := &monitor{opened: time.Now(), poller: clusterinfo.NewPoller(c.Client, clusterinfo.PollerOptions{
 		Lookupds: c.Lookupds,
 		NSQDs:    c.NSQDs,
 		Interval: c.PollInterval,
 		Timeout:  c.MinTimeout, // 0 selects the default
-	}, c.Log.Named("poller"))
+	}, c.Log.Named("poller"))}
 	addresses := slices.Clone(c.Lookupds)
 	m.addresses.Store(&addresses)
 	return m
@@ -58,7 +56,7 @@ func (m *monitor) View() *clusterinfo.View { return m.poller.View() }
 // FirstView returns the newest View. Until firstWait after startup, it first waits for every
 // daemon to be polled once.
 func (m *monitor) FirstView(ctx context.Context) *clusterinfo.View {
-	ctx, cancel := context.WithDeadline(ctx, m.firstWaitEnd)
+	ctx, cancel := context.WithDeadline(ctx, m.opened.Add(firstWait))
 	defer cancel()
 	for {
 		changed := m.poller.Changed()
@@ -76,7 +74,7 @@ func (m *monitor) FirstView(ctx context.Context) *clusterinfo.View {
 // Starting reports whether requests still wait for the daemons' first responses: v lacks some, and
 // firstWait has not passed since startup.
 func (m *monitor) Starting(v *clusterinfo.View) bool {
-	return !allPolled(v) && time.Now().Before(m.firstWaitEnd)
+	return !allPolled(v) && time.Since(m.opened) < firstWait
 }
 
 // allPolled reports whether every daemon in v has been polled once.
@@ -152,7 +150,7 @@ func (m *monitor) mayRefresh() bool {
 // Refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""
 // if the change did not concern a topic.
 func (m *monitor) Refresh(ctx context.Context, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, m.refreshWait)
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
 	defer cancel()
 	var changed []string
 	if topic != "" {

@@ -55,13 +55,17 @@ func newNotifier(c Config) *notifier {
 	if err != nil {
 		via = "unknown"
 	}
+	dial := (&net.Dialer{Timeout: c.ConnectTimeout}).DialContext
+	if c.Dial != nil {
+		dial = func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) }
+	}
 	return &notifier{
 		endpoint: c.NotificationEndpoint,
 		client: &http.Client{
 			Timeout: c.RequestTimeout,
 			Transport: &http.Transport{
 				Proxy:                 http.ProxyFromEnvironment,
-				DialContext:           (&net.Dialer{Timeout: c.ConnectTimeout}).DialContext,
+				DialContext:           dial,
 				TLSHandshakeTimeout:   c.ConnectTimeout,
 				ResponseHeaderTimeout: c.RequestTimeout,
 				IdleConnTimeout:       time.Minute,

@@ -15,8 +15,6 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// These tests check the fixed timeouts of production, which package testkit raises.
-
 const slowNSQD = "nsqd:4151"
 
 // withSlowNSQD runs scenario in simulated time, with a new Backend that polls one nsqd. The nsqd responds

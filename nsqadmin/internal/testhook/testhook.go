@@ -1,12 +1,21 @@
 // Package testhook gives package testkit access to the unexported settings of an nsqadmin.Server.
-// Package nsqadmin sets its variable.
+// Package nsqadmin assigns its variable.
 package testhook
 
-import "time"
+import (
+	"time"
+
+	"nsqraft/internal/server/listenhook"
+)
+
+// Settings adapt a server to a test. The zero value is that of production.
+type Settings struct {
+	Sockets    listenhook.Sockets // nil functions select TCP; peeks and Graphite always use TCP
+	MinTimeout time.Duration      // see backend.Config
+}
 
 // A Server is an *nsqadmin.Server, which this package cannot import.
 type Server interface{ Open() error }
 
-// SetMinTimeout raises the fixed timeouts of the server's waits for daemons to at least d. It must
-// precede Open.
-var SetMinTimeout func(s Server, d time.Duration)
+// Set applies the settings to s. It must precede Open.
+var Set func(s Server, settings Settings)

@@ -5,14 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqadmin/internal/testhook"
@@ -33,35 +34,35 @@ func (in *Instance) Via(url string) *Instance {
 }
 
 // Start starts an nsqadmin on a free port, after change has adjusted its options. The test's cleanup
-// closes it. Its waits for daemons last nsqtest.Timeout, so that they do not expire on a slow machine.
+// closes it.
+//
+// In nsqtest.Simulate, it uses the simulated network and the timeouts of production. On the real clock, its
+// requests to daemons do not time out, but its short waits for their results can expire. Such a test must Await
+// each result.
 func Start(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
-	t.Helper()
-	return start(t, nsqtest.Timeout, change)
-}
-
-// StartWithShortWaits is like Start, but keeps the fixed timeouts of production. It is for tests with a
-// daemon that never responds. Any of these timeouts may also expire for a daemon that works.
-func StartWithShortWaits(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
-	t.Helper()
-	return start(t, 0, change)
-}
-
-func start(t *testing.T, minTimeout time.Duration, change func(o *nsqadmin.Options)) *Instance {
 	t.Helper()
 	o := nsqadmin.DefaultOptions()
 	o.HTTPAddress = "127.0.0.1:0"
 	o.PollInterval = 100 * time.Millisecond
-	o.ConnectTimeout, o.RequestTimeout = nsqtest.Timeout, nsqtest.Timeout
+	var settings testhook.Settings
+	dial := nsqtest.Dial(t)
+	if nsqtest.Simulated(t) {
+		settings.Sockets = listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: dial}
+	} else {
+		o.ConnectTimeout, o.RequestTimeout, settings.MinTimeout = nsqtest.Timeout, nsqtest.Timeout, nsqtest.Timeout
+	}
 	change(o)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	s := nsqadmin.New(o, hclog.New(&hclog.LoggerOptions{Output: io.Discard}))
-	testhook.SetMinTimeout(s, minTimeout)
+	testhook.Set(s, settings)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
-	transport := new(http.Transport)
+	transport := &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+	}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		if err := s.Close(); err != nil {
@@ -158,7 +159,7 @@ func (in *Instance) WantStatus(status int, paths ...string) {
 // other paths.
 func StubDaemon(t *testing.T, answers map[string]string) string {
 	t.Helper()
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := nsqtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer, ok := answers[r.URL.Path]
 		if !ok {
 			http.NotFound(w, r)
@@ -167,6 +168,5 @@ func StubDaemon(t *testing.T, answers map[string]string) string {
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		fmt.Fprint(w, answer)
 	}))
-	t.Cleanup(srv.Close)
 	return strings.TrimPrefix(srv.URL, "http://")
 }

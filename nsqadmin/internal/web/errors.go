@@ -118,7 +118,7 @@ const (
 // view returns the newest View for a detail page. Just after startup it waits for the first
 // poll, so that an existing object is not reported as missing.
 func (p *Pages) view(r *http.Request) *clusterinfo.View {
-	ctx, cancel := context.WithTimeout(r.Context(), max(viewWait, p.cfg.MinTimeout))
+	ctx, cancel := context.WithTimeout(r.Context(), viewWait)
 	defer cancel()
 	return p.src.FirstView(ctx)
 }

@@ -52,8 +52,6 @@ type Config struct {
 	LoginEnabled bool      // a users file is configured, so /login is available
 	StaticDir    string    // --dev-static-dir; "": use the embedded assets
 	Settings     []Setting // for /config, with secrets masked
-
-	MinTimeout time.Duration // raises viewWait; see backend.Config
 }
 
 // A Setting is an option with its effective value.
