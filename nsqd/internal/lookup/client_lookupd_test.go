@@ -13,12 +13,16 @@ import (
 	"time"
 
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
+// eventually is for simulated time.
+var eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
+
 // registered returns the nsqds that an nsqlookupd lists, with their topics, or "" if there are none.
-func registered(t *testing.T, lookupd *realLookupd) string {
+func registered(t *testing.T, lookupd *lookupdtest.Lookupd) string {
 	t.Helper()
-	resp, err := lookupd.client.Get(lookupd.url + "/nodes")
+	resp, err := nsqtest.HTTPClient(t).Get("http://" + lookupd.HTTP + "/nodes")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,16 +46,15 @@ func registered(t *testing.T, lookupd *realLookupd) string {
 
 // An nsqd registers with two nsqraft nsqlookupds. The bubble fails if a goroutine outlives Close.
 func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := nsqtest.NewNetwork()
-		a, b := startLookupd(t, network, "10.0.0.1"), startLookupd(t, network, "10.0.0.2")
+	nsqtest.Simulate(t, func(t *testing.T) {
+		a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 		has := &fakeNSQD{all: []Registration{{"t1", "c1"}, {"t2", ""}}}
-		l, _ := newTestLinks(t, network, has, a.tcp, b.tcp)
+		l, _ := newTestLinks(t, nil, has, a.TCP, b.TCP)
 		l.Open()
-		wantListed := func(want string, of ...*realLookupd) {
+		wantListed := func(want string, of ...*lookupdtest.Lookupd) {
 			t.Helper()
 			for _, lookupd := range of {
-				eventually(t, fmt.Sprintf("%s lists %q", lookupd.url, want), func() bool { return registered(t, lookupd) == want })
+				eventually(t, fmt.Sprintf("%s lists %q", lookupd.HTTP, want), func() bool { return registered(t, lookupd) == want })
 			}
 		}
 		wantListed("nsqd:t1,t2", a, b)
@@ -69,14 +72,14 @@ func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
 		wantListed("nsqd:t2,t3", a, b)
 
 		// One nsqlookupd restarts without its data.
-		a.close()
+		a.Close()
 		has.change(Registration{"t4", ""}, true)
 		l.Notify("t4", "", true)
 		wantListed("nsqd:t2,t3,t4", b)
-		a = startLookupd(t, network, "10.0.0.1")
+		a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
 		wantListed("nsqd:t2,t3,t4", a)
 
-		l.SetAddresses([]string{a.tcp})
+		l.SetAddresses([]string{a.TCP})
 		wantListed("", b)
 		l.Close()
 		wantListed("", a)
@@ -84,15 +87,14 @@ func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
 }
 
 func TestThousandsOfRegistrationsAreReplayed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := nsqtest.NewNetwork()
-		lookupd := startLookupd(t, network, "10.0.0.1")
+	nsqtest.Simulate(t, func(t *testing.T) {
+		lookupd := lookupdtest.Start(t)
 		has := many(3000)
-		l, lines := newTestLinks(t, network, has, lookupd.tcp)
+		l, lines := newTestLinks(t, nil, has, lookupd.TCP)
 		l.Open()
 		last := has.all[len(has.all)-1].Topic
 		eventually(t, "the last topic is registered", func() bool {
-			resp, err := lookupd.client.Get(lookupd.url + "/lookup?topic=" + last)
+			resp, err := nsqtest.HTTPClient(t).Get("http://" + lookupd.HTTP + "/lookup?topic=" + last)
 			if err != nil {
 				t.Fatal(err)
 			}

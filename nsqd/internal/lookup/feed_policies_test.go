@@ -2,18 +2,19 @@ package lookup
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/seeded"
 )
 
@@ -95,20 +96,19 @@ func (s *fakePolicyStore) has(topic string) bool {
 	return string(s.Current().List) == `[{"topic":"`+topic+`","exempt":true}]`
 }
 
-func exempt(t *testing.T, lookupd *realLookupd, topic string) {
+func exempt(t *testing.T, lookupd *lookupdtest.Lookupd, topic string) {
 	t.Helper()
-	resp, err := lookupd.client.Post(lookupd.url+"/policy/set", "", strings.NewReader(`{"topic":"`+topic+`","exempt":true}`))
+	resp, err := nsqtest.HTTPClient(t).Post("http://"+lookupd.HTTP+"/policy/set", "", strings.NewReader(`{"topic":"`+topic+`","exempt":true}`))
 	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("set a policy: %v, %v", resp, err)
 	}
 }
 
 func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := nsqtest.NewNetwork()
-		a, b, empty := startLookupd(t, network, "10.0.0.1"), startLookupd(t, network, "10.0.0.2"), startLookupd(t, network, "10.0.0.3")
+	nsqtest.Simulate(t, func(t *testing.T) {
+		a, b, empty := lookupdtest.Start(t), lookupdtest.Start(t), lookupdtest.Start(t)
 		exempt(t, a, "a")
-		l, lines := newTestLinks(t, network, new(fakeNSQD), a.tcp)
+		l, lines := newTestLinks(t, nil, new(fakeNSQD), a.TCP)
 		topic, store := subscribe(l, "t"), new(fakePolicyStore)
 		l.policies.store = store
 		l.Open()
@@ -117,15 +117,15 @@ func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 			t.Errorf("the topic starts with the policies %+v, want the policies of registry a", store.Current())
 		}
 
-		l.SetAddresses([]string{a.tcp, b.tcp})
+		l.SetAddresses([]string{a.TCP, b.TCP})
 		time.Sleep(time.Second) // changes are ordered by their time
 		exempt(t, b, "b")
 		eventually(t, "the latest change applies", func() bool { return store.has("b") })
-		l.SetAddresses([]string{a.tcp})
+		l.SetAddresses([]string{a.TCP})
 		eventually(t, "the remaining registry applies", func() bool { return store.has("a") })
-		l.SetAddresses([]string{empty.tcp})
+		l.SetAddresses([]string{empty.TCP})
 		eventually(t, "the nsqd warns about the empty registry", func() bool {
-			return strings.Contains(lines.String(), "LOOKUPD("+empty.tcp+"): this nsqd keeps its queue policies")
+			return strings.Contains(lines.String(), "LOOKUPD("+empty.TCP+"): this nsqd keeps its queue policies")
 		})
 		if !store.has("a") {
 			t.Errorf("an empty registry has replaced the policies with %+v", store.Current())
@@ -139,18 +139,17 @@ func TestPoliciesArePolledWithoutASubscription(t *testing.T) {
 		answered bool
 		revision uint64
 	}{{http.StatusOK, true, 7}, {http.StatusNotFound, true, 0}, {http.StatusServiceUnavailable, false, 0}} {
-		synctest.Test(t, func(t *testing.T) {
-			network := nsqtest.NewNetwork()
-			serveHTTP(t, network, "lookupd:4161", func(w http.ResponseWriter, r *http.Request) {
+		nsqtest.Simulate(t, func(t *testing.T) {
+			server := nsqtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.RequestURI != "/policies?consistent=true" {
 					t.Errorf("unexpected request for %s", r.RequestURI)
 				}
 				w.WriteHeader(tt.status)
 				fmt.Fprint(w, `{"cluster_id":"A","revision":7,"changed_ns":1,"policies":[]}`)
-			})
-			l, _ := newTestLinks(t, network, new(fakeNSQD))
-			k, store := newLink(l, "lookupd:4160"), new(fakePolicyStore)
-			k.peer.HTTPPort = 4161
+			}))
+			l, _ := newTestLinks(t, nil, new(fakeNSQD))
+			k, store := newLink(l, server.Listener.Addr().String()), new(fakePolicyStore)
+			k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
 			k.peer.Version = "1.3.0+raft"
 			l.policies = &policyFeed{store: store, links: func() []*link { return []*link{k} }, log: hclog.NewNullLogger()}
 			k.pollPolicies()

@@ -69,7 +69,7 @@ func (l *logBuffer) String() string {
 
 var testIdentity = wire.Identity{Version: "1.3.0+raft", TCPPort: 4150, HTTPPort: 4151, BroadcastAddress: "nsqd", Hostname: "nsqd"}
 
-// newTestLinks returns a Client that dials on network, which may be nil if the test needs none. The Client is
+// newTestLinks returns a Client that dials on network, or with nsqtest.Dial if that is nil. The Client is
 // closed when the test ends.
 func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs ...string) (*Client, *logBuffer) {
 	t.Helper()
@@ -85,6 +85,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs .
 		Identity: func() wire.Identity { return testIdentity }, Registrations: has.current, State: func() string { return "" },
 		Unfinished: func() int { return 0 },
 	}, dialer, log)
+	l.Dial = nsqtest.Dial(t)
 	if network != nil {
 		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
 	}

@@ -1,7 +1,6 @@
 package lookup
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -226,17 +225,15 @@ func TestStoredPausesOfAStartingMemberRequireTrust(t *testing.T) {
 }
 
 func TestPolledLookupdMustStateItsProtection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := nsqtest.NewNetwork()
+	nsqtest.Simulate(t, func(t *testing.T) {
 		var protection atomic.Pointer[wire.Protection]
-		serveHTTP(t, network, "lookupd:4161", func(w http.ResponseWriter, r *http.Request) {
+		server := nsqtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set(wire.ProtectionHeader, string(*protection.Load()))
 			fmt.Fprint(w, `{"cluster_id":"x","revision":7,"changed_ns":1,"policies":[],"channels":[],"paused":true}`)
-		})
-		l, _, store := guardedClient(t, "lookupd:4160")
-		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
+		}))
+		l, _, store := guardedClient(t, server.Listener.Addr().String())
 		k := l.links[0]
-		k.peer.HTTPPort = 4161
+		k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
 		startsPaused := func(name string) bool {
 			sub := subscribe(l, name).sub
 			if err := k.query(question{sub: sub, first: true}); err != nil {
