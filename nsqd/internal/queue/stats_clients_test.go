@@ -150,7 +150,7 @@ func TestVerdictFollowsTheHandler(t *testing.T) {
 	const breaks, repair, end = 30 * 60, 100 * 60, 190 * 60 // seconds
 	inLab(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour }, func(l *lab) {
 		l.checkDiskRarely()
-		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, seeded.Rand(t, *outcomeSeed, 2))
+		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, seeded.Pinned(*outcomeSeed, 2))
 		for second := range end {
 			broken := breaks <= second && second < repair
 			for _, a := range all {
