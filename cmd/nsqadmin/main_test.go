@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,6 +24,13 @@ func TestExitCodes(t *testing.T) {
 		return name
 	}
 	const lookupd = "--lookupd-http-address=127.0.0.1:1"
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer occupied.Close()
+	inUse := occupied.Addr().String()
+
 	tests := []struct {
 		args []string
 		code int
@@ -42,7 +50,7 @@ func TestExitCodes(t *testing.T) {
 		{[]string{lookupd, "--auth-file=" + file("users", "[users.a]\nrole = \"god\"")}, 1, "god"},
 		{[]string{lookupd, "--tls-cert=/does/not/exist", "--tls-key=/does/not/exist"}, 1, "--tls-cert"},
 		{[]string{lookupd, "--trusted-origin=example.com"}, 1, "--trusted-origin"},
-		{[]string{lookupd, "--http-address=192.0.2.1:1"}, 1, "listen (192.0.2.1:1) failed"},
+		{[]string{lookupd, "--http-address=" + inUse}, 1, "listen (" + inUse + ") failed"},
 		{[]string{"--check-health=http://127.0.0.1:1/livez"}, 1, "127.0.0.1:1"},
 	}
 	for _, tt := range tests {

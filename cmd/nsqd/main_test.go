@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,6 +23,13 @@ func TestExitCodeAndMessageOfEachStartupError(t *testing.T) {
 		}
 		return "--config=" + path
 	}
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer occupied.Close()
+	inUse := occupied.Addr().String()
+
 	tests := []struct {
 		args []string
 		code int
@@ -45,7 +53,7 @@ func TestExitCodeAndMessageOfEachStartupError(t *testing.T) {
 		{[]string{"--output-buffer-timeout=0"}, 1, "--output-buffer-timeout"},
 		{[]string{"--statsd-address=127.0.0.1:1", "--statsd-interval=0"}, 1, "--statsd-interval"},
 		{[]string{"--data-path=" + filepath.Join(dir, "missing")}, 1, "failed to lock data-path: "},
-		{[]string{"--data-path=" + dir, "--tcp-address=192.0.2.1:1"}, 1, "failed to instantiate nsqd - listen (192.0.2.1:1) failed - "},
+		{[]string{"--data-path=" + dir, "--tcp-address=" + inUse}, 1, "failed to instantiate nsqd - listen (" + inUse + ") failed - "},
 		{[]string{"--check-health=http://127.0.0.1:1/"}, 1, "127.0.0.1:1"},
 	}
 	for _, tt := range tests {
