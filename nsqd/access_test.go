@@ -119,28 +119,31 @@ func TestRevocationClosesConnectionsToNSQLookupds(t *testing.T) {
 		for _, name := range []string{"nsqd", "revoked", "kept"} {
 			ca.Leaf(name)
 		}
+		// Two are revoked, because the renewal of connections also closes one registration at once.
+		addresses := []string{"revoked:4160", "revoked:4260", "kept:4160"}
 		l := testkit.NewLab(t, func(o *Options) {
 			o.TLSCert, o.TLSKey, o.TLSRootCAFile = ca.File("nsqd.pem"), ca.File("nsqd.key"), ca.File("ca.pem")
-			o.LookupdTLS, o.LookupdTCPAddresses = true, []string{"revoked:4160", "kept:4160"}
+			o.LookupdTLS, o.LookupdTCPAddresses = true, addresses
 		})
 		listeners := make(map[string]net.Listener)
-		for _, name := range []string{"revoked", "kept"} {
-			listener, err := l.Network.Listen(name + ":4160")
+		for _, address := range addresses {
+			listener, err := l.Network.Listen(address)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer listener.Close()
-			listeners[name] = listener
+			listeners[address] = listener
 		}
 		conns := make(map[string]net.Conn)
-		for name, listener := range listeners {
+		for address, listener := range listeners {
 			raw, err := listener.Accept()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer raw.Close()
-			conns[name] = tls.Server(raw, testkit.Presenting(ca, name))
-			if _, err := conns[name].Read(make([]byte, 1)); err != nil {
+			name, _, _ := strings.Cut(address, ":")
+			conns[address] = tls.Server(raw, testkit.Presenting(ca, name))
+			if _, err := conns[address].Read(make([]byte, 1)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -149,10 +152,10 @@ func TestRevocationClosesConnectionsToNSQLookupds(t *testing.T) {
 		if err := l.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		for name, conn := range conns {
-			conn.SetDeadline(time.Now().Add(time.Second)) // less than nsqd waits for a response
-			if _, err := io.ReadAll(conn); os.IsTimeout(err) != (name == "kept") {
-				t.Errorf("reading from the connection to %s: %v; only the revoked one must close", name, err)
+		for address, conn := range conns {
+			conn.SetDeadline(time.Now().Add(time.Millisecond)) // the reload itself must close it, not a timer
+			if _, err := io.ReadAll(conn); os.IsTimeout(err) != (address == "kept:4160") {
+				t.Errorf("reading from the connection to %s: %v; only the revoked ones must close", address, err)
 			}
 		}
 	})
