@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
@@ -53,9 +54,8 @@ func TestClusterSummary(t *testing.T) {
 		tone    render.Tone
 		want    string
 	}{
-		{"healthy", three(func(c *clusterinfo.Cluster) {
-			c.Members[1].LeaderSinceMS = time.Now().Add(-2*time.Hour - 14*time.Minute - 10*time.Second).UnixMilli()
-		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7, 2h14m), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
+		{"healthy", three(func(*clusterinfo.Cluster) {}), render.Good,
+			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
 		{"one lags", three(func(c *clusterinfo.Cluster) { c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff" }), render.Good,
 			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
 		{"one lags with a matching registry", three(func(c *clusterinfo.Cluster) {
@@ -117,6 +117,17 @@ func TestClusterSummary(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClusterSummaryShowsTheAgeOfTheLeadership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := members("n1 follower up", "n2 leader up", "n3 follower up")
+		c.Members[1].LeaderSinceMS = time.Now().Add(-2*time.Hour - 14*time.Minute - 10*time.Second).UnixMilli()
+		const want = "Healthy: 3 of 3 voters, leader n2 (term 7, 2h14m), can lose 1 more. Registry identical at index 100 (b3f19c02)."
+		if tone, got := clusterSummary(c); tone != render.Good || got != want {
+			t.Errorf("tone %d, want %d\n got %s\nwant %s", tone, render.Good, got, want)
+		}
+	})
 }
 
 func TestMemberHealth(t *testing.T) {

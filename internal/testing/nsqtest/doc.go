@@ -6,6 +6,8 @@
 // a testing/synctest bubble. Tests of real processes use Programs to build the binaries,
 // FreeAddress to reserve ports and Authority to issue certificates.
 //
+// Simulate runs a test with whole daemons in such a bubble, on a simulated loopback interface.
+//
 // The package imports no daemon, so that the daemons' own tests can use it. Helpers that start a
 // daemon are in its subpackages.
 package nsqtest
