@@ -2,12 +2,14 @@ package nsqtest
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,7 +71,26 @@ func (l *loopback) dial(ctx context.Context, address string) (net.Conn, error) {
 	if host, port, _ := net.SplitHostPort(address); host == "localhost" {
 		address = net.JoinHostPort("127.0.0.1", port)
 	}
-	return l.process.Dial(ctx, address)
+	c, err := l.process.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	return &clientConn{conn: c.(*conn)}, nil
+}
+
+// A clientConn accepts one write after its peer has closed, as TCP does until the reset arrives. A client
+// can therefore still read why the server closed, such as a TLS alert.
+type clientConn struct {
+	*conn
+	reset atomic.Bool
+}
+
+func (c *clientConn) Write(p []byte) (int, error) {
+	n, err := c.conn.Write(p)
+	if errors.Is(err, syscall.EPIPE) && !c.reset.Swap(true) {
+		return len(p), nil
+	}
+	return n, err
 }
 
 // Listen returns the function with which t opens TCP ports. Port 0 selects a free port.
