@@ -260,7 +260,7 @@ func TestOutcomesMatchLedger(t *testing.T) {
 
 // outcomeSeed ignores the seed of the run. The health rules are heuristics, and meet these tests' expectations only for
 // some workloads. For example, an alarm pauses after a client library's first discard if messages are frequent.
-var outcomeSeed = flag.Uint64("outcome-seed", 0, "selects the workloads of TestOutcomesMatchLedger and TestVerdictFollowsTheHandler")
+var outcomeSeed = flag.Uint64("outcome-seed", 0, "selects the workloads of the tests that compare the health verdict with a ledger")
 
 const simulatedMinutes = 52 * 60
 

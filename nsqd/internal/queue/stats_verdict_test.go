@@ -183,7 +183,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MaxMsgSize = 10 }, func(l *lab) {
 				l.checkDiskRarely()
-				r := seeded.Rand(t, seed, 0)
+				r := seeded.Pinned(seed, *outcomeSeed)
 				w := &workload{lab: l, rand: r, routes: testkit.Routes(t, l.Server), rate: 2 + r.IntN(10), period: []int{1, 1, 7, 20}[r.IntN(4)],
 					retries: r.Float64() / 5, retryDelay: time.Duration(r.IntN(3)) * 2 * time.Second}
 				topic, err := l.Topic("t")
