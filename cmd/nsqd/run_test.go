@@ -56,6 +56,7 @@ func TestNSQDRegistersReloadsAndExits(t *testing.T) {
 				}
 			}
 			post("/topic/create?topic=t")
+			lookupd.AwaitProducers("t", 1) // only a channel that is created after the connection is logged
 			post("/channel/create?topic=t&channel=c")
 			out.Await(t, `LOOKUPD\(\S+\): channel REGISTER t c\n`)
 			if got := checkHealth(t, "http://"+addr+"/ping", out); got != 0 {
