@@ -6,8 +6,6 @@ import (
 	"time"
 
 	upstream "github.com/nsqio/go-diskqueue"
-
-	"nsqraft/internal/testing/nsqtest"
 )
 
 func openUpstream(dir string, max int64) upstream.Interface {
@@ -19,7 +17,7 @@ func takeFromUpstream(q upstream.Interface, n int) (all []string) {
 		select {
 		case m := <-q.ReadChan():
 			all = append(all, string(m))
-		case <-time.After(nsqtest.Timeout):
+		case <-time.After(2 * time.Minute):
 			return append(all, "timed out")
 		}
 	}

@@ -15,9 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
-	"nsqraft/lookupd"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testhook"
@@ -154,38 +153,17 @@ func (s *testServer) httpClient() *testkit.HTTPClient {
 
 // A testLookupd is a standalone nsqlookupd on a machine.
 type testLookupd struct {
-	machine   *machine
-	server    *lookupd.Server
-	TCP, HTTP string // addresses
+	*lookupdtest.Lookupd
+	machine *machine
 }
 
 func (m *machine) startLookupd() *testLookupd {
 	m.t.Helper()
-	l := &testLookupd{machine: m, TCP: m.newAddress(), HTTP: m.newAddress()}
-	l.open()
-	m.t.Cleanup(l.close)
-	return l
+	return &testLookupd{lookupdtest.StartOn(m.t, m.listen, m.newAddress(), m.newAddress()), m}
 }
 
-// open starts the nsqlookupd with an empty registry. It must not be running.
-func (l *testLookupd) open() {
-	t := l.machine.t
-	t.Helper()
-	o := lookupd.DefaultOptions()
-	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = l.TCP, l.HTTP, loopback
-	if err := o.Validate(); err != nil {
-		t.Fatal(err)
-	}
-	l.server = lookupd.New(o, hclog.NewNullLogger())
-	listenhook.Set(l.server, l.machine.listen)
-	if err := l.server.Open(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// close stops the nsqlookupd. It may be called twice.
-func (l *testLookupd) close() {
-	if err := l.server.Close(); err != nil {
-		l.machine.t.Error(err)
-	}
+// reopen starts the closed nsqlookupd again, with an empty registry.
+func (l *testLookupd) reopen() {
+	l.machine.t.Helper()
+	l.Lookupd = lookupdtest.StartOn(l.machine.t, l.machine.listen, l.TCP, l.HTTP)
 }

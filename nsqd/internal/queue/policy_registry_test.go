@@ -54,13 +54,13 @@ func TestPoliciesFollowTheRegistryAndSurviveRestarts(t *testing.T) {
 		change("/policy/set", `{"topic":"gone","max_age":"1h"}`) // the nsqd has no topic
 		change("/policy/set", `{"topic":"t*","max_depth":10}`)
 		want := change("/policy/delete?topic=gone", "")
-		s.lookupd.close()
+		s.lookupd.Close()
 		s.restart()
 		if got, p := enforced(), s.env.policies.Load().Resolve("t", ""); got != want || p == nil || p.MaxDepth != 10 {
 			t.Errorf("without an nsqlookupd, the nsqd reports %s and applies %+v; want %s", got, p, want)
 		}
 
-		s.lookupd.open()
+		s.lookupd.reopen()
 		s.restart()
 		s.onNSQD("/topic/create", "")
 		s.want("")

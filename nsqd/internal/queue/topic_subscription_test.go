@@ -105,8 +105,8 @@ func TestTopicFollowsTheRegistry(t *testing.T) {
 		s.inRegistry("/channel/pause", "c")
 		s.want("a=0 b=1 c!=0")
 
-		s.lookupd.close()
-		s.lookupd.open()
+		s.lookupd.Close()
+		s.lookupd.reopen()
 		s.want("a=0 b=1 c!=0")
 	})
 }

@@ -161,8 +161,8 @@ func TestStoredChannelIsRegisteredAfterARestart(t *testing.T) {
 		},
 		"the registry has lost its data": func(s *subscribedServer) {
 			s.Close()
-			s.lookupd.close()
-			s.lookupd.open()
+			s.lookupd.Close()
+			s.lookupd.reopen()
 			s.restart()
 		},
 	} {
