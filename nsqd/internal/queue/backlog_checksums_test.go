@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -44,22 +42,13 @@ func (r *replicationRig) zero(path string, size int, offsets ...int64) {
 	}
 }
 
-// restored returns the number of messages that the primary has asked its replica for.
-func (r *replicationRig) restored() (messages int) {
-	for _, match := range regexp.MustCompile(`restoring messages that are missing.* messages=(\d+)`).FindAllStringSubmatch(r.log.String(), -1) {
-		n, _ := strconv.Atoi(match[1]) // it consists of digits
-		messages += n
-	}
-	return messages
-}
-
 // wantSettled checks that no message remains on either nsqd after the given number were restored.
 func (r *replicationRig) wantSettled(restored int) {
 	r.t.Helper()
 	r.awaitSync()
 	r.awaitHeld(0)
 	r.wantUnfinished(r.primary, 0)
-	if got := r.restored(); got != restored {
+	if got := int(r.restored.Load()); got != restored {
 		r.t.Errorf("%d messages were restored, want %d", got, restored)
 	}
 }

@@ -1,6 +1,10 @@
 package queue
 
-import "cmp"
+import (
+	"cmp"
+
+	"nsqraft/nsqd/internal/replication"
+)
 
 // A Probe lets a test outside this package reach and observe the mechanisms that otherwise need thousands
 // of messages.
@@ -12,6 +16,9 @@ type Probe struct {
 
 	// Reached is called whenever a mechanism runs. A queue's mutex may be held.
 	Reached func(Mechanism)
+
+	// Restored is called with the messages that a repair from a replica has written. It may be nil.
+	Restored func([]replication.Batch)
 }
 
 // A Mechanism is a part of a queue that a Probe observes.

@@ -32,7 +32,13 @@ type importPart struct {
 // Restore implements replication.Queues.
 func (q *replicationQueues) Restore(batches []replication.Batch) error {
 	defer q.env.probe.reach(Repair)
-	return q.add(batches, false)
+	if err := q.add(batches, false); err != nil {
+		return err
+	}
+	if report := q.env.probe.Restored; report != nil {
+		report(batches)
+	}
+	return nil
 }
 
 // Import implements replication.Queues.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -26,6 +28,7 @@ type replicationRig struct {
 	lookupd          *testLookupd
 	log              nsqtest.Output // of all nsqds
 	primary, replica *testServer
+	restored         atomic.Int64 // the messages that all nsqds have restored from their replicas
 }
 
 func newReplicationRig(t *testing.T) *replicationRig {
@@ -61,6 +64,7 @@ func (r *replicationRig) start(changes ...func(*options.Options)) *testServer {
 		}
 	}
 	s := r.machine.newNSQD(o, hclog.New(&hclog.LoggerOptions{Output: &r.log, Name: o.DataPath[len(o.DataPath)-3:]}))
+	s.SetProbe(Probe{Restored: r.countRestored})
 	r.must(s.Open())
 	r.t.Cleanup(func() { s.Close() }) // some scenarios make it fail
 	if len(o.AuthHTTPAddresses) > 0 {
@@ -71,6 +75,14 @@ func (r *replicationRig) start(changes ...func(*options.Options)) *testServer {
 		return slices.Contains(nodes, s.Self())
 	})
 	return s
+}
+
+func (r *replicationRig) countRestored(batches []replication.Batch) {
+	for _, b := range batches {
+		for rest := b.Frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+			r.restored.Add(int64(len(b.Queues)))
+		}
+	}
 }
 
 func (r *replicationRig) must(err error) {
