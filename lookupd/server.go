@@ -53,9 +53,10 @@ const (
 // A Server is one nsqlookupd: a Raft member with TCP and HTTP listeners that serve its registry.
 type Server struct {
 	// Read-only after New.
-	opts      *Options
-	log       hclog.Logger
-	listenTCP func(address string) (net.Listener, error)
+	opts       *Options
+	log        hclog.Logger
+	listenTCP  func(address string) (net.Listener, error)
+	minTimeout time.Duration // see listenhook.SetMinTimeout; only tests set it
 
 	// Set by Open.
 	metrics      *metrics.Metrics
@@ -184,6 +185,7 @@ func (s *Server) openPort() (err error) {
 // openReplica starts the Raft member, which has a copy of the registry.
 func (s *Server) openReplica() (err error) {
 	s.env.Fatal, s.env.Metrics = s.fail, s.metrics.Raft()
+	s.env.CloseTimeout = s.minTimeout
 	s.env.HTTP = s.operatorAddress()
 	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
 	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
@@ -206,7 +208,7 @@ func (s *Server) openReplica() (err error) {
 	if !s.opts.member().Clustered() {
 		// Upstream nsqlookupd serves as soon as it listens. Until this member is ready,
 		// connections wait in the listen backlog.
-		s.member.AwaitReady(standaloneReadyWait)
+		s.member.AwaitReady(max(standaloneReadyWait, s.minTimeout))
 	}
 
 	s.metrics.Watch(s.member, s.sessions.Len, s.member.Stats)
@@ -274,8 +276,8 @@ func (s *Server) serveSessions() error {
 func (s *Server) serveHTTP() error {
 	server := api.NewServer(s.requests, api.Config{
 		Registry: s.member, Member: s.member, Sessions: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
-		TombstoneLifetime: s.opts.TombstoneLifetime,
-		ConnectionsFull:   s.tcp.Full, CompleteStatus: s.completeStatus, AccessReport: s.accessReport,
+		TombstoneLifetime: s.opts.TombstoneLifetime, MutationTimeout: s.minTimeout,
+		ConnectionsFull: s.tcp.Full, CompleteStatus: s.completeStatus, AccessReport: s.accessReport,
 	})
 	s.wg.Go(server.AwaitSubscribers)
 	var handler http.Handler = server.Router()

@@ -1,13 +1,13 @@
 package lookupd
 
 import (
-	"net"
+	"time"
 
 	"nsqraft/internal/server/listenhook"
 )
 
 func init() {
-	listenhook.Set = func(server any, listen func(string) (net.Listener, error)) { server.(*Server).listenTCP = listen }
+	listenhook.SetMinTimeout = func(server any, timeout time.Duration) { server.(*Server).minTimeout = timeout }
 	listenhook.SetLookupd = func(server any, sockets listenhook.Sockets) {
 		s := server.(*Server)
 		s.listenTCP, s.dialer.Replacement = sockets.Listen, sockets.Dial

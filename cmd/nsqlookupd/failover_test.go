@@ -69,7 +69,10 @@ func TestConsumersFindTheNSQDThroughEachSurvivorOfTheLeader(t *testing.T) {
 // startCluster returns three members and an nsqd, which are killed when the test ends.
 func startCluster(t *testing.T) *localcluster.Cluster {
 	t.Helper()
-	c := localcluster.New(localcluster.Config{Dir: t.TempDir(), Lookupds: 3, NSQDs: 1, BinDir: nsqtest.Programs(t, "nsqlookupd", "nsqd"), FreePorts: true})
+	c := localcluster.New(localcluster.Config{
+		Dir: t.TempDir(), Lookupds: 3, NSQDs: 1, BinDir: nsqtest.Programs(t, "nsqlookupd", "nsqd"),
+		FreePorts: true, MinTimeout: nsqtest.Timeout,
+	})
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}

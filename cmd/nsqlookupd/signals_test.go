@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/server/daemon"
+	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -44,8 +48,14 @@ func TestSignalDuringStartupShutsDownGracefully(t *testing.T) {
 				}
 			}}
 			args := []string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1", "--log-level=debug"}
+			tolerant := program
+			tolerant.New = func(o daemon.Options, log hclog.Logger) daemon.Server {
+				server := program.New(o, log)
+				listenhook.SetMinTimeout(server, nsqtest.Timeout)
+				return server
+			}
 			code := make(chan int, 1)
-			go func() { code <- program.Run(args, noEnv, out, out) }()
+			go func() { code <- tolerant.Run(args, noEnv, out, out) }()
 			select {
 			case got := <-code:
 				if got != 0 {

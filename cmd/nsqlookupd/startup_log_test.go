@@ -46,7 +46,7 @@ func logOfRun(t *testing.T, flags []string) string {
 	}
 
 	server := program.New(opts, log)
-	listenhook.Set(server, nsqtest.NewNetwork().Listen)
+	listenhook.SetLookupd(server, listenhook.Sockets{Listen: nsqtest.NewNetwork().Listen})
 	if err := server.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ import (
 const (
 	// maintenanceInterval is the interval of runMaintenance.
 	maintenanceInterval = time.Second
-	// shutdownWait limits how long Close waits for Raft's goroutines.
+	// shutdownWait is the default and minimum of Environment.CloseTimeout.
 	shutdownWait = 2 * time.Second
 	// maxLost is the capacity of Member.lost.
 	maxLost = 64
@@ -65,6 +65,8 @@ type Member struct {
 	solitude   solitude
 	lineage    *lineage
 	movedFrom  string // the configured address at startup, if it is not the current one
+
+	closeTimeout time.Duration
 
 	// Components. Each depends on those before it.
 	quorum      *quorum
@@ -109,7 +111,8 @@ type Environment struct {
 	TCP            string // advertised TCP address for nsqds
 	Metrics        *Metrics
 
-	AllowPlaintext bool // with TLS: also communicate with members that have none
+	AllowPlaintext bool          // with TLS: also communicate with members that have none
+	CloseTimeout   time.Duration // how long Close waits for Raft's goroutines; at least 2 s
 }
 
 // Open restores the registry from env.Store and starts Raft and the member's goroutines. It does
@@ -130,6 +133,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		store:      env.Store.store,
 		closeStore: env.Store.Close,
 		local:      newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal),
+
+		closeTimeout: max(shutdownWait, env.CloseTimeout),
 	}
 	who := m.store.Identity()
 	m.quorum = &quorum{
@@ -325,8 +330,8 @@ func (m *Member) runMaintenance(ctx context.Context) {
 }
 
 // Close stops the member without notifying the cluster. For a graceful shutdown, call Leave
-// first. Close waits at most shutdownWait for the goroutines, because Raft may be blocked on a
-// failed disk.
+// first. Close waits at most Environment.CloseTimeout for the goroutines, because Raft may be blocked
+// on a failed disk.
 func (m *Member) Close() error {
 	m.quorum.stopping.Store(true)
 	m.inflight.end()
@@ -347,8 +352,8 @@ func (m *Member) Close() error {
 	select {
 	case err := <-stopped:
 		return err
-	case <-time.After(shutdownWait):
-		return fmt.Errorf("raft did not stop within %v", shutdownWait)
+	case <-time.After(m.closeTimeout):
+		return fmt.Errorf("raft did not stop within %v", m.closeTimeout)
 	}
 }
 

@@ -1,17 +1,18 @@
 // Package listenhook lets tests outside the packages lookupd and nsqd run those daemons on a simulated
-// network, without an addition to the released API.
+// network or a slow machine, without an addition to the released API.
 package listenhook
 
 import (
 	"context"
 	"net"
+	"time"
 )
 
-// Set makes a standalone *lookupd.Server open its ports with listen. It must precede the server's
-// Open. Package lookupd assigns Set.
-var Set func(server any, listen func(address string) (net.Listener, error))
+// SetMinTimeout raises the time that a *lookupd.Server allows for its start, for a write over HTTP and
+// for its Close. It must precede the server's Open. Package lookupd assigns it.
+var SetMinTimeout func(server any, timeout time.Duration)
 
-// Sockets replaces a daemon's use of TCP.
+// Sockets replaces a daemon's use of TCP. An nsqlookupd that is standalone needs no Dial.
 type Sockets struct {
 	Listen func(address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error)

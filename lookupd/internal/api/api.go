@@ -75,6 +75,7 @@ type Config struct {
 	Log      hclog.Logger
 
 	TombstoneLifetime time.Duration // --tombstone-lifetime
+	MutationTimeout   time.Duration // limits a write over HTTP; raised to minMutationTimeout
 
 	// ConnectionsFull reports whether --max-connections is reached.
 	ConnectionsFull func() bool
@@ -94,6 +95,7 @@ type Server struct {
 	metrics           *metrics.Metrics
 	logger            hclog.Logger
 	tombstoneLifetime time.Duration
+	mutationTimeout   time.Duration
 	full              func() bool
 	completeStatus    func(*cluster.Status)
 	accessReport      func() access.Report
@@ -120,6 +122,7 @@ func NewServer(stopping context.Context, c Config) *Server {
 	a := &Server{
 		reg: c.Registry, member: c.Member, sessions: c.Sessions, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
 		tombstoneLifetime: c.TombstoneLifetime,
+		mutationTimeout:   max(c.MutationTimeout, minMutationTimeout),
 		full:              c.ConnectionsFull, completeStatus: c.CompleteStatus, accessReport: c.AccessReport,
 		stopping: stopping, policyTurns: newPolicyTurns(),
 	}

@@ -229,8 +229,8 @@ func TestRegistryErrorsBecomeHTTPErrors(t *testing.T) {
 			if w.Code != tt.status || w.Body.String() != testkit.ErrorBody(tt.message) || w.Header().Get("Retry-After") != tt.retry {
 				t.Errorf("%s: got %d %s, Retry-After %q, want %d %s, %q", tt.request, w.Code, w.Body, w.Header().Get("Retry-After"), tt.status, tt.message, tt.retry)
 			}
-			if took := time.Since(start); took > mutationTimeout {
-				t.Errorf("%s: took %v, want at most %v", tt.request, took, mutationTimeout)
+			if took := time.Since(start); took > minMutationTimeout {
+				t.Errorf("%s: took %v, want at most %v", tt.request, took, minMutationTimeout)
 			}
 		})
 	}

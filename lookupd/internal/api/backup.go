@@ -68,7 +68,7 @@ func (a *Server) restore(r *http.Request) (any, error) {
 	}
 
 	// The plan lists what the registry lacks, so it needs a view with every committed change.
-	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
 	defer cancel()
 	now, err := a.reg.Consistent(ctx)
 	if err != nil {

@@ -309,7 +309,7 @@ func (a *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
 
 // policiesAfter returns the policy.Document once this member has applied a revision after before.
 func (a *Server) policiesAfter(ctx context.Context, before uint64) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, mutationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.mutationTimeout)
 	defer cancel()
 	for {
 		view := a.reg.View()

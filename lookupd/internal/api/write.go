@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// mutationTimeout limits a write over HTTP. Unlike upstream nsqds, HTTP clients do not
+	// minMutationTimeout limits a write over HTTP. Unlike upstream nsqds, HTTP clients do not
 	// disconnect after 1 s, so it can be long enough to cover an election.
-	mutationTimeout = 3 * time.Second
+	minMutationTimeout = 3 * time.Second
 
 	// maxNode is the maximum length of a tombstone's node: a broadcast address and a port.
 	maxNode = presence.MaxField + len(":65535")
@@ -113,7 +113,7 @@ func (a *Server) deleteChannel(r *http.Request, topic, channel string) error {
 // undo a deletion. A deletion that rejects m before the response is not later than the request, so m is
 // then repeated with a current fence.
 func (a *Server) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
-	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
 	defer cancel()
 	for view := a.reg.View(); ; {
 		result, err := a.commit(r.WithContext(ctx), fsm.Fenced(proto.CloneOf(m), view.Fence()))
@@ -128,7 +128,7 @@ func (a *Server) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
 
 // commit returns the result of m once it is committed.
 func (a *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
 	defer cancel()
 	result, err := commandset.Submit(ctx, a.reg, m).Wait()
 	switch {

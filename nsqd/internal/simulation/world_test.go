@@ -122,7 +122,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	o := lookupd.DefaultOptions()
 	o.BroadcastAddress, o.NodeID = lookupdIP.String(), "lookupd"
 	registry, port := lookupd.New(o, w.logger("lookupd", w.running)), w.network.NewProcess(lookupdIP.String())
-	listenhook.Set(registry, port.Listen)
+	listenhook.SetLookupd(registry, listenhook.Sockets{Listen: port.Listen})
 	if err := registry.Open(); err != nil {
 		return nil, err
 	}

@@ -48,6 +48,8 @@ func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	l := &Lookupd{t: t, server: lookupd.New(o, hclog.NewNullLogger())}
 	if nsqtest.Simulated(t) {
 		listenhook.SetLookupd(l.server, listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+	} else {
+		listenhook.SetMinTimeout(l.server, nsqtest.Timeout)
 	}
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)
