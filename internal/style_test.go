@@ -42,7 +42,10 @@ func belongsInHeader(s ast.Stmt) bool {
 	return ok && len(assignment.Rhs) == 1 && (last.Name == "err" || strings.HasSuffix(last.Name, "Err"))
 }
 
-func TestHeadersHideNoStatements(t *testing.T) {
+// eachGoFile calls visit for each handwritten Go file of the repository. The name is relative to the
+// repository's root.
+func eachGoFile(t *testing.T, visit func(name string, file *ast.File, positions *token.FileSet)) {
+	t.Helper()
 	files, positions := 0, token.NewFileSet()
 	err := filepath.WalkDir("..", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -59,14 +62,20 @@ func TestHeadersHideNoStatements(t *testing.T) {
 			return err
 		}
 		files++
-		for _, s := range hiddenStatements(file) {
-			t.Errorf("%s: put this statement on its own line, before the if or switch", positions.Position(s.Pos()))
-		}
+		visit(strings.TrimPrefix(filepath.ToSlash(name), "../"), file, positions)
 		return nil
 	})
 	if err != nil || files == 0 {
 		t.Errorf("checked %d files: %v", files, err)
 	}
+}
+
+func TestHeadersHideNoStatements(t *testing.T) {
+	eachGoFile(t, func(_ string, file *ast.File, positions *token.FileSet) {
+		for _, s := range hiddenStatements(file) {
+			t.Errorf("%s: put this statement on its own line, before the if or switch", positions.Position(s.Pos()))
+		}
+	})
 }
 
 func TestHiddenStatementIsFound(t *testing.T) {
