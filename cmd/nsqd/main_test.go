@@ -1,14 +1,15 @@
 package main
 
 import (
-	"bytes"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"nsqraft/internal/server/config"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
 )
 
@@ -57,10 +58,11 @@ func TestExitCodeAndMessageOfEachStartupError(t *testing.T) {
 		{[]string{"--check-health=http://127.0.0.1:1/"}, 1, "127.0.0.1:1"},
 	}
 	for _, tt := range tests {
-		var out bytes.Buffer
-		if code := program.Run(tt.args, noEnv, &out, &out); code != tt.code || !strings.Contains(out.String(), tt.out) {
-			t.Errorf("%v: exit code %d, want %d, with %q in:\n%s", tt.args, code, tt.code, tt.out, out.String())
+		var out nsqtest.Output
+		if code := program.Run(tt.args, noEnv, &out, &out); code != tt.code {
+			t.Errorf("%v: exit code %d, want %d:\n%s", tt.args, code, tt.code, &out)
 		}
+		out.Await(t, regexp.QuoteMeta(tt.out)) // Run waits only briefly for its last log lines
 	}
 }
 

@@ -75,9 +75,7 @@ func TestNSQDRegistersReloadsAndExits(t *testing.T) {
 			case <-time.After(nsqtest.Timeout):
 				t.Fatalf("nsqd did not exit:\n%s", out)
 			}
-			if !strings.Contains(out.String(), tt.logs) {
-				t.Errorf("no %q in:\n%s", tt.logs, out)
-			}
+			out.Await(t, tt.logs) // Run waits only briefly for its last log lines
 			metadata, err := os.ReadFile(filepath.Join(dir, "nsqd.dat"))
 			if err != nil || !strings.Contains(string(metadata), `"c"`) {
 				t.Errorf("nsqd.dat is %s, %v; want it to list channel c", metadata, err)

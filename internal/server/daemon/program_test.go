@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
+	"regexp"
 	"syscall"
 	"testing"
 
@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/server/reload"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // fakeServer records which of its methods were called.
@@ -161,11 +162,9 @@ func TestPermissionErrorNamesTheUser(t *testing.T) {
 			return s
 		},
 	}
-	var stderr bytes.Buffer
+	var stderr nsqtest.Output
 	p.Run(nil, func(string) (string, bool) { return "", false }, new(bytes.Buffer), &stderr)
 	for _, want := range []string{fmt.Sprint("runs as user ", os.Geteuid()), "give that user access to /etc/nsq/x.key"} {
-		if !strings.Contains(stderr.String(), want) {
-			t.Errorf("the log lacks %q:\n%s", want, &stderr)
-		}
+		stderr.Await(t, regexp.QuoteMeta(want)) // Run waits only briefly for its last log lines
 	}
 }
