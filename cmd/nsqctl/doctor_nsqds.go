@@ -17,16 +17,18 @@ import (
 
 // checkBroadcast checks that each nsqd's advertised TCP address is reachable.
 func (d *doctor) checkBroadcast(ctx context.Context, v *clusterinfo.View) {
-	dialled := make([]error, len(v.Nodes))
-	origins := make([]string, len(v.Nodes))
-	forEachConcurrently(len(v.Nodes), func(i int) {
-		n := v.Nodes[i]
+	// The TCP port of an unregistered nsqd is unknown, and no consumer is sent to it.
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n *clusterinfo.Node) bool { return n.TCPPort == 0 && len(n.Lookupds) == 0 })
+	dialled := make([]error, len(nodes))
+	origins := make([]string, len(nodes))
+	forEachConcurrently(len(nodes), func(i int) {
+		n := nodes[i]
 		dialled[i] = d.daemons.dial(ctx, n.TCPAddress())
 		if !n.Stale() {
 			origins[i] = d.daemons.client.Origin(ctx, n.Address)
 		}
 	})
-	for i, n := range v.Nodes {
+	for i, n := range nodes {
 		if origins[i] != "" {
 			d.warn("broadcast", "nsqd "+n.Address,
 				"no action is needed if all consumers run on the host that publishes its ports; otherwise, change its --broadcast-address",
