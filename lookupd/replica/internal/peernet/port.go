@@ -286,6 +286,10 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 	if reply.Refusal != "" {
 		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Refusal)
 	}
+	// An error response of the TCP port starts with two zero bytes, which read as an empty reply.
+	if reply.Server == "" {
+		return nil, errors.New("the response is not that of a Raft port")
+	}
 
 	// If ctx has ended meanwhile, the expired deadline makes the connection unusable.
 	if !stop() {
