@@ -51,6 +51,8 @@ type Problem struct {
 
 	member string // ID of the only member that a problem of the cluster concerns; see plannedKeys
 	reason string // of refused publishes
+
+	diskFull bool // little-disk: no space is left
 }
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.

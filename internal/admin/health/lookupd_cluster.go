@@ -388,9 +388,13 @@ func DiskIsCritical(n *clusterinfo.Node) bool {
 // disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
 // in the text. A negative free means unknown.
 func (e *evaluation) disk(p Problem, of string, free, little int64) {
-	if free < 0 || free >= little {
-		return
+	if free >= 0 && free < little {
+		e.add(lowDisk(p, of, free, little))
 	}
+}
+
+// lowDisk returns the problem that disk reports.
+func lowDisk(p Problem, of string, free, little int64) Problem {
 	p.Kind, p.Severity = "little-disk", Degraded
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
 	p.Why = format.Size(free) + " are free. When the disk is full, writes are rejected."
@@ -399,9 +403,10 @@ func (e *evaluation) disk(p Problem, of string, free, little int64) {
 		p.Severity = Down
 	}
 	if free < diskBlock {
+		p.diskFull = true
 		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "Writes that need disk space are rejected."
 	}
-	e.add(p)
+	return p
 }
 
 // certificate reports a problem if a daemon's earliest certificate expiry is near or past. p

@@ -106,9 +106,26 @@ func together(list []Problem) Group {
 		}
 		names = append(names, p.name())
 	}
-	g.What = fmt.Sprintf("%d %s.", len(list), groupSummaries[first.Kind])
+	g.What = fmt.Sprintf("%d %s.", len(list), summaryOf(list))
 	g.Why = format.List(names) + "."
 	return g
+}
+
+// summaryOf returns the summary of a group, which follows the number of its problems.
+func summaryOf(list []Problem) string {
+	full := 0
+	for _, p := range list {
+		if p.diskFull {
+			full++
+		}
+	}
+	switch full {
+	case 0:
+		return groupSummaries[list[0].Kind]
+	case len(list):
+		return "disks are full"
+	}
+	return "disks are full or nearly full"
 }
 
 // name returns the name of the subject, without a prefix such as "topic".

@@ -13,3 +13,20 @@ func TestOnlyProblemsWithTheSameAdviceAreGrouped(t *testing.T) {
 		t.Errorf("groups %+v, want topic hung alone and one group of 4", groups)
 	}
 }
+
+func TestGroupDistinguishesFullDisksFromNearlyFullOnes(t *testing.T) {
+	const little = 1 << 20
+	for want, free := range map[string][]int64{
+		"4 disks are full.":                {0, 0, 0, 0},
+		"4 disks are full or nearly full.": {little, 0, 0, 0},
+		"4 disks are nearly full.":         {little, little, little, little},
+	} {
+		var problems []Problem
+		for _, bytes := range free {
+			problems = append(problems, lowDisk(Problem{}, "an nsqd", bytes, lowDiskBytes))
+		}
+		if groups := Grouped(problems); len(groups) != 1 || groups[0].What != want {
+			t.Errorf("with %v free bytes, the groups are %+v, want %q", free, groups, want)
+		}
+	}
+}
