@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
           description: >-
-            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass.
+            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check their logs for a rejected certificate, and that large packets pass.
           manual: docs/reference/health-checks.md#link-broken
 
       - alert: NSQLookupdLinkStalled

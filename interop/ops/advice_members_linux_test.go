@@ -270,7 +270,7 @@ func adviceOnLinks(o *harness.Operator) {
 	startOnOwnAddresses(o, r)
 	o.AwaitHealthy()
 	for _, fault := range []struct{ match, advice string }{
-		{"", "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass."},
+		{"", "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check their logs for a rejected certificate, and that large packets pass."},
 		{"-m length --length 1400:65535", `Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.`},
 	} {
 		o.Await("n3 is the leader", func() (string, bool) {
@@ -326,7 +326,7 @@ func adviceOnNetworks(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	r.run("ip addr del 10.9.0.3/32 dev lo")
-	o.AwaitProblem("Member n3 is running, but the other members cannot reach it.", "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link.")
+	o.AwaitProblem("Member n3 is running, but the other members cannot reach it.", "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link, and check their logs for a rejected certificate.")
 	r.run("ip addr add 10.9.0.3/32 dev lo")
 	o.AwaitHealthy()
 

@@ -121,14 +121,19 @@ func (e *evaluation) refusedClients(reports []clientReport) {
 // unverifiedAdvice returns the fix for each cause among the records of unidentified clients.
 func unverifiedAdvice(records []refusedAt) string {
 	lacksTLS := func(r refusedAt) bool { return r.Reason == cluster.TLSRequired }
+	lacksUsage := func(r refusedAt) bool { return r.Reason == cluster.CertificateInvalid }
 	var advice []string
+	if slices.ContainsFunc(records, lacksUsage) {
+		advice = append(advice, "A trusted CA signed a certificate that is not valid for a client. "+
+			"Issue it again with the extended key usage clientAuth, which nsqds and members need too.")
+	}
 	if slices.ContainsFunc(records, lacksTLS) {
 		advice = append(advice, "Consumers that look up over plain HTTP find no nsqd. "+
 			"Give them the members' addresses with https://. "+
 			"If their library cannot use HTTPS, as with nsq-j, set --tls-required=false on the members; "+
 			"the roles in --auth-file still apply.")
 	}
-	if slices.ContainsFunc(records, func(r refusedAt) bool { return !lacksTLS(r) }) {
+	if slices.ContainsFunc(records, func(r refusedAt) bool { return !lacksTLS(r) && !lacksUsage(r) }) {
 		advice = append(advice, "If they are your applications, give each a certificate from the cluster's CA or a valid token. "+
 			"Otherwise, no action is needed.")
 	}

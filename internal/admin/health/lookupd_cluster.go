@@ -134,7 +134,7 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id),
 				Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 				Do: "Members must be able to reach each other at their --raft-advertise addresses. " +
-					"Check for a firewall or a failed network link."})
+					"Check for a firewall or a failed network link, and check their logs for a rejected certificate."})
 		}
 	}
 	for _, id := range waiting {
