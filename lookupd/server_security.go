@@ -32,6 +32,9 @@ func (s *Server) loadSecurity() (err error) {
 		raftHost, _, _ := net.SplitHostPort(o.RaftAdvertise) // Validate has checked it
 		files.Advertised = []string{raftHost}
 		files.CheckReload = s.checkRaftCA
+		if o.member().Clustered() {
+			files.CheckRenewal = s.checkRaftRenewal
+		}
 		if s.tls, err = tlsconfig.NewReloader(files); err != nil {
 			return err
 		}
@@ -52,6 +55,14 @@ func (s *Server) checkRaftCA(after *tlsconfig.Configs) error {
 		return reload.Unsafe(s.opts.TLSCA, "open the Raft port to the clients' certificates while --auth-file lists no member")
 	}
 	return nil
+}
+
+// checkRaftRenewal refuses a certificate with which this member could not connect to the others.
+func (s *Server) checkRaftRenewal(before, after *tlsconfig.Configs) error {
+	if err := tlsconfig.CheckClientUsage(before, after); err != nil {
+		return err
+	}
+	return s.guard.CheckRenewal(before.Leaf(), after.Leaf(), access.Member)
 }
 
 // trustsClients reports whether raft has a CA that also verifies clients.
@@ -89,9 +100,12 @@ func (s *Server) reloadFiles() (err error) {
 		s.certificates.CloseRevoked(s.logTLSRejection)
 	}
 	if s.tls != nil {
-		if err = errors.Join(err, s.tls.Reload()); err == nil {
+		before := s.tls.Current()
+		unapplied := s.tls.Reload()
+		if err == nil && s.tls.Current() != before { // a refused certificate does not hold back the CA file
 			s.sharedCA = s.trustsClients(s.tls.Current())
 		}
+		err = errors.Join(err, unapplied)
 	}
 	err = errors.Join(err, s.rules.Reload())
 	s.sessions.CloseRefused()

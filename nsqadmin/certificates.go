@@ -5,23 +5,36 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"nsqraft/internal/server/tlsconfig"
 )
 
 // A certificate is a TLS certificate that nsqadmin presents to its clients or to daemons. It
 // may be reloaded at any time, which affects only new connections.
-type certificate struct{ *tlsconfig.Reloader }
+type certificate struct {
+	*tlsconfig.Reloader
+	requested atomic.Bool // a daemon has received it as a client certificate
+}
 
 // loadCertificate reads a certificate and its key. flags is the prefix of the flag names in errors.
 // ca, which may be empty, names a file with its issuers, whose expiry is then monitored too.
 // For advertised, see tlsconfig.Options.
-func loadCertificate(flags, cert, key, ca string, advertised ...string) (*certificate, error) {
-	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
-		Cert: cert, Key: key, CA: ca, Advertised: advertised,
+func loadCertificate(flags, cert, key, ca string, advertised ...string) (_ *certificate, err error) {
+	c := new(certificate)
+	c.Reloader, err = tlsconfig.NewReloader(tlsconfig.Options{
+		Cert: cert, Key: key, CA: ca, Advertised: advertised, CheckRenewal: c.checkRenewal,
 		PairError: "load --" + flags + "tls-cert and --" + flags + "tls-key: %w", CAError: "load --" + flags + "tls-root-ca-file: %w",
 	})
-	return &certificate{reloader}, err
+	return c, err
+}
+
+// checkRenewal refuses a certificate that is no longer valid for clients, if nsqadmin uses it as one.
+func (c *certificate) checkRenewal(before, after *tlsconfig.Configs) error {
+	if !c.requested.Load() {
+		return nil
+	}
+	return tlsconfig.CheckClientUsage(before, after)
 }
 
 // advertisedHost returns the host of a listen address. For all interfaces, it returns the host name, which
@@ -55,6 +68,7 @@ func (c *certificate) config() *tls.Config {
 // server that would not accept this one.
 func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if pair := c.presented(); asked.SupportsCertificate(pair) == nil {
+		c.requested.Store(true)
 		return pair, nil
 	}
 	return new(tls.Certificate), nil

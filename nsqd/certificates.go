@@ -15,10 +15,11 @@ type certificates struct {
 	listening *tls.Config // delegates to Current; nil without a certificate
 }
 
-// loadCertificates reads the files that o names; o must be valid.
-func loadCertificates(o *Options) (*certificates, error) {
+// loadCertificates reads the files that o names; o must be valid. For checkRenewal, see tlsconfig.Options.
+func loadCertificates(o *Options, checkRenewal func(before, after *tlsconfig.Configs) error) (*certificates, error) {
 	files := tlsconfig.Options{
 		Cert: o.TLSCert, Key: o.TLSKey, CA: o.TLSRootCAFile, MinVersion: uint16(o.TLSMinVersion),
+		CheckRenewal: checkRenewal,
 		// A publisher behind a proxy on its own host verifies 127.0.0.1, which the proxy cannot check.
 		Advertised: []string{o.BroadcastAddress, "127.0.0.1"},
 		// Both errors start with upstream's text.

@@ -22,7 +22,7 @@ func load(t testing.TB, a *nsqtest.Authority, set func(*Options)) *certificates 
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	c, err := loadCertificates(o)
+	c, err := loadCertificates(o, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func TestServerTLSRequiresACertificate(t *testing.T) {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	c, err := loadCertificates(o)
+	c, err := loadCertificates(o, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestServerTLSRequiresACertificate(t *testing.T) {
 		t.Errorf("server %v, client %v, want only a client", c.server(), c.client())
 	}
 	o.TLSCert, o.TLSKey = filepath.Join(t.TempDir(), "x"), "y"
-	if _, err := loadCertificates(o); err == nil || !strings.Contains(err.Error(), "failed to build TLS config - ") {
+	if _, err := loadCertificates(o, nil); err == nil || !strings.Contains(err.Error(), "failed to build TLS config - ") {
 		t.Errorf("a missing certificate returned %v, want a TLS configuration error", err)
 	}
 }

@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/reload"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 )
@@ -22,6 +24,8 @@ type security struct {
 	files  *filewatch.Watcher
 	status *reload.Status
 	log    hclog.Logger
+
+	replicates bool // this nsqd presents its certificate to other nsqds
 
 	// holders have the connections that a revocation closes.
 	holders []tlsHolder
@@ -40,9 +44,9 @@ func loadSecurity(
 ) (_ *security, err error) {
 	s := &security{
 		files:  filewatch.New(status, o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile),
-		status: status, log: log, holders: holders, registrations: registrations,
+		status: status, log: log, holders: holders, registrations: registrations, replicates: o.Copies > 1,
 	}
-	if s.certs, err = loadCertificates(o); err != nil {
+	if s.certs, err = loadCertificates(o, s.checkRenewal); err != nil {
 		return nil, err
 	}
 	s.certs.warn(log)
@@ -69,6 +73,24 @@ func (s *security) reloadFiles() error {
 	err = errors.Join(err, s.guard.Reload())
 	s.disconnectDenied()
 	return err
+}
+
+// checkRenewal refuses a certificate that the replicas or the nsqlookupds would reject. The nsqlookupds
+// are asked. The replicas are assumed to have the same rules for their clients as this nsqd.
+func (s *security) checkRenewal(before, after *tlsconfig.Configs) error {
+	usage := tlsconfig.CheckClientUsage(before, after)
+	verifiesClients := after.Server.ClientAuth >= tls.VerifyClientCertIfGiven
+	if s.replicates && verifiesClients {
+		if err := cmp.Or(usage, s.guard.CheckRenewal(before.Leaf(), after.Leaf(), access.NSQD)); err != nil {
+			return err
+		}
+	}
+
+	denial := s.registrations.CheckRenewal(before, after)
+	if denial == nil {
+		return nil
+	}
+	return cmp.Or(usage, denial) // a TLS alert does not name the usage
 }
 
 // watch calls reload whenever a file changes, until ctx is done.

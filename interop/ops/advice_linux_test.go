@@ -35,6 +35,7 @@ func TestAdvice(t *testing.T) {
 		"damage":                  adviceOnDamage,
 		"ignored flags":           adviceOnIgnoredFlags,
 		"reloads":                 adviceOnReloads,
+		"renewals":                adviceOnRenewals,
 		"consumers":               adviceOnConsumers,
 		"registry pauses":         adviceOnRegistryPauses,
 		"changed member address":  adviceOnMoving,

@@ -35,6 +35,8 @@ type reloadingSite struct {
 	root                string   // ca.pem before the revocations
 	revoked             []string // names of the revoked certificates that no check has used yet
 	member, nsqd, admin *reloadingDaemon
+	members             []*reloadingDaemon // member is the last
+	firstTCP            string             // the address of the first, which the nsqd names
 }
 
 func (s *reloadingSite) must(err error) {
@@ -95,10 +97,11 @@ func newReloadingSite(o *harness.Operator) *reloadingSite {
 		n.Args = n.With(slices.Concat(flags, d.tlsFlags("", "tls-root-ca-file"), d.tlsFlags("raft-", "tls-ca"))...)
 		n.MustStart()
 		d.Process, d.name, d.http = n.Process, "nsqlookupd "+n.ID, n.HTTP
-		s.member = d
+		s.member, s.members = d, append(s.members, d)
 	}
 	c.WaitReady(c.Nodes...)
 	first := c.Nodes[0]
+	s.firstTCP = first.TCP
 
 	d, flags := s.install("queue")
 	q := harness.StartNSQDWith(o.T, "ours", slices.Concat(flags, d.tlsFlags("", "tls-root-ca-file"), []string{"--lookupd-tls", "--https-address=" + harness.FreeAddr(o.T)}), first.TCP)

@@ -140,7 +140,10 @@ func (g *Guard) Check(c Credentials, required Role) error {
 	if g == nil || required == Public {
 		return nil
 	}
-	users := g.users.Load()
+	return checkRole(g.users.Load(), c, required)
+}
+
+func checkRole(users *Users[Role], c Credentials, required Role) error {
 	name, role, known := c.identify(users)
 	if !known && users.Anonymous != nil {
 		name, role = "an anonymous client", *users.Anonymous

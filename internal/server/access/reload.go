@@ -1,6 +1,7 @@
 package access
 
 import (
+	"crypto/x509"
 	"fmt"
 
 	"nsqraft/internal/server/reload"
@@ -35,4 +36,30 @@ func (g *Guard) checkReload(before, after *Users[Role]) error {
 		return reload.Unsafe(g.config.File, "remove the last member and open the Raft port to every certificate from --raft-tls-ca")
 	}
 	return nil
+}
+
+// CheckRenewal returns an error if the daemon's own certificate after lacks the required role, which
+// its previous certificate before has. A role in the file that is not loaded yet counts too, so that the
+// certificate and the file may change in either order.
+func (g *Guard) CheckRenewal(before, after *x509.Certificate, required Role) error {
+	if g == nil {
+		return nil
+	}
+	check := func(users *Users[Role], c *x509.Certificate) error {
+		if required == Member {
+			return checkMember(users, c)
+		}
+		return checkRole(users, Credentials{Certificate: c}, required)
+	}
+
+	loaded := g.users.Load()
+	denial := check(loaded, after)
+	if denial == nil || check(loaded, before) != nil {
+		return nil
+	}
+	next, err := Load[Role](g.config.File)
+	if err == nil && g.checkReload(loaded, next) == nil && check(next, after) == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; give the certificate the role %s in %s, or issue it with its previous name", denial, required, g.config.File)
 }

@@ -28,6 +28,10 @@ type Options struct {
 
 	// CheckReload, if not nil, returns an error if a reload must not apply the Configs that it has read.
 	CheckReload func(*Configs) error
+
+	// CheckRenewal, if not nil, returns an error if peers would reject the certificate of after, which
+	// replaces that of before. Both have the current CAs. Calls do not overlap. See Reloader.Reload.
+	CheckRenewal func(before, after *Configs) error
 }
 
 // RaftOptions returns the Options for mutual TLS between members.
@@ -57,39 +61,48 @@ type Configs struct {
 // Load reads the files that o names. All returned configurations reject the certificates that
 // the CA file revokes. Like upstream NSQ, Load skips the blocks of that file that are not
 // certificates.
-func Load(o Options) (*Configs, error) {
-	c := &Configs{Anonymous: &tls.Config{MinVersion: o.MinVersion}}
+func Load(o Options) (_ *Configs, err error) {
+	var own []tls.Certificate
+	var malformed int
 	if o.Cert != "" || o.RequireFiles {
-		pair, malformed, err := keyPair(o.Cert, o.Key)
-		if err != nil {
+		own = make([]tls.Certificate, 1)
+		if own[0], malformed, err = keyPair(o.Cert, o.Key); err != nil {
 			return nil, fmt.Errorf(o.PairError, err)
 		}
-		c.Certificates, c.malformed = []tls.Certificate{pair}, malformed
-		c.Server = &tls.Config{MinVersion: o.MinVersion, Certificates: c.Certificates, ClientAuth: o.ClientAuth}
 	}
+
+	var trust *Trust
 	if o.CA != "" || o.RequireFiles {
-		trust, err := Bundle(o.CA)
-		if err != nil {
+		if trust, err = Bundle(o.CA); err != nil {
 			return nil, fmt.Errorf(o.CAError, reload.Failed(o.CA, err))
 		}
-		c.Trust = trust
+	}
+	return o.configs(own, malformed, trust), nil
+}
+
+// configs returns the Configs that present own, which holds at most one certificate. trust may be nil.
+func (o *Options) configs(own []tls.Certificate, malformed int, trust *Trust) *Configs {
+	c := &Configs{Anonymous: &tls.Config{MinVersion: o.MinVersion}, Certificates: own, Trust: trust, malformed: malformed}
+	if own != nil {
+		c.Server = &tls.Config{MinVersion: o.MinVersion, Certificates: own, ClientAuth: o.ClientAuth}
+	}
+	if trust != nil {
 		c.Anonymous.RootCAs, c.Anonymous.VerifyConnection = trust.Pool, trust.Verify
-		if c.Server != nil {
-			c.Server.ClientCAs, c.Server.VerifyConnection = trust.Pool, trust.Verify
-		}
+	}
+	if own != nil && trust != nil {
+		c.Server.ClientCAs, c.Server.VerifyConnection = trust.Pool, trust.Verify
+		c.Certificates = []tls.Certificate{trust.complete(own[0])}
 	}
 	c.Client = c.Anonymous.Clone()
-	c.Client.Certificates = c.Certificates
-	if c.Trust != nil && c.Server != nil {
-		c.Certificates = []tls.Certificate{c.Trust.complete(c.Certificates[0])}
-	}
-	return c, nil
+	c.Client.Certificates = own
+	return c
 }
 
 // A Reloader holds the most recently loaded Configs. It is safe for concurrent use.
 type Reloader struct {
 	opts      Options
 	reloading sync.Mutex // orders reloads; Current never waits for it
+	accepted  *Configs   // the latest whose certificate CheckRenewal has not rejected; guarded by reloading
 	current   atomic.Pointer[Configs]
 }
 
@@ -102,6 +115,9 @@ func NewReloader(o Options) (*Reloader, error) {
 
 // Reload reads the files again. It refuses files that have lost a revocation or look truncated. The
 // error wraps a *reload.Error, after which the previous Configs remain in use.
+//
+// If only Options.CheckRenewal fails, the CA file is applied, so that no revocation waits for a
+// certificate. The previous certificate then remains in use for as long as it is Usable.
 func (r *Reloader) Reload() error {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
@@ -114,9 +130,15 @@ func (r *Reloader) Reload() error {
 			err = r.opts.CheckReload(configs)
 		}
 	}
-	if err == nil {
-		r.current.Store(configs)
+	if err != nil {
+		return err
 	}
+
+	use, err := r.chooseCertificate(configs)
+	if err == nil {
+		r.accepted = use
+	}
+	r.current.Store(use)
 	return err
 }
 

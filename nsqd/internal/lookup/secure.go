@@ -55,6 +55,7 @@ type handshake struct {
 // securedConns holds the open TLS connections with the results of their handshakes.
 type securedConns struct {
 	check    atomic.Pointer[func(tls.ConnectionState) error] // of the latest Renew
+	refusal  atomic.Pointer[refusal]                         // the latest of CheckRenewal
 	reloaded chan struct{}                                   // holds one element after Renew
 
 	mu   sync.Mutex

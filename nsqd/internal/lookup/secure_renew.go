@@ -22,11 +22,19 @@ func (l *Client) Renew(check func(tls.ConnectionState) error) {
 
 // renew performs the work of Renew until Close.
 func (l *Client) renew() {
+	presented := l.config.TLS()
 	for {
 		select {
 		case <-l.secured.reloaded:
 		case <-l.ctx.Done():
 			return
+		}
+		// A link that was denied with the previous certificate need not wait for deniedBackoff.
+		if current := l.config.TLS(); !tlsconfig.SameCertificate(presented, current) {
+			presented = current
+			for _, k := range l.list() {
+				signal(k.hurry)
+			}
 		}
 		for again := true; again; again = l.ctx.Err() == nil && l.outdated() {
 			l.renewNext()

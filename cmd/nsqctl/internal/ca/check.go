@@ -86,7 +86,7 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 			errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
 	}
 	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
-		if !allowsUsage(c, usage) {
+		if !tlsconfig.AllowsUsage(c, usage) {
 			wrong = append(wrong,
 				fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
 		}
@@ -116,15 +116,3 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 
 // expiresSoon is how long before its expiry a certificate is reported as a problem.
 const expiresSoon = 30 * 24 * time.Hour
-
-func allowsUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
-	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
-		return true // no restriction
-	}
-	for _, u := range c.ExtKeyUsage {
-		if u == usage || u == x509.ExtKeyUsageAny {
-			return true
-		}
-	}
-	return false
-}

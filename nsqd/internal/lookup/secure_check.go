@@ -1,0 +1,132 @@
+package lookup
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"nsqraft/internal/server/tlsconfig"
+)
+
+// A refusal is a failed CheckRenewal. It is reused for deniedBackoff, because a failed reload is
+// repeated every second and the nsqlookupds log each denial.
+type refusal struct {
+	config    *tls.Config
+	committed int // the number of committed links; a change suggests that the roles have changed
+	at        time.Time
+	err       error
+}
+
+// CheckRenewal asks the nsqlookupds whether this nsqd may register with the certificate of after. It
+// returns an error if one of them accepts only the certificate of before, and none accepts only that
+// of after. An nsqlookupd that does not respond within callTimeout is ignored.
+func (l *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
+	if l.config.TLS == nil {
+		return nil
+	}
+	links := slices.DeleteFunc(l.list(), func(k *link) bool { return !k.isNsqraft() || k.httpAddress() == "" })
+	committed := 0
+	for _, k := range links {
+		if k.committed() {
+			committed++
+		}
+	}
+
+	last := l.secured.refusal.Load()
+	recent := last != nil && time.Since(last.at) < deniedBackoff
+	if recent && last.committed == committed && tlsconfig.SameCertificate(last.config, after.Client) {
+		return last.err
+	}
+	err := l.compareCertificates(links, before, after)
+	if err != nil {
+		l.secured.refusal.Store(&refusal{after.Client, committed, time.Now(), err})
+	}
+	return err
+}
+
+// compareCertificates is CheckRenewal for the given links, without the reuse of a result.
+func (l *Client) compareCertificates(links []*link, before, after *tlsconfig.Configs) error {
+	ctx, cancel := context.WithTimeout(l.ctx, callTimeout)
+	defer cancel()
+	previous, renewed := make([]error, len(links)), make([]error, len(links))
+	var probes sync.WaitGroup
+	for i, k := range links {
+		probes.Go(func() { renewed[i] = k.probe(ctx, after.Client) })
+		if before.Usable() { // otherwise its denial would hide that of the renewal
+			probes.Go(func() { previous[i] = k.probe(ctx, before.Client) })
+		}
+	}
+	probes.Wait()
+
+	var first error
+	for i, k := range links {
+		lost := deniesCertificate(renewed[i]) && !deniesCertificate(previous[i])
+		switch {
+		case renewed[i] == nil && deniesCertificate(previous[i]):
+			return nil
+		case lost && first == nil:
+			first = explainDenial(k.addr, renewed[i])
+		}
+	}
+	return first
+}
+
+// probe returns nil if the nsqlookupd gives the role nsqd to a client with config. The request requires
+// that role, and changes nothing because it has no body.
+func (k *link) probe(ctx context.Context, config *tls.Config) error {
+	req := k.newRequest(ctx, http.MethodPost, "/replication", nil)
+	raw, err := k.client.Dial(ctx, req.URL.Host)
+	if err != nil {
+		return err
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.Close() })()
+
+	config = config.Clone()
+	config.ServerName = req.URL.Hostname()
+	conn := tls.Client(raw, config)
+	if err := conn.Handshake(); err != nil {
+		return err
+	}
+	// An http.Transport could return the failed write instead of the TLS alert that explains it.
+	send := func(req *http.Request) (*http.Response, error) {
+		req.Write(conn) // the read fails too
+		return http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), req)
+	}
+	resp, err := k.do(send, req, http.StatusBadRequest)
+	if err != nil {
+		return err
+	}
+	resp.Body.Close()
+	return nil
+}
+
+// deniesCertificate reports whether the error of a probe denies access.
+func deniesCertificate(err error) bool {
+	if e, ok := errors.AsType[*StatusError](err); ok {
+		return e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
+	}
+	return tlsconfig.RejectedByPeer(err)
+}
+
+// explainDenial adds the fix to an error for which deniesCertificate is true.
+func explainDenial(addr string, err error) error {
+	e, ok := errors.AsType[*StatusError](err)
+	if ok && e.Status == http.StatusForbidden {
+		_, reason, _ := strings.Cut(e.Text, e.Code()+": ")
+		return fmt.Errorf("nsqlookupd %s denies access: %s; "+
+			"give the certificate the role nsqd in the members' --auth-file, or issue it with its previous name",
+			addr, strings.TrimRight(reason, "\"}\n"))
+	}
+	// With 401, crypto/tls has withheld the certificate, because the nsqlookupd did not list its CA.
+	return fmt.Errorf("nsqlookupd %s does not trust it; check it with nsqctl tls show, "+
+		"and check that the members' --tls-root-ca-file has its CA", addr)
+}
