@@ -13,8 +13,9 @@
 # authentication: every client that can reach it has full access.
 #
 # Each daemon advertises its service name and listens on its published port. Consumers in
-# the Compose network query any nsqlookupd, such as nsqlookupd1:4161, which returns
-# nsqd1:4150 or nsqd2:4250. Consumers on this host get the same names and must resolve them:
+# the Compose network query nsqlookupd1:4161, nsqlookupd2:4261 and nsqlookupd3:4361, with a
+# lookup interval of 2 s and a timeout of 1 s. The lookups return nsqd1:4150 or nsqd2:4250.
+# Consumers on this host get the same names and must resolve them:
 #
 #   echo 127.0.0.1 nsqlookupd1 nsqlookupd2 nsqlookupd3 nsqd1 nsqd2 | sudo tee -a /etc/hosts
 #

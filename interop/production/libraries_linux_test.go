@@ -8,7 +8,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -41,7 +43,7 @@ func TestClientLibraries(t *testing.T) {
 		admin.await("curl -s --cacert tls/ca.pem https://nsq1.example.com:4161/lookup?topic=orders", `(tcp_port.*){3}`)
 		s.machines["app1"].await("curl -sd first "+proxyHTTP+"/pub?topic=orders", "^OK$")
 
-		for _, part := range []func(*site){securedGoExample, securedPythonExample, nsqdsAreValidForLocalhost, rsaCertificateIsAccepted, plainLookups} {
+		for _, part := range []func(*site){securedGoExample, securedPythonExample, consumersStartWhileAnyMemberFails, nsqdsAreValidForLocalhost, rsaCertificateIsAccepted, plainLookups} {
 			part(s)
 		}
 	})
@@ -59,14 +61,19 @@ func (s *site) securedExample(language string) string {
 }
 
 func securedGoExample(s *site) {
-	s.write("go/main.go", s.read(clientFiles+"run_example.go"))
-	s.write("go/secured.go", `package main; import ("crypto/tls"; "github.com/nsqio/go-nsq"); `+s.securedExample("go"))
+	s.machines["app1"].expect(true, []expectation{{s.securedGoCommand("run_example"), "received from Go"}})
+}
+
+// securedGoCommand compiles the named program with the manual's function, and returns the command that runs it.
+func (s *site) securedGoCommand(name string) string {
+	s.write("go/main.go", s.read(clientFiles+name+".go"))
+	s.write("go/secured.go", `package main; import ("crypto/tls"; "time"; "github.com/nsqio/go-nsq"); `+s.securedExample("go"))
 	// The working directory is in the interop module, which provides go-nsq.
-	build := exec.Command("go", "build", "-o", s.dir+"/go/example", s.dir+"/go/main.go", s.dir+"/go/secured.go")
+	build := exec.Command("go", "build", "-o", s.dir+"/go/"+name, s.dir+"/go/main.go", s.dir+"/go/secured.go")
 	if out, err := build.CombinedOutput(); err != nil {
 		s.t.Fatalf("compile the Go example: %v\n%s", err, out)
 	}
-	s.machines["app1"].expect(true, []expectation{{"SSL_CERT_FILE=/etc/nsq/ca.pem $SITE/go/example", "received from Go"}})
+	return "SSL_CERT_FILE=/etc/nsq/ca.pem $SITE/go/" + name
 }
 
 // pynsqDirectory returns a directory with the Python module nsq.
@@ -79,10 +86,61 @@ func (s *site) pynsqDirectory() string {
 }
 
 func securedPythonExample(s *site) {
+	s.machines["app1"].expect(true, []expectation{{s.securedPythonCommand(), "received from Python"}})
+}
+
+// securedPythonCommand returns a command that publishes and consumes a message with the manual's example.
+func (s *site) securedPythonCommand() string {
 	s.write("python/example.py", s.securedExample("python"))
 	s.write("python/run.py", s.read(clientFiles+"run_example.py"))
-	command := fmt.Sprintf("SSL_CERT_FILE=/etc/nsq/ca.pem PYTHONPATH=%q python3 -B $SITE/python/{run,example}.py", s.pynsqDirectory())
-	s.machines["app1"].expect(true, []expectation{{command, "received from Python"}})
+	return fmt.Sprintf("SSL_CERT_FILE=/etc/nsq/ca.pem PYTHONPATH=%q python3 -B $SITE/python/{run,example}.py", s.pynsqDirectory())
+}
+
+// consumersStartWhileAnyMemberFails runs the secured consumers with each member killed, frozen and empty.
+func consumersStartWhileAnyMemberFails(s *site) {
+	const within = "timeout 10 env " // as "Client configuration" promises
+	const raftRules = "ip rule %[1]s sport 4162 blackhole && ip rule %[1]s dport 4162 blackhole"
+	goCommand, pythonCommand := s.securedGoCommand("run_consumer"), s.securedPythonCommand()
+	tail := regexp.MustCompile(`nsqctl tail drill.*`).FindString(s.read("../docs/getting-started/cluster-setup.md"))
+	admin, app := s.machines["admin"], s.machines["app1"]
+
+	for n := 1; n <= 3; n++ {
+		member := s.machines[fmt.Sprint("nsq", n)]
+		command := func(text string) func() { return func() { member.run(text) } }
+		signal := func(sig syscall.Signal) func() {
+			return func() { must(s.t, member.services["nsqlookupd"].Signal(sig)) }
+		}
+		for _, fault := range []struct {
+			name       string
+			begin, end func()
+		}{
+			{"killed", command("systemctl kill --signal=KILL nsqlookupd"), command("systemctl start nsqlookupd")},
+			{"frozen", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
+			// The rules keep the member from catching up.
+			{"empty", command("systemctl stop nsqlookupd && rm -rf /var/lib/nsqlookupd/* && " + fmt.Sprintf(raftRules, "add") +
+				" && systemctl start nsqlookupd"), command(fmt.Sprintf(raftRules, "del"))},
+		} {
+			topic := fmt.Sprint("drill-", fault.name, n) // an earlier tail's channel could still take the messages
+			admin.run("seq 2 | nsqctl pub " + topic)
+			// go-nsq can need another 5 s for each nsqd but the first, so every nsqd gets a message.
+			admin.run("for n in 1 2 3; do nsqctl pub orders -m next --nsqd-http-address=nsq$n.example.com:4151; done")
+			fault.begin()
+			for _, consumer := range []struct {
+				on *machine
+				expectation
+			}{
+				{app, expectation{within + goCommand, "received a message"}},
+				{app, expectation{within + pythonCommand, "received from Python"}},
+				{admin, expectation{within + strings.Replace(tail, "drill", topic, 1), `(?m)^2$`}},
+			} {
+				begun := time.Now()
+				consumer.on.expect(true, []expectation{consumer.expectation})
+				s.t.Logf("nsq%d %s: %s took %v", n, fault.name, consumer.command, time.Since(begun).Round(100*time.Millisecond))
+			}
+			fault.end()
+			admin.run("nsqctl cluster wait --members=3 --nsqds=3")
+		}
+	}
 }
 
 // nsqdsAreValidForLocalhost verifies each nsqd as nsqjs does behind HAProxy. nsqjs gives Node.js no server

@@ -2,6 +2,7 @@
 
 import asyncio
 import pathlib
+import random
 import sys
 
 import nsq
@@ -28,6 +29,7 @@ def done(connection, response):
         loop.call_later(0.25, publish)
 
 
+random.shuffle = lambda members: None  # pynsq then begins with nsq1
 example = {"nsq": nsq, "handle": handle}
 exec(pathlib.Path(sys.argv[1]).read_text(), example)
 publish()

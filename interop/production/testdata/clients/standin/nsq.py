@@ -5,12 +5,15 @@ and verifies certificates in the same way: nsqd's with tls_options and the
 dialled host, and a member's with the system's CAs. Other options are errors.
 
 As in pynsq, pub does not wait for its response, and an error fails all
-outstanding publishes. There is no backoff and no limit on attempts.
+outstanding publishes. A reader shuffles the members, and queries only the next
+one in each interval. There is no backoff and no limit on attempts.
 """
 
 import asyncio
 import contextlib
+import itertools
 import json
+import random
 import ssl
 import struct
 import urllib.request
@@ -120,20 +123,27 @@ class Reader:
     def __init__(self, topic: str, channel: str,
                  message_handler: Callable[[Message], bool | None],
                  max_in_flight: int, lookupd_http_addresses: list[str],
-                 tls_v1: bool, tls_options: Options,
-                 lookupd_poll_interval: int = 60) -> None:
+                 tls_v1: bool = False, tls_options: Options | None = None,
+                 lookupd_poll_interval: int = 60,
+                 lookupd_request_timeout: int = 2) -> None:
+        random.shuffle(lookupd_http_addresses)
         self.topic, self.channel = topic, channel
         self.handler, self.max_in_flight = message_handler, max_in_flight
-        self.tls = tls_v1, tls_options
-        self.lookup_tls = ssl.create_default_context()
+        self.tls = tls_v1, tls_options or {}
+        https = lookupd_http_addresses[0].startswith("https:")
+        self.lookup_tls = ssl.create_default_context() if https else None
+        self.lookup_timeout = lookupd_request_timeout
         self.consumers: dict[str, asyncio.Task[None]] = {}
         self.task = asyncio.get_event_loop().create_task(
             self.discover(lookupd_http_addresses, lookupd_poll_interval))
 
     def look_up(self, member: str) -> set[str]:
         url = f"{member}/lookup?topic={self.topic}"
+        if "://" not in url:
+            url = "http://" + url
         try:
-            with urllib.request.urlopen(url, context=self.lookup_tls) as r:
+            with urllib.request.urlopen(url, timeout=self.lookup_timeout,
+                                        context=self.lookup_tls) as r:
                 return {f"{nsqd['broadcast_address']}:{nsqd['tcp_port']}"
                         for nsqd in json.load(r)["producers"]}
         except OSError as error:
@@ -141,13 +151,18 @@ class Reader:
             return set()
 
     async def discover(self, members: list[str], interval: int) -> None:
-        while True:
-            for member in members:
-                nsqds = await asyncio.to_thread(self.look_up, member)
-                for nsqd in nsqds - self.consumers.keys():
-                    self.consumers[nsqd] = asyncio.create_task(
-                        self.consume(nsqd, self.max_in_flight // len(nsqds)))
-            await asyncio.sleep(interval)
+        async with asyncio.TaskGroup() as queries:
+            jitter = random.random() * 0.3 * interval
+            for member in itertools.cycle(members):
+                queries.create_task(self.query(member))
+                await asyncio.sleep(interval + jitter)
+                jitter = 0
+
+    async def query(self, member: str) -> None:
+        nsqds = await asyncio.to_thread(self.look_up, member)
+        for nsqd in nsqds - self.consumers.keys():
+            self.consumers[nsqd] = asyncio.create_task(
+                self.consume(nsqd, self.max_in_flight // len(nsqds)))
 
     async def consume(self, nsqd: str, ready: int) -> None:
         try:
