@@ -17,7 +17,7 @@ func (s *Server) newLookupClient(queues *queue.Broker) *lookup.Client {
 		Follow:         s.opts.LookupdFollow,
 		Channels:       lookup.ChannelModes[s.opts.FollowChannels],
 		DataPath:       s.opts.DataPath,
-		FS:             s.fs,
+		FS:             s.fs.FS, // without the meter, because no publish depends on these files
 		Token:          s.opts.LookupdToken,
 		ConnectTimeout: s.opts.HTTPConnectTimeout,
 		RequestTimeout: s.opts.HTTPRequestTimeout,

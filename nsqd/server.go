@@ -261,6 +261,7 @@ func (s *Server) close() error {
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.Close()
 	s.background.Wait()
+	s.lookupd.Release()
 	s.queues.Release()
 	s.dialer.Close()
 	if s.lock != nil {

@@ -28,7 +28,7 @@ type Config struct {
 	Follow    bool               // also connect to the other members of their cluster
 	Fallback  bool               // connect to the other members while the configured ones fail; ignored with Follow or Token
 	Channels  ChannelMode        // which of the registry's channels are copied
-	DataPath  string             // directory in which Follow stores the members
+	DataPath  string             // directory in which Follow and Fallback store the members
 	FS        datadir.FS         // holds DataPath
 	Token     string             // presented with HTTP requests and BYE
 	TLS       func() *tls.Config // called for each connection; nil: no TLS
@@ -71,6 +71,7 @@ type Client struct {
 	lastHurry  time.Time      // see hurry
 	links      []*link        // the given ones in order, then the members that follow found
 	fallbacks  []*link        // see fallback
+	hints      *hintStore     // nil before Open, and without a fallback
 	closed     bool           // no link is added
 	wg         sync.WaitGroup // Add only under mu while !closed
 }
@@ -100,7 +101,8 @@ func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 
 // Open starts connecting to the nsqlookupds. It does not block.
 func (l *Client) Open() {
-	if self := l.config.Identity(); len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
+	self := l.config.Identity()
+	if len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
 		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; "+
 			"set --broadcast-tcp-port and --broadcast-http-port",
 			"tcp_port", self.TCPPort, "http_port", self.HTTPPort)
@@ -119,6 +121,11 @@ func (l *Client) Open() {
 		}
 		if l.config.fallsBack() {
 			l.wg.Go(l.fallback.run)
+			l.hints = newHintStore(l, hintOwner{
+				Hostname: self.Hostname, BroadcastAddress: self.BroadcastAddress,
+				TCPPort: self.TCPPort, HTTPPort: self.HTTPPort, TLS: l.config.TLS != nil,
+			})
+			go l.hints.run() // Release waits for it
 		}
 	}
 }
@@ -332,7 +339,7 @@ func (l *Client) hurry(k *link) {
 }
 
 // Close closes all connections, which unregisters this nsqd from every nsqlookupd, and waits for
-// the goroutines. It may be called twice.
+// the goroutines, except the one for which Release waits. It may be called twice.
 func (l *Client) Close() {
 	l.mu.Lock()
 	l.closed = true
@@ -340,4 +347,15 @@ func (l *Client) Close() {
 	l.cancel()
 	l.wg.Wait()
 	l.HTTP.CloseIdleConnections()
+}
+
+// Release waits until the fallback no longer uses the data directory, but not for an operation that hangs.
+// It is called after Close, and before the directory is unlocked.
+func (l *Client) Release() {
+	l.mu.Lock()
+	store := l.hints
+	l.mu.Unlock()
+	if store != nil {
+		store.wait()
+	}
 }

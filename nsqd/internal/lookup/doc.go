@@ -9,6 +9,7 @@
 //
 // While no configured member of a cluster commits the registrations, the fallback adds a link to each other
 // member. Such a link confirms the member's identity before IDENTIFY, and otherwise works like any other.
+// The hintStore keeps the members in the data directory, so that the fallback also works after a restart.
 //
 // Each topic has a reconciler, which selects the valid responses and derives the topic's changes from them.
 // It performs no I/O and reads no clock. The policyFeed decides which registry's queue policies apply.
@@ -16,6 +17,6 @@
 // To follow another setting, add it to wire.TopicSettings and to Update, and copy it in
 // reconciler.apply.
 //
-// Client.Close waits for all goroutines. The locks are ordered policyFeed.mu, trust.mu, Client.mu,
+// Client.Close and Client.Release wait for the goroutines. The locks are ordered policyFeed.mu, trust.mu, Client.mu,
 // then link.mu or topics.mu. fallback.mu precedes Client.mu. None is held while a Topic is called.
 package lookup

@@ -31,7 +31,8 @@ type contact struct {
 	former   memberID         // the member that it stood for in its previous cluster, such as before a forced recovery
 	reported *wire.Membership // on the current connection, or nil
 	working  bool             // the nsqlookupd has committed all registrations, and is not isolated
-	since    time.Time        // when working last changed, or when the link first responded or failed
+	worked   bool             // it has been working at some time
+	since    time.Time        // when working last changed, or when the link first responded or failed; zero before that
 	steady   bool             // it is working, and has responded at least fallbackOverlap after since
 
 	forgotten time.Time // when the cluster of a fallback link was forgotten; zero while it is known
@@ -43,6 +44,7 @@ func (c *contact) set(working bool) bool {
 		return false
 	}
 	c.working, c.since, c.steady = working, time.Now(), false
+	c.worked = c.worked || working
 	return true
 }
 
@@ -50,15 +52,20 @@ func (c *contact) set(working bool) bool {
 // members works. The links report facts, and run derives the fallback links from them.
 type fallback struct {
 	// Read-only.
-	client *Client
-	wake   chan struct{} // holds one element after a fact has changed
+	client  *Client
+	wake    chan struct{} // holds one element after a fact has changed
+	planned chan struct{} // holds one element after a plan; for the hintStore
 
-	mu       sync.Mutex
-	clusters map[string]memberAddresses // by ID; those of the configured links
+	mu           sync.Mutex
+	clusters     map[string]memberAddresses // by ID; those of the configured links
+	reconfigured time.Time                  // when the configured addresses last changed, including at the start
 }
 
 func newFallback(l *Client) *fallback {
-	return &fallback{client: l, wake: make(chan struct{}, 1), clusters: make(map[string]memberAddresses)}
+	return &fallback{
+		client: l, wake: make(chan struct{}, 1), planned: make(chan struct{}, 1),
+		clusters: make(map[string]memberAddresses),
+	}
 }
 
 // fallsBack reports whether the nsqd may fall back. With Follow, it is already connected to all members.
@@ -128,6 +135,7 @@ func (f *fallback) forget() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.clusters)
+	f.reconfigured = time.Now()
 	configured, _ := f.client.linksByKind()
 	for _, k := range configured {
 		k.contact.member, k.contact.former = memberID{}, memberID{}
@@ -150,6 +158,7 @@ func (f *fallback) run() {
 		for _, t := range p.connect {
 			f.client.addFallback(t)
 		}
+		signal(f.planned)
 
 		var due <-chan time.Time
 		if !p.next.IsZero() {
@@ -212,7 +221,10 @@ func (f *fallback) plan() (p fallbackPlan) {
 		}
 	}
 
-	usable := func(c contact) bool { return c.working || !p.elapsed(c.since, fallbackDelay) }
+	usable := func(c contact) bool {
+		untried := c.since.IsZero() // with stored members, every start would otherwise begin a fallback
+		return c.working || untried || !p.elapsed(c.since, fallbackDelay)
+	}
 	for cluster, members := range f.clusters {
 		if !slices.ContainsFunc(contacts[cluster], usable) {
 			p.connect = append(p.connect, unlinked(cluster, members, slices.Concat(configured, extra))...)

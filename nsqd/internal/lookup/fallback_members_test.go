@@ -2,6 +2,8 @@ package lookup
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"encoding/json"
 	"maps"
 	"net"
@@ -14,14 +16,25 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/seeded"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // fakeMembers are the nsqlookupds a to e on a simulated network, with the client of one nsqd. At first,
 // a, b and c form one cluster, and d and e another.
 type fakeMembers struct {
-	t      *testing.T
+	t       *testing.T
+	network *nsqtest.Network
+	disk    *simdisk.Disk
+
+	// The nsqd's settings for its next start.
+	configured string
+	change     func(*Config) // may be nil
+
+	// The current nsqd process.
 	client *Client
 	log    *logBuffer
+	kill   func() // ends its disk operations
 
 	mu      sync.Mutex
 	byHost  map[string]*fakeMember
@@ -43,11 +56,13 @@ func newFakeMembers(t *testing.T, configured string, change func(*Config)) *fake
 		f.byHost[host] = &fakeMember{cluster, withPorts(host), "up", make(map[net.Conn]bool), make(map[string]int)}
 	}
 
-	network := nsqtest.NewNetwork()
+	f.configured, f.change = configured, change
+	f.network = nsqtest.NewNetwork()
+	f.disk = simdisk.New(simdisk.Config{Size: 1 << 22, BlockSize: 512, Rand: seeded.Rand(t, 1, 2)})
 	var servers sync.WaitGroup
 	t.Cleanup(servers.Wait)
 	for host := range strings.FieldsSeq("a b c d e lb") {
-		ln := listenAs(t, network, host+":4160").ln
+		ln := listenAs(t, f.network, host+":4160").ln
 		t.Cleanup(func() { ln.Close() })
 		servers.Go(func() {
 			for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
@@ -56,14 +71,40 @@ func newFakeMembers(t *testing.T, configured string, change func(*Config)) *fake
 		})
 	}
 
-	f.client, f.log = newTestLinks(t, network, many(3), withPorts(configured)...)
-	f.client.config.Fallback = true
-	if change != nil {
-		change(&f.client.config)
-	}
-	f.client.Open()
+	f.start()
 	time.Sleep(time.Second)
 	return f
+}
+
+// start starts an nsqd process.
+func (f *fakeMembers) start() {
+	alive, kill := context.WithCancel(f.t.Context())
+	f.kill = kill
+	f.client, f.log = newTestLinks(f.t, f.network, many(3), withPorts(f.configured)...)
+	config := &f.client.config
+	config.Fallback, config.FS, config.DataPath = true, f.disk.Mount(alive), simdisk.Root
+	if f.change != nil {
+		f.change(config)
+	}
+	f.client.Open()
+}
+
+// stop ends the nsqd process.
+func (f *fakeMembers) stop() {
+	f.client.Close()
+	f.client.Release()
+	f.kill()
+	synctest.Wait()
+}
+
+// stored returns the content of the hint file, or nil if there is none.
+func (f *fakeMembers) stored() []byte {
+	synctest.Wait()
+	return f.disk.Contents()[hintFile]
+}
+
+var diskConditions = map[string]simdisk.Condition{
+	"working": simdisk.Working, "hanging": simdisk.Hanging, "read-only": simdisk.ReadOnly, "unreadable": simdisk.Unreadable,
 }
 
 func withPorts(hosts string) (addresses []string) {
@@ -155,6 +196,9 @@ func (m *fakeMember) hasSession() bool {
 //	DURATION HOST...        after that time, exactly these hosts have a session
 //	got COMMAND HOST...     exactly these hosts have ever received the command
 //	configure HOST...       SetAddresses
+//	restart [HOST...]       restart the nsqd, optionally with other configured addresses
+//	disk CONDITION          see diskConditions
+//	file exists|missing     the state of the hint file
 //	exit                    Close and Farewell
 //	HOST STATE              see fakeMember.state
 //	HOST joins [CLUSTER]    it restarts in that cluster, or as a standalone nsqlookupd
@@ -177,19 +221,29 @@ func (f *fakeMembers) run(script string) {
 			}
 		case first == "configure":
 			f.client.SetAddresses(withPorts(rest))
+		case first == "restart":
+			f.stop()
+			f.configured = cmp.Or(rest, f.configured)
+			f.start()
+		case first == "disk":
+			f.disk.SetCondition(diskConditions[verb])
+		case first == "file":
+			if content := f.stored(); (content != nil) != (verb == "exists") {
+				f.t.Fatalf("step %q: the content is %q", step, content)
+			}
 		case first == "exit":
 			f.client.Close()
 			f.client.Farewell()
 		default:
-			for _, conn := range f.change(first, verb, args) {
+			for _, conn := range f.changeMember(first, verb, args) {
 				conn.Close()
 			}
 		}
 	}
 }
 
-// change returns the connections that the change breaks.
-func (f *fakeMembers) change(host, verb, args string) (broken []net.Conn) {
+// changeMember returns the connections that the change breaks.
+func (f *fakeMembers) changeMember(host, verb, args string) (broken []net.Conn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.byHost[host]

@@ -84,17 +84,20 @@ func TestSilentMemberIsLoggedOnceAMinute(t *testing.T) {
 func TestNoFallbackWithATokenOrFollow(t *testing.T) {
 	for _, change := range []func(*Config){
 		func(c *Config) { c.Token = "secret" },
-		func(c *Config) { c.Follow, c.DataPath = true, t.TempDir() },
+		func(c *Config) { c.Follow = true },
 	} {
-		synctest.Test(t, func(t *testing.T) { newFakeMembers(t, "a", change).run("a down; 1m; exit; got connect a") })
+		synctest.Test(t, func(t *testing.T) {
+			newFakeMembers(t, "a", change).run("a down; 1m; file missing; exit; got connect a")
+		})
 	}
 }
 
-// After any sequence of faults, the sessions depend only on the members' final states.
+// After any sequence of faults and restarts of the nsqd, the sessions depend only on the members' final states.
 func TestFallbackConvergesAfterRandomFaults(t *testing.T) {
 	type fault struct {
 		host, state string
 		pause       time.Duration
+		restart     bool // the nsqd restarts before the pause
 	}
 	hosts := []string{"a", "b", "c"}
 	faults := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) fault {
@@ -102,6 +105,7 @@ func TestFallbackConvergesAfterRandomFaults(t *testing.T) {
 			rapid.SampledFrom(hosts).Draw(t, "host"),
 			rapid.SampledFrom(strings.Fields("up up down frozen pending isolated")).Draw(t, "state"),
 			rapid.SampledFrom([]time.Duration{0, minBackoff, fallbackDelay, answerTimeout, fallbackOverlap}).Draw(t, "pause"),
+			rapid.IntRange(0, 3).Draw(t, "restart") == 3,
 		}
 	}), 1, 20)
 
@@ -109,16 +113,21 @@ func TestFallbackConvergesAfterRandomFaults(t *testing.T) {
 		configured, sequence := hosts[:rapid.IntRange(1, 3).Draw(rt, "configured")], faults.Draw(rt, "faults")
 		states := map[string]string{"a": "up", "b": "up", "c": "up"}
 		var got, duplicated string
+		var stored bool
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeMembers(t, strings.Join(configured, " "), nil)
 			for _, step := range sequence {
 				states[step.host] = step.state
 				f.run(step.host + " " + step.state)
+				if step.restart {
+					f.run("restart")
+				}
 				time.Sleep(step.pause)
 				duplicated += f.hosts(func(m *fakeMember) bool { return len(m.conns) > 1 })
 			}
 			time.Sleep(2 * fallbackOverlap)
 			got = f.hosts((*fakeMember).hasSession)
+			stored = f.stored() != nil
 		})
 
 		want := slices.Clone(hosts)
@@ -128,6 +137,9 @@ func TestFallbackConvergesAfterRandomFaults(t *testing.T) {
 		want = slices.DeleteFunc(want, func(h string) bool { return states[h] == "down" || states[h] == "frozen" })
 		if got != strings.Join(want, " ") || duplicated != "" {
 			rt.Fatalf("the nsqd is registered with %q, want %v; members with two connections: %q", got, want, duplicated)
+		}
+		if stored != (len(configured) < len(hosts)) {
+			rt.Fatalf("the file exists: %t, with the configured members %v", stored, configured)
 		}
 	})
 }

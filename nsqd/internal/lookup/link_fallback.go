@@ -34,7 +34,7 @@ func newTarget(id memberID, addresses []string) *target {
 
 func newFallbackLink(l *Client, t *target) *link {
 	k := newLink(l, t.addresses[0])
-	// The topics store the names of their sources, and a discovered address must stay in memory.
+	// The topics store the names of their sources, and a discovered address belongs only in hintFile.
 	k.target, k.source = t, newSource(t.cluster+"/"+t.node)
 	k.source.fallback = true
 	return k

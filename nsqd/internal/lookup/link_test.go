@@ -89,6 +89,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs .
 	if network != nil {
 		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
 	}
+	t.Cleanup(l.Release)
 	t.Cleanup(l.Close)
 	return l, lines
 }

@@ -11,7 +11,7 @@ import (
 func TestStartRemovesOnlyItsOwnTemporaryFiles(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		dir, kept := t.TempDir(), map[string]bool{
-			"nsqd.dat.123.tmp": false, "nsqd.policies.json.4.tmp": false, "nsqd.probe.5.tmp": false,
+			"nsqd.dat.123.tmp": false, "nsqd.policies.json.4.tmp": false, "nsqd.probe.5.tmp": false, "nsqd.members.json.2.tmp": false,
 			"t:c.deferred.dat.6.tmp": false, "t:c.obsolete.dat.7.tmp": false, "t.read.dat.8.tmp": false, "t:c.bookmarks.dat.9.tmp": false,
 			"t:c.bookmarks.dat": false, "browser.bookmarks.dat": true,
 			"nsqd.dat.backup.tmp": true, "other.dat.9.tmp": true, "nsqd.dat.1.tmp.diskqueue.000000.dat": true,

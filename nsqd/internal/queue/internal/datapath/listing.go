@@ -16,9 +16,9 @@ import (
 // segmentFileName matches a segment of a disk queue, its checksum file or its gap file.
 var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc|gaps)$`)
 
-// temporaryFileName matches the broker's temporary files that have a random number, and are therefore never
+// temporaryFileName matches nsqd's temporary files that have a random number, and are therefore never
 // reused. It is narrow, because the data directory may be the working directory of other programs.
-var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|diskqueue\.meta|obsolete|read|state)\.dat)\.\d+\.tmp$`)
+var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|members\.json|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|diskqueue\.meta|obsolete|read|state)\.dat)\.\d+\.tmp$`)
 
 // legacyBookmarksSuffix names a file of version 0.6.0 with the positions of a channel's ready messages. Their
 // records are in the disk queue, so the file is not needed.
