@@ -238,7 +238,7 @@ func (cc *clusterCommands) removeMember(ctx context.Context, member string, yes,
 	cc.console.note("%s", plan)
 	cc.console.note("%s", cc.dependents(ctx, at, member))
 	if c.FallbackOnly.Count > 0 {
-		cc.console.note("%s without a working configured member will not be discoverable after a restart: %s; "+
+		cc.console.note("%s without a working configured member may not be discoverable after a restart: %s; "+
 			"add other members to their --lookupd-tcp-address",
 			format.Count(c.FallbackOnly.Count, "nsqd"), health.NSQDNames(c.FallbackOnly))
 	}
@@ -285,7 +285,7 @@ func (cc *clusterCommands) dependents(ctx context.Context, at, member string) st
 	case len(nsqds) == 0:
 		return fmt.Sprintf("no nsqd is registered only through %s", member)
 	}
-	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal, at the latest after a restart: %s; "+
+	return fmt.Sprintf("%s registered only through %s may not be discoverable after the removal: %s; "+
 		"first add other members to their --lookupd-tcp-address",
 		format.Count(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }

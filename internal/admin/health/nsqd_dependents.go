@@ -24,7 +24,7 @@ func (e *evaluation) dependents() {
 	for _, address := range c.FallbackOnly.Addresses {
 		e.add(Problem{Kind: "partly-registered", Severity: Note, NSQD: address,
 			What: "nsqd " + address + " is registered only through its fallback.",
-			Why:  "It is not connected to a configured member, so consumers would not discover it after its next restart.",
+			Why:  "It is not connected to a configured member, so after a restart, consumers discover it only if its stored members still apply.",
 			Do:   "Set its --lookupd-tcp-address to the current members."})
 	}
 
