@@ -8,7 +8,7 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// An nsqd names one member, which fails, returns, and fails again before the nsqd exits.
+// An nsqd names one member, which fails, returns, and fails again before the nsqd restarts and exits.
 func TestNSQDFallsBackToTheOtherMembers(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
@@ -46,6 +46,9 @@ func TestNSQDFallsBackToTheOtherMembers(t *testing.T) {
 			named.Kill()
 			create("again", others)
 			monitor.Stop(1)
+			d.Restart()
+			harness.AwaitPing(t, d.Process, d.HTTP)
+			create("restarted", others)
 			d.MustStop()
 			harness.Eventually(t, harness.ReadyTimeout, "the stopped nsqd is not listed", harness.Listed(harness.HTTPAddrs(others), "before"))
 		})
