@@ -156,6 +156,9 @@ func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, 
 
 // openStorage opens the data directory. A standalone member uses memory instead.
 func (s *Server) openStorage() (err error) {
+	if s.env.Store != nil { // see listenhook.UseMemory
+		return nil
+	}
 	if !s.opts.member().Clustered() {
 		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"nsqraft/internal/server/listenhook"
+	"nsqraft/lookupd/replica"
 )
 
 func init() {
@@ -11,5 +12,9 @@ func init() {
 	listenhook.SetLookupd = func(server any, sockets listenhook.Sockets) {
 		s := server.(*Server)
 		s.listenTCP, s.dialer.Replacement = sockets.Listen, sockets.Dial
+	}
+	listenhook.UseMemory = func(server any) {
+		s := server.(*Server)
+		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 	}
 }

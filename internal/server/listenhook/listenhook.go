@@ -21,3 +21,7 @@ type Sockets struct {
 // SetLookupd and SetNSQD make a *lookupd.Server and an *nsqd.Server use sockets. They must precede the
 // server's Open. The servers' packages assign them.
 var SetLookupd, SetNSQD func(server any, sockets Sockets)
+
+// UseMemory makes a *lookupd.Server keep its Raft log in memory, although it has a data path. It must precede
+// the server's Open. Package lookupd assigns UseMemory.
+var UseMemory func(server any)

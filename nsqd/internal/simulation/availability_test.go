@@ -26,7 +26,12 @@ func runScript(t *testing.T, script func(*world, *rand.Rand) error) {
 
 // runScriptWith is runScript with changes to the configuration.
 func runScriptWith(t *testing.T, configure func(*config), script func(*world, *rand.Rand) error) {
-	for _, seed := range seedRange(t, 0, max(scriptSeeds, *seeds/10)) {
+	runScriptSeeds(t, max(scriptSeeds, *seeds/10), configure, script)
+}
+
+// runScriptSeeds is runScriptWith for n seeds.
+func runScriptSeeds(t *testing.T, n int, configure func(*config), script func(*world, *rand.Rand) error) {
+	for _, seed := range seedRange(t, 0, n) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := seeded.Pinned(uint64(seed), 0)
 			w := &world{config: config{

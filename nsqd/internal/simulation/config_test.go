@@ -21,6 +21,7 @@ type config struct {
 	Opening        string
 	Profile        shipped.Profile // empty for random flags
 	Hosts          int
+	ThreeMembers   bool // the registry is a cluster; only scripted tests set it
 	Replicated     bool
 	Required       bool // --copies-required=2
 	Mixed          bool // the last host runs with --copies=1

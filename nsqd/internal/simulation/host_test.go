@@ -125,7 +125,10 @@ func (h *host) newProcess() *process {
 	at := h.location()
 	o.TopologyRegion, o.TopologyZone, o.FailureDomain = at.Region, at.Zone, at.Domain
 	o.CopiesPreferOwnRegion = at.OwnRegion
-	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
+	for _, ip := range w.members() {
+		o.LookupdTCPAddresses = append(o.LookupdTCPAddresses, ip.String()+":4160")
+	}
+	o.AllowConfigFromCIDR = "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)
 	o.MsgTimeout, o.DrainTimeout = 5*time.Second, 20*time.Second

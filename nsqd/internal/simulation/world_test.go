@@ -17,9 +17,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/server/listenhook"
 	"nsqraft/internal/testing/nsqtest"
-	"nsqraft/lookupd"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -112,18 +110,15 @@ func (l processLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// start starts the nsqlookupd and the hosts, and returns the function that stops everything.
+// start starts the registry and the hosts, and returns the function that stops everything.
 func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	w.network, w.occurrences = newNetwork(fork(rng)), make(map[string]int)
 	w.pauses.queues = make(map[channel]*pauseState)
 	w.clients = w.network.NewProcess(clientIP.String())
 	w.admin = clusterinfo.NewClient(clusterinfo.Options{Dial: w.clients.Dial})
 
-	o := lookupd.DefaultOptions()
-	o.BroadcastAddress, o.NodeID = lookupdIP.String(), "lookupd"
-	registry, port := lookupd.New(o, w.logger("lookupd", w.running)), w.network.NewProcess(lookupdIP.String())
-	listenhook.SetLookupd(registry, listenhook.Sockets{Listen: port.Listen})
-	if err := registry.Open(); err != nil {
+	stopRegistry, err := w.startRegistry()
+	if err != nil {
 		return nil, err
 	}
 	for i := range w.Hosts {
@@ -153,8 +148,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 			}
 		}
 		w.tasks.Wait()
-		port.Exit(false)
-		registry.Close()
+		stopRegistry()
 		time.Sleep(time.Minute) // net/http lets a dial outlive its request, and the clock stops with the run
 	}, nil
 }
