@@ -75,8 +75,11 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 	switch {
 	case listed >= 0:
 		f := p.failures[all[listed].TCP]
-		declined := f.refused || f.loading
-		if !p.inGrace() || (hurried && declined) {
+		// A process with this nsqd's ID acknowledges publishes for as long as it has a session with the replica.
+		// With a second replica, both would, and their messages can have the same IDs.
+		occupied := servesOtherProcess(f.err)
+		declined := !occupied && (f.refused || f.loading)
+		if (!occupied && !p.inGrace()) || (hurried && declined) {
 			break
 		}
 		best = []candidate{{Node: all[listed], holds: true}}

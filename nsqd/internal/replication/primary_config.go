@@ -58,7 +58,11 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 
 	// An unreachable registry or a conflict says nothing about a clone, so the last verdict stands.
 	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
-		p.cloned = errors.Is(err, replicaset.ErrCloned)
+		cloned := errors.Is(err, replicaset.ErrCloned)
+		if p.cloned && !cloned { // as after a start, the recorded replica comes first; it may still serve the other process
+			p.lostAt = p.o.Now()
+		}
+		p.cloned = cloned
 	}
 	if err != nil {
 		p.refreshed = time.Time{}

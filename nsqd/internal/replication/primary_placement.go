@@ -305,7 +305,8 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 
 	p.main = nil
 	p.abandonMove()
-	if p.left || errors.Is(err, errMoved) || errors.Is(err, errReturned) {
+	// These reasons are no failure of the holder.
+	if p.left || errors.Is(err, errMoved) || errors.Is(err, errReturned) || errors.Is(err, replicaset.ErrCloned) {
 		return
 	}
 	if errors.Is(err, errNoResponse) {

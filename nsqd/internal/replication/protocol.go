@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"nsqraft/internal/api/wire"
@@ -121,6 +122,15 @@ func busy(text string) error { return &wire.Error{Code: CodeBusy, Text: text} }
 // isBusy and isFull report whether err is a holder's refusal with CodeBusy or CodeFull.
 func isBusy(err error) bool { return hasCode(err, CodeBusy) }
 func isFull(err error) bool { return hasCode(err, CodeFull) }
+
+// otherProcessText is the text of a refusal with CodeBusy while the copy has a session of another process. Primaries
+// of any version compare it, so it must not change.
+const otherProcessText = "another connected nsqd has the same ID (copies.id); was a data path copied?"
+
+// servesOtherProcess reports whether err is the refusal with otherProcessText.
+func servesOtherProcess(err error) bool {
+	return isBusy(err) && strings.Contains(err.Error(), otherProcessText)
+}
 
 func hasCode(err error, code string) bool {
 	refused, ok := errors.AsType[*wire.Error](err)

@@ -382,6 +382,35 @@ func TestCloneIsRefused(t *testing.T) {
 	}
 }
 
+func TestCloneGetsNoOtherReplicaWhileTheOriginalHasTheRecordedOne(t *testing.T) {
+	for name, refused := range map[string]time.Duration{"at its start": 0, "after a refusal": 10 * time.Second} {
+		t.Run("the clone takes the record "+name, func(t *testing.T) {
+			s := newRequiredScenario(t, 3)
+			s.fill(s.a, 10)
+			clone := &host{id: s.a.id, address: "clone", disk: cloneDisk(s.a.disk, s.rng), storage: s.a.storage.clone()}
+			s.hosts = append(s.hosts, clone)
+			s.boot(clone)
+			s.advance(refused)
+			if p := clone.process.primary; p.cloned { // the refusal may end a link before the holder has answered
+				p.newLink(s.b.process.node, clone.process.node, false, 0).Fail(replicaset.ErrCloned)
+			}
+			s.a.offline = true
+			s.advance(20 * time.Second)
+
+			if s.record(s.a.id).Instance != clone.process.instance {
+				t.Fatalf("the clone has not taken the record:%s", s.describe())
+			}
+			if acknowledged, _ := s.publishAndWait(clone.process); acknowledged {
+				t.Errorf("the clone has acknowledged a publish:%s", s.describe())
+			}
+			s.publishFor(time.Second, time.Second)
+
+			s.kill(s.a.process, true)
+			s.until("the clone accepts publishes", func() bool { return clone.process.primary.Admit(simTopic) == nil })
+		})
+	}
+}
+
 func TestLostKeyFailsOver(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)

@@ -176,7 +176,7 @@ func (s *Session) admit(c *heldCopy) error {
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
 	if other := c.session; other != nil && other.hello.Instance != s.hello.Instance {
-		return busy("another connected nsqd has the same ID (copies.id); was a data path copied?")
+		return busy(otherProcessText)
 	}
 	return nil
 }
