@@ -33,6 +33,7 @@ func (m fakeMember) Transfer(context.Context, string) error { return m.transferE
 type fakeSessions map[fsm.SessionID]int64
 
 func (s fakeSessions) LastPing(id fsm.SessionID) int64  { return s[id] }
+func (fakeSessions) HeardElsewhere(fsm.SessionID) bool  { return false }
 func (s fakeSessions) Len() int                         { return len(s) }
 func (fakeSessions) Suspects(*fsm.View) map[string]bool { return nil }
 func (fakeSessions) Overlay() *overlay.Overlay          { return nil }

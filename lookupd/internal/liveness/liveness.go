@@ -3,9 +3,9 @@
 // Decide is a pure function. Its callers record the facts, ask for a decision and carry it out. An
 // nsqd passes through these stages:
 //
-//	Connected ──> Silent, Superseded ──> Closed ──> Ended ──> Exited, Missing
-//	                                       │          ^
-//	                                       └─> Interrupted
+//	Connected ──> Silent, Superseded, Predecessor ──> Closed ──> Ended ──> Exited, Missing
+//	                                                    │          ^
+//	                                                    └─> Interrupted
 //
 // Three cases need no decision here. The plain timeouts of package session hide an nsqd after
 // --inactive-producer-timeout and later close its connection. A member that is stopping leaves its
@@ -65,6 +65,9 @@ const (
 	Superseded
 	// ActiveAgain is a superseded connection that has sent a command. Elapsed is the age of its rival.
 	ActiveAgain
+	// Predecessor is a connection that has missed two PINGs, while another process with its data directory ID
+	// counts as running. Elapsed is the time since its last PING.
+	Predecessor
 	// Closed is a session whose connection has just closed.
 	Closed
 	// Interrupted is a session that has outlived its connection. Elapsed is the time since the close.
@@ -107,6 +110,9 @@ type Facts struct {
 	SameNSQD        bool // both connections may come from one nsqd
 	OutlivedARival  bool // the connection has been reactivated after an earlier rival
 	RivalIsDeferred bool // the rival's session goes to the overlay
+
+	// Predecessor.
+	LostSession bool // another session of the process has ended since that PING
 
 	// Closed.
 	Grace        time.Duration // --session-grace
@@ -157,7 +163,7 @@ const (
 	SetAside
 	// Reactivate undoes SetAside.
 	Reactivate
-	// CloseReplaced closes a connection that the nsqd has replaced.
+	// CloseReplaced closes a connection that the nsqd, or another process with its ID, has replaced.
 	CloseReplaced
 	// CloseUnconfirmed closes a connection whose session the registry does not have.
 	CloseUnconfirmed
@@ -226,6 +232,14 @@ func Decide(f Facts) (d Decision) {
 	case ActiveAgain:
 		if f.Elapsed >= rivalAge {
 			d.Action = Reactivate
+		}
+
+	case Predecessor:
+		// The other process can take over the replication record once no session of this one remains. A process
+		// that exits closes the connections that still work. A frozen or partitioned one closes none, and the
+		// other process may then be a copy, so silence alone gets the same time as in the stage Connected.
+		if f.LostSession || f.Elapsed > MissedPings {
+			d.Action = CloseReplaced
 		}
 
 	case Closed:

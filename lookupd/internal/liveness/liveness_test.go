@@ -48,6 +48,11 @@ func TestDecide(t *testing.T) {
 			{"other sessions remain", Facts{HadOtherSessions: true}, keep},
 			{"never had another session", Facts{OnlySession: true}, keep},
 		}},
+		{"Predecessor", Predecessor, []rule{
+			{"it may be frozen", Facts{Elapsed: 31 * s}, keep},
+			{"silent for too long", Facts{Elapsed: 31*s + 1}, Decision{Action: CloseReplaced}},
+			{"it has closed another connection", Facts{Elapsed: 7 * s, LostSession: true}, Decision{Action: CloseReplaced}},
+		}},
 		{"Superseded", Superseded, []rule{
 			{"reconnect", Facts{SameNSQD: true}, Decision{Action: SetAside}},
 			{"another nsqd", Facts{}, keep},

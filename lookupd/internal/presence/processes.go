@@ -11,11 +11,14 @@ import (
 	"nsqraft/lookupd/internal/liveness"
 )
 
-// Pings has the times of the PINGs that this member has received. They are not replicated.
+// Pings is what this member knows about the PINGs of nsqds. It is not replicated.
 type Pings interface {
 	// LastPing returns when the session last sent PING or IDENTIFY, in Unix nanoseconds, or 0 if it is
 	// not connected to this member.
 	LastPing(fsm.SessionID) int64
+	// HeardElsewhere reports whether the session belongs to another member, which has recently reported that
+	// it receives the session's PINGs.
+	HeardElsewhere(fsm.SessionID) bool
 }
 
 // Processes holds one description of each responsive nsqd process, by the ID of its data directory.
@@ -40,7 +43,12 @@ func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	all := make(Processes)
 	for _, s := range sessions {
 		key := process{s.Info.DataId, s.Info.Instance}
-		if running(s.Inactive, s.Orphaned, lastPing[key], now) && !slices.Contains(all.Instances(key.id), key.instance) {
+		if slices.Contains(all.Instances(key.id), key.instance) {
+			continue
+		}
+		// A failed link to this member must not let a copy take over the record of a running process.
+		usable := !s.Inactive && !s.Orphaned
+		if running(s.Inactive, s.Orphaned, lastPing[key], now) || (usable && pings.HeardElsewhere(s.ID)) {
 			all[key.id] = append(all[key.id], s.Info)
 		}
 	}
@@ -70,6 +78,11 @@ func (all Processes) Instances(id string) (instances []string) {
 		instances = append(instances, p.Instance)
 	}
 	return instances
+}
+
+// HasOther reports whether a process other than p has the data directory ID of p.
+func (all Processes) HasOther(p *fsmpb.Producer) bool {
+	return slices.ContainsFunc(all[p.DataId], func(other *fsmpb.Producer) bool { return other.Instance != p.Instance })
 }
 
 // Clones returns the IDs that several processes use, sorted.

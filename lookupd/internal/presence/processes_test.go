@@ -15,6 +15,7 @@ import (
 type fakePings map[fsm.SessionID]int64
 
 func (p fakePings) LastPing(id fsm.SessionID) int64 { return p[id] }
+func (fakePings) HeardElsewhere(fsm.SessionID) bool { return false }
 
 func TestResponsiveOmitsInactiveSilentAndOrphanedProcesses(t *testing.T) {
 	r, pings, now := fsm.New(), make(fakePings), time.Now()

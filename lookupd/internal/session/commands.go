@@ -214,6 +214,7 @@ func (s *session) handlePing(now time.Time, state string) error {
 		s.setActive(true)
 	}
 
+	s.siblings.reset(v, s.info)
 	p := v.Producer(fsm.ProducerID(s.info))
 	if p != nil {
 		s.hasOtherSessions.Store(len(p.Sessions()) > 1)

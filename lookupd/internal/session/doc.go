@@ -2,7 +2,7 @@
 //
 // Server.Handle serves one connection on the caller's goroutine. IDENTIFY opens a session in the
 // registry and adds it to the member's Table. Server.Run is the only background work. It follows up on
-// the nsqds that have disconnected.
+// the nsqds that are silent or have disconnected.
 //
 // The invariants are:
 //

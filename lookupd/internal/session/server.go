@@ -128,8 +128,8 @@ func (v *Server) Handle(conn net.Conn) {
 	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
 }
 
-// Run reviews the nsqds that have disconnected once per second, until ctx is done. If the member has a
-// leader, it then calls maintain.
+// Run reviews the nsqds that are silent or have disconnected once per second, until ctx is done. If the
+// member has a leader, it then calls maintain.
 func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
 	tick := time.NewTimer(cadence.Until(liveness.CheckInterval))
 	defer tick.Stop()
@@ -137,6 +137,7 @@ func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(liveness.CheckInterval))
+			v.closePredecessors()
 			if v.reviewDepartures(ctx) {
 				maintain(ctx)
 			}

@@ -77,6 +77,8 @@ type session struct {
 	messages atomic.Int64
 	// At the last PING, the nsqd had other sessions too.
 	hasOtherSessions atomic.Bool
+	// The sessions of the same process, for closePredecessors.
+	siblings siblings
 
 	info  *fsmpb.Producer // read-only once the session is live
 	token string          // from IDENTIFY, for CloseRefused

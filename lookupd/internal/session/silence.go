@@ -41,6 +41,13 @@ func (s *silences) set(id fsm.SessionID, silent bool) {
 	s.own[id] = true
 }
 
+// has reports whether a session of this member is silent.
+func (s *silences) has(id fsm.SessionID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.own[id]
+}
+
 // current returns the silent sessions of all members, and the other members that have a current report.
 func (s *silences) current() (silent map[fsm.SessionID]bool, reporting map[string]bool) {
 	s.mu.Lock()
@@ -75,6 +82,15 @@ func (t *Table) RecordSilentSessions(node string, sessions []fsm.SessionID) {
 		t.silences.reports = make(map[string]silenceReport)
 	}
 	t.silences.reports[node] = silenceReport{sessions, time.Now()}
+}
+
+// HeardElsewhere reports whether the session belongs to another member that has a current report, and that
+// report does not list the session as silent.
+func (t *Table) HeardElsewhere(id fsm.SessionID) bool {
+	t.silences.mu.Lock()
+	defer t.silences.mu.Unlock()
+	report, ok := t.silences.reports[id.Node]
+	return ok && time.Since(report.received) <= reportLifetime && !slices.Contains(report.sessions, id)
 }
 
 // Suspects returns the ProducerIDs of the nsqds in v that may be down; see liveness.Listed. Its cost is

@@ -2,15 +2,12 @@ package session
 
 import (
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"nsqraft/fsm"
-	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/overlay"
-	"nsqraft/lookupd/internal/security"
 )
 
 // A Table holds the identified nsqd connections of this member. The zero value is
@@ -163,25 +160,4 @@ func (t *Table) LastPing(id fsm.SessionID) int64 {
 		return 0
 	}
 	return s.lastUpdate.Load()
-}
-
-// probePredecessors enables fast keep-alive probes on the connections of other processes with the
-// data directory ID of info. A process that lost power then stops counting as a clone in seconds.
-func (t *Table) probePredecessors(info *fsmpb.Producer) {
-	if info.DataId == "" {
-		return
-	}
-	var conns []net.Conn
-	t.mu.Lock()
-	for _, s := range t.live {
-		if s.info.DataId == info.DataId && s.info.Instance != info.Instance {
-			conns = append(conns, s.conn)
-		}
-	}
-	t.mu.Unlock()
-	for _, conn := range conns {
-		if tcp, ok := security.RawConn(conn).(*net.TCPConn); ok {
-			tcp.SetKeepAliveConfig(probeKeepAlive)
-		}
-	}
 }

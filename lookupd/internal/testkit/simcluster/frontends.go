@@ -154,6 +154,17 @@ func (d API) WantHostsFor(period time.Duration, topic, hosts string) {
 	}
 }
 
+// Clones returns that field of the response to GET /cluster.
+func (d API) Clones() []cluster.Clones {
+	d.t.Helper()
+	w := testkit.Request(d, "GET /cluster")
+	var st cluster.Status
+	if err := json.Unmarshal(w.Body.Bytes(), &st); err != nil || w.Code != http.StatusOK {
+		d.t.Fatalf("GET /cluster returned %d %s", w.Code, w.Body)
+	}
+	return st.Clones
+}
+
 // Uncommitted reports whether responses have the X-Nsq-Uncommitted header.
 func (d API) Uncommitted() bool {
 	return testkit.Request(d, "GET /topics").Header().Get("X-Nsq-Uncommitted") != ""

@@ -1,0 +1,118 @@
+package session
+
+import (
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/liveness"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/security"
+)
+
+// An nsqd that restarts while a link is silent leaves a half-open connection behind. As long as the registry has
+// that session, the new process is refused as a clone. The member that holds the connection therefore closes it.
+// The end of the session is replicated, so the other members need no knowledge of the link.
+
+// pingOverdue is the idle time from which an nsqd that sends a PING every 3 s may have noticed a failed link.
+const pingOverdue = 4 * time.Second
+
+// probePredecessors enables fast keep-alive probes on the connections of other processes with the
+// data directory ID of info. A process that lost power then stops counting as a clone in seconds.
+func (t *Table) probePredecessors(info *fsmpb.Producer) {
+	if info.DataId == "" {
+		return
+	}
+	var conns []net.Conn
+	t.mu.Lock()
+	for _, s := range t.live {
+		if s.info.DataId == info.DataId && s.info.Instance != info.Instance {
+			conns = append(conns, s.conn)
+		}
+	}
+	t.mu.Unlock()
+	for _, conn := range conns {
+		if tcp, ok := security.RawConn(conn).(*net.TCPConn); ok {
+			tcp.SetKeepAliveConfig(probeKeepAlive)
+		}
+	}
+}
+
+// siblings holds the sessions that a process has had since its last PING on one connection. The zero value is empty.
+type siblings struct {
+	mu  sync.Mutex // a leaf
+	ids []fsm.SessionID
+}
+
+// reset replaces the sessions with those that the process has in v.
+func (b *siblings) reset(v *fsm.View, process *fsmpb.Producer) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.ids = b.ids[:0]
+	b.addLocked(v, process)
+}
+
+// add adds the sessions that the process has in v.
+func (b *siblings) add(v *fsm.View, process *fsmpb.Producer) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(v, process)
+}
+
+// addLocked omits orphaned sessions, because they end without any action of the process.
+func (b *siblings) addLocked(v *fsm.View, process *fsmpb.Producer) {
+	p := v.Producer(fsm.ProducerID(process))
+	if p == nil {
+		return
+	}
+	for _, id := range p.Sessions() {
+		if s := v.Session(id); fsm.SameProcess(s.Info, process) && !s.Orphaned && !slices.Contains(b.ids, id) {
+			b.ids = append(b.ids, id)
+		}
+	}
+}
+
+// lost reports whether v lacks one of the sessions.
+func (b *siblings) lost(v *fsm.View) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.ContainsFunc(b.ids, func(id fsm.SessionID) bool { return v.Session(id) == nil })
+}
+
+// overdue returns the live sessions with a data directory ID whose last PING is older than pingOverdue.
+func (t *Table) overdue(now time.Time) []*session {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(t.live)), func(s *session) bool {
+		return s.info.DataId == "" || s.sinceLastPing(now) < pingOverdue
+	})
+}
+
+func (s *session) sinceLastPing(now time.Time) time.Duration {
+	return now.Sub(time.Unix(0, s.lastUpdate.Load()))
+}
+
+// closePredecessors closes the silent connections of the processes that another one has replaced; see
+// liveness.Predecessor.
+func (v *Server) closePredecessors() {
+	view, now := v.reg.View(), time.Now()
+	running := sync.OnceValue(func() presence.Processes { return presence.Responsive(view, v.sessions, now) })
+	for _, s := range v.sessions.overdue(now) {
+		s.siblings.add(view, s.info) // the nsqd may have opened fallback connections
+		if !v.sessions.silences.has(s.id) {
+			continue
+		}
+
+		// The search for another process is expensive, and so comes last.
+		facts := liveness.Facts{Stage: liveness.Predecessor, Elapsed: s.sinceLastPing(now), LostSession: s.siblings.lost(view)}
+		if liveness.Decide(facts).Action == liveness.CloseReplaced && running().HasOther(s.info) {
+			v.logger.Warn("closing the silent connection of an nsqd, because another process now uses its data directory ID",
+				"nsqd", presence.Address(s.info), "remote", s.remote)
+			s.conn.Close()
+		}
+	}
+}
