@@ -110,7 +110,8 @@ func (e *evaluation) clones() {
 			e.add(Problem{Kind: "clones", Severity: Degraded, NSQD: c.NSQDs[0],
 				What: fmt.Sprintf("Several nsqds use copies of one data directory: %s.", format.List(c.NSQDs)),
 				Why:  "They have the same ID, " + c.ID + ", so replicas cannot tell them apart.",
-				Do:   "Stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again."})
+				Do: "If the nsqd has just restarted, wait one minute. " +
+					"Otherwise, stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again."})
 		}
 	}
 }
