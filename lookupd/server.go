@@ -56,7 +56,7 @@ type Server struct {
 	opts       *Options
 	log        hclog.Logger
 	listenTCP  func(address string) (net.Listener, error)
-	minTimeout time.Duration // see listenhook.SetMinTimeout; only tests set it
+	minTimeout time.Duration // see daemonhook.SetMinTimeout; only tests set it
 
 	// Set by Open.
 	metrics      *metrics.Metrics
@@ -156,7 +156,7 @@ func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, 
 
 // openStorage opens the data directory. A standalone member uses memory instead.
 func (s *Server) openStorage() (err error) {
-	if s.env.Store != nil { // see listenhook.UseMemory
+	if s.env.Store != nil { // see daemonhook.UseMemory
 		return nil
 	}
 	if !s.opts.member().Clustered() {

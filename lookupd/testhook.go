@@ -3,17 +3,17 @@ package lookupd
 import (
 	"time"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/lookupd/replica"
 )
 
 func init() {
-	listenhook.SetMinTimeout = func(server any, timeout time.Duration) { server.(*Server).minTimeout = timeout }
-	listenhook.SetLookupd = func(server any, sockets listenhook.Sockets) {
+	daemonhook.SetMinTimeout = func(server any, timeout time.Duration) { server.(*Server).minTimeout = timeout }
+	daemonhook.SetLookupd = func(server any, sockets daemonhook.Sockets) {
 		s := server.(*Server)
 		s.listenTCP, s.dialer.Replacement = sockets.Listen, sockets.Dial
 	}
-	listenhook.UseMemory = func(server any) {
+	daemonhook.UseMemory = func(server any) {
 		s := server.(*Server)
 		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 	}

@@ -3,8 +3,8 @@ package nsqd
 import (
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/daemonhook"
 	routing "nsqraft/internal/server/httpapi"
-	"nsqraft/internal/server/listenhook"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/replication"
@@ -13,7 +13,7 @@ import (
 
 func init() {
 	testhook.New = newForTests
-	listenhook.SetNSQD = func(server any, sockets listenhook.Sockets) {
+	daemonhook.SetNSQD = func(server any, sockets daemonhook.Sockets) {
 		s := server.(*Server)
 		s.tcp.Listen, s.http.Listen, s.http.ListenSecure = sockets.Listen, sockets.Listen, sockets.Listen
 		s.dialer.Replacement = sockets.Dial

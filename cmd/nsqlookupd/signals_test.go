@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/daemon"
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -51,7 +51,7 @@ func TestSignalDuringStartupShutsDownGracefully(t *testing.T) {
 			tolerant := program
 			tolerant.New = func(o daemon.Options, log hclog.Logger) daemon.Server {
 				server := program.New(o, log)
-				listenhook.SetMinTimeout(server, nsqtest.Timeout)
+				daemonhook.SetMinTimeout(server, nsqtest.Timeout)
 				return server
 			}
 			code := make(chan int, 1)

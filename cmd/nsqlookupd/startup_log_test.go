@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"nsqraft/internal/server/config"
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/testing/nsqtest"
 )
@@ -46,7 +46,7 @@ func logOfRun(t *testing.T, flags []string) string {
 	}
 
 	server := program.New(opts, log)
-	listenhook.SetLookupd(server, listenhook.Sockets{Listen: nsqtest.NewNetwork().Listen})
+	daemonhook.SetLookupd(server, daemonhook.Sockets{Listen: nsqtest.NewNetwork().Listen})
 	if err := server.Open(); err != nil {
 		t.Fatal(err)
 	}

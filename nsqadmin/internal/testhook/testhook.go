@@ -5,12 +5,12 @@ package testhook
 import (
 	"time"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 )
 
 // Settings adapt a server to a test. The zero value is that of production.
 type Settings struct {
-	Sockets    listenhook.Sockets // nil functions select TCP; peeks and Graphite always use TCP
+	Sockets    daemonhook.Sockets // nil functions select TCP; peeks and Graphite always use TCP
 	MinTimeout time.Duration      // see backend.Config
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqadmin/internal/testhook"
@@ -47,7 +47,7 @@ func Start(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
 	var settings testhook.Settings
 	dial := nsqtest.Dial(t)
 	if nsqtest.Simulated(t) {
-		settings.Sockets = listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: dial}
+		settings.Sockets = daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: dial}
 	} else {
 		o.ConnectTimeout, o.RequestTimeout, settings.MinTimeout = nsqtest.Timeout, nsqtest.Timeout, nsqtest.Timeout
 	}

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/lookupd"
 )
 
@@ -55,8 +55,8 @@ func (w *world) startMember(ip netip.Addr) (stop func(), err error) {
 	}
 
 	server, endpoint := lookupd.New(o, w.logger(o.NodeID, w.running)), w.network.NewProcess(ip.String())
-	listenhook.SetLookupd(server, listenhook.Sockets{Listen: endpoint.Listen, Dial: endpoint.Dial})
-	listenhook.UseMemory(server)
+	daemonhook.SetLookupd(server, daemonhook.Sockets{Listen: endpoint.Listen, Dial: endpoint.Dial})
+	daemonhook.UseMemory(server)
 	if err := server.Open(); err != nil {
 		return nil, err
 	}

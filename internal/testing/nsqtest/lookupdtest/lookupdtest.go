@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
 )
@@ -47,9 +47,9 @@ func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	}
 	l := &Lookupd{t: t, server: lookupd.New(o, hclog.NewNullLogger())}
 	if nsqtest.Simulated(t) {
-		listenhook.SetLookupd(l.server, listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+		daemonhook.SetLookupd(l.server, daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
 	} else {
-		listenhook.SetMinTimeout(l.server, nsqtest.Timeout)
+		daemonhook.SetMinTimeout(l.server, nsqtest.Timeout)
 	}
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)

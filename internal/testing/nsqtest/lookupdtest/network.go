@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/lookupd"
 )
 
@@ -19,7 +19,7 @@ func StartOn(t testing.TB, listen func(address string) (net.Listener, error), tc
 		t.Fatal(err)
 	}
 	l := &Lookupd{TCP: tcp, HTTP: http, t: t, server: lookupd.New(o, hclog.NewNullLogger())}
-	listenhook.SetLookupd(l.server, listenhook.Sockets{Listen: listen})
+	daemonhook.SetLookupd(l.server, daemonhook.Sockets{Listen: listen})
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
 )
@@ -71,7 +71,7 @@ func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	}
 	n := &NSQD{t: t, Data: o.DataPath, server: nsqd.New(o, hclog.NewNullLogger())}
 	if nsqtest.Simulated(t) {
-		listenhook.SetNSQD(n.server, listenhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+		daemonhook.SetNSQD(n.server, daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
 	}
 	if err := n.server.Open(); err != nil {
 		t.Fatal(err)

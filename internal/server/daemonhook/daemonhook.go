@@ -1,6 +1,6 @@
-// Package listenhook lets tests outside the packages lookupd and nsqd run those daemons on a simulated
+// Package daemonhook lets tests outside the packages lookupd and nsqd run those daemons on a simulated
 // network or a slow machine, without an addition to the released API.
-package listenhook
+package daemonhook
 
 import (
 	"context"
