@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"nsqraft/internal/api/wire"
@@ -129,7 +128,8 @@ const otherProcessText = "another connected nsqd has the same ID (copies.id); wa
 
 // servesOtherProcess reports whether err is the refusal with otherProcessText.
 func servesOtherProcess(err error) bool {
-	return isBusy(err) && strings.Contains(err.Error(), otherProcessText)
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && refused.Code == CodeBusy && refused.Text == otherProcessText
 }
 
 func hasCode(err error, code string) bool {
