@@ -1,0 +1,112 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+)
+
+// This file has the cases in which a copy of a data path and its original both acknowledge publishes. Each process
+// later merges the other's finishes from a replica.
+
+// cloneDeferral keeps a message queued until both processes have merged.
+const cloneDeferral = 30 * time.Second
+
+// The copy has its own node ID. With the original's, the test loses messages: see "Copied data paths" in DESIGN.md.
+func TestCopyWithAnotherNodeIDLosesNoMessage(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		required bool
+		separate func(w *world, original, clone, replica *host) (heals []func())
+	}{
+		{"no replica is required", false, func(*world, *host, *host, *host) []func() { return nil }},
+		{"the original reaches only its replica", true, func(w *world, original, clone, replica *host) []func() {
+			return []func(){w.cutFrom(original, lookupdIP), w.cutFrom(clone, replica.ip)}
+		}},
+		{"the copy reaches only a former replica", true, func(w *world, original, clone, replica *host) []func() {
+			return []func(){w.cutFrom(original, replica.ip), w.cutFrom(clone, lookupdIP)}
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			configure := func(config *config) { config.Required, config.Backlog = c.required, false }
+			runScriptSeeds(t, max(2, *seeds/100), configure, func(w *world, rng *rand.Rand) error {
+				original := pick(rng, w.hosts...)
+				replica, err := original.replicaAmong(w.hosts)
+				if err != nil {
+					return err
+				}
+				clone, err := w.newCopy(original, rng)
+				if err != nil {
+					return err
+				}
+				clone.number = len(w.hosts)
+				w.ledger.fault(fault{scope: func(*message) bool { return true }}) // both processes may deliver a message
+
+				heals := c.separate(w, original, clone, replica)
+				time.Sleep(40 * time.Second) // the registry and the replica give up a silent original
+				own := fork(rng)
+				w.tasks.Go(func() { clone.supervise(own) })
+				time.Sleep(15 * time.Second)
+				err = w.publishInStep(rng, original, clone)
+				for _, heal := range heals {
+					heal()
+				}
+				return errors.Join(err, w.runInTurn(original, clone))
+			})
+		})
+	}
+}
+
+// publishInStep publishes to all hosts at the same instants, so that their topics reserve the same sequence numbers.
+// It defers half of the messages, and returns an error unless all are acknowledged.
+func (w *world) publishInStep(rng *rand.Rand, hosts ...*host) error {
+	var conns []*clientConn
+	for _, h := range hosts {
+		p := h.serving()
+		if p == nil {
+			return fmt.Errorf("progress: %v is not running", h)
+		}
+		conn, err := w.connect(p)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		conns = append(conns, conn)
+	}
+
+	for range 60 {
+		var publishes sync.WaitGroup
+		errs := make([]error, len(conns))
+		for i, conn := range conns {
+			delay := pick(rng, 0, cloneDeferral)
+			publishes.Go(func() { _, errs[i] = w.publishTo(conn, ordersA.topic, 1, delay, func() int { return 10 }) })
+		}
+		publishes.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return fmt.Errorf("availability: %v do not all accept publishes: %w", hosts, err)
+		}
+	}
+	return nil
+}
+
+// runInTurn lets the copy run alone until it has a replica and its deferred messages are delivered. The original
+// then replaces it.
+func (w *world) runInTurn(original, clone *host) error {
+	time.Sleep(time.Second)
+	p, release := original.hold()
+	defer release()
+	p.stop()
+	err := w.await(time.Minute, func() error {
+		_, err := clone.replicaAmong(w.hosts)
+		return err
+	})
+	time.Sleep(cloneDeferral + 5*time.Second)
+	p, _ = clone.hold()
+	p.stop()
+	return err
+}
