@@ -55,6 +55,10 @@ func StartCluster(t testing.TB, n int) []*Member {
 		members[1].transferTo()
 		first.Close()
 		first.open(t, stableTimeout(t))
+		if n > 2 {
+			// A new leader contacts n1 at once. The present one would wait for its next heartbeat.
+			members[2].transferTo()
+		}
 		awaitHealthy(t, members)
 	}
 	return members
