@@ -35,6 +35,7 @@ GO_TEST = dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && trap 'exit 130' HUP
 
 # The tag invariants makes nsqd's queues check their counters.
 test: ## run the unit tests, simulated clusters and a real failover (PACKAGES, TESTFLAGS, NSQRAFT_SEED)
+	@echo "running go test; the first run also compiles for a few minutes"
 	@$(GO_TEST) -tags invariants -p 5 $(TESTFLAGS) $(PACKAGES)
 
 # The tests that 'make test' omits are in files with the build tag system. The exhaustive ones only
