@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/netip"
 	"os"
@@ -110,7 +109,7 @@ func (w *world) newCopy(h *host, rng *rand.Rand) (*host, error) {
 		if err != nil {
 			return nil, err
 		}
-		_, err = io.WriteString(f, string(data))
+		_, err = f.Write(data)
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}
