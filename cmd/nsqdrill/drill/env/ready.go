@@ -99,6 +99,7 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 		TLSClientConfig:   n.Shown.TLS.Clone(),
 		DisableKeepAlives: true,
 	}
+	defer alone.CloseIdleConnections() // ends a dial that has outlived the request
 	resp, err := httpclient.Fetch(alone.RoundTrip, req, 1<<20)
 	if resp == nil {
 		return httpclient.Response{}, err
