@@ -39,15 +39,16 @@ test: ## run the unit tests, simulated clusters and a real failover (PACKAGES, T
 	@$(GO_TEST) -tags invariants -p 5 $(TESTFLAGS) $(PACKAGES)
 
 # The tests that 'make test' omits are in files with the build tag system. The exhaustive ones only
-# compute, and would disturb the others, so they run afterwards. $(call system-tests,PATTERN) gives
-# go test the tests of those files whose names match, and their packages.
+# compute, and would disturb the others, so they run afterwards. $(call system-tests,FLAG) gives go
+# test the names and packages of the exhaustive tests with grep's flag -e, and of the others with -v.
 SYSTEM_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build (.* )?system( |$$)' cmd fsm internal lookupd nsqadmin nsqd)
-system-tests = -run "^($$(sed -nE 's/^func (Test$(1))\(.*/\1/p' $(SYSTEM_FILES) | paste -sd '|' -))\$$" \
-	$$(grep -lE '^func Test$(1)\(' $(SYSTEM_FILES) | xargs -n1 dirname | sed 's,^,./,' | sort -u)
+system-functions = grep -oE '^func Test[A-Za-z0-9_]+' $(SYSTEM_FILES) | grep $(1) 'Exhaustive$$'
+system-tests = -run "^($$($(system-functions) | sed 's/.*:func //' | paste -sd '|' -))\$$" \
+	$$($(system-functions) | sed -E 's,(.*)/.*,./\1,' | sort -u)
 test-system: ## run the tests that need real time, mounts or namespaces, and the exhaustive ones (needs an idle machine, and root for some)
 	@status=0; \
-	($(GO_TEST) -tags invariants,system -count=1 -p 2 -skip 'Exhaustive$$' $(TESTFLAGS) $(call system-tests,[A-Za-z0-9_]+)) || status=1; \
-	($(GO_TEST) -tags invariants,system -count=1 $(TESTFLAGS) $(call system-tests,[A-Za-z0-9_]+Exhaustive)) || status=1; \
+	($(GO_TEST) -tags invariants,system -count=1 -p 2 $(TESTFLAGS) $(call system-tests,-v)) || status=1; \
+	($(GO_TEST) -tags invariants,system -count=1 $(TESTFLAGS) $(call system-tests,-e)) || status=1; \
 	exit $$status
 
 # The first run of make only compiles, without load.
