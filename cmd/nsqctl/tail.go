@@ -126,6 +126,8 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	options.Config.TlsConfig = p.daemons.credentials.TLS
 	options.Config.TlsV1 = p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
+	options.Config.DialTimeout = p.daemons.limit(options.Config.DialTimeout)
+	options.Config.WriteTimeout = p.daemons.limit(options.Config.WriteTimeout)
 	options.Denied = deny
 
 	// Use a unique channel: two commands that shared one would each see half of the messages.

@@ -379,8 +379,7 @@ func TestExtraFlags(t *testing.T) {
 func TestUnreplicatedLookupdsShareNoTopics(t *testing.T) {
 	t.Parallel()
 	c := start(t, func(cfg *Config) { cfg.Unreplicated = true })
-	_, err := c.ok(waitContext(t), c.Process("n1"), "POST", "/topic/create?topic=alone")
-	must(t, err)
+	awaitOK(t, c, c.Process("n1"), "POST", "/topic/create?topic=alone")
 	body, err := c.ok(waitContext(t), c.Process("n2"), "GET", "/topics")
 	must(t, err)
 	if string(body) != `{"topics":[]}` {
