@@ -27,6 +27,8 @@ const (
 	maintenanceInterval = time.Second
 	// shutdownWait is the default and minimum of Environment.CloseTimeout.
 	shutdownWait = 2 * time.Second
+	// closeTick is the unit in which Close measures its wait.
+	closeTick = 100 * time.Millisecond
 	// maxLost is the capacity of Member.lost.
 	maxLost = 64
 )
@@ -349,12 +351,23 @@ func (m *Member) Close() error {
 		m.wg.Wait()
 		stopped <- errors.Join(err, m.closeStore())
 	}()
-	select {
-	case err := <-stopped:
-		return err
-	case <-time.After(m.closeTimeout):
-		return fmt.Errorf("raft did not stop within %v", m.closeTimeout)
+	ticker := time.NewTicker(closeTick)
+	defer ticker.Stop()
+	return awaitStop(stopped, ticker.C, m.closeTimeout)
+}
+
+// awaitStop returns the result from stopped, or an error after timeout. It counts ticks of closeTick
+// instead of reading the clock. A suspended process receives no ticks, so a suspension is not mistaken
+// for a blocked Raft.
+func awaitStop(stopped <-chan error, ticks <-chan time.Time, timeout time.Duration) error {
+	for range timeout / closeTick {
+		select {
+		case err := <-stopped:
+			return err
+		case <-ticks:
+		}
 	}
+	return fmt.Errorf("raft did not stop within %v", timeout)
 }
 
 // Leave prepares a graceful shutdown. It transfers leadership, waits for pending mutations and
