@@ -47,8 +47,8 @@ system-tests = -run "^($$($(system-functions) | sed 's/.*:func //' | paste -sd '
 	$$($(system-functions) | sed -E 's,(.*)/.*,./\1,' | sort -u)
 test-system: ## run the tests that need real time, mounts or namespaces, and the exhaustive ones (needs an idle machine, and root for some)
 	@status=0; \
-	($(GO_TEST) -tags invariants,system -count=1 -p 2 $(TESTFLAGS) $(call system-tests,-v)) || status=1; \
-	($(GO_TEST) -tags invariants,system -count=1 $(TESTFLAGS) $(call system-tests,-e)) || status=1; \
+	($(GO_TEST) -tags invariants,system -count=1 -p 2 $(call system-tests,-v) $(TESTFLAGS)) || status=1; \
+	($(GO_TEST) -tags invariants,system -count=1 $(call system-tests,-e) $(TESTFLAGS)) || status=1; \
 	exit $$status
 
 # The first run of make only compiles, without load.
@@ -60,7 +60,7 @@ test-stressed: ## run 'make test' beside six busy threads per core, and suspend 
 	@exec bin/test/stress -count=1 -load=$(LOAD) -pause=$(PAUSE) -out=artefacts/stress $(MAKE) --no-print-directory test TESTFLAGS='-count=1 -v'
 
 # The tag invariants replaces nsqd's I/O locks, so it is omitted: the detector must see the released ones.
-race: ## run the tests of 'test' and 'test-system' with the race detector and the released locks (needs a C compiler)
+race: ## run the tests of 'test' and 'test-system' with the race detector and the released locks (needs a C compiler and an idle machine)
 	CGO_ENABLED=1 go test -tags system $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
 
 simulate: SEEDS ?= 5000
