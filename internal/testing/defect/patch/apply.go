@@ -40,7 +40,7 @@ func apply(module fs.FS, patches []patch, added fs.FS) (map[string]string, error
 	var errs []error
 	for _, p := range patches {
 		if err := p.apply(module, files); err != nil {
-			errs = append(errs, fmt.Errorf("%w: %w; update internal/testing/defect/patch/patches.go", errStale, err))
+			errs = append(errs, fmt.Errorf("%w: %w; update its patch in internal/testing/defect/patch", errStale, err))
 		}
 	}
 	for name, source := range files {
@@ -106,7 +106,7 @@ func importDefect(name, source string) (string, error) {
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, name, source, parser.SkipObjectResolution)
 	if err != nil {
-		return "", fmt.Errorf("%w: %w; update internal/testing/defect/patch/patches.go", errStale, err)
+		return "", fmt.Errorf("%w: %w; update its patch in internal/testing/defect/patch", errStale, err)
 	}
 	at := positions.Position(file.Name.End()).Offset
 	return fmt.Sprintf("%s; import %q%s\nvar _ defect.Defect\n", source[:at], defectPackage, source[at:]), nil

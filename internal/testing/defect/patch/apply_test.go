@@ -32,7 +32,7 @@ func TestProgramsDoNotImportDefects(t *testing.T) {
 	}
 	for name := range strings.FieldsSeq(string(out)) {
 		if strings.HasPrefix(name, defectPackage) {
-			t.Errorf("a program imports %s; add the defect to patches.go instead", name)
+			t.Errorf("a program imports %s; add the defect as a patch instead", name)
 		}
 	}
 }

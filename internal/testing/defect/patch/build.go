@@ -1,7 +1,7 @@
 // Package patch builds nsqlookupd and nsqd with the seeded defects. It passes patched copies of
 // source files to go build -overlay, and never modifies the source tree.
 //
-// patches.go has the replacements in existing files. Files to add are in testdata, under their paths in
+// patches_*.go have the replacements in existing files. Files to add are in testdata, under their paths in
 // the module. runtime.go patches the Go runtime in the same way, so that a simulation can be replayed.
 package patch
 
