@@ -78,7 +78,7 @@ func (s *Server) openReplication() (err error) {
 	s.replication.id, s.replication.node = id, node
 	s.replication.domain, s.replication.storesNone = s.domain, s.opts.CopiesDiskPercent == 0
 	if p := node.Primary; p != nil {
-		s.queues.Replicate(p, randomNumber)
+		s.queues.Replicate(p)
 	}
 	return nil
 }

@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"time"
-
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
@@ -13,8 +11,8 @@ import (
 func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 
 // Replicate makes the queues report their changes to p, and holds their deliveries until p resumes
-// them. It must precede Load. random returns a random number.
-func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
+// them. It must precede Load.
+func (b *Broker) Replicate(p *replication.Primary) {
 	b.env.replication, b.replication.listed = p, p.Listed
 	b.health.OnDamage(p.Damaged)
 	b.env.gate.held.Store(true)
@@ -22,14 +20,6 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.
 	if p.HasHolders() && !options.SyncsPublishes(b.opts) {
 		b.env.dir.SkipTorn()
-	}
-
-	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
-	// leap of about one to two hours avoids them, also after a repeated restore.
-	if highest := p.HighestNumber(); highest >= b.env.ids.Take(time.Now(), 1)+clockSlack {
-		b.env.ids.SkipTo(highest + idLeap + random()%idLeap)
-	} else {
-		b.env.ids.SkipTo(highest)
 	}
 }
 
@@ -50,9 +40,3 @@ func (b *Broker) LegacyStoreOptions() diskqueue.Options {
 		Log:             b.log,
 	}
 }
-
-// Distances between message ID numbers, which advance by about 4 million per second.
-const (
-	clockSlack = 2 * maxIDBlock // reserved blocks run ahead of a correct clock
-	idLeap     = 1 << 34
-)

@@ -37,6 +37,9 @@ func (q *replicationQueues) find(queue string) (t *Topic, c *Channel) {
 	return t, c
 }
 
+// IDs implements replication.Queues.
+func (q *replicationQueues) IDs() replication.IDs { return q.env.ids }
+
 // Create implements replication.Queues.
 func (q *replicationQueues) Create(queues []replication.Queue) error {
 	topics, channels := make(map[string]bool), make(map[string][]datapath.SavedChannel)

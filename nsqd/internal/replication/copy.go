@@ -38,6 +38,7 @@ type copyFacts struct {
 	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
 	Renews            bool          `json:"renews,omitempty"`  // the primary renews its record; see lease.go
 	Partial           bool          `json:"partial,omitempty"` // the copy was never in sync, and no publish has depended on it
+	Lineage           lineage       `json:"lineage,omitempty"` // the processes that have assigned the IDs in the copy
 
 	// From a failover.
 	Importing   bool      `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues

@@ -42,6 +42,9 @@
 // A hung disk on either side is in stall.go. A primary selects its replica in primary_candidates.go, and moves
 // it to a better placed nsqd in primary_move.go.
 //
+// A merge requires that both sides mean the same message by an ID. lineage.go checks that, and handles a copied
+// data directory whose process has run beside the original.
+//
 // # Structure
 //
 // Primary, Link, Replica and Session are state machines without goroutines, timers or sockets. They

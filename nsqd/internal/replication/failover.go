@@ -27,7 +27,7 @@ type supervision struct {
 	watch       watch
 	primaryDown bool   // the last read of the record did not show a working primary
 	released    bool   // the copy was deleted although the record lists it
-	stranger    string // a process that presented the primary's ID with another key
+	stranger    string // a process with the primary's ID that cannot merge the copy: its key or its lineage differs
 	recorded    bool   // the registry knows of this nsqd's failover
 	reclaimAll  bool
 	problem     string // why a failover is or would be blocked

@@ -79,6 +79,8 @@ var ErrNoReplica = errors.New("no replica is available (--copies-required)")
 // Queues gives replication access to an nsqd's durable topics and channels. Its methods may block,
 // and may call the Log.
 type Queues interface {
+	// IDs returns the generator of the message IDs.
+	IDs() IDs
 	// Snapshot pins the unfinished messages of a queue, including those of every earlier Append. A
 	// queue that does not exist is empty. With newestFirst, recent messages tend to come first.
 	Snapshot(queue string, newestFirst bool) Cursor
@@ -128,6 +130,17 @@ type Queues interface {
 	Health() error
 	// SetFailure makes Health return err, until it is called with nil.
 	SetFailure(err error)
+}
+
+// IDs controls the numbers (idset.Number) of an nsqd's message IDs, which increase with each message and with the
+// clock. Its methods do not block.
+type IDs interface {
+	// Peek returns the highest number that is reserved, or the number of the time now if that is higher.
+	Peek(now time.Time) uint64
+	// SkipTo reserves all numbers up to and including number.
+	SkipTo(number uint64)
+	// FollowClockUntil keeps the numbers from advancing with the clock beyond limit. The zero time removes the limit.
+	FollowClockUntil(limit time.Time)
 }
 
 // A Cursor reads a snapshot. It may return a message twice, and skips damaged ones.

@@ -95,7 +95,7 @@ func (p *Primary) newLink(node, self replicaset.Node, readOnly bool, bytes int64
 	text, _ := json.Marshal(hello{ // cannot fail
 		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: self.HTTP, To: node.ID, Epoch: p.config.Epoch,
 		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
-		Revision: revision, Bytes: bytes, TakeoverAfterStop: p.o.TakeoverAfterStop,
+		Revision: revision, Bytes: bytes, TakeoverAfterStop: p.o.TakeoverAfterStop, Lineage: p.lineage,
 	})
 	l.out.send(requestHello, text)
 	return l

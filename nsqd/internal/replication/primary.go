@@ -23,6 +23,7 @@ type Primary struct {
 	// Read-only.
 	o          *Options
 	key        string
+	lineage    lineage // ends with this process
 	wakeConfig chan struct{}
 	wakeLinks  chan struct{}
 

@@ -38,6 +38,7 @@ type ledgerHeader struct {
 	Intact  uint64            `json:"intact,string"`
 	Config  replicaset.Config `json:"config"`
 	Replica replicaset.Node   `json:"replica"` // where it was last in sync
+	Lineage lineage           `json:"lineage,omitempty"`
 }
 
 // WasPrimary reports whether the data directory was last used with --copies=2, so that other nsqds
@@ -68,11 +69,21 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	}
 	p.key = fmt.Sprintf("%.64x", key)
 
+	if err := p.loadLedger(); err != nil {
+		return nil, err
+	}
+	p.beginIDs()
+	return p, nil
+}
+
+// loadLedger reads ledgerFile, unless it is missing, damaged or from another data directory.
+func (p *Primary) loadLedger() error {
+	o := p.o
 	b, err := o.Disk.ReadFile(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return p, nil
+		return nil
 	} else if err != nil {
-		return nil, fmt.Errorf("load the replication ledger: %w", err)
+		return fmt.Errorf("load the replication ledger: %w", err)
 	}
 
 	var header ledgerHeader
@@ -82,15 +93,16 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	}
 	switch {
 	case header.Format > format:
-		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
+		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): "+
 			"run the later version", ledgerFile, header.Format, format)
 	case err != nil:
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
 		p.ledger, p.intact, p.config, p.lastReplica = saved, header.Intact, header.Config, header.Replica
-		p.forwards = assumeForwards(saved, p.HighestNumber())
+		p.lineage = header.Lineage
+		p.forwards = assumeForwards(saved, p.highestNumber())
 	}
-	return p, nil
+	return nil
 }
 
 // HasHolders reports whether the last known record lists a copy of this nsqd's messages.
@@ -100,8 +112,8 @@ func (p *Primary) HasHolders() bool {
 	return len(p.config.Holders()) > 0
 }
 
-// HighestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
-func (p *Primary) HighestNumber() (highest uint64) {
+// highestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
+func (p *Primary) highestNumber() (highest uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range p.ledger {
@@ -117,6 +129,8 @@ func (p *Primary) HighestNumber() (highest uint64) {
 // Start is called once the queues are loaded. It drops the finished messages that a crash has left
 // in the channels, and starts delivery if no holder can have delivered any of the others.
 func (p *Primary) Start() {
+	p.Save() // the lineage must name this process before its first publish
+
 	p.mu.Lock()
 	saved := p.ledger.cloneSets()
 	p.mu.Unlock()
@@ -237,12 +251,22 @@ func (p *Primary) save() int {
 	}
 
 	// The flag is cleared with the snapshot, so that a change during the write causes another save.
-	header, sets := ledgerHeader{format, p.o.ID, p.intact, p.config, p.lastReplica}, p.ledger.cloneSets()
-	p.dirty, p.saved = false, p.o.Now()
+	now := p.o.Now()
+	header := ledgerHeader{Format: format, ID: p.o.ID, Intact: p.intact, Config: p.config, Replica: p.lastReplica}
+	sets := p.ledger.cloneSets()
+	p.dirty, p.saved = false, now
 	p.mu.Unlock()
+
+	// The saved range also covers the IDs until the next save, which a crash keeps out of the ledger. That save can be
+	// far away on an idle nsqd, so the IDs follow the clock only as far as a saved range permits.
+	ids := p.o.Queues.IDs()
+	header.Lineage = p.lineage.until(ids.Peek(now) + idHeadroom)
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
 	err := p.o.Disk.WriteFile(ledgerFile, b)
+	if err == nil {
+		ids.FollowClockUntil(now)
+	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -268,6 +292,7 @@ func (p *Primary) retire() {
 	p.mu.Lock()
 	p.retired, p.left, p.ledger = true, true, make(ledger)
 	p.mu.Unlock()
+	p.o.Queues.IDs().FollowClockUntil(time.Time{})
 	if err := errors.Join(p.o.Disk.Remove(ledgerFile), p.o.Disk.Remove(keyFile)); err != nil {
 		p.o.Log.Warn("failed to remove the files of message replication", "err", err)
 	}

@@ -70,6 +70,7 @@ type hello struct {
 	Revision          int           `json:"revision,omitempty"`
 	Bytes             int64         `json:"bytes,omitempty"` // the estimated size of a complete copy
 	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
+	Lineage           lineage       `json:"lineage,omitempty"`
 }
 
 // A summary describes a copy. It is encoded as a 4-byte length, JSON and the records of the ledger.

@@ -178,7 +178,7 @@ func (s *Session) admit(c *heldCopy) error {
 	if other := c.session; other != nil && other.hello.Instance != s.hello.Instance {
 		return busy(otherProcessText)
 	}
-	return nil
+	return s.checkLineage(c)
 }
 
 func hashKey(key string) string {
@@ -195,6 +195,7 @@ func (s *Session) beginWriting(c *heldCopy) error {
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
 			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional, Moved: f.Moved,
 			TakeoverAfterStop: h.TakeoverAfterStop, Renews: h.Revision > 0, Partial: (c.deleted || f.Partial) && !h.Required,
+			Lineage: h.Lineage,
 		}
 	})
 	if err == nil {

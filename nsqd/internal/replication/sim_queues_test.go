@@ -106,13 +106,29 @@ type simQueues struct {
 	limit   time.Time // see DeliverUntil
 	broken  string    // a queue whose writes fail
 
+	clockLimit time.Time // see FollowClockUntil
+
 	awaited   map[string]bool // the queues with a waiting consumer
 	published bool            // clients publish all the time
 
 	beforeDiscard func() // if not nil, the next Suppress or Discard calls it first
 }
 
+func simNumberAt(t time.Time) uint64 { return uint64(t.UnixMilli()-simStart.UnixMilli()+1) << 12 }
+
+func (q *simQueues) IDs() IDs                         { return q }
+func (q *simQueues) Peek(now time.Time) uint64        { return max(q.number, simNumberAt(now)) }
+func (q *simQueues) SkipTo(number uint64)             { q.number = max(q.number, number) }
+func (q *simQueues) FollowClockUntil(limit time.Time) { q.clockLimit = limit }
+
+// newID returns consecutive IDs, as a topic does within a block. In a world with sparseIDs, they follow the clock.
 func (q *simQueues) newID() (id [16]byte) {
+	if now := q.world.now; q.world.sparseIDs {
+		if !q.clockLimit.IsZero() && now.After(q.clockLimit) {
+			now = q.clockLimit
+		}
+		q.SkipTo(simNumberAt(now))
+	}
 	q.number++
 	copy(id[:], fmt.Sprintf("%016x", q.number>>12<<22|q.number&0xfff))
 	return id

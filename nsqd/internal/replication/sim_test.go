@@ -142,6 +142,7 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s := newSimulation(seed, profiles[seed%uint64(len(profiles))], 2+int(seed/7%3))
 	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
 	s.syncWrites = seed%5 < 2
+	s.sparseIDs = seed%13 < 6
 	s.slowProbes = true
 	for i, h := range s.hosts {
 		if seed%11 < 5 { // the replicas then move during the faults
@@ -165,6 +166,9 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 		return s, fmt.Errorf("the nsqds did not get in sync: %s", s.describe())
 	}
 	s.await(func() bool { return s.missing() == nil })
+	if s.disputes > 0 {
+		s.fail("a holder took its primary for a copy, although no two processes have run on one data directory at once")
+	}
 	return s, errors.Join(s.err, s.missing(), s.leftovers())
 }
 

@@ -13,6 +13,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -38,10 +39,12 @@ type world struct {
 	hosts             []*host
 	connections       []*connection
 	sent              int // bytes of requests
+	disputes          int // greetings that were refused because of their lineage
 	required          bool
 	quickDials        bool // a dial fails without a timeout
 	silentDials       bool // a dial fails only with a timeout
 	slowProbes        bool // other events may run during a probe
+	sparseIDs         bool // each message begins a new block of IDs
 	ownRegion         bool
 	syncWrites        bool
 	segmentSize       int64 // 0 for tiny segments
@@ -264,7 +267,6 @@ func (w *world) bootWith(h *host, copies int) {
 		panic(err)
 	}
 	h.process, h.stopped = p, false
-	p.queues.number = max(p.primary.HighestNumber(), uint64(w.now.UnixMilli()-simStart.UnixMilli()+1)<<12)
 	for _, name := range h.storage.names() {
 		p.primary.Open(Queue{name, h.storage[name].paused})
 	}
@@ -421,6 +423,9 @@ func (p *process) Connect(l *Link) {
 				}
 				response, err := c.session.Handle(data[commandHeader:])
 				refused = err != nil
+				if refused && strings.Contains(err.Error(), errDiverged.Error()) {
+					w.disputes++
+				}
 				if c.to.dead {
 					return
 				} else if refused {

@@ -17,49 +17,81 @@ import (
 // cloneDeferral keeps a message queued until both processes have merged.
 const cloneDeferral = 30 * time.Second
 
-// The copy has its own node ID. With the original's, the test loses messages: see "Copied data paths" in DESIGN.md.
-func TestCopyWithAnotherNodeIDLosesNoMessage(t *testing.T) {
-	for _, c := range []struct {
-		name     string
-		required bool
-		separate func(w *world, original, clone, replica *host) (heals []func())
-	}{
-		{"no replica is required", false, func(*world, *host, *host, *host) []func() { return nil }},
-		{"the original reaches only its replica", true, func(w *world, original, clone, replica *host) []func() {
-			return []func(){w.cutFrom(original, lookupdIP), w.cutFrom(clone, replica.ip)}
-		}},
-		{"the copy reaches only a former replica", true, func(w *world, original, clone, replica *host) []func() {
-			return []func(){w.cutFrom(original, replica.ip), w.cutFrom(clone, lookupdIP)}
-		}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			configure := func(config *config) { config.Required, config.Backlog = c.required, false }
-			runScriptSeeds(t, max(2, *seeds/100), configure, func(w *world, rng *rand.Rand) error {
-				original := pick(rng, w.hosts...)
-				replica, err := original.replicaAmong(w.hosts)
-				if err != nil {
-					return err
-				}
-				clone, err := w.newCopy(original, rng)
-				if err != nil {
-					return err
-				}
-				clone.number = len(w.hosts)
-				w.ledger.fault(fault{scope: func(*message) bool { return true }}) // both processes may deliver a message
+// A separation lets a copy and its original both acknowledge publishes.
+type separation struct {
+	name     string
+	required bool
+	begin    func(w *world, original, clone, replica *host) (heals []func())
+}
 
-				heals := c.separate(w, original, clone, replica)
-				time.Sleep(40 * time.Second) // the registry and the replica give up a silent original
-				own := fork(rng)
-				w.tasks.Go(func() { clone.supervise(own) })
-				time.Sleep(15 * time.Second)
-				err = w.publishInStep(rng, original, clone)
-				for _, heal := range heals {
-					heal()
-				}
-				return errors.Join(err, w.runInTurn(original, clone))
+var separations = []separation{
+	{"no replica is required", false, func(*world, *host, *host, *host) []func() { return nil }},
+	{"the original reaches only its replica", true, func(w *world, original, clone, replica *host) []func() {
+		return []func(){w.cutFrom(original, lookupdIP), w.cutFrom(clone, replica.ip)}
+	}},
+	{"the copy reaches only a former replica", true, func(w *world, original, clone, replica *host) []func() {
+		return []func(){w.cutFrom(original, replica.ip), w.cutFrom(clone, lookupdIP)}
+	}},
+}
+
+// With one node ID, both processes give different messages the same IDs.
+func TestCopyWithTheSameNodeIDLosesNoMessage(t *testing.T) {
+	for _, s := range separations {
+		t.Run(s.name, func(t *testing.T) { s.run(t, true, (*world).runInTurn) })
+	}
+}
+
+func TestCopyWithAnotherNodeIDLosesNoMessage(t *testing.T) {
+	for _, s := range separations {
+		t.Run(s.name, func(t *testing.T) { s.run(t, false, (*world).runInTurn) })
+	}
+}
+
+// Only a replica has the messages of the process that is lost.
+func TestLossOfTheCopyLosesNoReplicatedMessage(t *testing.T) {
+	for _, s := range separations {
+		if !s.required {
+			continue
+		}
+		t.Run(s.name, func(t *testing.T) {
+			s.run(t, true, func(_ *world, _, clone *host) error {
+				p, _ := clone.hold()
+				p.kill(true)
+				return nil
 			})
 		})
 	}
+}
+
+// run publishes to a copy and its original while they are separated. It then heals the network, and calls end.
+func (s separation) run(t *testing.T, sameNodeID bool, end func(w *world, original, clone *host) error) {
+	configure := func(config *config) { config.Required, config.Backlog = s.required, false }
+	runScriptSeeds(t, max(2, *seeds/100), configure, func(w *world, rng *rand.Rand) error {
+		original := pick(rng, w.hosts...)
+		replica, err := original.replicaAmong(w.hosts)
+		if err != nil {
+			return err
+		}
+		clone, err := w.newCopy(original, rng)
+		if err != nil {
+			return err
+		}
+		if !sameNodeID {
+			clone.number = len(w.hosts)
+		}
+		w.ledger.fault(fault{scope: func(*message) bool { return true }}) // both processes may deliver a message
+
+		heals := s.begin(w, original, clone, replica)
+		time.Sleep(40 * time.Second) // the registry and the replica give up a silent original
+		own := fork(rng)
+		w.tasks.Go(func() { clone.supervise(own) })
+		time.Sleep(15 * time.Second)
+		err = w.publishInStep(rng, original, clone)
+		for _, heal := range heals {
+			heal()
+		}
+		return errors.Join(err, end(w, original, clone))
+	})
 }
 
 // publishInStep publishes to all hosts at the same instants, so that their topics reserve the same sequence numbers.

@@ -141,8 +141,7 @@ func checkTurns(acknowledged []message) error {
 	return nil
 }
 
-// Two processes with one node ID can give two messages the same ID, and the finish of either then discards both.
-// A copy must therefore not acknowledge publishes at the same time as the original.
+// A copy that acknowledges publishes at the same time as the original causes duplicates; see clones_merge_test.go.
 func TestCopyAndOriginalNeverAcknowledgeTogether(t *testing.T) {
 	allMembers := func(w *world, _ *rand.Rand) []netip.Addr { return w.members() }
 	everything := func(w *world, _ *rand.Rand) []netip.Addr {

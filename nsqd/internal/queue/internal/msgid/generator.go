@@ -13,8 +13,9 @@ import (
 // Generator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
 // ID and a counter, so the IDs of one nsqd sort by time.
 type Generator struct {
-	node uint64
-	last atomic.Uint64 // timestamp and counter of the last ID
+	node  uint64
+	last  atomic.Uint64 // timestamp and counter of the last ID
+	limit atomic.Uint64 // the highest number to which the clock advances last; 0 if there is no limit
 }
 
 const (
@@ -37,11 +38,29 @@ func (g *Generator) SkipTo(number uint64) {
 	}
 }
 
+// Peek returns Last, or the first sequence number of the time now if that is higher. It reserves nothing.
+func (g *Generator) Peek(now time.Time) uint64 { return max(g.last.Load(), numberAt(now)) }
+
+// FollowClockUntil makes Take treat every later time as limit. The zero time removes the limit.
+func (g *Generator) FollowClockUntil(limit time.Time) {
+	if limit.IsZero() {
+		g.limit.Store(0)
+		return
+	}
+	g.limit.Store(numberAt(limit))
+}
+
+// numberAt returns the first sequence number with the timestamp of t.
+func numberAt(t time.Time) uint64 { return uint64(t.UnixNano()>>20-idEpoch) << idCountBits }
+
 // Take reserves n consecutive sequence numbers and returns the first; ID converts them to IDs. If
 // the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
 // ahead of the clock.
 func (g *Generator) Take(now time.Time, n int) uint64 {
-	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
+	floor := numberAt(now)
+	if limit := g.limit.Load(); limit != 0 {
+		floor = min(floor, limit)
+	}
 	for {
 		last := g.last.Load()
 		first := max(last+1, floor)

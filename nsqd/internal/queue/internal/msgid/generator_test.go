@@ -2,7 +2,9 @@ package msgid
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"nsqraft/internal/testing/seeded"
 )
@@ -16,5 +18,20 @@ func TestIDsAreLowercaseHexadecimal(t *testing.T) {
 		if got := g.ID(time<<idCountBits | counter); string(got[:]) != want {
 			t.Fatalf("the ID is %q, want %q", got, want)
 		}
+	}
+}
+
+func TestNumbersFollowTheClockOnlyUpToTheLimit(t *testing.T) {
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	limit, later := start.Add(time.Second), start.Add(time.Hour)
+	g := NewGenerator(1)
+	g.FollowClockUntil(limit)
+	got := []uint64{g.Take(start, 1), g.Take(later, 5), g.Take(later, 1), g.Peek(later)}
+	g.FollowClockUntil(time.Time{})
+	got = append(got, g.Take(later, 1))
+
+	want := []uint64{numberAt(start), numberAt(limit), numberAt(limit) + 5, numberAt(later), numberAt(later)}
+	if !slices.Equal(got, want) {
+		t.Errorf("the numbers are %v, want %v", got, want)
 	}
 }

@@ -1,0 +1,129 @@
+package replication
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A ledger identifies a message by its ID alone. Two processes can give different messages the same ID, if one
+// runs on a copy of the other's data directory, or on a restored backup with a clock that was set back. A merge
+// would then apply the finish of one message to the other.
+//
+// Each side therefore records which process has assigned which IDs. A holder refuses a primary that attributes an
+// ID in the copy to another process, and delivers that copy itself, under new IDs. That can repeat the messages
+// that both have, but loses none. Neither the registry nor a timeout takes part in this decision.
+
+const (
+	// maxLineage is the number of processes that a lineage remembers. It keeps a greeting below MaxHello.
+	maxLineage = 24
+
+	// secondOfIDs is the approximate distance between the numbers of IDs that were assigned a second apart.
+	secondOfIDs = 1 << 22
+	// idHeadroom is how many IDs a process can assign after a save of its ledger, before it leaves the saved range.
+	idHeadroom = secondOfIDs
+	// clockSlack is how far IDs can run ahead of a correct clock: each start skips the headroom of the last process.
+	clockSlack = 8 * idHeadroom
+	// idLeap is the least distance that IDs skip after the clock was set back, about an hour.
+	idLeap = 1 << 34
+)
+
+// An idRange has the numbers (idset.Number) from First to Last, from which one process takes its message IDs.
+type idRange struct {
+	Instance string `json:"instance"`
+	First    uint64 `json:"first,string"`
+	Last     uint64 `json:"last,string"`
+}
+
+// A lineage lists the processes that have used a data directory, the oldest first. Their ranges are disjoint, and
+// that of a running process has no end. Version 0.11.0 and earlier record none.
+type lineage []idRange
+
+// beginIDs moves the message IDs past those of the earlier processes, and adds this process to the lineage.
+func (p *Primary) beginIDs() {
+	ids, now := p.o.Queues.IDs(), p.o.Now()
+	used := p.highestNumber()
+
+	// After the clock was set back, a holder may know IDs that a restored ledger lacks. A random leap avoids them,
+	// also after a repeated restore. It spares the duplicates of a conflict, which an old holder would not detect.
+	if used >= ids.Peek(now)+clockSlack {
+		used += idLeap + p.o.Random()%idLeap
+	}
+	if n := len(p.lineage); n > 0 {
+		used = max(used, p.lineage[n-1].Last)
+	}
+	ids.SkipTo(max(used, ids.Peek(now)))
+	ids.FollowClockUntil(now)
+
+	earlier := p.lineage[max(0, len(p.lineage)-maxLineage+1):]
+	p.lineage = append(earlier, idRange{Instance: p.o.Instance, First: ids.Peek(now) + 1, Last: math.MaxUint64})
+}
+
+// until returns a copy of the lineage, in which the range of the running process ends at last.
+func (l lineage) until(last uint64) lineage {
+	l = slices.Clone(l)
+	l[len(l)-1].Last = last
+	return l
+}
+
+// disputed returns the numbers that the primary attributes to a process, and l does not attribute to the same one.
+// Numbers before the start of l are undisputed, because l has no record of them.
+func (l lineage) disputed(primary lineage) *idset.Set {
+	disputed := new(idset.Set)
+	if len(l) == 0 {
+		return disputed
+	}
+	for _, claimed := range primary {
+		first := max(claimed.First, l[0].First)
+		if i := slices.IndexFunc(l, func(r idRange) bool { return r.Instance == claimed.Instance }); i >= 0 {
+			// Both sides have the same start for one process, but may have saved different ends.
+			if l[i].Last >= claimed.Last {
+				continue
+			}
+			first = l[i].Last + 1
+		}
+		if first <= claimed.Last {
+			disputed.Add(idset.Range{First: first, Last: claimed.Last})
+		}
+	}
+	return disputed
+}
+
+// hasNumberIn reports whether the number of any unfinished or finished message is in numbers. It ignores the node
+// IDs, so that it also detects a copied data directory whose process has another --node-id. That process assigns
+// other IDs, but its deletion of a queue would remove the original's messages too.
+func (l ledger) hasNumberIn(numbers *idset.Set) bool {
+	if numbers.Empty() {
+		return false
+	}
+	for _, a := range l {
+		for _, keys := range []*idset.Set{&a.unfinished, &a.finished} {
+			for r := range keys.All() {
+				if numbers.Overlaps(idset.Range{First: idset.Number(r.First), Last: idset.Number(r.Last)}) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+var errDiverged = errors.New("the copy has messages of another process with the same ID (copies.id), " +
+	"which this nsqd will deliver; was a data path copied?")
+
+// checkLineage returns errDiverged if the primary must not merge the copy, because they may have different messages
+// under one ID. It deletes such a copy once that has no unfinished message. c.mu is held, and the store is loaded.
+func (s *Session) checkLineage(c *heldCopy) error {
+	if !c.store.ledger.hasNumberIn(c.facts.Lineage.disputed(s.hello.Lineage)) {
+		return nil
+	}
+	if c.store.ledger.count() > 0 {
+		c.stranger = s.hello.Instance // see decide
+		return errDiverged
+	}
+	// Only finishes are left. Forgetting them can cause duplicates, but no loss.
+	c.endSession(false)
+	return c.delete("deleting the finished copy of another process with the same ID (copies.id)")
+}
