@@ -483,7 +483,8 @@ const writeSizeLimit = 4 << 20
 // write moves messages that the caller took from memory to disk, using the space reserved for
 // them. It returns the chunks that were not written. mu is not held.
 func (b *backlog) write(batch []chunk) (left []chunk, err error) {
-	return b.writeReserved(batch, func(size int64) {
+	return b.writeReserved(batch, func(part []chunk) {
+		size := volatileSize(part)
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.share.Add(-size)
@@ -491,12 +492,12 @@ func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 }
 
 // writeReserved writes a batch for which the reserve holds space. After each part, written must release
-// the given size, so that the next part can use more of the reserve's file. mu is not held.
-func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left []chunk, err error) {
+// its space, so that the next part can use more of the reserve's file. mu is not held.
+func (b *backlog) writeReserved(batch []chunk, written func(part []chunk)) (left []chunk, err error) {
 	put := func(part []chunk) error {
 		err := b.store.put(part)
 		if err == nil {
-			written(volatileSize(part))
+			written(part)
 		}
 		return err
 	}

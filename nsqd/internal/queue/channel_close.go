@@ -80,19 +80,20 @@ func (c *Channel) flush() error {
 	c.mu.Unlock()
 	b.store.mark.Cover(highestNumber(rewrites))
 	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
-	var released int64 // in advance; markRewritten releases it for good
-	left, err := b.writeReserved(singles(rewrites), func(size int64) {
-		b.store.reserve.Add(-size)
-		released += size
+	_, err := b.writeReserved(singles(rewrites), func(part []chunk) {
+		// A consumer may finish a message meanwhile. Only markRewritten can tell whether it still has reserved space.
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		n := len(part)
+		b.markRewrittenLocked(flying[:n], rewrites[:n], tail)
+		flying, rewrites = flying[n:], rewrites[n:]
 	})
-	defer func() { b.store.reserve.Add(released) }()
 	if err == nil {
 		waiting, err = b.write(waiting)
 	}
 
 	c.mu.Lock()
 	b.writing = 0
-	b.markRewrittenLocked(flying, rewrites[:len(rewrites)-len(left)], tail)
 
 	// Only the messages that could not be written are left.
 	for _, p := range waiting {

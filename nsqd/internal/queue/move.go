@@ -304,7 +304,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	if err != nil {
 		return s, receipt, err
 	}
-	defer t.env.reserve.Release(claim)
+	defer claim.Release()
 
 	now := time.Now()
 	first := t.takeIDs(now, s.count)

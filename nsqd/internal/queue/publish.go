@@ -155,11 +155,11 @@ func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 // storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler
 // inlines deferred calls only in a function with few of them.
 func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel, queues []string) (*replication.Receipt, error) {
-	claim, err := t.claimSpace(channels, b.chunks)
+	claim, err := t.claimSpace(channels, b.chunks, delay > 0)
 	if err != nil {
 		return nil, err
 	}
-	defer t.env.reserve.Release(claim)
+	defer claim.Release()
 
 	now := time.Now()
 	b.assignIDs(t.env.ids, t.takeIDs(now, b.count), now)

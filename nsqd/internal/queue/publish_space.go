@@ -9,20 +9,21 @@ import (
 
 // claimSpace claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
-func (t *Topic) claimSpace(channels []*Channel, batch []chunk) (claim int64, err error) {
+func (t *Topic) claimSpace(channels []*Channel, batch []chunk, deferred bool) (diskspace.Admission, error) {
 	to, r := destinations{t, channels}, t.env.reserve
 	if m := t.env.moveReserve; m.LimitsPublishes() && to.Len() > 0 {
 		if err := m.AdmitPublish(); err != nil {
-			return 0, err
+			return diskspace.Admission{}, err
 		}
 	}
 
 	size := diskSize(batch)
-	claim, err = diskspace.Admit(r, to, diskspace.Request{Size: size, Overhead: chunkOverhead, Slots: countOf(batch), New: true})
+	request := diskspace.Request{Size: size, Overhead: chunkOverhead, Slots: countOf(batch), Deferred: deferred, New: true}
+	claim, err := diskspace.Admit(r, to, request)
 	if err != nil {
 		total := size * int64(to.Len())
 		r.Refused(diskspace.Refusal{Queues: to, Size: total, Err: err, ServesAny: func() bool { return t.table.servesConsumers(t, total) }})
-	} else if claim > 0 {
+	} else if claim.Bytes > 0 {
 		r.Accepted()
 	}
 	return claim, err
@@ -43,7 +44,7 @@ func (tt *topicTable) servesConsumers(refused *Topic, size int64) bool {
 }
 
 // claimQueuedSpace is claimSpace for a batch that moves from the topic's backlog to its channels.
-func (t *Topic) claimQueuedSpace(channels []*Channel, batch []chunk) (claim int64, err error) {
+func (t *Topic) claimQueuedSpace(channels []*Channel, batch []chunk) (diskspace.Admission, error) {
 	size, volatile := diskSize(batch), volatileSize(batch)
 	slots := countOf(batch)
 	if volatile < size {
@@ -52,7 +53,8 @@ func (t *Topic) claimQueuedSpace(channels []*Channel, batch []chunk) (claim int6
 	if t.ephemeral {
 		volatile = 0
 	}
-	return diskspace.Admit(t.env.reserve, destinations{t, channels}, diskspace.Request{Size: size, Overhead: chunkOverhead, Reserved: volatile, Slots: slots})
+	request := diskspace.Request{Size: size, Overhead: chunkOverhead, Reserved: volatile, Slots: slots, Deferred: hasDeferred(batch)}
+	return diskspace.Admit(t.env.reserve, destinations{t, channels}, request)
 }
 
 // durableBacklogs returns the backlogs of the stores that eachDestination visits.

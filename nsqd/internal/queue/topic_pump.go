@@ -133,7 +133,7 @@ func (t *Topic) readAheadUnlocking() error {
 // After an error, the caller still owns the batch. mu is not held.
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
 	claim, refused := t.claimQueuedSpace(channels, batch)
-	defer t.env.reserve.Release(claim)
+	defer claim.Release()
 
 	// A message that was on disk must stay on disk, or a crash would lose it.
 	given, stored := slices.Clone(batch), false

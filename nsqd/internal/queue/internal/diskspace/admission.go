@@ -4,12 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 )
 
 // This file admits new messages.
 //
 // All queues share the reserve's headroom. A topic with a backlog must leave a part of it unused, so that
 // it cannot stop the topics whose consumers keep up.
+//
+// Another program can take the free space at any time, so the reserve's file must cover a batch before that stays in
+// memory. Free space counts instead only if the file cannot grow for a reason other than a full disk, or grows too
+// slowly to wait for.
 
 var errBacklogged = fmt.Errorf("%w, and for topics without a backlog", ErrReserved)
 
@@ -43,22 +48,39 @@ type Request struct {
 	Overhead int64 // further bytes of the memory budget in each destination
 	Reserved int64 // the part of the total that the reserve already covers
 	Slots    int   // memory slots that each destination needs to keep the batch in memory, or StraightToDisk
+	Deferred bool  // it has deferred messages, which can stay in memory without a slot
 	New      bool  // it is a publish, which must leave space for moving accepted messages
 }
 
 // StraightToDisk is Request.Slots for a batch that must not stay in memory.
 const StraightToDisk = math.MaxInt
 
-// Admit claims space for a batch. The caller releases the claim when the batch is stored. Admit is generic so that a
-// publish allocates nothing.
-func Admit[D Destinations](r *Reserve, to D, request Request) (claim int64, err error) {
+// An Admission is the space that Admit has claimed for a batch. The zero value claims none.
+type Admission struct {
+	Bytes   int64
+	counter *atomic.Int64 // Reserve.claimed or Reserve.arriving
+}
+
+// Release ends the claim. It must be called once, when the batch is stored or has failed.
+func (a Admission) Release() {
+	if a.counter != nil {
+		a.counter.Add(-a.Bytes)
+	}
+}
+
+// Admit claims space for a batch. It returns the zero Admission with an error. Admit is generic so that a publish
+// allocates nothing.
+func Admit[D Destinations](r *Reserve, to D, request Request) (_ Admission, err error) {
 	if r == nil {
-		return 0, nil
+		return Admission{}, nil
 	}
 	queues := int64(to.Len())
-	claim = queues*request.Size - request.Reserved
-	if claim <= 0 {
-		return 0, nil
+	claim := Admission{Bytes: queues*request.Size - request.Reserved, counter: &r.arriving}
+	if claim.Bytes <= 0 {
+		return Admission{}, nil
+	}
+	if request.Slots == StraightToDisk {
+		claim.counter = &r.claimed
 	}
 	margin := queues*QueueOverhead + rewriteMargin
 	if request.New {
@@ -66,17 +88,18 @@ func Admit[D Destinations](r *Reserve, to D, request Request) (claim int64, err 
 	}
 
 	try := func() bool {
-		if !r.file.growing.Load() { // on a full disk, even a brief claim could make another one fail
-			if err = checkSpace(r, to, claim+margin, request); err != nil {
+		if r.file.growth() != growing { // on a full disk, even a brief claim could make another one fail
+			if err = checkSpace(r, to, claim.Bytes+margin, request); err != nil {
 				return false
 			}
 		}
-		pending := r.beginClaim(claim) + queues*QueueOverhead
-		if request.Slots != StraightToDisk {
-			preallocate(r, to, pending, request.New)
+		pending := claim.counter.Add(claim.Bytes) + queues*QueueOverhead
+		covered := request.Slots == StraightToDisk || preallocate(r, to, pending, request)
+		if err = checkSpace(r, to, margin, request); err == nil && !covered {
+			err = ErrReserved
 		}
-		if err = checkSpace(r, to, margin, request); err != nil {
-			r.Release(claim)
+		if err != nil {
+			claim.Release()
 		}
 		return err == nil
 	}
@@ -93,7 +116,7 @@ func Admit[D Destinations](r *Reserve, to D, request Request) (claim int64, err 
 	if r.confirm(try) {
 		return claim, nil
 	}
-	return 0, err
+	return Admission{}, err
 }
 
 // checkSpace returns an error unless the destinations can use n bytes beyond all claims.
@@ -119,22 +142,29 @@ func checkSpace[D Destinations](r *Reserve, to D, n int64, request Request) erro
 	return nil
 }
 
-// preallocate makes the file cover pending more bytes, if the destinations may keep them in memory. The file
-// normally grows in the background, ahead of the messages. If space has just returned to a full disk, only a
-// publish waits for the growth, because other batches are admitted with less free space than the file needs to grow.
-func preallocate[Q Queues](r *Reserve, to Q, pending int64, isPublish bool) {
+// preallocate makes the file cover pending more bytes, if the destinations may keep the batch in memory. It returns
+// false if the file lacked the free space for that. The file normally grows in the background, ahead of the messages.
+func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) bool {
 	f, needed := &r.file, r.needed()
-	growing := f.growing.Load()
-	mayGrow := growing || isPublish && f.starved.Load()
-	switch unused := f.usable() - needed; {
-	case !mayGrow:
-	case unused < pending && !f.filled.Load(): // filling is too slow to wait for
-		if _, most := to.FreeSlots(0); most > 0 || unused < 0 {
-			f.awaitGrowth(r.stopping, needed+pending)
+	unused, growth := f.usable()-needed, f.growth()
+	if unused < pending && !f.filled.Load() { // filling is too slow to wait for
+		_, slots := to.FreeSlots(0)
+		mayStay := slots > 0 || request.Deferred
+
+		// If space has just returned to a full disk, only a publish waits for the growth, because other batches are
+		// admitted with less free space than the file needs to grow.
+		mayGrow := growth == growing || (growth == starved && request.New)
+		if mayGrow && (mayStay || unused < 0) {
+			r.awaitGrowth(needed + pending)
 		}
-	case growing && unused < f.headroom.Load()/2:
+		if mayStay {
+			return f.growth() != starved || f.usable() >= r.committed()
+		}
+	}
+	if growth == growing && unused < f.headroom.Load()/2 {
 		f.requestGrowth()
 	}
+	return true
 }
 
 // Serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.

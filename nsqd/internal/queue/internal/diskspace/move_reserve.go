@@ -181,13 +181,16 @@ func (m *MoveReserve) MakeRoom(messages, queues int, size func(n int) (each, sha
 	for n > 1 && needed(n) > spare+f.size.Load() {
 		n /= 2
 	}
-	for spare < needed(n) && f.shrinkBy(RoundUp(needed(n)-spare), 0) {
+	for spare < needed(n) && f.shrinkBy(RoundUp(needed(n)-spare), keepNothing) {
 		spare = m.spare()
 	}
 	return n, end
 }
 
-// BeginSpending keeps the file from growing, and publishes from taking its space, until end is called.
+// keepNothing lets reserveFile.shrinkBy free the whole file.
+func keepNothing() int64 { return 0 }
+
+// beginSpending keeps the file from growing, and publishes from taking its space, until end is called.
 func (m *MoveReserve) beginSpending() (end func()) {
 	f := &m.file
 	f.resizing.Lock()
@@ -206,7 +209,7 @@ func (m *MoveReserve) Spend(write func() error) error {
 		return err
 	}
 	defer m.beginSpending()()
-	for n := int64(rewriteMargin); IsFull(err) && m.file.shrinkBy(n, 0); n *= 2 {
+	for n := int64(rewriteMargin); IsFull(err) && m.file.shrinkBy(n, keepNothing); n *= 2 {
 		err = write()
 	}
 	return err

@@ -39,7 +39,7 @@ const (
 // measurement and the writes since, and measures again before it refuses a claim. A nil reserve grants
 // every claim. It is safe for concurrent use.
 //
-// Invariant: claimed is not negative. reserved is the sum of the queues' reserveShares, less the messages
+// Invariant: claimed and arriving are not negative. reserved is the sum of the queues' reserveShares, less the messages
 // that a flush in progress has written.
 type Reserve struct {
 	free         func() (int64, error) // bytes available in the data path
@@ -53,7 +53,8 @@ type Reserve struct {
 
 	reserved atomic.Int64 // bytes for memory-only messages
 	listed   atomic.Int64 // bytes for nsqd.dat
-	claimed  atomic.Int64 // bytes for publishes and writes in progress
+	arriving atomic.Int64 // bytes for admitted batches that may stay in memory, until they are stored
+	claimed  atomic.Int64 // bytes for other writes in progress
 	written  atomic.Int64 // upper bound of all bytes written
 	capacity atomic.Int64 // value of written at which the disk is full
 
@@ -103,6 +104,15 @@ func (r *Reserve) measure() {
 // needed returns the bytes that a shutdown would write.
 func (r *Reserve) needed() int64 { return r.reserved.Load() + r.listed.Load() }
 
+// committed returns the bytes of the messages that are only in memory, or are about to be.
+func (r *Reserve) committed() int64 {
+	arriving := r.arriving.Load() // first, because an admission ends after its messages count as reserved
+	return arriving + r.reserved.Load()
+}
+
+// claims returns the bytes of all admissions and claims.
+func (r *Reserve) claims() int64 { return r.arriving.Load() + r.claimed.Load() }
+
 // Reserved returns the bytes that are reserved for memory-only messages.
 func (r *Reserve) Reserved() int64 { return r.reserved.Load() }
 
@@ -119,7 +129,7 @@ func (r *Reserve) BeginScarceFlush(size int64) (end func(), scarce bool) {
 // spare estimates the bytes that remain after all claims: for writes, which cannot use the file, and for
 // messages that stay in memory.
 func (r *Reserve) spare() (onDisk, inMemory int64) {
-	claimed := r.claimed.Load() // first, because a claim ends after its messages count as needed
+	claimed := r.claims() // first, because a claim ends after its messages count as needed
 	covered := r.file.usable() - r.needed()
 	free := r.capacity.Load() - r.written.Load() - claimed
 	return free + min(0, covered), free + covered
@@ -149,7 +159,7 @@ func (r *Reserve) claimWithin(n, margin int64) bool {
 	if r == nil {
 		return true
 	}
-	r.beginClaim(n)
+	r.claimed.Add(n)
 	granted := r.confirm(func() bool {
 		onDisk, _ := r.spare()
 		return onDisk >= margin
@@ -159,10 +169,6 @@ func (r *Reserve) claimWithin(n, margin int64) bool {
 	}
 	return granted
 }
-
-// beginClaim reserves n bytes without checking for space, and returns the bytes of all claims. The caller
-// calls Release.
-func (r *Reserve) beginClaim(n int64) int64 { return r.claimed.Add(n) }
 
 // Release ends a claim of n bytes.
 func (r *Reserve) Release(n int64) {

@@ -1,7 +1,6 @@
 package diskspace
 
 import (
-	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -35,8 +34,7 @@ type reserveFile struct {
 
 	size     atomic.Int64 // allocated bytes
 	headroom atomic.Int64 // bytes to allocate beyond those that are needed; set by reserve.open
-	growing  atomic.Bool  // the last adjustment reached its target, so the next may too
-	starved  atomic.Bool  // the last adjustment lacked only free space, so the next succeeds if space has returned
+	outlook  atomic.Int32 // a growth
 	spending atomic.Int32 // flushes in progress; see Reserve.Spend
 	blocking atomic.Bool  // see Reserve.Yield
 
@@ -49,6 +47,18 @@ type reserveFile struct {
 	wanted   int64         // bytes that waiting publishers need
 	adjusted chan struct{} // closed by the next adjustment; nil if no publisher waits
 }
+
+// A growth is the result of the last adjustment, which predicts that of the next one.
+type growth int32
+
+const (
+	stuck   growth = iota // it failed or took too long, so nothing waits for the next one
+	growing               // it reached its target
+	starved               // it lacked only free space, so the next one succeeds if space has returned
+)
+
+func (f *reserveFile) growth() growth     { return growth(f.outlook.Load()) }
+func (f *reserveFile) setGrowth(g growth) { f.outlook.Store(int32(g)) }
 
 // open creates the file, or adopts the one that a crash or a shutdown on a full disk has left. A nil
 // reserve removes it.
@@ -88,7 +98,12 @@ func (r *Reserve) adjust() error {
 	if adjusted != nil {
 		defer close(adjusted)
 	}
+	return r.resize(wanted)
+}
 
+// resize is adjust for the bytes that the waiting batches want, which is 0 if none waits.
+func (r *Reserve) resize(wanted int64) error {
+	f := &r.file
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
 	defer r.measure()
@@ -98,23 +113,35 @@ func (r *Reserve) adjust() error {
 	var err error
 	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)
 	sufficientSize := target - headroom/8
-	inUse := f.spending.Load() > 0 || f.rescued.Load()
-	hasSurplus := !inUse && size > target+headroom && r.freeBytes() > headroom // on a full disk, the space would not return
+
+	// A flush needs the space that it frees. But a batch that was admitted before the flush must still be covered.
+	if f.rescued.Load() || (f.spending.Load() > 0 && wanted == 0) {
+		return nil
+	}
+
+	refused := false
+	hasSurplus := size > target+headroom && r.freeBytes() > headroom // on a full disk, the space would not return
 	mustYield := blocking && size > target
 	switch {
-	case inUse:
 	case size < sufficientSize:
-		err = r.grow(target, RoundUp(r.reserved.Load()))
+		refused, err = r.grow(target, RoundUp(r.reserved.Load()))
 	case hasSurplus, mustYield:
 		f.size.Store(target)
-		if publisherNeedsOldSize := r.claimed.Load()+r.needed() > target; publisherNeedsOldSize {
+		if publisherNeedsOldSize := r.claims()+r.needed() > target; publisherNeedsOldSize {
 			f.size.Store(size)
 		} else {
 			err = r.file.fs.Truncate(f.path, target)
 		}
 	}
-	f.growing.Store(f.size.Load() >= sufficientSize)
-	f.starved.Store(!f.growing.Load() && !inUse && err == nil && r.freeBytes() < publishMargin+2*BlockSize)
+
+	switch {
+	case f.size.Load() >= sufficientSize:
+		f.setGrowth(growing)
+	case !refused && err == nil:
+		f.setGrowth(starved)
+	default:
+		f.setGrowth(stuck)
+	}
 	return err
 }
 
@@ -137,23 +164,24 @@ func (f *reserveFile) stat() (size int64) {
 }
 
 // grow extends the file to at most target bytes, and leaves publishMargin free. To reach the size accepted,
-// which the messages in memory already need, it leaves only rewriteMargin free. r.file.resizing is held.
-func (r *Reserve) grow(target, accepted int64) error {
+// which the messages in memory already need, it leaves only rewriteMargin free. refused means that the file system
+// has denied space that it still shows as free, as it does at a quota. r.file.resizing is held.
+func (r *Reserve) grow(target, accepted int64) (refused bool, err error) {
 	f := &r.file
 	size := f.size.Load()
 	free := r.freeBytes()
 	available := max(free-publishMargin, min(accepted-size, free-rewriteMargin))
 	n := min(target-size, available) / BlockSize * BlockSize
 	if n <= 0 {
-		return nil
+		return false, nil
 	}
-	err := f.allocate(size, n)
+	err = f.allocate(size, n)
 	r.measure() // first, so that the space never counts both as free and as allocated
 	f.stat()
 	if IsFull(err) {
-		return nil
+		return r.freeBytes() >= n+publishMargin, nil
 	}
-	return err
+	return false, err
 }
 
 // allocate occupies n bytes at the offset, which is the end of the file. f.resizing is held.
@@ -194,7 +222,8 @@ func (r *Reserve) Yield() {
 }
 
 // awaitGrowth waits for an adjustment that tries to allocate at least the wanted bytes.
-func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
+func (r *Reserve) awaitGrowth(wanted int64) {
+	f := &r.file
 	f.mu.Lock()
 	f.wanted = max(f.wanted, wanted)
 	if f.adjusted == nil {
@@ -205,10 +234,11 @@ func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
 	f.requestGrowth()
 	select {
 	case <-adjusted:
-	case <-ctx.Done():
+	case <-r.stopping.Done():
+		// The monitor has stopped, but the publishes that nsqd has already received are still acknowledged.
+		r.resize(wanted) // after an error, the free space counts
 	case <-time.After(growthTimeout):
-		f.growing.Store(false)
-		f.starved.Store(false)
+		f.setGrowth(stuck)
 	}
 }
 
@@ -223,14 +253,14 @@ func (r *Reserve) BeginSpending() (end func()) {
 
 // Spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
 // during a flush, Spend frees that much of the file and tries again at once. Another program can
-// take that space, so Spend leaves enough of the file for the messages in memory; see rescue.go.
+// take that space, so Spend leaves enough of the file for the messages that are in memory or admitted; see rescue.go.
 func (r *Reserve) Spend(size int64, write func() error) error {
 	err := write()
 	if r == nil {
 		return err
 	}
 	for more := true; more && IsFull(err) && r.file.spending.Load() > 0; {
-		more = r.file.shrinkBy(RoundUp(size)+BlockSize, RoundUp(r.reserved.Load()))
+		more = r.file.shrinkBy(RoundUp(size)+BlockSize, r.committed)
 		err = write()
 	}
 	if IsFull(err) {
@@ -251,16 +281,20 @@ func (r *Reserve) SpendSpare(size int64, write func() error) error {
 	return r.Spend(size, write)
 }
 
-// shrinkBy frees up to n of the bytes beyond keep, and reports whether there were any.
-func (f *reserveFile) shrinkBy(n, keep int64) bool {
+// shrinkBy frees up to n of the bytes beyond the result of keep, and reports whether there were any.
+func (f *reserveFile) shrinkBy(n int64, keep func() int64) bool {
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
 	size := f.stat()
-	if size <= keep || f.rescued.Load() {
+	if size <= RoundUp(keep()) || f.rescued.Load() {
 		return false
 	}
-	f.size.Store(max(keep, size-n))
-	return f.fs.Truncate(f.path, max(keep, size-n)) == nil
+
+	// A concurrent admission either sees the smaller size, or counts in the second call of keep.
+	f.size.Store(max(0, size-n))
+	target := min(size, max(size-n, RoundUp(keep())))
+	f.size.Store(target)
+	return target < size && f.fs.Truncate(f.path, target) == nil
 }
 
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start
@@ -274,7 +308,8 @@ func (r *Reserve) close() error {
 	defer f.resizing.Unlock()
 	if headroom := f.headroom.Load(); r.freeBytes() < headroom+publishMargin {
 		f.stat()
-		return r.grow(headroom, 0)
+		_, err := r.grow(headroom, 0)
+		return err
 	}
 	if err := r.file.fs.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
 		return err

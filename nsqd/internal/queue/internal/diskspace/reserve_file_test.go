@@ -70,8 +70,8 @@ func TestPublishWaitsForTheReserveWhenSpaceHasJustReturned(t *testing.T) {
 		disk.Unfill()
 		disk.Fill(300 << 10)
 		claim, err := Admit(d.reserve, emptyChannel{}, Request{Size: 5000, Slots: 1, New: true})
-		if covered := d.reserve.file.usable(); err != nil || covered < claim {
-			t.Errorf("Admit = %d, %v, and the file covers %d bytes", claim, err, covered)
+		if covered := d.reserve.file.usable(); err != nil || covered < claim.Bytes {
+			t.Errorf("Admit = %d, %v, and the file covers %d bytes", claim.Bytes, err, covered)
 		}
 	})
 }

@@ -52,8 +52,8 @@ func (s *Share) Check() error {
 	}
 	// The sum of the shares would need the mutexes of all queues, so only the model test compares it.
 	if r := s.reserve; r != nil {
-		if claimed := r.claimed.Load(); claimed < 0 {
-			return fmt.Errorf("the disk reserve has %d claimed bytes", claimed)
+		if claimed, arriving := r.claimed.Load(), r.arriving.Load(); claimed < 0 || arriving < 0 {
+			return fmt.Errorf("the disk reserve has %d claimed and %d arriving bytes", claimed, arriving)
 		}
 	}
 	return nil
