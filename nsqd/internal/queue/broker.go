@@ -30,6 +30,9 @@ var (
 // ErrReserved is returned for a write that would leave too little disk space for a shutdown.
 var ErrReserved = diskspace.ErrReserved
 
+// A LossError reports the in-memory messages that CloseTopics could not save.
+type LossError = diskspace.LossError
+
 // Config holds the dependencies of a Broker. All fields are required.
 type Config struct {
 	Options *options.Options

@@ -32,7 +32,7 @@ func (b *backlog) salvage(batch []chunk) error {
 			p.single.notBefore = 0
 		}
 		if _, err := b.write(left[i : i+1]); err != nil {
-			return fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", countOf(left[i:]), err)
+			return &LossError{Messages: countOf(left[i:]), Err: err}
 		}
 	}
 	return nil

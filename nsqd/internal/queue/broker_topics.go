@@ -61,9 +61,13 @@ func (tt *topicTable) close() error {
 	}))
 	errs = append(errs, parallel.Try(topics, (*Topic).close))
 
-	errs = append(errs, tt.env.disk.SaveRescued())
-	tt.env.dir.RecordExit()
-	return errors.Join(errs...)
+	err := errors.Join(append(errs, tt.env.disk.SaveRescued())...)
+
+	// An exit that loses messages is not graceful. The next start reports it like a crash, which needs no write now.
+	if _, lost := errors.AsType[*LossError](err); !lost {
+		tt.env.dir.RecordExit()
+	}
+	return err
 }
 
 // registrations returns the topics and channels to register with the nsqlookupds. A draining nsqd

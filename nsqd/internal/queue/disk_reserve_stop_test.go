@@ -164,6 +164,41 @@ func TestFinishDuringADrainReleasesItsReserveOnce(t *testing.T) {
 	})
 }
 
+func TestStartReportsAShutdownThatLostMessagesAsACrash(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		fault   func(*stopRig)
+		crashes int
+	}{
+		{"rescued messages", func(r *stopRig) { r.disk.KeepFull() }, 0},
+		{"full disk without the reserve", func(r *stopRig) {
+			r.disk.KeepFull()
+			r.disk.RemoveFiles(func(path string) bool { return path == "nsqd.reserve" })
+		}, 1},
+		{"failing fsyncs of the rescue file", func(r *stopRig) {
+			r.disk.KeepFull()
+			r.disk.SetCondition(simdisk.LosingWrites)
+		}, 1},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newStopRig(t, seeded.Rand(t, 1, 1), 1, 1000)
+				r.channels[0].check(r.publish(20, 20_000, 0))
+				tt.fault(r)
+				r.CloseMayFail = true
+				err := r.Close()
+
+				r.disk.Unfill()
+				r.disk.SetCondition(simdisk.Working)
+				r.start(t)
+				if got := r.env.dir.Crashes().Count; got != tt.crashes {
+					t.Errorf("%d crashes, want %d; the shutdown returned: %v", got, tt.crashes, err)
+				}
+			})
+		})
+	}
+}
+
 // Publishers, a topic's backlog, another program and a drain or shutdown overlap at random.
 func TestShutdownAtAnyMomentLosesNothingToAnotherProgram(t *testing.T) {
 	for n := range uint64(60) {

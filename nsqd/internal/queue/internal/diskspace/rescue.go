@@ -50,6 +50,18 @@ func (m RescuedMessage) appendFrame(b []byte) []byte {
 	return append(append(b, m.Header...), m.Body...)
 }
 
+// A LossError reports the in-memory messages that a shutdown could not save.
+type LossError struct {
+	Messages int
+	Err      error
+}
+
+func (e *LossError) Error() string {
+	return fmt.Sprintf("lost %d in-memory messages that could not be written to disk: %v", e.Messages, e.Err)
+}
+
+func (e *LossError) Unwrap() error { return e.Err }
+
 // A rescue collects the rescuedQueues of a shutdown.
 type rescue struct {
 	mu     sync.Mutex
@@ -107,7 +119,7 @@ func (r *Reserve) storeRescued() (saved int, err error) {
 		err = ErrReserved
 	}
 	if err != nil {
-		err = fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", total-saved, err)
+		err = &LossError{Messages: total - saved, Err: err}
 	}
 	return saved, err
 }
