@@ -261,16 +261,23 @@ func stopAtRandom(t *testing.T, rng *rand.Rand) {
 			pause(running, rng, 150*time.Millisecond)
 			r.disk.Unfill()
 		}
-		pause(running, rng, 400*time.Millisecond)
+		pause(running, rng, time.Second)
 		r.disk.KeepFull()
 	})
 
 	pause(running, rng, 400*time.Millisecond)
-	if rng.IntN(2) == 0 {
+	if rng.IntN(3) == 0 {
 		r.Drain()
 	}
-	disconnect() // as nsqd does before it closes the queues
+
+	// nsqd stops its background work, answers the publishes that it has received, and disconnects the consumers.
+	r.Stop()
+	pause(running, rng, 100*time.Millisecond)
+	disconnect()
 	consumer.Wait()
+	if rng.IntN(2) == 0 {
+		r.disk.KeepFull()
+	}
 	err := r.closeOnAFullDisk()
 	stop()
 	actors.Wait()
