@@ -85,6 +85,8 @@ type process struct {
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
 
+	loss atomic.Pointer[queue.LossError] // of its shutdown; may be nil
+
 	skipped atomic.Int64 // when a read last skipped the unsynced data of a crash, in Unix nanoseconds
 }
 
@@ -194,6 +196,9 @@ func (p *process) run(clients *rand.Rand) {
 	}
 	w.record("%v exits with error %v", h, err)
 	p.exited.Store(err == nil)
+	if loss, ok := errors.AsType[*queue.LossError](err); ok {
+		p.loss.Store(loss)
+	}
 	_, rescued := h.currentDisk().Files()["nsqd.rescued.dat"] // the next start may load it into memory
 	switch {
 	case err == nil && !rescued && !w.Replicated && !h.is(&h.failedDisk):

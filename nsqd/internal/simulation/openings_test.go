@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -72,7 +73,34 @@ func configureRescue(c *config) {
 	c.SyncEvery, c.MemQueueSize, c.Backlog = 2500, 1000, true
 }
 
-func (w *world) openWithRescue(h *host, rng *rand.Rand) { w.do("stop on a full disk", h, rng) }
+// openWithRescue stops the host on a full disk, usually while publishes wait for the disk reserve to grow. It checks
+// the exit at once, because a later crash would excuse the loss of messages in memory.
+func (w *world) openWithRescue(h *host, rng *rand.Rand) {
+	p := h.serving()
+	if p == nil {
+		return
+	}
+
+	var publishers sync.WaitGroup
+	defer publishers.Wait()
+	for range rng.IntN(4) {
+		conn, err := w.connect(p)
+		if err != nil {
+			break
+		}
+		topic := pick(rng, ordersA.topic, eventsA.topic)
+		publishers.Go(func() {
+			defer conn.Close()
+			w.publishTo(conn, topic, largestBatch, 0, func() int { return 30_000 }) // a size limit may refuse it
+		})
+	}
+	ctxtime.Sleep(w.running, upTo(rng, time.Millisecond+w.Latency[1]))
+
+	w.do("stop on a full disk", h, rng)
+	if loss := p.loss.Load(); loss != nil {
+		w.fail(fmt.Errorf("loss: the shutdown of %v has %w", h, loss))
+	}
+}
 
 func configureRestarts(c *config) { c.Deferrals, c.Requeues = true, true }
 
