@@ -83,69 +83,69 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: t
 // New returns a Client that starts no goroutine before Open. The caller closes dialer
 // after Close and Farewell.
 func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
-	l := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
-	l.policies = &policyFeed{store: config.Policies, links: l.list, log: log}
-	l.trust = &trust{client: l, ignored: make(map[ignoredSetting]bool)}
-	l.fallback = newFallback(l)
-	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+	c := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
+	c.policies = &policyFeed{store: config.Policies, links: c.list, log: log}
+	c.trust = &trust{client: c, ignored: make(map[ignoredSetting]bool)}
+	c.fallback = newFallback(c)
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
 		if tcp, ok := conn.(*net.TCPConn); ok {
 			tcp.SetKeepAliveConfig(keepAlive) // without it, PING detects the reboot
 		}
 		return conn, err
 	}
-	l.HTTP = l.newHTTPClient()
-	return l
+	c.HTTP = c.newHTTPClient()
+	return c
 }
 
 // Open starts connecting to the nsqlookupds. It does not block.
-func (l *Client) Open() {
-	self := l.config.Identity()
-	if len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
-		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; "+
+func (c *Client) Open() {
+	self := c.config.Identity()
+	if len(c.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
+		c.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; "+
 			"set --broadcast-tcp-port and --broadcast-http-port",
 			"tcp_port", self.TCPPort, "http_port", self.HTTPPort)
 	}
-	l.SetAddresses(l.config.Addresses)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.closed {
-		l.wg.Go(l.watch)
-		l.wg.Go(func() { l.topics.run(l.ctx) })
-		if l.config.TLS != nil {
-			l.wg.Go(l.renew)
+	c.SetAddresses(c.config.Addresses)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.wg.Go(c.watch)
+		c.wg.Go(func() { c.topics.run(c.ctx) })
+		if c.config.TLS != nil {
+			c.wg.Go(c.renew)
 		}
-		if l.config.Follow {
-			l.wg.Go(l.follow)
+		if c.config.Follow {
+			c.wg.Go(c.follow)
 		}
-		if l.config.fallsBack() {
-			l.wg.Go(l.fallback.run)
-			l.hints = newHintStore(l, hintOwner{
+		if c.config.fallsBack() {
+			c.wg.Go(c.fallback.run)
+			c.hints = newHintStore(c, hintOwner{
 				Hostname: self.Hostname, BroadcastAddress: self.BroadcastAddress,
-				TCPPort: self.TCPPort, HTTPPort: self.HTTPPort, TLS: l.config.TLS != nil,
+				TCPPort: self.TCPPort, HTTPPort: self.HTTPPort, TLS: c.config.TLS != nil,
 			})
-			go l.hints.run() // Release waits for it
+			go c.hints.run() // Release waits for it
 		}
 	}
 }
 
 // watch logs when this nsqd is no longer registered with any nsqlookupd, and when it is registered
 // again.
-func (l *Client) watch() {
+func (c *Client) watch() {
 	was := true
 	for {
 		select {
 		case <-time.After(pingInterval):
-		case <-l.ctx.Done():
+		case <-c.ctx.Done():
 			return
 		}
-		is := l.Listed()
+		is := c.Listed()
 		switch {
 		case was && !is:
-			l.log.Warn("LOOKUP " + Unlisted)
+			c.log.Warn("LOOKUP " + Unlisted)
 		case !was && is:
-			l.log.Info("LOOKUP this nsqd is registered with an nsqlookupd again")
+			c.log.Info("LOOKUP this nsqd is registered with an nsqlookupd again")
 		}
 		was = is
 	}
@@ -157,182 +157,182 @@ const Unlisted = "this nsqd is not registered with any nsqlookupd, so consumers 
 // SetAddresses replaces the list of nsqlookupds. Those that remain keep their connections. Removed
 // ones are disconnected, which unregisters this nsqd immediately. Duplicate addresses are ignored.
 // A changed list also ends a fallback. It does nothing after Close.
-func (l *Client) SetAddresses(addrs []string) {
-	l.mu.Lock()
-	l.configured = addrs
-	l.mu.Unlock()
-	if l.connectTo(addrs) {
-		l.fallback.forget()
+func (c *Client) SetAddresses(addrs []string) {
+	c.mu.Lock()
+	c.configured = addrs
+	c.mu.Unlock()
+	if c.connectTo(addrs) {
+		c.fallback.forget()
 	}
-	l.reconsiderTrust() // a discovered member may now be configured
+	c.reconsiderTrust() // a discovered member may now be configured
 }
 
 // configuredAddresses returns the argument of the last SetAddresses. The caller must not modify it.
-func (l *Client) configuredAddresses() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.configured
+func (c *Client) configuredAddresses() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.configured
 }
 
 // connectTo replaces the links without changing the configured addresses. It reports whether it has
 // added or removed a link.
-func (l *Client) connectTo(addrs []string) (changed bool) {
-	added, removed := l.replace(addrs)
+func (c *Client) connectTo(addrs []string) (changed bool) {
+	added, removed := c.replace(addrs)
 	for _, addr := range added {
-		l.log.Info("LOOKUP(" + addr + "): adding peer")
+		c.log.Info("LOOKUP(" + addr + "): adding peer")
 	}
 	for _, addr := range removed {
-		l.log.Info("LOOKUP(" + addr + "): removing peer")
+		c.log.Info("LOOKUP(" + addr + "): removing peer")
 	}
 	if len(removed) > 0 {
-		l.reconsiderTrust()
+		c.reconsiderTrust()
 	}
 	return len(added)+len(removed) > 0
 }
 
-func (l *Client) replace(addrs []string) (added, removed []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
+func (c *Client) replace(addrs []string) (added, removed []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
 		return nil, nil
 	}
 
-	old := l.links
-	l.links = nil
+	old := c.links
+	c.links = nil
 	for _, addr := range addrs {
-		if find(l.links, addr) != nil {
+		if find(c.links, addr) != nil {
 			continue
 		}
-		k := find(old, addr)
-		if k == nil {
-			k = newLink(l, addr)
-			l.wg.Go(k.run)
-			l.wg.Go(k.subscribe)
+		l := find(old, addr)
+		if l == nil {
+			l = newLink(c, addr)
+			c.wg.Go(l.run)
+			c.wg.Go(l.subscribe)
 			added = append(added, addr)
 		}
-		l.links = append(l.links, k)
+		c.links = append(c.links, l)
 	}
 
-	for _, k := range old {
-		if find(l.links, k.addr) == nil {
-			k.cancel()
-			removed = append(removed, k.addr)
+	for _, l := range old {
+		if find(c.links, l.addr) == nil {
+			l.cancel()
+			removed = append(removed, l.addr)
 		}
 	}
 
-	l.updateSources()
+	c.updateSources()
 	return added, removed
 }
 
 // updateSources passes the current links to the topics. mu is held.
-func (l *Client) updateSources() {
+func (c *Client) updateSources() {
 	var sources []*source
-	for _, k := range slices.Concat(l.links, l.fallbacks) {
-		sources = append(sources, k.source)
+	for _, l := range slices.Concat(c.links, c.fallbacks) {
+		sources = append(sources, l.source)
 	}
-	l.topics.setSources(sources)
+	c.topics.setSources(sources)
 }
 
 // find returns the link to addr, or nil if there is none.
 func find(all []*link, addr string) *link {
-	if i := slices.IndexFunc(all, func(k *link) bool { return k.dialled() == addr }); i >= 0 {
+	if i := slices.IndexFunc(all, func(l *link) bool { return l.dialled() == addr }); i >= 0 {
 		return all[i]
 	}
 	return nil
 }
 
 // Addresses returns the nsqlookupds in the order of SetAddresses. It omits the members of a fallback.
-func (l *Client) Addresses() []string {
+func (c *Client) Addresses() []string {
 	addrs := []string{}
-	regular, _ := l.linksByKind()
-	for _, k := range regular {
-		addrs = append(addrs, k.addr)
+	regular, _ := c.linksByKind()
+	for _, l := range regular {
+		addrs = append(addrs, l.addr)
 	}
 	return addrs
 }
 
 // Listed reports whether any nsqlookupd lists this nsqd. It is true if no nsqlookupd is configured.
-func (l *Client) Listed() bool {
-	all := l.list()
+func (c *Client) Listed() bool {
+	all := c.list()
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).listed)
 }
 
 // Address returns the HTTP address that this nsqd registers, or "" if no nsqlookupd is configured.
-func (l *Client) Address() string {
-	if len(l.list()) == 0 {
+func (c *Client) Address() string {
+	if len(c.list()) == 0 {
 		return ""
 	}
-	self := l.config.Identity()
+	self := c.config.Identity()
 	return net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort))
 }
 
 // Committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike
 // Listed, it does not count a pending one. It is true if no nsqlookupd is configured.
-func (l *Client) Committed() bool {
-	all := l.list()
+func (c *Client) Committed() bool {
+	all := c.list()
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
 }
 
-func (l *Client) list() []*link {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Concat(l.links, l.fallbacks)
+func (c *Client) list() []*link {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Concat(c.links, c.fallbacks)
 }
 
 // Notify reports the creation or deletion of a channel, or of the topic if channel is empty, to
 // every nsqlookupd. It never blocks. Each nsqlookupd receives the changes in the order of the
 // calls; one that has fallen too far behind receives only the difference from the current
 // registrations. The change must be visible to Config.Registrations before the call.
-func (l *Client) Notify(topic, channel string, exists bool) {
-	for _, k := range l.list() {
-		k.notify(notice{Registration{topic, channel}, exists})
+func (c *Client) Notify(topic, channel string, exists bool) {
+	for _, l := range c.list() {
+		l.notify(notice{Registration{topic, channel}, exists})
 	}
 }
 
 // StateChanged schedules the result of Config.State to be sent to every nsqlookupd. It never
 // blocks.
-func (l *Client) StateChanged() {
-	for _, k := range l.list() {
-		k.wakeWriter()
+func (c *Client) StateChanged() {
+	for _, l := range c.list() {
+		l.wakeWriter()
 	}
 }
 
 // Reconnect closes all connections, which makes every nsqlookupd drop this nsqd's registrations
 // immediately. It then connects again and registers the current topics and channels.
-func (l *Client) Reconnect() {
-	for _, k := range l.list() {
-		k.disconnect()
+func (c *Client) Reconnect() {
+	for _, l := range c.list() {
+		l.disconnect()
 	}
 }
 
 // connected reports whether this nsqd has a live connection to any nsqlookupd.
-func (l *Client) connected() bool {
-	return slices.ContainsFunc(l.list(), func(k *link) bool {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		return k.live
+func (c *Client) connected() bool {
+	return slices.ContainsFunc(c.list(), func(l *link) bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.live
 	})
 }
 
-// hurry is called when k's connection has closed. If that was the last one, this nsqd is no longer
+// hurry is called when l's connection has closed. If that was the last one, this nsqd is no longer
 // listed anywhere, so all other links skip their backoff and reconnect now.
-func (l *Client) hurry(k *link) {
-	k.mu.Lock()
-	was := k.live
-	k.live = false
-	k.mu.Unlock()
-	if !was || l.connected() {
-		return
-	}
+func (c *Client) hurry(l *link) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if time.Since(l.lastHurry) < hurryInterval {
+	was := l.live
+	l.live = false
+	l.mu.Unlock()
+	if !was || c.connected() {
 		return
 	}
-	l.lastHurry = time.Now()
-	for _, other := range slices.Concat(l.links, l.fallbacks) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.lastHurry) < hurryInterval {
+		return
+	}
+	c.lastHurry = time.Now()
+	for _, other := range slices.Concat(c.links, c.fallbacks) {
 		select {
-		case other.hurry <- struct{}{}: // k itself is not waiting yet
+		case other.hurry <- struct{}{}: // l itself is not waiting yet
 		default:
 		}
 	}
@@ -340,21 +340,21 @@ func (l *Client) hurry(k *link) {
 
 // Close closes all connections, which unregisters this nsqd from every nsqlookupd, and waits for
 // the goroutines, except the one for which Release waits. It may be called twice.
-func (l *Client) Close() {
-	l.mu.Lock()
-	l.closed = true
-	l.mu.Unlock()
-	l.cancel()
-	l.wg.Wait()
-	l.HTTP.CloseIdleConnections()
+func (c *Client) Close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.cancel()
+	c.wg.Wait()
+	c.HTTP.CloseIdleConnections()
 }
 
 // Release waits until the fallback no longer uses the data directory, but not for an operation that hangs.
 // It is called after Close, and before the directory is unlocked.
-func (l *Client) Release() {
-	l.mu.Lock()
-	store := l.hints
-	l.mu.Unlock()
+func (c *Client) Release() {
+	c.mu.Lock()
+	store := c.hints
+	c.mu.Unlock()
 	if store != nil {
 		store.wait()
 	}

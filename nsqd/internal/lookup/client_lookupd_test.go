@@ -49,8 +49,8 @@ func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
 	nsqtest.Simulate(t, func(t *testing.T) {
 		a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 		has := &fakeNSQD{all: []Registration{{"t1", "c1"}, {"t2", ""}}}
-		l, _ := newTestLinks(t, nil, has, a.TCP, b.TCP)
-		l.Open()
+		client, _ := newTestLinks(t, nil, has, a.TCP, b.TCP)
+		client.Open()
 		wantListed := func(want string, of ...*lookupdtest.Lookupd) {
 			t.Helper()
 			for _, lookupd := range of {
@@ -59,29 +59,29 @@ func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
 		}
 		wantListed("nsqd:t1,t2", a, b)
 		// A topic may be registered before its channels.
-		known, unknown := subscribe(l, "t1"), subscribe(l, "unknown")
+		known, unknown := subscribe(client, "t1"), subscribe(client, "unknown")
 		eventually(t, "the topic has channel c1", func() bool { return known.String() == "c1" })
 		if got := <-unknown.released; got != "" {
 			t.Errorf("an unknown topic has the channels %v, want none", got)
 		}
 
 		has.change(Registration{"t3", ""}, true)
-		l.Notify("t3", "", true)
+		client.Notify("t3", "", true)
 		has.change(Registration{"t1", ""}, false)
-		l.Notify("t1", "", false)
+		client.Notify("t1", "", false)
 		wantListed("nsqd:t2,t3", a, b)
 
 		// One nsqlookupd restarts without its data.
 		a.Close()
 		has.change(Registration{"t4", ""}, true)
-		l.Notify("t4", "", true)
+		client.Notify("t4", "", true)
 		wantListed("nsqd:t2,t3,t4", b)
 		a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
 		wantListed("nsqd:t2,t3,t4", a)
 
-		l.SetAddresses([]string{a.TCP})
+		client.SetAddresses([]string{a.TCP})
 		wantListed("", b)
-		l.Close()
+		client.Close()
 		wantListed("", a)
 	})
 }
@@ -90,8 +90,8 @@ func TestThousandsOfRegistrationsAreReplayed(t *testing.T) {
 	nsqtest.Simulate(t, func(t *testing.T) {
 		lookupd := lookupdtest.Start(t)
 		has := many(3000)
-		l, lines := newTestLinks(t, nil, has, lookupd.TCP)
-		l.Open()
+		client, lines := newTestLinks(t, nil, has, lookupd.TCP)
+		client.Open()
 		last := has.all[len(has.all)-1].Topic
 		eventually(t, "the last topic is registered", func() bool {
 			resp, err := nsqtest.HTTPClient(t).Get("http://" + lookupd.HTTP + "/lookup?topic=" + last)
@@ -101,7 +101,7 @@ func TestThousandsOfRegistrationsAreReplayed(t *testing.T) {
 			resp.Body.Close()
 			return resp.StatusCode == http.StatusOK
 		})
-		l.Close()
+		client.Close()
 		if strings.Contains(lines.String(), "ERROR") {
 			t.Errorf("the log has an error:\n%s", lines)
 		}
@@ -114,20 +114,20 @@ func TestCloseInterruptsConnectionAttempts(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		silent := listenAs(t, network, "silent:4160")
 		network.Cut("nsqd", "unreachable:4160")
-		l, _ := newTestLinks(t, network, many(10), "silent:4160", "silent:1", "unreachable:4160", "host.invalid:4160")
-		dial := l.Dial
-		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		client, _ := newTestLinks(t, network, many(10), "silent:4160", "silent:1", "unreachable:4160", "host.invalid:4160")
+		dial := client.Dial
+		client.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			if addr == "host.invalid:4160" {
 				return nil, &net.DNSError{Name: "host.invalid", Err: "no such host", IsNotFound: true}
 			}
 			return dial(ctx, addr)
 		}
-		l.Open()
+		client.Open()
 		defer silent.accept().conn.Close()
 		synctest.Wait()
 
 		begun := time.Now()
-		l.Close()
+		client.Close()
 		if took := time.Since(begun); took > 0 {
 			t.Errorf("Close took %v, want no delay", took)
 		}

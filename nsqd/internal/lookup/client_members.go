@@ -22,40 +22,40 @@ import (
 // data path for the next start.
 
 const (
-	// followInterval is the interval at which the list of members is refreshed. firstLook is the
-	// shorter interval that is used until a member has responded.
-	followInterval = 15 * time.Second
-	firstLook      = time.Second
+	// followInterval is the interval at which the list of members is refreshed. firstFollowInterval
+	// is the shorter interval that is used until a member has responded.
+	followInterval      = 15 * time.Second
+	firstFollowInterval = time.Second
 )
 
 // follow tracks the members until the Client is closed.
-func (l *Client) follow() {
-	file := filepath.Join(l.config.DataPath, membersFile)
-	known := l.loadMembers(file)
+func (c *Client) follow() {
+	file := filepath.Join(c.config.DataPath, membersFile)
+	known := c.loadMembers(file)
 	if len(known.Members) > 0 {
-		l.connectTo(l.withKnown(known.Members))
+		c.connectTo(c.withKnown(known.Members))
 	}
 
-	wait := firstLook
+	wait := firstFollowInterval
 	for {
 		select {
 		case <-time.After(wait):
-		case <-l.ctx.Done():
+		case <-c.ctx.Done():
 			return
 		}
 
-		l.mu.Lock()
-		if !slices.Equal(known.Given, l.configured) {
-			known = newMembership(l.configured)
+		c.mu.Lock()
+		if !slices.Equal(known.Given, c.configured) {
+			known = newMembership(c.configured)
 		}
-		l.mu.Unlock()
-		if next := l.survey(known); !next.equal(known) {
+		c.mu.Unlock()
+		if next := c.survey(known); !next.equal(known) {
 			known = next
-			l.saveMembers(file, known)
+			c.saveMembers(file, known)
 		}
 
 		if len(known.Members) > 0 {
-			l.connectTo(l.withKnown(known.Members))
+			c.connectTo(c.withKnown(known.Members))
 			wait = followInterval
 		}
 	}
@@ -81,29 +81,29 @@ func (m membership) equal(other membership) bool {
 }
 
 // loadMembers returns the membership stored in file, or an empty one.
-func (l *Client) loadMembers(file string) membership {
+func (c *Client) loadMembers(file string) membership {
 	var m membership
-	text, err := datadir.ReadFile(l.config.FS, file)
+	text, err := datadir.ReadFile(c.config.FS, file)
 	if err == nil {
 		err = json.Unmarshal(text, &m)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.log.Warn("LOOKUP failed to load the saved list of cluster members; starting with the configured addresses", "err", err)
+		c.log.Warn("LOOKUP failed to load the saved list of cluster members; starting with the configured addresses", "err", err)
 	}
-	if err != nil || m.Members == nil || !slices.Equal(m.Given, l.config.Addresses) {
-		return newMembership(l.config.Addresses)
+	if err != nil || m.Members == nil || !slices.Equal(m.Given, c.config.Addresses) {
+		return newMembership(c.config.Addresses)
 	}
 	return m
 }
 
-func (l *Client) saveMembers(file string, m membership) {
-	m.Given = l.config.Addresses // the next start does not know of SetAddresses
+func (c *Client) saveMembers(file string, m membership) {
+	m.Given = c.config.Addresses // the next start does not know of SetAddresses
 	text, err := json.Marshal(m)
 	if err == nil {
-		err = datadir.ReplaceFile(l.config.FS, file, text)
+		err = datadir.ReplaceFile(c.config.FS, file, text)
 	}
 	if err != nil {
-		l.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)
+		c.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)
 	}
 }
 
@@ -123,15 +123,15 @@ func (r report) current() bool { return r.member() && r.Leader != "" && r.Ready 
 
 // survey returns the updated membership. One current member that confirms it is enough;
 // before any change, all nsqlookupds are asked.
-func (l *Client) survey(known membership) membership {
+func (c *Client) survey(known membership) membership {
 	var reports []report
-	for _, k := range l.list() {
-		if k.httpAddress() == "" || !k.isNsqraft() {
+	for _, l := range c.list() {
+		if l.httpAddress() == "" || !l.isNsqraft() {
 			continue
 		}
-		r := report{addr: k.addr}
-		if err := k.ask(http.MethodGet, "/cluster", nil, &r.Status); err != nil {
-			l.log.Debug("LOOKUPD("+k.addr+"): failed to query the cluster's members", "err", err)
+		r := report{addr: l.addr}
+		if err := l.ask(http.MethodGet, "/cluster", nil, &r.Status); err != nil {
+			c.log.Debug("LOOKUPD("+l.addr+"): failed to query the cluster's members", "err", err)
 			continue
 		}
 		reports = append(reports, r)
@@ -191,13 +191,13 @@ func (m membership) updated(reports []report) membership {
 
 // withKnown returns the configured addresses, followed by the addresses of the other members in
 // known.
-func (l *Client) withKnown(known map[string]string) []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	addrs, taken := slices.Clone(l.configured), slices.Clone(l.configured)
-	for _, k := range l.links {
-		if slices.Contains(l.configured, k.addr) { // it may be configured under another name than it advertises
-			taken = append(taken, k.announced())
+func (c *Client) withKnown(known map[string]string) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	addrs, taken := slices.Clone(c.configured), slices.Clone(c.configured)
+	for _, l := range c.links {
+		if slices.Contains(c.configured, l.addr) { // it may be configured under another name than it advertises
+			taken = append(taken, l.announced())
 		}
 	}
 	for _, addr := range slices.Sorted(maps.Values(known)) {
@@ -209,11 +209,11 @@ func (l *Client) withKnown(known map[string]string) []string {
 }
 
 // announced returns the TCP address that the nsqlookupd advertises, or "" if it is not known.
-func (k *link) announced() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.peer.BroadcastAddress == "" {
+func (l *link) announced() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.peer.BroadcastAddress == "" {
 		return ""
 	}
-	return net.JoinHostPort(k.peer.BroadcastAddress, strconv.Itoa(k.peer.TCPPort))
+	return net.JoinHostPort(l.peer.BroadcastAddress, strconv.Itoa(l.peer.TCPPort))
 }

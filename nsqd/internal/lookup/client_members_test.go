@@ -18,15 +18,15 @@ import (
 func TestStoredMembersApplyOnlyToTheSameAddresses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), membersFile)
 	members := map[string]string{"n2/1": "b:4160"}
-	l := &Client{config: Config{FS: datadir.OS, Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
-	if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
+	client := &Client{config: Config{FS: datadir.OS, Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
+	if got := client.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("without a file: got %v, want no members", got)
 	}
-	l.saveMembers(file, membership{Members: members})
-	if got := l.loadMembers(file).Members; !maps.Equal(got, members) {
+	client.saveMembers(file, membership{Members: members})
+	if got := client.loadMembers(file).Members; !maps.Equal(got, members) {
 		t.Errorf("loaded %v, want %v", got, members)
 	}
-	other := &Client{config: Config{FS: datadir.OS, Addresses: []string{"z:4160"}}, log: l.log}
+	other := &Client{config: Config{FS: datadir.OS, Addresses: []string{"z:4160"}}, log: client.log}
 	if got := other.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("with another configured address: got %v, want no members", got)
 	}
@@ -34,7 +34,7 @@ func TestStoredMembersApplyOnlyToTheSameAddresses(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
+		if got := client.loadMembers(file).Members; got == nil || len(got) > 0 {
 			t.Errorf("%q: got %v, want no members", text, got)
 		}
 	}

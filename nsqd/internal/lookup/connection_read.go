@@ -76,20 +76,20 @@ func (c *connection) check(cmd command, body []byte) error {
 	if err := json.Unmarshal(body, &welcome); err != nil {
 		return &stepError{"parsing response", errors.New(shortened(body))}
 	}
-	k, peer := c.link, welcome.peerInfo
+	l, peer := c.link, welcome.peerInfo
 	if welcome.Closing {
-		k.setPeer(peer, false)
+		l.setPeer(peer, false)
 		return &stepError{cmd.line, errors.New("nsqlookupd cannot commit the registration; its cluster may have no quorum")}
 	}
 	if welcome.FrequentPings {
 		signal(c.frequentPings)
 	}
-	k.setPending(welcome.Pending)
-	k.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", k.addr, peer))
+	l.setPending(welcome.Pending)
+	l.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", l.addr, peer))
 	if peer.BroadcastAddress == "" {
-		k.log.Error("LOOKUPD(" + k.addr + "): no broadcast address")
+		l.log.Error("LOOKUPD(" + l.addr + "): no broadcast address")
 	}
-	k.setPeer(peer, true)
+	l.setPeer(peer, true)
 	return nil
 }
 
@@ -107,14 +107,14 @@ func (c *connection) checkStatus(cmd command, body []byte) error {
 		}
 	}
 
-	k := c.link
+	l := c.link
 	if name == wire.DetachCommand {
-		k.cancel()
+		l.cancel()
 		return nil
 	}
-	k.setPending(status == wire.Pending)
-	if name == "PING" && k.client.config.fallsBack() {
-		k.client.fallback.pinged(k, c.membership, status == "OK")
+	l.setPending(status == wire.Pending)
+	if name == "PING" && l.client.config.fallsBack() {
+		l.client.fallback.pinged(l, c.membership, status == "OK")
 	}
 	return nil
 }

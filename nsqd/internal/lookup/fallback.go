@@ -61,9 +61,9 @@ type fallback struct {
 	reconfigured time.Time                  // when the configured addresses last changed, including at the start
 }
 
-func newFallback(l *Client) *fallback {
+func newFallback(c *Client) *fallback {
 	return &fallback{
-		client: l, wake: make(chan struct{}, 1), planned: make(chan struct{}, 1),
+		client: c, wake: make(chan struct{}, 1), planned: make(chan struct{}, 1),
 		clusters: make(map[string]memberAddresses),
 	}
 }
@@ -74,43 +74,43 @@ func (c Config) fallsBack() bool { return c.Fallback && !c.Follow && c.Token == 
 
 // pinged records a response to PING, which follows the responses to all earlier registrations. m is the
 // last membership on that connection, or nil.
-func (f *fallback) pinged(k *link, m *wire.Membership, committed bool) {
+func (f *fallback) pinged(l *link, m *wire.Membership, committed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if changed := k.contact.set(committed && (m == nil || !m.Isolated)); changed || m != k.contact.reported {
-		k.contact.reported = m
-		f.learn(k)
+	if changed := l.contact.set(committed && (m == nil || !m.Isolated)); changed || m != l.contact.reported {
+		l.contact.reported = m
+		f.learn(l)
 		signal(f.wake)
 	}
 	// A timer must not end the fallback, because the member may have frozen since its last response.
-	if c := &k.contact; c.working && !c.steady && time.Since(c.since) >= fallbackOverlap {
+	if c := &l.contact; c.working && !c.steady && time.Since(c.since) >= fallbackOverlap {
 		c.steady = true
 		signal(f.wake)
 	}
 }
 
-// pending records that k's nsqlookupd has not committed a command.
-func (f *fallback) pending(k *link) {
+// pending records that l's nsqlookupd has not committed a command.
+func (f *fallback) pending(l *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if k.contact.set(false) {
+	if l.contact.set(false) {
 		signal(f.wake)
 	}
 }
 
-// disconnected records that k has lost its connection, or has failed to connect.
-func (f *fallback) disconnected(k *link) {
+// disconnected records that l has lost its connection, or has failed to connect.
+func (f *fallback) disconnected(l *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	k.contact.reported = nil
-	if k.contact.set(false) {
+	l.contact.reported = nil
+	if l.contact.set(false) {
 		signal(f.wake)
 	}
 }
 
-// learn applies the membership that k has reported. mu is held.
-func (f *fallback) learn(k *link) {
-	c := &k.contact
+// learn applies the membership that l has reported. mu is held.
+func (f *fallback) learn(l *link) {
+	c := &l.contact
 	var m wire.Membership
 	if c.reported != nil {
 		m = *c.reported
@@ -118,7 +118,7 @@ func (f *fallback) learn(k *link) {
 
 	// A configured address changes its cluster only by working for another registry. Until then, it may
 	// be a member that has lost its data.
-	if k.target == nil && (c.working || c.member.cluster == "" || c.member.cluster == m.Cluster) {
+	if l.target == nil && (c.working || c.member.cluster == "" || c.member.cluster == m.Cluster) {
 		if c.member.cluster != "" && c.member.cluster != m.Cluster {
 			c.former = c.member
 		}
@@ -137,9 +137,9 @@ func (f *fallback) forget() {
 	clear(f.clusters)
 	f.reconfigured = time.Now()
 	configured, _ := f.client.linksByKind()
-	for _, k := range configured {
-		k.contact.member, k.contact.former = memberID{}, memberID{}
-		f.learn(k)
+	for _, l := range configured {
+		l.contact.member, l.contact.former = memberID{}, memberID{}
+		f.learn(l)
 	}
 	signal(f.wake)
 }
@@ -149,11 +149,11 @@ func (f *fallback) run() {
 	for {
 		f.client.dropEndedFallbacks()
 		p := f.plan()
-		for _, k := range p.detach {
-			k.target.detach()
+		for _, l := range p.detach {
+			l.target.detach()
 		}
-		for _, k := range p.disconnect {
-			k.cancel()
+		for _, l := range p.disconnect {
+			l.cancel()
 		}
 		for _, t := range p.connect {
 			f.client.addFallback(t)
@@ -199,25 +199,25 @@ func (f *fallback) plan() (p fallbackPlan) {
 	defer f.mu.Unlock()
 	configured, extra := f.client.linksByKind()
 	contacts := make(map[string][]contact) // by cluster
-	for _, k := range configured {
-		contacts[k.contact.member.cluster] = append(contacts[k.contact.member.cluster], k.contact)
+	for _, l := range configured {
+		contacts[l.contact.member.cluster] = append(contacts[l.contact.member.cluster], l.contact)
 	}
 	maps.DeleteFunc(f.clusters, func(id string, _ memberAddresses) bool { return contacts[id] == nil })
 
 	recovered := func(c contact) bool { return c.steady }
-	for _, k := range extra {
-		if members, known := f.clusters[k.target.cluster]; known {
-			k.contact.forgotten = time.Time{}
-			if !slices.Equal(members[k.target.node], k.target.addresses) || slices.ContainsFunc(contacts[k.target.cluster], recovered) {
-				p.detach = append(p.detach, k)
+	for _, l := range extra {
+		if members, known := f.clusters[l.target.cluster]; known {
+			l.contact.forgotten = time.Time{}
+			if !slices.Equal(members[l.target.node], l.target.addresses) || slices.ContainsFunc(contacts[l.target.cluster], recovered) {
+				p.detach = append(p.detach, l)
 			}
 			continue
 		}
-		if k.contact.forgotten.IsZero() {
-			k.contact.forgotten = time.Now()
+		if l.contact.forgotten.IsZero() {
+			l.contact.forgotten = time.Now()
 		}
-		if len(configured) == 0 || k.contact.reported == nil || p.elapsed(k.contact.forgotten, handoverTime) {
-			p.disconnect = append(p.disconnect, k)
+		if len(configured) == 0 || l.contact.reported == nil || p.elapsed(l.contact.forgotten, handoverTime) {
+			p.disconnect = append(p.disconnect, l)
 		}
 	}
 
@@ -237,12 +237,12 @@ func (f *fallback) plan() (p fallbackPlan) {
 func unlinked(cluster string, members memberAddresses, links []*link) (targets []*target) {
 	for _, node := range slices.Sorted(maps.Keys(members)) {
 		id, addresses := memberID{cluster, node}, members[node]
-		linked := slices.ContainsFunc(links, func(k *link) bool {
-			if k.target != nil {
-				return k.target.memberID == id
+		linked := slices.ContainsFunc(links, func(l *link) bool {
+			if l.target != nil {
+				return l.target.memberID == id
 			}
-			c := &k.contact
-			return c.member == id || c.former == id || (c.member.cluster == "" && slices.Contains(addresses, k.addr))
+			c := &l.contact
+			return c.member == id || c.former == id || (c.member.cluster == "" && slices.Contains(addresses, l.addr))
 		})
 		if len(addresses) > 0 && !linked {
 			targets = append(targets, newTarget(id, addresses))

@@ -37,8 +37,8 @@ type hintStore struct {
 	failing bool   // the last update has failed
 }
 
-func newHintStore(l *Client, owner hintOwner) *hintStore {
-	return &hintStore{client: l, path: filepath.Join(l.config.DataPath, hintFile), owner: owner, done: make(chan struct{})}
+func newHintStore(c *Client, owner hintOwner) *hintStore {
+	return &hintStore{client: c, path: filepath.Join(c.config.DataPath, hintFile), owner: owner, done: make(chan struct{})}
 }
 
 // run passes the stored hints to the fallback, and then stores its changes until the Client is closed.
@@ -133,15 +133,15 @@ func (f *fallback) restore(h *hints) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	configured, _ := f.client.linksByKind()
-	for _, k := range configured {
-		if m := h.Configured[k.addr]; m.Cluster != "" && !k.contact.worked {
-			k.contact.member = memberID{m.Cluster, m.Node}
+	for _, l := range configured {
+		if m := h.Configured[l.addr]; m.Cluster != "" && !l.contact.worked {
+			l.contact.member = memberID{m.Cluster, m.Node}
 			f.clusters[m.Cluster] = f.clusters[m.Cluster].updated(h.Clusters[m.Cluster], false)
 		}
 	}
 	// The reports that have arrived during the read are newer than the file.
-	for _, k := range configured {
-		f.learn(k)
+	for _, l := range configured {
+		f.learn(l)
 	}
 	signal(f.wake)
 }
@@ -154,11 +154,11 @@ func (f *fallback) hints() (h *hints, decided bool) {
 	configured, _ := f.client.linksByKind()
 	h = &hints{Configured: make(map[string]hintedMember), Clusters: make(map[string]memberAddresses)}
 	unidentified := 0
-	for _, k := range configured {
-		if m := k.contact.member; m.cluster != "" {
-			h.Configured[k.addr] = hintedMember{m.cluster, m.node}
+	for _, l := range configured {
+		if m := l.contact.member; m.cluster != "" {
+			h.Configured[l.addr] = hintedMember{m.cluster, m.node}
 			h.Clusters[m.cluster] = f.clusters[m.cluster]
-		} else if !k.contact.worked {
+		} else if !l.contact.worked {
 			unidentified++
 		}
 	}

@@ -32,34 +32,34 @@ const (
 var errNoSubscriptions = errors.New("nsqlookupd does not offer subscriptions")
 
 // subscribe receives topic settings from the nsqlookupd until the link is removed.
-func (k *link) subscribe() {
+func (l *link) subscribe() {
 	var retry <-chan time.Time
 	var warned time.Time
 	backoff := minBackoff
 	for {
 		select {
-		case <-k.identified:
+		case <-l.identified:
 		case <-retry:
-		case <-k.source.retry:
-		case <-k.ctx.Done():
+		case <-l.source.retry:
+		case <-l.ctx.Done():
 			return
 		}
 
 		begun := time.Now()
-		err := k.receive()
-		if k.ctx.Err() != nil {
+		err := l.receive()
+		if l.ctx.Err() != nil {
 			return
 		}
-		k.client.topics.failed(k.source)
-		k.standing.decide()
-		k.client.policies.disconnected(k)
+		l.client.topics.failed(l.source)
+		l.standing.decide()
+		l.client.policies.disconnected(l)
 
 		// Brief failures are normal while an nsqlookupd restarts, so only lasting ones cause a warning.
 		level := hclog.Debug
 		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
 			level, warned = hclog.Warn, time.Now()
 		}
-		k.log.Log(level, "LOOKUPD("+k.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
+		l.log.Log(level, "LOOKUPD("+l.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
 
 		backoff = min(2*backoff, maxBackoff)
 		if forbidden(err) {
@@ -78,18 +78,18 @@ func forbidden(err error) bool {
 }
 
 // receive streams if the nsqlookupd can, and polls otherwise, until there is an error.
-func (k *link) receive() error {
+func (l *link) receive() error {
 	for {
-		if k.httpAddress() == "" {
+		if l.httpAddress() == "" {
 			return errors.New("nsqlookupd has not advertised an HTTP port")
 		}
-		k.client.topics.identified(k.source)
-		if k.isNsqraft() {
-			if err := k.stream(); !errors.Is(err, errNoSubscriptions) {
+		l.client.topics.identified(l.source)
+		if l.isNsqraft() {
+			if err := l.stream(); !errors.Is(err, errNoSubscriptions) {
 				return err
 			}
 		}
-		if err := k.poll(); err != nil {
+		if err := l.poll(); err != nil {
 			return err
 		}
 	}
@@ -97,13 +97,13 @@ func (k *link) receive() error {
 
 // upgrade opens a subscription connection. starting reports that the member is not ready, and
 // answers from its stored state for as long as the connection lasts.
-func (k *link) upgrade(timeout time.Duration) (conn io.ReadWriteCloser, starting bool, err error) {
-	ctx, cancel := context.WithTimeout(k.ctx, timeout)
+func (l *link) upgrade(timeout time.Duration) (conn io.ReadWriteCloser, starting bool, err error) {
+	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel() // does not affect an upgraded connection
-	req := k.newRequest(ctx, http.MethodGet, wire.SubscriptionPath, nil)
+	req := l.newRequest(ctx, http.MethodGet, wire.SubscriptionPath, nil)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", wire.SubscriptionProtocol)
-	resp, err := k.do(k.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
+	resp, err := l.do(l.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status != http.StatusServiceUnavailable {
 		return nil, false, errNoSubscriptions // an older version, or a proxy that refuses upgrades
 	}
@@ -119,15 +119,15 @@ func (k *link) upgrade(timeout time.Duration) (conn io.ReadWriteCloser, starting
 }
 
 // stream follows all topics over one connection, and returns why that ended.
-func (k *link) stream() error {
-	timeout := max(k.client.config.RequestTimeout, answerTimeout)
-	conn, starting, err := k.upgrade(timeout)
+func (l *link) stream() error {
+	timeout := max(l.client.config.RequestTimeout, answerTimeout)
+	conn, starting, err := l.upgrade(timeout)
 	if err != nil {
 		return err
 	}
-	ctx, end := context.WithCancelCause(k.ctx)
+	ctx, end := context.WithCancelCause(l.ctx)
 	s := &stream{
-		link: k, topics: k.client.topics, source: k.source,
+		link: l, topics: l.client.topics, source: l.source,
 		out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout,
 	}
 	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no response within %v", timeout)) })
@@ -246,17 +246,17 @@ func (s *stream) exchange(ctx context.Context) error {
 
 // poll asks GET /channels about each new topic, and about the others in rotation. It returns
 // nil after a reconnect, because the nsqlookupd may have been upgraded.
-func (k *link) poll() error {
+func (l *link) poll() error {
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
-	k.pollPolicies()
+	l.pollPolicies()
 
 	for {
-		questions, _ := k.client.topics.take(k.source, maxQueries)
+		questions, _ := l.client.topics.take(l.source, maxQueries)
 		errs := make([]error, len(questions))
 		var queries sync.WaitGroup
 		for i, q := range questions {
-			queries.Go(func() { errs[i] = k.query(q) })
+			queries.Go(func() { errs[i] = l.query(q) })
 		}
 		queries.Wait()
 		if err := cmp.Or(errs...); err != nil {
@@ -264,62 +264,62 @@ func (k *link) poll() error {
 		}
 
 		select {
-		case <-k.source.wake:
+		case <-l.source.wake:
 		case <-sweep.C:
-			k.pollPolicies()
-			k.client.topics.sweep(k.source)
-		case <-k.identified:
+			l.pollPolicies()
+			l.client.topics.sweep(l.source)
+		case <-l.identified:
 			return nil
-		case <-k.ctx.Done():
-			return k.ctx.Err()
+		case <-l.ctx.Done():
+			return l.ctx.Err()
 		}
 	}
 }
 
 // pollPolicies asks GET /policies, which works through a proxy that refuses subscriptions. After a
 // failure, the next sweep asks again.
-func (k *link) pollPolicies() {
-	if k.client.policies.store == nil {
+func (l *link) pollPolicies() {
+	if l.client.policies.store == nil {
 		return
 	}
 	offered := new(wire.Policies)
 	var protection wire.Protection
-	if k.isNsqraft() {
+	if l.isNsqraft() {
 		var err error
-		protection, err = k.askSettings("/policies", url.Values{"consistent": {"true"}}, offered)
+		protection, err = l.askSettings("/policies", url.Values{"consistent": {"true"}}, offered)
 		if e, ok := errors.AsType[*StatusError](err); err != nil && (!ok || e.Status != http.StatusNotFound) {
-			k.log.Debug("LOOKUPD("+k.addr+"): failed to query the queue policies", "err", err)
+			l.log.Debug("LOOKUPD("+l.addr+"): failed to query the queue policies", "err", err)
 			return
 		}
 	}
-	restated := k.client.trust.hear(k, statement{offered.Cluster, protection})
-	k.client.policies.received(k, offered, true)
+	restated := l.client.trust.hear(l, statement{offered.Cluster, protection})
+	l.client.policies.received(l, offered, true)
 	if restated {
-		k.client.reconsiderTrust()
+		l.client.reconsiderTrust()
 	}
 }
 
 // askSettings decodes the response to a GET request into v, and returns the protection that it states.
-func (k *link) askSettings(path string, query url.Values, v any) (wire.Protection, error) {
-	header, err := k.askWithHeader(http.MethodGet, path, query, v)
+func (l *link) askSettings(path string, query url.Values, v any) (wire.Protection, error) {
+	header, err := l.askWithHeader(http.MethodGet, path, query, v)
 	return wire.Protection(header.Get(wire.ProtectionHeader)), err
 }
 
 // query asks about one topic.
-func (k *link) query(q question) error {
+func (l *link) query(q question) error {
 	params := url.Values{"topic": {q.sub.name}}
-	if k.isNsqraft() && !q.first {
+	if l.isNsqraft() && !q.first {
 		// This answer has no cluster ID by which a lagging member could be recognized.
 		params.Set("consistent", "true")
 	}
 
 	var known cluster.Channels
-	protection, err := k.askSettings("/channels", params, &known)
+	protection, err := l.askSettings("/channels", params, &known)
 	if err != nil {
 		if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusServiceUnavailable && !q.first {
 			return nil // no quorum; the rotation returns to this topic
 		}
-		k.client.topics.askAgain(k.source, q)
+		l.client.topics.askAgain(l.source, q)
 		return err
 	}
 
@@ -330,7 +330,7 @@ func (k *link) query(q question) error {
 		settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: name, Paused: paused})
 	}
 
-	k.client.trust.weaken(k, protection)
-	k.forward(wire.SubscriptionEvent{Topic: settings}, q)
+	l.client.trust.weaken(l, protection)
+	l.forward(wire.SubscriptionEvent{Topic: settings}, q)
 	return nil
 }

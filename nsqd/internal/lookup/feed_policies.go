@@ -37,44 +37,44 @@ type policyFeed struct {
 	mu sync.Mutex
 }
 
-// received takes the policies that k offers. consistent reports a linearizable read.
-func (f *policyFeed) received(k *link, p *wire.Policies, consistent bool) {
+// received takes the policies that l offers. consistent reports a linearizable read.
+func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	if f.store == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	previous := k.offer
-	k.offer = offer{p, previous.confirmed || consistent}
+	previous := l.offer
+	l.offer = offer{p, previous.confirmed || consistent}
 	current := f.choose()
-	if !k.trustedWithSettings() {
+	if !l.trustedWithSettings() {
 		if p.Revision > 0 && compareChanges(p, current) != 0 {
-			k.client.trust.ignore(k, "policies")
+			l.client.trust.ignore(l, "policies")
 		}
 		return
 	}
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
 	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 &&
 		(p.Cluster != current.Cluster || !f.offeredByAny(current)) {
-		f.log.Warn("LOOKUPD("+k.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
+		f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
 			"to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
 			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
 	}
 }
 
-func (k *link) trustedWithSettings() bool {
-	return k.client.trust.check(k, wire.Protection.CoversSettings) == nil
+func (l *link) trustedWithSettings() bool {
+	return l.client.trust.check(l, wire.Protection.CoversSettings) == nil
 }
 
 // offeredByAny reports whether an nsqlookupd has sent p. mu is held.
 func (f *policyFeed) offeredByAny(p *wire.Policies) bool {
-	return slices.ContainsFunc(f.links(), func(k *link) bool { return k.offer.policies != nil && compareChanges(k.offer.policies, p) == 0 })
+	return slices.ContainsFunc(f.links(), func(l *link) bool { return l.offer.policies != nil && compareChanges(l.offer.policies, p) == 0 })
 }
 
-// disconnected records that k no longer receives changes.
-func (f *policyFeed) disconnected(k *link) {
+// disconnected records that l no longer receives changes.
+func (f *policyFeed) disconnected(l *link) {
 	f.mu.Lock()
-	k.offer.confirmed = false
+	l.offer.confirmed = false
 	f.mu.Unlock()
 	f.reconsider()
 }
@@ -92,9 +92,9 @@ func (f *policyFeed) reconsider() {
 // choose updates the store and returns its policies. mu is held.
 func (f *policyFeed) choose() *wire.Policies {
 	var offers []offer
-	for _, k := range f.links() {
-		o := k.offer
-		if o.policies != nil && !k.trustedWithSettings() {
+	for _, l := range f.links() {
+		o := l.offer
+		if o.policies != nil && !l.trustedWithSettings() {
 			o.policies = &wire.Policies{Cluster: o.policies.Cluster} // still shows that the nsqd has not moved
 		}
 		offers = append(offers, o)

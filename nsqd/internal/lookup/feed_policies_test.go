@@ -108,22 +108,22 @@ func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 	nsqtest.Simulate(t, func(t *testing.T) {
 		a, b, empty := lookupdtest.Start(t), lookupdtest.Start(t), lookupdtest.Start(t)
 		exempt(t, a, "a")
-		l, lines := newTestLinks(t, nil, new(fakeNSQD), a.TCP)
-		topic, store := subscribe(l, "t"), new(fakePolicyStore)
-		l.policies.store = store
-		l.Open()
+		client, lines := newTestLinks(t, nil, new(fakeNSQD), a.TCP)
+		topic, store := subscribe(client, "t"), new(fakePolicyStore)
+		client.policies.store = store
+		client.Open()
 		<-topic.released
 		if !store.has("a") {
 			t.Errorf("the topic starts with the policies %+v, want the policies of registry a", store.Current())
 		}
 
-		l.SetAddresses([]string{a.TCP, b.TCP})
+		client.SetAddresses([]string{a.TCP, b.TCP})
 		time.Sleep(time.Second) // changes are ordered by their time
 		exempt(t, b, "b")
 		eventually(t, "the latest change applies", func() bool { return store.has("b") })
-		l.SetAddresses([]string{a.TCP})
+		client.SetAddresses([]string{a.TCP})
 		eventually(t, "the remaining registry applies", func() bool { return store.has("a") })
-		l.SetAddresses([]string{empty.TCP})
+		client.SetAddresses([]string{empty.TCP})
 		eventually(t, "the nsqd warns about the empty registry", func() bool {
 			return strings.Contains(lines.String(), "LOOKUPD("+empty.TCP+"): this nsqd keeps its queue policies")
 		})
@@ -147,13 +147,13 @@ func TestPoliciesArePolledWithoutASubscription(t *testing.T) {
 				w.WriteHeader(tt.status)
 				fmt.Fprint(w, `{"cluster_id":"A","revision":7,"changed_ns":1,"policies":[]}`)
 			}))
-			l, _ := newTestLinks(t, nil, new(fakeNSQD))
-			k, store := newLink(l, server.Listener.Addr().String()), new(fakePolicyStore)
-			k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
-			k.peer.Version = "1.3.0+raft"
-			l.policies = &policyFeed{store: store, links: func() []*link { return []*link{k} }, log: hclog.NewNullLogger()}
-			k.pollPolicies()
-			if answered := k.offer.policies != nil; answered != tt.answered || store.Current().Revision != tt.revision {
+			client, _ := newTestLinks(t, nil, new(fakeNSQD))
+			l, store := newLink(client, server.Listener.Addr().String()), new(fakePolicyStore)
+			l.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
+			l.peer.Version = "1.3.0+raft"
+			client.policies = &policyFeed{store: store, links: func() []*link { return []*link{l} }, log: hclog.NewNullLogger()}
+			l.pollPolicies()
+			if answered := l.offer.policies != nil; answered != tt.answered || store.Current().Revision != tt.revision {
 				t.Errorf("after status %d: answered is %v and the policies are %+v; want %v and revision %d", tt.status, answered, store.Current(), tt.answered, tt.revision)
 			}
 		})

@@ -37,9 +37,9 @@ type dialError struct{ error }
 
 func (e dialError) Unwrap() error { return e.error }
 
-func (l *Client) newHTTPClient() *http.Client {
+func (c *Client) newHTTPClient() *http.Client {
 	bounded := func(ctx context.Context, addr string, connect func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
-		if timeout := l.config.ConnectTimeout; timeout > 0 {
+		if timeout := c.config.ConnectTimeout; timeout > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, timeout)
 			defer cancel()
@@ -52,10 +52,10 @@ func (l *Client) newHTTPClient() *http.Client {
 	}
 
 	return &http.Client{
-		Timeout: l.config.RequestTimeout,
+		Timeout: c.config.RequestTimeout,
 		Transport: &http.Transport{
-			DialContext:            func(ctx context.Context, _, addr string) (net.Conn, error) { return bounded(ctx, addr, l.Dial) },
-			DialTLSContext:         func(ctx context.Context, _, addr string) (net.Conn, error) { return bounded(ctx, addr, l.connect) },
+			DialContext:            func(ctx context.Context, _, addr string) (net.Conn, error) { return bounded(ctx, addr, c.Dial) },
+			DialTLSContext:         func(ctx context.Context, _, addr string) (net.Conn, error) { return bounded(ctx, addr, c.connect) },
 			MaxConnsPerHost:        maxQueries,
 			MaxIdleConnsPerHost:    maxQueries,
 			IdleConnTimeout:        10 * time.Second,
@@ -68,10 +68,10 @@ func (l *Client) newHTTPClient() *http.Client {
 // Ask sends a request to one nsqlookupd after another and yields each outcome, until the
 // caller stops. The outcome is nil if the JSON response was decoded into v, and a *StatusError
 // if the request was refused. An nsqlookupd that has never answered IDENTIFY is skipped.
-func (l *Client) Ask(method, path string, query url.Values, v any) iter.Seq[error] {
+func (c *Client) Ask(method, path string, query url.Values, v any) iter.Seq[error] {
 	return func(yield func(error) bool) {
-		for _, k := range l.list() {
-			if k.httpAddress() != "" && !yield(k.ask(method, path, query, v)) {
+		for _, l := range c.list() {
+			if l.httpAddress() != "" && !yield(l.ask(method, path, query, v)) {
 				return
 			}
 		}
@@ -79,51 +79,51 @@ func (l *Client) Ask(method, path string, query url.Values, v any) iter.Seq[erro
 }
 
 // httpAddress returns the nsqlookupd's HTTP address, or "" if it is not known yet.
-func (k *link) httpAddress() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.httpAddressLocked()
+func (l *link) httpAddress() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.httpAddressLocked()
 }
 
-func (k *link) httpAddressLocked() string {
-	if k.peer.HTTPPort <= 0 || k.peer.HTTPPort > 65535 {
+func (l *link) httpAddressLocked() string {
+	if l.peer.HTTPPort <= 0 || l.peer.HTTPPort > 65535 {
 		return ""
 	}
-	host := k.peer.BroadcastAddress
-	if host == "" || net.ParseIP(host).IsUnspecified() || k.viaDialled {
-		host, _, _ = net.SplitHostPort(k.dialled())
+	host := l.peer.BroadcastAddress
+	if host == "" || net.ParseIP(host).IsUnspecified() || l.viaDialled {
+		host, _, _ = net.SplitHostPort(l.dialled())
 	}
-	return net.JoinHostPort(host, strconv.Itoa(k.peer.HTTPPort))
+	return net.JoinHostPort(host, strconv.Itoa(l.peer.HTTPPort))
 }
 
 // unreachable switches between the announced and the dialled host after addr has failed.
 // The announced name may not resolve from this host.
-func (k *link) unreachable(addr string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if addr == k.httpAddressLocked() {
-		k.viaDialled = !k.viaDialled
+func (l *link) unreachable(addr string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if addr == l.httpAddressLocked() {
+		l.viaDialled = !l.viaDialled
 	}
 }
 
-func (k *link) newRequest(ctx context.Context, method, path string, query url.Values) *http.Request {
-	u := &url.URL{Scheme: "http", Host: k.httpAddress(), Path: path, RawQuery: query.Encode()}
-	if k.client.config.TLS != nil {
+func (l *link) newRequest(ctx context.Context, method, path string, query url.Values) *http.Request {
+	u := &url.URL{Scheme: "http", Host: l.httpAddress(), Path: path, RawQuery: query.Encode()}
+	if l.client.config.TLS != nil {
 		u.Scheme = "https"
 	}
 	req := &http.Request{Method: method, URL: u, Header: http.Header{"Accept": {"application/vnd.nsq; version=1.0"}}}
-	if token := k.client.config.Token; token != "" {
+	if token := l.client.config.Token; token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	return req.WithContext(ctx)
 }
 
 // do sends req and returns the response, which must have the wanted status.
-func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Request, wanted int) (*http.Response, error) {
+func (l *link) do(send func(*http.Request) (*http.Response, error), req *http.Request, wanted int) (*http.Response, error) {
 	resp, err := send(req)
 	if err != nil {
 		if _, ok := errors.AsType[dialError](err); ok {
-			k.unreachable(req.URL.Host)
+			l.unreachable(req.URL.Host)
 		}
 		return nil, err
 	}
@@ -136,15 +136,15 @@ func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Re
 }
 
 // ask decodes the nsqlookupd's JSON response into v.
-func (k *link) ask(method, path string, query url.Values, v any) error {
-	_, err := k.askWithHeader(method, path, query, v)
+func (l *link) ask(method, path string, query url.Values, v any) error {
+	_, err := l.askWithHeader(method, path, query, v)
 	return err
 }
 
 // askWithHeader is ask, and also returns the header of a successful response.
-func (k *link) askWithHeader(method, path string, query url.Values, v any) (http.Header, error) {
-	req := k.newRequest(k.ctx, method, path, query)
-	resp, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
+func (l *link) askWithHeader(method, path string, query url.Values, v any) (http.Header, error) {
+	req := l.newRequest(l.ctx, method, path, query)
+	resp, err := l.do(l.client.HTTP.Do, req, http.StatusOK)
 	if err != nil {
 		return nil, err
 	}

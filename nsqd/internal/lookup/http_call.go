@@ -46,22 +46,22 @@ var ErrUnreachable = errors.New("no nsqlookupd is reachable")
 //
 // With Config.Guarded, Call skips the nsqlookupds with which anyone can register as a replica. If
 // there are no others, the error is an *UntrustedError.
-func (l *Client) Call(ctx context.Context, r Request, v any) error {
-	if l.config.Guarded {
-		l.trust.await(ctx)
+func (c *Client) Call(ctx context.Context, r Request, v any) error {
+	if c.config.Guarded {
+		c.trust.await(ctx)
 	}
 
-	links := slices.Clone(l.list())
-	if i := slices.Index(links, l.answered.Load()); i > 0 {
+	links := slices.Clone(c.list())
+	if i := slices.Index(links, c.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
 	}
 
 	result := ErrUnreachable
-	links = slices.DeleteFunc(links, func(k *link) bool {
-		if k.httpAddress() == "" {
+	links = slices.DeleteFunc(links, func(l *link) bool {
+		if l.httpAddress() == "" {
 			return true
 		}
-		err := l.trust.check(k, wire.Protection.CoversReplication)
+		err := c.trust.check(l, wire.Protection.CoversReplication)
 		if err != nil && errors.Is(result, ErrUnreachable) {
 			result = err
 		}
@@ -72,12 +72,12 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 		err := a.decode(v)
 		refused, ok := errors.AsType[*StatusError](err)
 		if err == nil || (ok && refused.Status < http.StatusInternalServerError && !refused.UnknownPath()) {
-			l.answered.Store(a.link)
+			c.answered.Store(a.link)
 			return err
 		}
 
-		if first := l.answered.Load(); first == a.link || !slices.Contains(links, first) { // otherwise another call has moved on
-			l.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
+		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) { // otherwise another call has moved on
+			c.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
 		}
 		// An unknown path only shows that this nsqlookupd lacks the route, so it hides no other error.
 		if !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
@@ -118,11 +118,11 @@ func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 		for begun, ended := 0, 0; ended < len(links); {
 			var hedge <-chan time.Time
 			if begun < len(links) {
-				k := links[begun]
+				l := links[begun]
 				begun++
 				calls.Go(func() {
-					body, err := k.call(ctx, r)
-					outcomes <- attempt{k, body, err}
+					body, err := l.call(ctx, r)
+					outcomes <- attempt{l, body, err}
 				})
 				if r.Method == http.MethodGet {
 					hedge = time.After(hedgeDelay)
@@ -143,16 +143,16 @@ func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 	}
 }
 
-func (k *link) call(ctx context.Context, r Request) ([]byte, error) {
+func (l *link) call(ctx context.Context, r Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	defer context.AfterFunc(k.ctx, cancel)()
-	req := k.newRequest(ctx, r.Method, r.Path, r.Query)
+	defer context.AfterFunc(l.ctx, cancel)()
+	req := l.newRequest(ctx, r.Method, r.Path, r.Query)
 	if r.Body != nil {
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
 		req.Header.Set("Content-Type", "application/json")
 	}
-	resp, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
+	resp, err := l.do(l.client.HTTP.Do, req, http.StatusOK)
 	if err != nil {
 		return nil, err
 	}

@@ -28,14 +28,14 @@ func TestCallPassesAFrozenMember(t *testing.T) {
 	} {
 		r.Path = "/replication"
 		synctest.Test(t, func(t *testing.T) {
-			l, _, _ := guardedClient(t, "a:4160", "b:4160")
-			l.config.Guarded, l.HTTP = false, &http.Client{Transport: frozenMember("a")}
+			client, _, _ := guardedClient(t, "a:4160", "b:4160")
+			client.config.Guarded, client.HTTP = false, &http.Client{Transport: frozenMember("a")}
 			for i, host := range []string{"a", "b"} {
-				l.links[i].peer.BroadcastAddress, l.links[i].peer.HTTPPort = host, 4161
+				client.links[i].peer.BroadcastAddress, client.links[i].peer.HTTPPort = host, 4161
 			}
 			for _, want := range []time.Duration{delay, 0} {
 				began, answer := time.Now(), 0
-				err := l.Call(t.Context(), r, &answer)
+				err := client.Call(t.Context(), r, &answer)
 				if err != nil || answer != 1 || time.Since(began) != want {
 					t.Errorf("%s returned %d, %v after %v; want 1 after %v", r.Method, answer, err, time.Since(began), want)
 				}

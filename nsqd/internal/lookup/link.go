@@ -91,27 +91,27 @@ type link struct {
 	end          context.CancelCauseFunc // closes the connection; nil before the first one
 }
 
-func newLink(l *Client, addr string) *link {
-	ctx, cancel := context.WithCancel(l.ctx)
-	return &link{client: l, addr: addr, log: l.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
+func newLink(c *Client, addr string) *link {
+	ctx, cancel := context.WithCancel(c.ctx)
+	return &link{client: c, addr: addr, log: c.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
 		identified: make(chan struct{}, 1), source: newSource(addr), standing: newStanding(ctx)}
 }
 
 // notify queues a notice. It never blocks.
-func (k *link) notify(n notice) {
-	k.mu.Lock()
-	if len(k.notices) == maxNotices {
-		k.notices, k.overflowed = nil, true
+func (l *link) notify(n notice) {
+	l.mu.Lock()
+	if len(l.notices) == maxNotices {
+		l.notices, l.overflowed = nil, true
 	}
-	if !k.overflowed {
-		k.notices = append(k.notices, n)
+	if !l.overflowed {
+		l.notices = append(l.notices, n)
 	}
-	k.mu.Unlock()
-	k.wakeWriter()
+	l.mu.Unlock()
+	l.wakeWriter()
 }
 
 // wakeWriter wakes the connection's writer, so that it sends any changes.
-func (k *link) wakeWriter() { signal(k.wake) }
+func (l *link) wakeWriter() { signal(l.wake) }
 
 // signal puts an element into c, unless c is full.
 func signal(c chan<- struct{}) {
@@ -122,65 +122,65 @@ func signal(c chan<- struct{}) {
 }
 
 // disconnect closes the current connection, if any. run then reconnects immediately.
-func (k *link) disconnect() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.end != nil {
-		k.end(errReconnect)
+func (l *link) disconnect() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.end != nil {
+		l.end(errReconnect)
 	}
 }
 
 // take removes and returns the queued notices in order. behind reports that they overflowed and
 // were dropped.
-func (k *link) take() (notices []notice, behind bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	notices, behind = k.notices, k.overflowed
-	k.notices, k.overflowed = nil, false
+func (l *link) take() (notices []notice, behind bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	notices, behind = l.notices, l.overflowed
+	l.notices, l.overflowed = nil, false
 	return notices, behind
 }
 
 // listed reports whether the nsqlookupd is assumed to list this nsqd in its lookups.
-func (k *link) listed() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return time.Since(k.lastResponse) < listedFor
+func (l *link) listed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.lastResponse) < listedFor
 }
 
 // setPending records whether the last answer was uncommitted.
-func (k *link) setPending(pending bool) {
-	k.mu.Lock()
-	changed := k.pending != pending
-	k.pending = pending
-	k.mu.Unlock()
+func (l *link) setPending(pending bool) {
+	l.mu.Lock()
+	changed := l.pending != pending
+	l.pending = pending
+	l.mu.Unlock()
 	if !changed {
 		return
 	}
-	k.wakeWriter()
+	l.wakeWriter()
 	if pending {
-		k.client.fallback.pending(k)
-		k.log.Warn("LOOKUPD(" + k.addr + "): registrations are pending; this member serves them but cannot commit them yet")
+		l.client.fallback.pending(l)
+		l.log.Warn("LOOKUPD(" + l.addr + "): registrations are pending; this member serves them but cannot commit them yet")
 	} else {
-		k.log.Info("LOOKUPD(" + k.addr + "): registrations are committed")
+		l.log.Info("LOOKUPD(" + l.addr + "): registrations are committed")
 	}
 }
 
-func (k *link) isPending() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.pending
+func (l *link) isPending() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.pending
 }
 
 // committed reports whether the current connection has a committed registration.
-func (k *link) committed() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.live && !k.pending
+func (l *link) committed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.live && !l.pending
 }
 
 // run connects to the nsqlookupd, and reconnects with backoff until the link is removed.
-func (k *link) run() {
-	defer k.cancel()
+func (l *link) run() {
+	defer l.cancel()
 	backoff := minBackoff
 	for {
 		begun := time.Now()
@@ -188,17 +188,17 @@ func (k *link) run() {
 		if backoff == minBackoff {
 			level = hclog.Info
 		}
-		k.log.Log(level, "LOOKUP connecting to "+k.addr)
+		l.log.Log(level, "LOOKUP connecting to "+l.addr)
 
-		err := k.runConnection()
-		k.client.fallback.disconnected(k)
-		k.client.topics.disconnected(k.source)
-		if k.httpAddress() == "" {
-			k.client.topics.failed(k.source)
-			k.standing.decide()
+		err := l.runConnection()
+		l.client.fallback.disconnected(l)
+		l.client.topics.disconnected(l.source)
+		if l.httpAddress() == "" {
+			l.client.topics.failed(l.source)
+			l.standing.decide()
 		}
 
-		if k.ctx.Err() != nil {
+		if l.ctx.Err() != nil {
 			return
 		}
 		if errors.Is(err, errReconnect) {
@@ -208,25 +208,25 @@ func (k *link) run() {
 		if time.Since(begun) >= steadyTime {
 			backoff = minBackoff
 			if step, ok := errors.AsType[*stepError](err); !ok || step.step != connectStep { // a slow attempt is no recovery
-				k.lastLoggedStep = ""
+				l.lastLoggedStep = ""
 			}
 		}
 		if denied(err) || errors.Is(err, errOtherMember) {
 			backoff = deniedBackoff
-			k.mu.Lock()
-			k.lastResponse = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
-			k.mu.Unlock()
+			l.mu.Lock()
+			l.lastResponse = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
+			l.mu.Unlock()
 		}
-		k.logFailure(err)
-		k.client.hurry(k)
+		l.logFailure(err)
+		l.client.hurry(l)
 
 		// The jitter keeps the nsqds from reconnecting all at once.
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
-		case <-k.hurry:
-		case <-k.detached():
+		case <-l.hurry:
+		case <-l.detached():
 			return
-		case <-k.ctx.Done():
+		case <-l.ctx.Done():
 			return
 		}
 		backoff = min(2*backoff, maxBackoff)
@@ -258,33 +258,33 @@ func denied(err error) bool {
 
 // logFailure logs err in upstream's format. A failure that repeats within repeatInterval is logged at
 // debug level.
-func (k *link) logFailure(err error) {
+func (l *link) logFailure(err error) {
 	step := ""
 	if e, ok := errors.AsType[*stepError](err); ok {
 		step = e.step
 	}
 	level := hclog.Error
-	if step == k.lastLoggedStep && time.Since(k.lastLogged) < repeatInterval {
+	if step == l.lastLoggedStep && time.Since(l.lastLogged) < repeatInterval {
 		level = hclog.Debug
 	} else {
-		k.lastLoggedStep, k.lastLogged = step, time.Now()
+		l.lastLoggedStep, l.lastLogged = step, time.Now()
 	}
-	k.log.Log(level, fmt.Sprintf("LOOKUPD(%s): %v", k.addr, err))
+	l.log.Log(level, fmt.Sprintf("LOOKUPD(%s): %v", l.addr, err))
 }
 
 // runConnection opens one connection and keeps the nsqlookupd up to date until it closes. It
 // returns the reason why it closed.
-func (k *link) runConnection() error {
-	conn, preamble, err := k.dial(k.ctx)
+func (l *link) runConnection() error {
+	conn, preamble, err := l.dial(l.ctx)
 	if err != nil {
 		return &stepError{connectStep, err}
 	}
-	ctx, end := context.WithCancelCause(k.ctx)
-	k.mu.Lock()
-	k.end = end
-	k.mu.Unlock()
+	ctx, end := context.WithCancelCause(l.ctx)
+	l.mu.Lock()
+	l.end = end
+	l.mu.Unlock()
 	c := &connection{
-		link:  k,
+		link:  l,
 		conn:  conn,
 		out:   []byte(preamble),
 		slots: make(chan struct{}, maxOutstanding),
@@ -306,11 +306,11 @@ func (k *link) runConnection() error {
 
 // setPeer records an IDENTIFY response and wakes subscribe. Rejections repeat rapidly, so an
 // unchanged one is ignored.
-func (k *link) setPeer(peer peerInfo, accepted bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if accepted || peer != k.peer {
-		k.peer, k.viaDialled = peer, false
-		signal(k.identified)
+func (l *link) setPeer(peer peerInfo, accepted bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if accepted || peer != l.peer {
+		l.peer, l.viaDialled = peer, false
+		signal(l.identified)
 	}
 }

@@ -19,19 +19,19 @@ const farewellTimeout = 500 * time.Millisecond
 // Farewell sends BYE to the nsqraft nsqlookupds. It is called after Close if the nsqd has no
 // messages left. Without BYE, they remember the nsqd as absent. Upstream nsqlookupd does not
 // support this command.
-func (l *Client) Farewell() {
-	self := l.config.Identity()
+func (c *Client) Farewell() {
+	self := c.config.Identity()
 	bye := fmt.Sprintf("BYE %s %s", net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort)), self.Instance)
-	if l.config.Token != "" {
-		bye += " " + l.config.Token
+	if c.config.Token != "" {
+		bye += " " + c.config.Token
 	}
 	bye += "\n"
 	ctx, cancel := context.WithTimeout(context.Background(), farewellTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for _, k := range l.list() {
-		if k.isNsqraft() {
-			all.Go(func() { k.sendLine(ctx, bye) })
+	for _, l := range c.list() {
+		if l.isNsqraft() {
+			all.Go(func() { l.sendLine(ctx, bye) })
 		}
 	}
 	all.Wait()
@@ -39,8 +39,8 @@ func (l *Client) Farewell() {
 
 // sendLine sends a line and waits for any response. Errors are ignored, because a lost BYE only
 // causes an unnecessary report of an absent nsqd.
-func (k *link) sendLine(ctx context.Context, line string) {
-	conn, preamble, err := k.dial(ctx)
+func (l *link) sendLine(ctx context.Context, line string) {
+	conn, preamble, err := l.dial(ctx)
 	if err != nil {
 		return
 	}
@@ -52,10 +52,10 @@ func (k *link) sendLine(ctx context.Context, line string) {
 }
 
 // isNsqraft reports whether the nsqlookupd's last IDENTIFY response had an nsqraft version.
-func (k *link) isNsqraft() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return Ours(k.peer.Version)
+func (l *link) isNsqraft() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Ours(l.peer.Version)
 }
 
 // Ours reports whether version is that of an nsqraft daemon, as opposed to upstream NSQ.

@@ -32,45 +32,45 @@ func newTarget(id memberID, addresses []string) *target {
 	return &target{memberID: id, addresses: addresses, detached: detached, detach: sync.OnceFunc(func() { close(detached) })}
 }
 
-func newFallbackLink(l *Client, t *target) *link {
-	k := newLink(l, t.addresses[0])
+func newFallbackLink(c *Client, t *target) *link {
+	l := newLink(c, t.addresses[0])
 	// The topics store the names of their sources, and a discovered address belongs only in hintFile.
-	k.target, k.source = t, newSource(t.cluster+"/"+t.node)
-	k.source.fallback = true
-	return k
+	l.target, l.source = t, newSource(t.cluster+"/"+t.node)
+	l.source.fallback = true
+	return l
 }
 
-// detached returns a channel that is closed when the link is no longer needed. It is nil unless k is a
+// detached returns a channel that is closed when the link is no longer needed. It is nil unless l is a
 // fallback link.
-func (k *link) detached() <-chan struct{} {
-	if k.target == nil {
+func (l *link) detached() <-chan struct{} {
+	if l.target == nil {
 		return nil
 	}
-	return k.target.detached
+	return l.target.detached
 }
 
 // dialled returns the address of the link's current or last connection.
-func (k *link) dialled() string {
-	if k.target == nil {
-		return k.addr
+func (l *link) dialled() string {
+	if l.target == nil {
+		return l.addr
 	}
-	return k.target.addresses[k.target.current.Load()]
+	return l.target.addresses[l.target.current.Load()]
 }
 
 // dial connects to the nsqlookupd. The caller must send preamble before its first command.
-func (k *link) dial(ctx context.Context) (conn net.Conn, preamble string, err error) {
-	t := k.target
+func (l *link) dial(ctx context.Context) (conn net.Conn, preamble string, err error) {
+	t := l.target
 	if t == nil {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		conn, err = k.client.connect(ctx, k.addr)
+		conn, err = l.client.connect(ctx, l.addr)
 		return conn, magicV1, err
 	}
 
 	first := int(t.current.Load())
 	for n := range t.addresses {
 		i := (first + n) % len(t.addresses)
-		if conn, err = k.client.connectToMember(ctx, t.addresses[i], t.memberID); err == nil {
+		if conn, err = l.client.connectToMember(ctx, t.addresses[i], t.memberID); err == nil {
 			t.current.Store(int32(i))
 			return conn, "", nil
 		}
@@ -80,10 +80,10 @@ func (k *link) dial(ctx context.Context) (conn net.Conn, preamble string, err er
 
 // connectToMember returns a connection to addr on which the given member has confirmed its identity. The
 // check must precede IDENTIFY, with which any other nsqlookupd would list this nsqd.
-func (l *Client) connectToMember(ctx context.Context, addr string, id memberID) (net.Conn, error) {
+func (c *Client) connectToMember(ctx context.Context, addr string, id memberID) (net.Conn, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := l.connect(dialing, addr)
+	conn, err := c.connect(dialing, addr)
 	if err != nil {
 		return nil, err
 	}

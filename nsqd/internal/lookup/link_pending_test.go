@@ -13,13 +13,13 @@ func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, _ := newTestLinks(t, network, many(1), "lookupd:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, many(1), "lookupd:4160")
+		client.Open()
 		want := func(committed bool, when string) {
 			t.Helper()
 			synctest.Wait()
-			if !l.Listed() || l.Committed() != committed {
-				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, l.Listed(), l.Committed(), committed)
+			if !client.Listed() || client.Committed() != committed {
+				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, client.Listed(), client.Committed(), committed)
 			}
 		}
 		begun := time.Now()
@@ -44,8 +44,8 @@ func TestRestartedMemberIsReconnectedWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		other := listenAs(t, network, "other:4160")
-		l, _ := newTestLinks(t, network, new(fakeNSQD), "restarted:4160", "other:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, new(fakeNSQD), "restarted:4160", "other:4160")
+		client.Open()
 		other.accept().welcome().acknowledge("PING")
 		time.Sleep(10 * time.Second)
 		restarted := listenAs(t, network, "restarted:4160")

@@ -13,8 +13,8 @@ func TestLinkPingsFrequentlyOnConnectionsThatAcceptIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
+		client.Open()
 		for _, tt := range []struct {
 			response string
 			want     time.Duration
@@ -40,9 +40,9 @@ func TestLinkSendsTheMessageCountOnlyToNsqraft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
-		l.config.Unfinished = func() int { return 42 }
-		l.Open()
+		client, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
+		client.config.Unfinished = func() int { return 42 }
+		client.Open()
 		for response, want := range map[string]string{strings.Replace(welcome, "}", `,"frequent_pings":true}`, 1): "PING  42", welcome: "PING"} {
 			c := lookupd.accept()
 			c.hello()

@@ -33,19 +33,19 @@ type fakeNSQD struct {
 	all []Registration
 }
 
-func (h *fakeNSQD) current() []Registration {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Clone(h.all)
+func (f *fakeNSQD) current() []Registration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.all)
 }
 
 // change adds or removes a registration. Removing a topic also removes its channels.
-func (h *fakeNSQD) change(r Registration, exists bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.all = slices.DeleteFunc(h.all, func(o Registration) bool { return o == r || r.Channel == "" && o.Topic == r.Topic && !exists })
+func (f *fakeNSQD) change(r Registration, exists bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.all = slices.DeleteFunc(f.all, func(o Registration) bool { return o == r || r.Channel == "" && o.Topic == r.Topic && !exists })
 	if exists {
-		h.all = append(h.all, r)
+		f.all = append(f.all, r)
 	}
 }
 
@@ -55,16 +55,16 @@ type logBuffer struct {
 	buf bytes.Buffer
 }
 
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(p)
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
 }
 
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.String()
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
 }
 
 var testIdentity = wire.Identity{Version: "1.3.0+raft", TCPPort: 4150, HTTPPort: 4151, BroadcastAddress: "nsqd", Hostname: "nsqd"}
@@ -80,18 +80,18 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs .
 	}
 	dialer := new(dial.Dialer)
 	t.Cleanup(func() { dialer.Close() })
-	l := New(Config{
+	client := New(Config{
 		FS: datadir.OS, Addresses: addrs, ConnectTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
 		Identity: func() wire.Identity { return testIdentity }, Registrations: has.current, State: func() string { return "" },
 		Unfinished: func() int { return 0 },
 	}, dialer, log)
-	l.Dial = nsqtest.Dial(t)
+	client.Dial = nsqtest.Dial(t)
 	if network != nil {
-		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
+		client.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
 	}
-	t.Cleanup(l.Release)
-	t.Cleanup(l.Close)
-	return l, lines
+	t.Cleanup(client.Release)
+	t.Cleanup(client.Close)
+	return client, lines
 }
 
 // A fakeLookupd accepts one connection at a time.
@@ -201,15 +201,15 @@ func TestLinkRegistersExistingQueuesAndChanges(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
 		has := &fakeNSQD{all: []Registration{{"a", ""}, {"a", "x"}, {"b", ""}, {"c", "y"}}}
-		l, lines := newTestLinks(t, network, has, "lookupd:4160")
-		l.Open()
+		client, lines := newTestLinks(t, network, has, "lookupd:4160")
+		client.Open()
 		c := lookupd.accept().welcome()
 		c.acknowledge("REGISTER a x", "REGISTER b", "REGISTER c y", "PING")
 		for _, n := range []notice{
 			{Registration{"d", ""}, true}, {Registration{"d", "z"}, true}, {Registration{"a", "x"}, false}, {Registration{"d", ""}, false}, {Registration{"d", ""}, true},
 		} {
 			has.change(n.Registration, n.exists)
-			l.Notify(n.Topic, n.Channel, n.exists)
+			client.Notify(n.Topic, n.Channel, n.exists)
 		}
 		c.acknowledge("REGISTER d", "REGISTER d z", "UNREGISTER a x", "UNREGISTER d", "REGISTER d")
 
@@ -233,7 +233,7 @@ func TestLinkRegistersExistingQueuesAndChanges(t *testing.T) {
 			}
 		}
 
-		l.Close()
+		client.Close()
 		c.awaitClose()
 	})
 }
@@ -242,8 +242,8 @@ func TestLinkPingsAndReconnectsAfterATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, lines := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
-		l.Open()
+		client, lines := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
+		client.Open()
 		c := lookupd.accept().welcome()
 		begun := time.Now()
 		c.acknowledge("PING") // the end of the replay
@@ -271,17 +271,17 @@ func TestListedWhileOneNsqlookupdAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b := listenAs(t, network, "a:4160"), listenAs(t, network, "b:4160")
-		l, lines := newTestLinks(t, network, new(fakeNSQD))
-		l.Open()
+		client, lines := newTestLinks(t, network, new(fakeNSQD))
+		client.Open()
 		want := func(listed bool, when string) {
 			t.Helper()
 			synctest.Wait()
-			if l.Listed() != listed {
-				t.Errorf("%s: listed %v, want %v", when, l.Listed(), listed)
+			if client.Listed() != listed {
+				t.Errorf("%s: listed %v, want %v", when, client.Listed(), listed)
 			}
 		}
 		want(true, "without nsqlookupds")
-		l.SetAddresses([]string{"a:4160", "b:4160"})
+		client.SetAddresses([]string{"a:4160", "b:4160"})
 		refuses, accepts := a.accept(), b.accept()
 		refuses.hello()
 		accepts.hello()
@@ -304,15 +304,15 @@ func TestListedWhileOneNsqlookupdAnswers(t *testing.T) {
 
 func TestLinkBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, lines := newTestLinks(t, nil, new(fakeNSQD), "lookupd:4160")
+		client, lines := newTestLinks(t, nil, new(fakeNSQD), "lookupd:4160")
 		var dials []time.Time
-		l.Dial = func(context.Context, string) (net.Conn, error) {
+		client.Dial = func(context.Context, string) (net.Conn, error) {
 			dials = append(dials, time.Now())
 			return nil, io.ErrClosedPipe
 		}
-		l.Open()
+		client.Open()
 		time.Sleep(5 * time.Minute)
-		l.Close()
+		client.Close()
 		backoff := minBackoff
 		for i := range len(dials) - 1 {
 			if gap := dials[i+1].Sub(dials[i]); gap < backoff/2 || gap > backoff {
@@ -334,14 +334,14 @@ func TestDeniedNSQDReconnectsSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
+		client.Open()
 		revoked := lookupd.accept()
 		revoked.welcome()
 		revoked.acknowledge("PING")
 		revoked.conn.Close()
 		synctest.Wait()
-		if !l.Listed() {
+		if !client.Listed() {
 			t.Error("the nsqd is unlisted directly after a disconnect")
 		}
 		var last time.Time
@@ -355,7 +355,7 @@ func TestDeniedNSQDReconnectsSlowly(t *testing.T) {
 			c.answer("E_UNAUTHORIZED the token is unknown")
 			c.awaitClose()
 			synctest.Wait()
-			if l.Listed() {
+			if client.Listed() {
 				t.Error("the nsqd counts as listed by an nsqlookupd that refuses it")
 			}
 		}
@@ -369,8 +369,8 @@ func TestDisconnectRetriesTheOtherLookupdsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		b := listenAs(t, network, "b:4160")
-		l, _ := newTestLinks(t, network, new(fakeNSQD), "a:4160", "b:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, new(fakeNSQD), "a:4160", "b:4160")
+		client.Open()
 		conn := b.accept()
 		conn.welcome()
 		conn.acknowledge("PING")
@@ -416,8 +416,8 @@ func TestInvalidResponsesCloseTheConnection(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := nsqtest.NewNetwork()
 				lookupd := listenAs(t, network, "lookupd:4160")
-				l, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"a", ""}}}, "lookupd:4160")
-				l.Open()
+				client, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"a", ""}}}, "lookupd:4160")
+				client.Open()
 				c := lookupd.accept()
 				c.hello()
 				c.expect("REGISTER a", "PING")
@@ -451,8 +451,8 @@ func TestReplayIsPipelinedAndRestartsAfterADisconnect(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
 		has := many(5000)
-		l, _ := newTestLinks(t, network, has, "lookupd:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, has, "lookupd:4160")
+		client.Open()
 		c := lookupd.accept()
 		c.hello()
 		// Commands are pipelined, up to maxOutstanding.
@@ -503,9 +503,9 @@ func (s state) apply(line string) {
 	}
 }
 
-func (h *fakeNSQD) state() state {
+func (f *fakeNSQD) state() state {
 	s := make(state)
-	for _, r := range h.current() {
+	for _, r := range f.current() {
 		s.apply("REGISTER " + r.Topic + " " + r.Channel)
 	}
 	return s
@@ -516,15 +516,15 @@ func TestLaggingLinkSendsOnlyTheDifference(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
 		has := &fakeNSQD{all: []Registration{{"old", "x"}, {"older", "x"}, {"older", "y"}}}
-		l, _ := newTestLinks(t, network, has, "lookupd:4160")
-		l.Open()
+		client, _ := newTestLinks(t, network, has, "lookupd:4160")
+		client.Open()
 		c := lookupd.accept().welcome()
 		c.acknowledge("REGISTER old x", "REGISTER older x", "REGISTER older y")
 
 		// The nsqlookupd does not respond for a while.
 		change := func(r Registration, exists bool) {
 			has.change(r, exists)
-			l.Notify(r.Topic, r.Channel, exists)
+			client.Notify(r.Topic, r.Channel, exists)
 		}
 		change(Registration{"old", ""}, false)
 		change(Registration{"older", "x"}, false)
@@ -559,8 +559,8 @@ func TestLinkConverges(t *testing.T) {
 			network := nsqtest.NewNetwork()
 			lookupd := listenAs(t, network, "lookupd:4160")
 			has := new(fakeNSQD)
-			l, _ := newTestLinks(t, network, has, "lookupd:4160")
-			l.Open()
+			client, _ := newTestLinks(t, network, has, "lookupd:4160")
+			client.Open()
 			c := lookupd.accept().welcome()
 			known := make(state)
 			settle := func() {
@@ -592,14 +592,14 @@ func TestLinkConverges(t *testing.T) {
 						continue // a channel can change only in an existing topic
 					}
 					has.change(r, exists)
-					l.Notify(r.Topic, r.Channel, exists)
+					client.Notify(r.Topic, r.Channel, exists)
 				}
 			}
 			settle()
 			if want := has.state(); !reflect.DeepEqual(known, want) {
 				rt.Fatalf("the registrations are %v, want %v", known, want)
 			}
-			l.Close()
+			client.Close()
 		})
 	})
 }
@@ -608,29 +608,29 @@ func TestSetAddressesKeepsUnchangedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b, c := listenAs(t, network, "a:1"), listenAs(t, network, "b:1"), listenAs(t, network, "c:1")
-		l, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"x", ""}}}, "a:1", "b:1", "a:1")
-		l.Open()
+		client, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"x", ""}}}, "a:1", "b:1", "a:1")
+		client.Open()
 		toA, toB := a.accept().welcome(), b.accept().welcome()
 		toA.acknowledge("REGISTER x", "PING")
 		toB.acknowledge("REGISTER x", "PING")
-		if got := l.Addresses(); !slices.Equal(got, []string{"a:1", "b:1"}) {
+		if got := client.Addresses(); !slices.Equal(got, []string{"a:1", "b:1"}) {
 			t.Errorf("the addresses are %v, want a:1 and b:1", got)
 		}
-		l.SetAddresses([]string{"c:1", "b:1"})
+		client.SetAddresses([]string{"c:1", "b:1"})
 		toA.awaitClose()
 		c.accept().welcome().acknowledge("REGISTER x")
-		l.Notify("x", "y", true)
+		client.Notify("x", "y", true)
 		toB.acknowledge("REGISTER x y")
-		if got := l.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
+		if got := client.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
 			t.Errorf("the addresses are %v, want c:1 and b:1", got)
 		}
 		if want := "LOOKUP(a:1): removing peer"; !strings.Contains(lines.String(), want) {
 			t.Errorf("no line with %q in:\n%s", want, lines)
 		}
-		l.Close()
-		l.SetAddresses([]string{"a:1"})
-		l.Notify("z", "", true)
-		if got := l.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
+		client.Close()
+		client.SetAddresses([]string{"a:1"})
+		client.Notify("z", "", true)
+		if got := client.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
 			t.Errorf("after Close, the addresses are %v, want them unchanged", got)
 		}
 	})
@@ -642,18 +642,18 @@ func TestHungLookupdDelaysNoOther(t *testing.T) {
 		good, silent := listenAs(t, network, "good:1"), listenAs(t, network, "mute:1")
 		network.Cut("nsqd", "away:1")
 		has := many(3 * maxOutstanding)
-		l, _ := newTestLinks(t, network, has, "away:1", "mute:1", "good:1")
+		client, _ := newTestLinks(t, network, has, "away:1", "mute:1", "good:1")
 		begun := time.Now()
-		l.Open()
+		client.Open()
 		silent.accept().hello()
 		c := good.accept().welcome()
 		for _, r := range has.all {
 			c.acknowledge("REGISTER " + r.Topic + " c")
 		}
 		c.acknowledge("PING")
-		l.Notify("new", "", true)
+		client.Notify("new", "", true)
 		c.acknowledge("REGISTER new")
-		l.Close()
+		client.Close()
 		c.awaitClose()
 		if took := time.Since(begun); took > 0 {
 			t.Errorf("the healthy nsqlookupd was delayed by %v, want no delay", took)
@@ -669,14 +669,14 @@ func FuzzAnswers(f *testing.F) {
 		synctest.Test(t, func(t *testing.T) {
 			network := nsqtest.NewNetwork()
 			lookupd := listenAs(t, network, "lookupd:4160")
-			l, _ := newTestLinks(t, network, many(3), "lookupd:4160")
-			l.Open()
+			client, _ := newTestLinks(t, network, many(3), "lookupd:4160")
+			client.Open()
 			c := lookupd.accept()
 			c.hello()
 			c.conn.Write(data)
 			c.conn.Close()
 			lookupd.accept().welcome() // the link reconnects
-			l.Close()
+			client.Close()
 		})
 	})
 }

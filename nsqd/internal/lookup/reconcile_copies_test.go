@@ -182,10 +182,10 @@ func TestCopyIsRemovedOnceTheLookupdHasSettled(t *testing.T) {
 	for name, cluster := range map[string]string{"stream": "x", "polling": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, _ := openWith(t, registry{cluster: cluster, index: 1})
+				client, _ := openWith(t, registry{cluster: cluster, index: 1})
 				topic := &fakeTopic{released: make(chan string, 1), channels: []string{"lost"}}
 				topic.mu.Lock()
-				topic.sub, _ = l.Resume("t", topic, &State{Listings: map[string][]listing{"lost": {{Address: "lookupd0:4160", Cluster: "old", Index: 9}}}})
+				topic.sub, _ = client.Resume("t", topic, &State{Listings: map[string][]listing{"lost": {{Address: "lookupd0:4160", Cluster: "old", Index: 9}}}})
 				topic.sub.ChannelCreated("lost", true)
 				topic.mu.Unlock()
 				time.Sleep(settleTime - time.Second)
@@ -203,18 +203,18 @@ func TestCopyIsRemovedOnceTheLookupdHasSettled(t *testing.T) {
 
 func TestHoldEndsWithTheFirstSecondsOfAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{down: true}, registry{down: true})
+		client, _ := openWith(t, registry{down: true}, registry{down: true})
 		time.Sleep(3 * time.Second)
-		subscribe(l, "early").wantRelease(t, "", minHold-3*time.Second, minHold-3*time.Second)
-		subscribe(l, "late").wantRelease(t, "", 0, 0)
+		subscribe(client, "early").wantRelease(t, "", minHold-3*time.Second, minHold-3*time.Second)
+		subscribe(client, "late").wantRelease(t, "", 0, 0)
 	})
 }
 
 func TestNewTopicAsksARecoveredLookupdAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{channels: "a", cluster: "x", refusing: time.Minute})
+		client, _ := openWith(t, registry{channels: "a", cluster: "x", refusing: time.Minute})
 		time.Sleep(time.Minute)
-		topic := subscribe(l, "t")
+		topic := subscribe(client, "t")
 		topic.wantRelease(t, "a", 0, 0)
 		if len(topic.sub.State().Listings) > 0 {
 			t.Error("channel a is a copy, but upstream nsqd would have it")
@@ -224,11 +224,11 @@ func TestNewTopicAsksARecoveredLookupdAtOnce(t *testing.T) {
 
 func TestUpstreamRuleDoesNotHoldATopicForRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{channels: "a", refusing: 3 * time.Second})
-		l.topics.mu.Lock()
-		l.topics.mode = CopyNone
-		l.topics.mu.Unlock()
-		topic := subscribe(l, "t")
+		client, _ := openWith(t, registry{channels: "a", refusing: 3 * time.Second})
+		client.topics.mu.Lock()
+		client.topics.mode = CopyNone
+		client.topics.mu.Unlock()
+		topic := subscribe(client, "t")
 		topic.wantRelease(t, "", 0, 0)
 		time.Sleep(time.Minute)
 		if topic.String() != "" {
@@ -252,10 +252,10 @@ func TestCreatorOfATopicWaitsBrieflyForTheFirstQuery(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, _ := openWith(t, tt.registries...)
+				client, _ := openWith(t, tt.registries...)
 				time.Sleep(time.Second)
 				begun := time.Now()
-				subscribe(l, "t").sub.AwaitFirstQuery()
+				subscribe(client, "t").sub.AwaitFirstQuery()
 				if time.Since(begun) != tt.want {
 					t.Errorf("waited for %v, want %v", time.Since(begun), tt.want)
 				}

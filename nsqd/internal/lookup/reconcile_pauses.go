@@ -7,13 +7,13 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// forward passes an event of k to the topics. q is the question that it answers, or zero.
-func (k *link) forward(e wire.SubscriptionEvent, q question) {
-	untrusted := e.Topic != nil && k.client.trust.withholdsPauses(k)
-	if untrusted && k.isNsqraft() && k.client.topics.changesPauses(e) {
-		k.client.trust.ignore(k, "pauses")
+// forward passes an event of l to the topics. q is the question that it answers, or zero.
+func (l *link) forward(e wire.SubscriptionEvent, q question) {
+	untrusted := e.Topic != nil && l.client.trust.withholdsPauses(l)
+	if untrusted && l.isNsqraft() && l.client.topics.changesPauses(e) {
+		l.client.trust.ignore(l, "pauses")
 	}
-	k.client.topics.received(k.source, e, q, untrusted)
+	l.client.topics.received(l.source, e, q, untrusted)
 }
 
 // changesPauses reports whether a has other pauses than its topic last accepted from that cluster.
@@ -24,7 +24,7 @@ func (t *topics) changesPauses(a wire.SubscriptionEvent) bool {
 	if s == nil {
 		return false
 	}
-	last := s.rules.cluster(a.Cluster)
+	last := s.reconciler.cluster(a.Cluster)
 	for name, paused := range pausesOf(a.Topic) {
 		if paused != last.hasPause(name) {
 			return true

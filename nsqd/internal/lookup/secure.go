@@ -10,20 +10,20 @@ import (
 )
 
 // connect dials an nsqlookupd, with TLS if that is configured.
-func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := l.Dial(ctx, addr)
-	if err != nil || l.config.TLS == nil {
+func (c *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := c.Dial(ctx, addr)
+	if err != nil || c.config.TLS == nil {
 		return conn, err
 	}
-	config := l.config.TLS().Clone()
+	config := c.config.TLS().Clone()
 	config.ServerName, _, _ = net.SplitHostPort(addr)
-	tracked := &trackedConn{conn, l.secured}
+	tracked := &trackedConn{conn, c.secured}
 	secured := tls.Client(tracked, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
 		state := secured.ConnectionState()
-		l.secured.add(tracked, handshake{addr, config, state})
+		c.secured.add(tracked, handshake{addr, config, state})
 		// CloseRejected misses a connection whose handshake overlaps the reload.
-		if verify := l.config.TLS().VerifyConnection; verify != nil {
+		if verify := c.config.TLS().VerifyConnection; verify != nil {
 			err = verify(state)
 		}
 	}
@@ -36,10 +36,10 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 
 // CloseRejected closes each TLS connection to an nsqlookupd for which check returns an error. That
 // includes subscriptions and HTTP connections. Call it after Config.TLS has changed its result.
-func (l *Client) CloseRejected(check func(tls.ConnectionState) error) {
-	for conn, h := range l.secured.snapshot() {
+func (c *Client) CloseRejected(check func(tls.ConnectionState) error) {
+	for conn, h := range c.secured.snapshot() {
 		if err := check(h.state); err != nil {
-			l.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "reason", err)
+			c.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "reason", err)
 			conn.Close()
 		}
 	}

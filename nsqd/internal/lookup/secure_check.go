@@ -28,52 +28,52 @@ type refusal struct {
 // CheckRenewal asks the nsqlookupds whether this nsqd may register with the certificate of after. It
 // returns an error if one of them accepts only the certificate of before, and none accepts only that
 // of after. An nsqlookupd that does not respond within callTimeout is ignored.
-func (l *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
-	if l.config.TLS == nil {
+func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
+	if c.config.TLS == nil {
 		return nil
 	}
-	links := slices.DeleteFunc(l.list(), func(k *link) bool { return !k.isNsqraft() || k.httpAddress() == "" })
+	links := slices.DeleteFunc(c.list(), func(l *link) bool { return !l.isNsqraft() || l.httpAddress() == "" })
 	committed := 0
-	for _, k := range links {
-		if k.committed() {
+	for _, l := range links {
+		if l.committed() {
 			committed++
 		}
 	}
 
-	last := l.secured.refusal.Load()
+	last := c.secured.refusal.Load()
 	recent := last != nil && time.Since(last.at) < deniedBackoff
 	if recent && last.committed == committed && tlsconfig.SameCertificate(last.config, after.Client) {
 		return last.err
 	}
-	err := l.compareCertificates(links, before, after)
+	err := c.compareCertificates(links, before, after)
 	if err != nil {
-		l.secured.refusal.Store(&refusal{after.Client, committed, time.Now(), err})
+		c.secured.refusal.Store(&refusal{after.Client, committed, time.Now(), err})
 	}
 	return err
 }
 
 // compareCertificates is CheckRenewal for the given links, without the reuse of a result.
-func (l *Client) compareCertificates(links []*link, before, after *tlsconfig.Configs) error {
-	ctx, cancel := context.WithTimeout(l.ctx, callTimeout)
+func (c *Client) compareCertificates(links []*link, before, after *tlsconfig.Configs) error {
+	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 	defer cancel()
 	previous, renewed := make([]error, len(links)), make([]error, len(links))
 	var probes sync.WaitGroup
-	for i, k := range links {
-		probes.Go(func() { renewed[i] = k.probe(ctx, after.Client) })
+	for i, l := range links {
+		probes.Go(func() { renewed[i] = l.probe(ctx, after.Client) })
 		if before.Usable() { // otherwise its denial would hide that of the renewal
-			probes.Go(func() { previous[i] = k.probe(ctx, before.Client) })
+			probes.Go(func() { previous[i] = l.probe(ctx, before.Client) })
 		}
 	}
 	probes.Wait()
 
 	var first error
-	for i, k := range links {
+	for i, l := range links {
 		lost := deniesCertificate(renewed[i]) && !deniesCertificate(previous[i])
 		switch {
 		case renewed[i] == nil && deniesCertificate(previous[i]):
 			return nil
 		case lost && first == nil:
-			first = explainDenial(k.addr, renewed[i])
+			first = explainDenial(l.addr, renewed[i])
 		}
 	}
 	return first
@@ -81,9 +81,9 @@ func (l *Client) compareCertificates(links []*link, before, after *tlsconfig.Con
 
 // probe returns nil if the nsqlookupd gives the role nsqd to a client with config. The request requires
 // that role, and changes nothing because it has no body.
-func (k *link) probe(ctx context.Context, config *tls.Config) error {
-	req := k.newRequest(ctx, http.MethodPost, "/replication", nil)
-	raw, err := k.client.Dial(ctx, req.URL.Host)
+func (l *link) probe(ctx context.Context, config *tls.Config) error {
+	req := l.newRequest(ctx, http.MethodPost, "/replication", nil)
+	raw, err := l.client.Dial(ctx, req.URL.Host)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (k *link) probe(ctx context.Context, config *tls.Config) error {
 		req.Write(conn) // the read fails too
 		return http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), req)
 	}
-	resp, err := k.do(send, req, http.StatusBadRequest)
+	resp, err := l.do(send, req, http.StatusBadRequest)
 	if err != nil {
 		return err
 	}

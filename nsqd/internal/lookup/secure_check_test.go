@@ -38,9 +38,9 @@ func newRenewalSite(t *testing.T, ca *nsqtest.Authority, roles ...string) *renew
 	t.Cleanup(servers.Wait)
 	for i, names := range roles {
 		host := string(rune('a' + i))
-		k := newLink(s.Client, host+":4160")
-		k.peer = peerInfo{HTTPPort: 4161, Version: "1.3.0+raft"}
-		s.links = append(s.links, k)
+		l := newLink(s.Client, host+":4160")
+		l.peer = peerInfo{HTTPPort: 4161, Version: "1.3.0+raft"}
+		s.links = append(s.links, l)
 
 		config := s.load("lookupd").Server
 		if names == "open" {

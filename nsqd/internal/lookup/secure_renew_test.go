@@ -48,8 +48,8 @@ func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {
 				}
 				load("old")
 				network := nsqtest.NewNetwork()
-				l, _ := newTestLinks(t, network, new(fakeNSQD), tt.addrs...)
-				l.config.TLS = current.Load
+				client, _ := newTestLinks(t, network, new(fakeNSQD), tt.addrs...)
+				client.config.TLS = current.Load
 
 				var mu sync.Mutex
 				var accepted []time.Time
@@ -71,8 +71,8 @@ func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {
 						}
 					})
 				}
-				defer l.Close()
-				l.Open()
+				defer client.Close()
+				client.Open()
 				// The fakes answer only IDENTIFY, so the test must end before the links time out.
 				time.Sleep((answerTimeout - 4*renewInterval) / 2)
 
@@ -81,11 +81,11 @@ func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {
 					return string(material)
 				}
 				var before []string
-				for _, h := range l.secured.snapshot() {
+				for _, h := range client.secured.snapshot() {
 					before = append(before, id(h.state))
 				}
 				load(tt.own)
-				l.Renew(func(state tls.ConnectionState) error {
+				client.Renew(func(state tls.ConnectionState) error {
 					if slices.Contains(before, id(state)) {
 						return tt.rejection
 					}

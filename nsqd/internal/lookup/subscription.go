@@ -33,28 +33,28 @@ type Subscription struct {
 	queried chan struct{} // closed by endFirstQuery
 
 	// Guarded by topics.mu.
-	rules   *reconciler
-	heard   map[*source]bool   // sources that have answered a question
-	answers map[*source]answer // the newest of each, not applied yet
-	stored  map[*source]answer // as answers, from starting members; see useStored
-	since   time.Time          // start of the wait for the first answers
-	held    bool               // Release is still to be called
-	timer   *time.Timer        // for the next step of the wait, or a retry
+	reconciler *reconciler
+	heard      map[*source]bool   // sources that have answered a question
+	answers    map[*source]answer // the newest of each, not applied yet
+	stored     map[*source]answer // as answers, from starting members; see useStored
+	since      time.Time          // start of the wait for the first answers
+	held       bool               // Release is still to be called
+	timer      *time.Timer        // for the next step of the wait, or a retry
 }
 
 // Subscribe follows a topic that was just created. If held is true, the topic must keep its
 // messages from its channels until Release. A name may have one open Subscription.
-func (l *Client) Subscribe(name string, topic Topic) (s *Subscription, held bool) {
-	return l.topics.add(name, topic, State{Phase: phaseNew}, true)
+func (c *Client) Subscribe(name string, topic Topic) (s *Subscription, held bool) {
+	return c.topics.add(name, topic, State{Phase: phaseNew}, true)
 }
 
 // Resume is Subscribe for a topic that was loaded from disk, with its stored State or nil.
 // The caller reports the topic's channels with ChannelCreated before Client.Open.
-func (l *Client) Resume(name string, topic Topic, stored *State) (s *Subscription, held bool) {
+func (c *Client) Resume(name string, topic Topic, stored *State) (s *Subscription, held bool) {
 	if stored == nil {
 		stored = &State{Phase: phaseAdopting}
 	}
-	return l.topics.add(name, topic, *stored, false)
+	return c.topics.add(name, topic, *stored, false)
 }
 
 // AwaitFirstQuery returns when the nsqlookupds have answered or failed a new topic's first query, or
@@ -83,7 +83,7 @@ func (s *Subscription) State() *State {
 	if !s.topics.configured {
 		return nil
 	}
-	return s.rules.state()
+	return s.reconciler.state()
 }
 
 // Wants reports whether a channel of Update.Create must still be created, and whether as a copy.
@@ -91,8 +91,8 @@ func (s *Subscription) State() *State {
 func (s *Subscription) Wants(channel string) (wanted, copied bool) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	_, wanted = s.rules.missing[channel]
-	_, copied = s.rules.copies[channel]
+	_, wanted = s.reconciler.missing[channel]
+	_, copied = s.reconciler.copies[channel]
 	return wanted, copied
 }
 
@@ -101,7 +101,7 @@ func (s *Subscription) Wants(channel string) (wanted, copied bool) {
 func (s *Subscription) Paused(channel string) bool {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	clusters := s.rules.clusters
+	clusters := s.reconciler.clusters
 	return len(clusters) > 0 && slices.Contains(clusters[len(clusters)-1].Paused, channel)
 }
 
@@ -114,7 +114,7 @@ func (s *Subscription) ChannelCreated(channel string, copied bool) (paused bool)
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
 	s.topic.StateChanged()
-	return s.rules.created(channel, copied)
+	return s.reconciler.created(channel, copied)
 }
 
 // ChannelDeleted records a request to delete the channel, whether or not the topic had it.
@@ -126,7 +126,7 @@ func (s *Subscription) ChannelDeleted(channel string) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
 	s.topic.StateChanged()
-	s.rules.remove(channel)
+	s.reconciler.remove(channel)
 	s.topics.confirm(s)
 }
 
@@ -138,7 +138,7 @@ func (s *Subscription) PauseChanging(channel string) {
 	}
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	s.rules.override(channel)
+	s.reconciler.override(channel)
 	s.topics.confirm(s)
 }
 
@@ -158,7 +158,7 @@ func (s *Subscription) Close() {
 			src.ask(s.name, false)
 		}
 	}
-	channels := slices.Concat(s.rules.former, s.rules.deletedByAge(), slices.Collect(maps.Keys(s.rules.local)))
+	channels := slices.Concat(s.reconciler.former, s.reconciler.deletedByAge(), slices.Collect(maps.Keys(s.reconciler.local)))
 	if len(channels) > 0 {
 		slices.Sort(channels)
 		t.deleted = append(t.deleted[max(0, len(t.deleted)+1-keptDeletions):], deletedTopic{s.name, slices.Compact(channels)})
@@ -177,13 +177,13 @@ func (s *Subscription) next() Update {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
 	s.topic.StateChanged()
-	before := s.rules.deletions
+	before := s.reconciler.deletions
 	answers := slices.Collect(maps.Values(s.answers))
 	// An unconfirmed answer to a request is retried with the heartbeat, because the cluster may have no quorum.
 	pushed := slices.ContainsFunc(answers, func(a answer) bool { return !a.Requested })
-	u := s.rules.reconcile(answers, s.topics.addresses)
+	u := s.reconciler.reconcile(answers, s.topics.addresses)
 	s.answers = nil
-	if s.rules.deletions != before || pushed && s.rules.needsConfirmation() {
+	if s.reconciler.deletions != before || pushed && s.reconciler.needsConfirmation() {
 		s.topics.confirm(s)
 	}
 	return u

@@ -33,12 +33,12 @@ type fakeTopic struct {
 	channels []string
 }
 
-func subscribe(l *Client, name string) *fakeTopic {
+func subscribe(client *Client, name string) *fakeTopic {
 	f := &fakeTopic{released: make(chan string, 1)}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var held bool
-	f.sub, held = l.Subscribe(name, f)
+	f.sub, held = client.Subscribe(name, f)
 	if !held {
 		f.released <- ""
 	}
@@ -176,7 +176,7 @@ func (f *fakeRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // openWith returns an open Client that has connected to the registries.
-func openWith(t *testing.T, registries ...registry) (l *Client, fakes []*fakeRegistry) {
+func openWith(t *testing.T, registries ...registry) (client *Client, fakes []*fakeRegistry) {
 	network := nsqtest.NewNetwork()
 	var addrs []string
 	for i, r := range registries {
@@ -199,10 +199,10 @@ func openWith(t *testing.T, registries ...registry) (l *Client, fakes []*fakeReg
 		}()
 		t.Cleanup(func() { links.Close(); server.Close() })
 	}
-	l, _ = newTestLinks(t, network, new(fakeNSQD), addrs...)
-	l.Open()
+	client, _ = newTestLinks(t, network, new(fakeNSQD), addrs...)
+	client.Open()
 	synctest.Wait()
-	return l, fakes
+	return client, fakes
 }
 
 func TestNewTopicIsHeldUntilTheLookupdsAnswer(t *testing.T) {
@@ -239,8 +239,8 @@ func TestNewTopicIsHeldUntilTheLookupdsAnswer(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, _ := openWith(t, tt.registries...)
-				subscribe(l, "t").wantRelease(t, tt.want, tt.least, tt.most)
+				client, _ := openWith(t, tt.registries...)
+				subscribe(client, "t").wantRelease(t, tt.want, tt.least, tt.most)
 			})
 		})
 	}
@@ -248,37 +248,37 @@ func TestNewTopicIsHeldUntilTheLookupdsAnswer(t *testing.T) {
 
 func TestRejectedIdentifyDoesNotCountAsListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if l, _ := openWith(t, registry{cluster: "x", closing: true}); l.Listed() || l.Committed() {
-			t.Errorf("listed: %t, committed: %t; want neither", l.Listed(), l.Committed())
+		if client, _ := openWith(t, registry{cluster: "x", closing: true}); client.Listed() || client.Committed() {
+			t.Errorf("listed: %t, committed: %t; want neither", client.Listed(), client.Committed())
 		}
 	})
 }
 
 func TestEphemeralTopicDoesNotWaitForRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{down: true})
-		subscribe(l, "t#ephemeral").wantRelease(t, "", 0, 0)
+		client, _ := openWith(t, registry{down: true})
+		subscribe(client, "t#ephemeral").wantRelease(t, "", 0, 0)
 	})
 }
 
 func TestHungLookupdDelaysOnceAndItsLateAnswerCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{channels: "a"}, registry{channels: "h", stalled: 12 * time.Second, latency: time.Millisecond})
-		first := subscribe(l, "first")
+		client, _ := openWith(t, registry{channels: "a"}, registry{channels: "h", stalled: 12 * time.Second, latency: time.Millisecond})
+		first := subscribe(client, "first")
 		first.wantRelease(t, "a", 5*time.Second, 5*time.Second)
-		subscribe(l, "second").wantRelease(t, "a", 0, 0)
+		subscribe(client, "second").wantRelease(t, "a", 0, 0)
 		time.Sleep(8 * time.Second)
 		if got := first.String(); got != "a h" {
 			t.Errorf("after the late answer, the channels are %q, want a and h", got)
 		}
-		subscribe(l, "third").wantRelease(t, "a h", time.Millisecond, time.Millisecond)
+		subscribe(client, "third").wantRelease(t, "a h", time.Millisecond, time.Millisecond)
 	})
 }
 
 func TestFailedCreationIsRetriedWithinTheHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := openWith(t, registry{channels: "a b", latency: time.Millisecond})
-		topic := subscribe(l, "t")
+		client, _ := openWith(t, registry{channels: "a b", latency: time.Millisecond})
+		topic := subscribe(client, "t")
 		topic.failures.Store(2)
 		topic.wantRelease(t, "a b", 2*applyRetry, 3*applyRetry)
 	})
@@ -286,23 +286,23 @@ func TestFailedCreationIsRetriedWithinTheHold(t *testing.T) {
 
 func TestAnswerForADeletedTopicIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, fakes := openWith(t, registry{channels: "a", cluster: "x", latency: time.Second})
+		client, fakes := openWith(t, registry{channels: "a", cluster: "x", latency: time.Second})
 		fakes[0].added.Store(new("deleted"))
-		old := subscribe(l, "t")
+		old := subscribe(client, "t")
 		synctest.Wait()
 		fakes[0].added.Store(nil)
 		old.sub.Close()
-		subscribe(l, "t").wantRelease(t, "a", 2*time.Second, 2*time.Second)
+		subscribe(client, "t").wantRelease(t, "a", 2*time.Second, 2*time.Second)
 	})
 }
 
 func TestIdleStreamSendsNoQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, fakes := openWith(t, registry{channels: "a", cluster: "x"})
+		client, fakes := openWith(t, registry{channels: "a", cluster: "x"})
 		const n = 3 * maxBatch
 		var last *fakeTopic
 		for i := range n {
-			last = subscribe(l, fmt.Sprintf("%064d", i))
+			last = subscribe(client, fmt.Sprintf("%064d", i))
 		}
 		time.Sleep(10 * time.Minute)
 		last.sub.Close()
@@ -315,10 +315,10 @@ func TestIdleStreamSendsNoQueries(t *testing.T) {
 
 func TestPollingReachesAllTopicsAtABoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, fakes := openWith(t, registry{})
+		client, fakes := openWith(t, registry{})
 		var topics []*fakeTopic
 		for i := range 2 * sweepSize {
-			topics = append(topics, subscribe(l, fmt.Sprint("t", i)))
+			topics = append(topics, subscribe(client, fmt.Sprint("t", i)))
 		}
 		synctest.Wait()
 		fakes[0].added.Store(new("later"))

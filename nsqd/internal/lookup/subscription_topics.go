@@ -103,7 +103,7 @@ func newTopics(c Config, log hclog.Logger) *topics {
 
 func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
 	s = &Subscription{
-		topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode),
+		topics: t, name: name, topic: topic, reconciler: newReconciler(state, t.mode),
 		heard: make(map[*source]bool), queried: make(chan struct{}),
 	}
 
@@ -115,7 +115,7 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 		s.number = t.created
 	}
 	if i := slices.IndexFunc(t.deleted, func(d deletedTopic) bool { return d.name == name }); i >= 0 {
-		s.rules.former = t.deleted[i].channels
+		s.reconciler.former = t.deleted[i].channels
 		t.deleted = slices.Delete(t.deleted, i, i+1)
 	}
 
@@ -152,7 +152,7 @@ func (t *topics) setSources(sources []*source) {
 			for _, s := range t.all {
 				delete(s.heard, src)
 				delete(s.stored, src)
-				if len(s.rules.copies) > 0 { // src may have been the last to list one
+				if len(s.reconciler.copies) > 0 { // src may have been the last to list one
 					t.confirm(s)
 				}
 			}
@@ -171,7 +171,7 @@ func (t *topics) setSources(sources []*source) {
 // askAll queues every topic. mu is held.
 func (t *topics) askAll(src *source) {
 	for name, s := range t.all {
-		src.ask(name, s.rules.phase == phaseNew)
+		src.ask(name, s.reconciler.phase == phaseNew)
 	}
 }
 
@@ -231,7 +231,7 @@ func (t *topics) take(src *source, limit int) (questions []question, removed []s
 				removed = append(removed, name)
 				continue
 			}
-			questions = append(questions, question{s, s.rules.mark(src.cluster), s.rules.phase == phaseNew})
+			questions = append(questions, question{s, s.reconciler.mark(src.cluster), s.reconciler.phase == phaseNew})
 			if src.followed != nil {
 				src.followed[name] = true
 			}
@@ -276,7 +276,7 @@ func (t *topics) reconfirm(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, s := range t.all {
-		if s.rules.unconfirmed(src.address, src.cluster) {
+		if s.reconciler.unconfirmed(src.address, src.cluster) {
 			src.ask(name, false)
 		}
 	}
@@ -315,10 +315,10 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 	delete(s.stored, src)
 	s.heard[src] = true
 	if s == q.sub {
-		s.rules.answered(q.mark)
+		s.reconciler.answered(q.mark)
 	}
 	if e.Consistent {
-		s.rules.confirmed(e.Cluster, e.Index, q.mark)
+		s.reconciler.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
 
@@ -416,7 +416,7 @@ func (t *topics) useStored(s *Subscription) {
 // waitLimit returns how long s waits for its first answers, given those it has. querying reports that an
 // attempt is in progress whose answer would give ordinary channels. mu is held.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
-	unanswered := len(s.answers) == 0 && s.rules.phase == phaseNew
+	unanswered := len(s.answers) == 0 && s.reconciler.phase == phaseNew
 	// A retry can only add copies. An ephemeral topic would drop the messages that exceed its memory.
 	if unanswered && t.configured && t.mode != CopyNone && !wire.Ephemeral(s.name) {
 		limit = minHold - t.outageAt(s.since)
@@ -435,7 +435,7 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 		case unanswered && src.failing && s.number > src.missed: // it may have recovered, and add has started a retry
 			limit, querying = max(limit, shortHold), true
 		case s.heard[src] || stored || src.failing || consistent:
-		case represented || !src.identified || s.rules.phase == phaseFollowing:
+		case represented || !src.identified || s.reconciler.phase == phaseFollowing:
 			limit, querying = max(limit, shortHold), true
 		default:
 			return t.hold, true
@@ -473,7 +473,7 @@ func (t *topics) apply(s *Subscription) {
 	}
 	release := s.held && (err == nil || time.Since(s.since) >= minHold)
 	s.held = s.held && !release
-	unanswered := s.rules.phase == phaseNew
+	unanswered := s.reconciler.phase == phaseNew
 	t.mu.Unlock()
 	if err != nil {
 		t.log.Error("failed to create a channel listed in the registry, retrying", "topic", s.name, "err", err)

@@ -7,7 +7,7 @@ import "nsqraft/internal/api/wire"
 func (s *Subscription) Withheld(channel string) bool {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	return s.rules.withheld[channel] != 0
+	return s.reconciler.withheld[channel] != 0
 }
 
 // ChannelLoadedEmpty records that an ordinary channel of nsqd.dat has no messages. If the registry listed it
@@ -15,9 +15,9 @@ func (s *Subscription) Withheld(channel string) bool {
 func (s *Subscription) ChannelLoadedEmpty(channel string) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	if s.rules.wasInUse(channel) {
+	if s.reconciler.wasInUse(channel) {
 		s.topic.StateChanged()
-		s.rules.withhold(channel)
+		s.reconciler.withhold(channel)
 	}
 }
 
@@ -26,9 +26,9 @@ func (s *Subscription) ChannelLoadedEmpty(channel string) {
 func (s *Subscription) ChannelInherited(channel string) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	if !wire.Ephemeral(channel) && !s.rules.wasInUse(channel) {
+	if !wire.Ephemeral(channel) && !s.reconciler.wasInUse(channel) {
 		s.topic.StateChanged()
-		s.rules.withhold(channel)
+		s.reconciler.withhold(channel)
 		s.topics.confirm(s)
 	}
 }
@@ -38,20 +38,20 @@ func (s *Subscription) ChannelInherited(channel string) {
 func (s *Subscription) ChannelRequested(channel string) (wasWithheld bool) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	if s.rules.withheld[channel] == 0 {
+	if s.reconciler.withheld[channel] == 0 {
 		return false
 	}
 	s.topic.StateChanged()
-	delete(s.rules.withheld, channel)
+	delete(s.reconciler.withheld, channel)
 	return true
 }
 
 // UnlistedChannels returns the Withheld channels that the registry does not list, in no particular order.
-func (l *Client) UnlistedChannels() (all []Registration) {
-	l.topics.mu.Lock()
-	defer l.topics.mu.Unlock()
-	for topic, s := range l.topics.all {
-		for channel, reason := range s.rules.withheld {
+func (c *Client) UnlistedChannels() (all []Registration) {
+	c.topics.mu.Lock()
+	defer c.topics.mu.Unlock()
+	for topic, s := range c.topics.all {
+		for channel, reason := range s.reconciler.withheld {
 			if reason == notListed {
 				all = append(all, Registration{topic, channel})
 			}

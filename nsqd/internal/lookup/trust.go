@@ -58,39 +58,39 @@ type trust struct {
 	ignored map[ignoredSetting]bool // logged since the cluster was last trusted
 }
 
-// hear records a statement of k, and reports whether the caller must call Client.reconsiderTrust.
+// hear records a statement of l, and reports whether the caller must call Client.reconsiderTrust.
 // After a change, it waits for the statements of new links.
-func (t *trust) hear(k *link, s statement) (changed bool) {
+func (t *trust) hear(l *link, s statement) (changed bool) {
 	if !t.client.config.Guarded {
 		return false
 	}
 	t.mu.Lock()
-	changed = k.standing.statement == nil || *k.standing.statement != s
+	changed = l.standing.statement == nil || *l.standing.statement != s
 	if changed {
-		k.standing.statement = &s
+		l.standing.statement = &s
 	}
 	t.mu.Unlock()
-	k.standing.decide()
+	l.standing.decide()
 	if changed && s.protection.CoversSettings() {
-		t.await(k.ctx)
+		t.await(l.ctx)
 	}
 	return changed
 }
 
 // weaken is hear for a response without a cluster ID. It records only a lack of protection.
-func (t *trust) weaken(k *link, p wire.Protection) {
+func (t *trust) weaken(l *link, p wire.Protection) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if last := k.standing.statement; last != nil && !p.CoversSettings() {
-		k.standing.statement = &statement{last.cluster, p}
+	if last := l.standing.statement; last != nil && !p.CoversSettings() {
+		l.standing.statement = &statement{last.cluster, p}
 	}
 }
 
 // await returns when no link is undecided, or ctx ends.
 func (t *trust) await(ctx context.Context) {
-	for _, k := range t.client.list() {
+	for _, l := range t.client.list() {
 		select {
-		case <-k.standing.undecided.Done():
+		case <-l.standing.undecided.Done():
 		case <-ctx.Done():
 		}
 	}
@@ -103,19 +103,19 @@ func (e *UntrustedError) Error() string {
 	return "this nsqd does not trust the registry, because " + e.Reason + "; " + cluster.TrustAdvice
 }
 
-// check returns nil if the protection of k's cluster satisfies covers. The error is ErrUnreachable if
-// k has made no statement, and an *UntrustedError otherwise.
-func (t *trust) check(k *link, covers func(wire.Protection) bool) error {
+// check returns nil if the protection of l's cluster satisfies covers. The error is ErrUnreachable if
+// l has made no statement, and an *UntrustedError otherwise.
+func (t *trust) check(l *link, covers func(wire.Protection) bool) error {
 	if !t.client.config.Guarded {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.checkLocked(k, covers)
+	return t.checkLocked(l, covers)
 }
 
-func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
-	own := k.standing.statement
+func (t *trust) checkLocked(l *link, covers func(wire.Protection) bool) error {
+	own := l.standing.statement
 	if own == nil {
 		return ErrUnreachable
 	}
@@ -124,9 +124,9 @@ func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
 	// that the nsqd has discovered needs a certificate, or a configured member of its cluster.
 	vouched := t.client.config.TLS != nil
 	configured := t.client.configuredAddresses()
-	for _, other := range append([]*link{k}, t.client.list()...) {
+	for _, other := range append([]*link{l}, t.client.list()...) {
 		s := other.standing.statement
-		if other != k && (s == nil || s.cluster != own.cluster || own.cluster == "") {
+		if other != l && (s == nil || s.cluster != own.cluster || own.cluster == "") {
 			continue
 		}
 		if !covers(s.protection) {
@@ -136,7 +136,7 @@ func (t *trust) checkLocked(k *link, covers func(wire.Protection) bool) error {
 	}
 	if !vouched {
 		return &UntrustedError{fmt.Sprintf("nsqlookupd %s was discovered without --lookupd-tls, "+
-			"and no --lookupd-tcp-address of its cluster has responded", k.addr)}
+			"and no --lookupd-tcp-address of its cluster has responded", l.addr)}
 	}
 	return nil
 }
@@ -156,31 +156,31 @@ func describeProtection(p wire.Protection) string {
 	return "does not report whether it authenticates changes until it is upgraded"
 }
 
-// withholdsPauses reports whether the pauses in the next answer of k must be ignored. If so,
-// Client.reconsiderTrust asks k about all topics again once it is trusted.
-func (t *trust) withholdsPauses(k *link) bool {
+// withholdsPauses reports whether the pauses in the next answer of l must be ignored. If so,
+// Client.reconsiderTrust asks l about all topics again once it is trusted.
+func (t *trust) withholdsPauses(l *link) bool {
 	if !t.client.config.Guarded {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	untrusted := t.checkLocked(k, wire.Protection.CoversSettings) != nil
-	k.standing.withheld = k.standing.withheld || untrusted
+	untrusted := t.checkLocked(l, wire.Protection.CoversSettings) != nil
+	l.standing.withheld = l.standing.withheld || untrusted
 	return untrusted
 }
 
-// ignore logs that the nsqd ignores a kind of setting of k, unless it has done so for k's cluster.
-func (t *trust) ignore(k *link, kind string) {
+// ignore logs that the nsqd ignores a kind of setting of l, unless it has done so for l's cluster.
+func (t *trust) ignore(l *link, kind string) {
 	t.mu.Lock()
-	why := t.checkLocked(k, wire.Protection.CoversSettings)
+	why := t.checkLocked(l, wire.Protection.CoversSettings)
 	first := false
-	if s := k.standing.statement; s != nil && why != nil {
+	if s := l.standing.statement; s != nil && why != nil {
 		first = !t.ignored[ignoredSetting{s.cluster, kind}]
 		t.ignored[ignoredSetting{s.cluster, kind}] = true
 	}
 	t.mu.Unlock()
 	if first {
-		k.log.Warn("LOOKUPD(" + k.addr + "): ignoring changes of " + kind + ": " + why.Error())
+		l.log.Warn("LOOKUPD(" + l.addr + "): ignoring changes of " + kind + ": " + why.Error())
 	}
 }
 
@@ -190,13 +190,13 @@ func (t *trust) regained() (links []*link) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	distrusted := make(map[string]bool)
-	for _, k := range t.client.list() {
-		switch s := k.standing.statement; {
+	for _, l := range t.client.list() {
+		switch s := l.standing.statement; {
 		case s == nil:
-		case t.checkLocked(k, wire.Protection.CoversSettings) != nil:
+		case t.checkLocked(l, wire.Protection.CoversSettings) != nil:
 			distrusted[s.cluster] = true
-		case k.standing.withheld:
-			k.standing.withheld, links = false, append(links, k)
+		case l.standing.withheld:
+			l.standing.withheld, links = false, append(links, l)
 		}
 	}
 	maps.DeleteFunc(t.ignored, func(s ignoredSetting, _ bool) bool { return !distrusted[s.cluster] })
@@ -205,31 +205,31 @@ func (t *trust) regained() (links []*link) {
 
 // reconsiderTrust applies the policies and pauses of the nsqlookupds that have become trusted. It is
 // called after a statement has changed or a link was removed.
-func (l *Client) reconsiderTrust() {
-	l.policies.reconsider()
-	for _, k := range l.trust.regained() {
-		l.topics.refresh(k.source)
+func (c *Client) reconsiderTrust() {
+	c.policies.reconsider()
+	for _, l := range c.trust.regained() {
+		c.topics.refresh(l.source)
 	}
 }
 
 // Untrusted returns the nsqlookupds that the nsqd does not obey. It omits upstream nsqlookupds,
 // which have no policies, pauses or replication records.
-func (l *Client) Untrusted() (all []cluster.UntrustedLookupd) {
-	t := l.trust
+func (c *Client) Untrusted() (all []cluster.UntrustedLookupd) {
+	t := c.trust
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, k := range l.list() {
-		why, ok := errors.AsType[*UntrustedError](t.checkLocked(k, wire.Protection.CoversSettings))
+	for _, l := range c.list() {
+		why, ok := errors.AsType[*UntrustedError](t.checkLocked(l, wire.Protection.CoversSettings))
 		replicationOnly := !ok
 		if !ok {
-			why, ok = errors.AsType[*UntrustedError](t.checkLocked(k, wire.Protection.CoversReplication))
+			why, ok = errors.AsType[*UntrustedError](t.checkLocked(l, wire.Protection.CoversReplication))
 		}
-		if !ok || !k.isNsqraft() {
+		if !ok || !l.isNsqraft() {
 			continue
 		}
 
 		u := cluster.UntrustedLookupd{
-			Address: k.addr, Cluster: k.standing.statement.cluster,
+			Address: l.addr, Cluster: l.standing.statement.cluster,
 			Reason: why.Reason, ReplicationOnly: replicationOnly,
 		}
 		for s := range t.ignored {

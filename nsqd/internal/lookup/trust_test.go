@@ -104,18 +104,18 @@ func TestPausesFollowOnlyTrustedAnswers(t *testing.T) {
 // guardedClient returns a Client with links that do not connect. An address that starts with "found"
 // was discovered.
 func guardedClient(t *testing.T, addrs ...string) (*Client, *logBuffer, *fakePolicyStore) {
-	l, lines := newTestLinks(t, nil, new(fakeNSQD))
+	client, lines := newTestLinks(t, nil, new(fakeNSQD))
 	store := new(fakePolicyStore)
-	l.config.Guarded, l.policies.store = true, store
+	client.config.Guarded, client.policies.store = true, store
 	for _, addr := range addrs {
-		k := newLink(l, addr)
-		k.peer.Version = "1.3.0+raft"
-		l.links = append(l.links, k)
+		l := newLink(client, addr)
+		l.peer.Version = "1.3.0+raft"
+		client.links = append(client.links, l)
 		if !strings.HasPrefix(addr, "found") {
-			l.configured = append(l.configured, addr)
+			client.configured = append(client.configured, addr)
 		}
 	}
-	return l, lines, store
+	return client, lines, store
 }
 
 func TestTrustRequiresEveryMemberToBeSecured(t *testing.T) {
@@ -136,15 +136,15 @@ func TestTrustRequiresEveryMemberToBeSecured(t *testing.T) {
 		{"discovered member", statements{"a": secure, "found": secure}, "a found", "a found"},
 		{"discovered member of an unauthenticated cluster", statements{"a": open, "found": {"y", wire.Protected}}, "", ""},
 	} {
-		l, _, _ := guardedClient(t, slices.Sorted(maps.Keys(tt.statements))...)
-		for _, k := range l.links {
-			k.standing.statement = new(tt.statements[k.addr])
+		client, _, _ := guardedClient(t, slices.Sorted(maps.Keys(tt.statements))...)
+		for _, l := range client.links {
+			l.standing.statement = new(tt.statements[l.addr])
 		}
 		trusted := func(covers func(wire.Protection) bool) string {
 			var addrs []string
-			for _, k := range l.links {
-				if l.trust.check(k, covers) == nil {
-					addrs = append(addrs, k.addr)
+			for _, l := range client.links {
+				if client.trust.check(l, covers) == nil {
+					addrs = append(addrs, l.addr)
 				}
 			}
 			return strings.Join(addrs, " ")
@@ -155,38 +155,38 @@ func TestTrustRequiresEveryMemberToBeSecured(t *testing.T) {
 	}
 }
 
-// offerPolicies passes an event with policies to k, as its stream would.
-func offerPolicies(k *link, s statement, changed int64) {
+// offerPolicies passes an event with policies to l, as its stream would.
+func offerPolicies(l *link, s statement, changed int64) {
 	policies := &wire.Policies{Cluster: s.cluster, Revision: 1, Changed: changed}
-	(&stream{link: k}).handle(wire.SubscriptionEvent{Cluster: s.cluster, Protection: s.protection, Policies: policies, Consistent: true}, question{})
+	(&stream{link: l}).handle(wire.SubscriptionEvent{Cluster: s.cluster, Protection: s.protection, Policies: policies, Consistent: true}, question{})
 }
 
 func TestSecuredMemberWaitsForTheOtherMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, lines, store := guardedClient(t, "secured", "open")
-		go offerPolicies(l.links[0], statement{"x", wire.Protected}, 5)
+		client, lines, store := guardedClient(t, "secured", "open")
+		go offerPolicies(client.links[0], statement{"x", wire.Protected}, 5)
 		time.Sleep(statementWait / 2)
-		offerPolicies(l.links[1], statement{"x", wire.NoAuthFile}, 5)
+		offerPolicies(client.links[1], statement{"x", wire.NoAuthFile}, 5)
 		synctest.Wait()
 		if got := store.Current(); got.Revision != 0 || strings.Count(lines.String(), "ignoring changes of policies") != 1 {
 			t.Errorf("the policies are %+v, want none and one warning in:\n%s", got, lines)
 		}
-		if u := l.Untrusted(); len(u) != 2 || u[0].Reason != "nsqlookupd open has no --auth-file" || !slices.Equal(u[0].Ignored, []string{"policies"}) {
+		if u := client.Untrusted(); len(u) != 2 || u[0].Reason != "nsqlookupd open has no --auth-file" || !slices.Equal(u[0].Ignored, []string{"policies"}) {
 			t.Errorf("the report is %+v, want two untrusted nsqlookupds with ignored policies", u)
 		}
 
-		offerPolicies(l.links[1], statement{"x", wire.Protected}, 5)
-		if got := store.Current(); got.Changed != 5 || l.Untrusted() != nil {
-			t.Errorf("with both secured, the policies are %+v and the report is %+v; want change 5 and no report", got, l.Untrusted())
+		offerPolicies(client.links[1], statement{"x", wire.Protected}, 5)
+		if got := store.Current(); got.Changed != 5 || client.Untrusted() != nil {
+			t.Errorf("with both secured, the policies are %+v and the report is %+v; want change 5 and no report", got, client.Untrusted())
 		}
 	})
 }
 
 func TestSilentLookupdDelaysTrustOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _, store := guardedClient(t, "secured", "silent")
+		client, _, store := guardedClient(t, "secured", "silent")
 		begun := time.Now()
-		offerPolicies(l.links[0], statement{"x", wire.Protected}, 5)
+		offerPolicies(client.links[0], statement{"x", wire.Protected}, 5)
 		if store.Current().Changed != 5 || time.Since(begun) != statementWait {
 			t.Errorf("the policies are %+v after %v, want change 5 after %v", store.Current(), time.Since(begun), statementWait)
 		}
@@ -195,14 +195,14 @@ func TestSilentLookupdDelaysTrustOnlyBriefly(t *testing.T) {
 
 func TestUntrustedRegistryDoesNotDisplacePolicies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _, store := guardedClient(t, "open", "secured")
+		client, _, store := guardedClient(t, "open", "secured")
 		store.Replace(&wire.Policies{Cluster: "x", Revision: 1, Changed: 5})
-		offerPolicies(l.links[0], statement{"x", wire.NoAuthFile}, 9)
-		offerPolicies(l.links[1], statement{"y", wire.Protected}, 3)
+		offerPolicies(client.links[0], statement{"x", wire.NoAuthFile}, 9)
+		offerPolicies(client.links[1], statement{"y", wire.Protected}, 3)
 		if store.Current().Changed != 5 {
 			t.Errorf("the stored policies were replaced by %+v", store.Current())
 		}
-		offerPolicies(l.links[1], statement{"y", wire.Protected}, 7)
+		offerPolicies(client.links[1], statement{"y", wire.Protected}, 7)
 		if store.Current().Changed != 7 {
 			t.Errorf("after a trusted change, the policies are %+v, want change 7", store.Current())
 		}
@@ -211,13 +211,13 @@ func TestUntrustedRegistryDoesNotDisplacePolicies(t *testing.T) {
 
 func TestStoredPausesOfAStartingMemberRequireTrust(t *testing.T) {
 	for protection, want := range map[wire.Protection]bool{wire.Protected: true, wire.NoAuthFile: false} {
-		l, _, _ := guardedClient(t, "starting")
-		k, sub := l.links[0], subscribe(l, "t").sub
-		l.topics.streaming(k.source, true)
+		client, _, _ := guardedClient(t, "starting")
+		l, sub := client.links[0], subscribe(client, "t").sub
+		client.topics.streaming(l.source, true)
 		e := event("x", 1, "!")
 		e.Topic.Name, e.Protection = "t", protection
-		(&stream{link: k}).handle(e, question{sub: sub})
-		l.topics.ready(sub)
+		(&stream{link: l}).handle(e, question{sub: sub})
+		client.topics.ready(sub)
 		if sub.next().Paused[""] != want {
 			t.Errorf("with protection %s, the topic does not start with paused=%t", protection, want)
 		}
@@ -231,29 +231,29 @@ func TestPolledLookupdMustStateItsProtection(t *testing.T) {
 			w.Header().Set(wire.ProtectionHeader, string(*protection.Load()))
 			fmt.Fprint(w, `{"cluster_id":"x","revision":7,"changed_ns":1,"policies":[],"channels":[],"paused":true}`)
 		}))
-		l, _, store := guardedClient(t, server.Listener.Addr().String())
-		k := l.links[0]
-		k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
+		client, _, store := guardedClient(t, server.Listener.Addr().String())
+		l := client.links[0]
+		l.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
 		startsPaused := func(name string) bool {
-			sub := subscribe(l, name).sub
-			if err := k.query(question{sub: sub, first: true}); err != nil {
+			sub := subscribe(client, name).sub
+			if err := l.query(question{sub: sub, first: true}); err != nil {
 				t.Fatal(err)
 			}
 			return sub.next().Paused[""]
 		}
 		call := func() error {
-			return l.Call(t.Context(), Request{Method: http.MethodGet, Path: "/replication/nodes"}, new(struct{}))
+			return client.Call(t.Context(), Request{Method: http.MethodGet, Path: "/replication/nodes"}, new(struct{}))
 		}
 
 		protection.Store(new(wire.Protection))
-		k.pollPolicies()
+		l.pollPolicies()
 		if store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
 			t.Errorf("an older nsqlookupd is trusted: policies %+v, call %v", store.Current(), call())
 		}
 		protection.Store(new(wire.Protected))
-		k.pollPolicies()
-		if store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
-			t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), k.source.queued, call())
+		l.pollPolicies()
+		if store.Current().Revision != 7 || !l.source.queued["a"] || !startsPaused("b") || call() != nil {
+			t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), l.source.queued, call())
 		}
 		protection.Store(new(wire.AnonymousOperator))
 		if startsPaused("c") {
