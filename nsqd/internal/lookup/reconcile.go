@@ -8,6 +8,22 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
+// A topic must follow the registry's channels and pauses, but the answers that describe them are unreliable.
+// They come from several nsqlookupds, late and out of order. A member may lag or be partitioned, and a whole
+// registry may have lost its data or been rolled back. Meanwhile, clients create, delete and pause channels
+// on this nsqd. Making the topic equal to the latest answer would therefore delete wanted channels with their
+// messages, and restore deleted ones.
+//
+// The reconciler keeps these invariants instead:
+//
+//   - It removes only copies, so no answer can destroy a message that upstream nsqd would keep.
+//   - A channel that was deleted on this nsqd stays deleted, unless an operator declares it again with
+//     /channel/create. See clusterState.Fence.
+//   - The answers of one cluster are ordered by their log index, so a lagging member undoes no newer change.
+//   - It applies only the changes of the registry's pauses, so a local pause or unpause stays in effect.
+//
+// It performs no I/O and reads no clock. nsqd/DESIGN.md, "Registry subscription", has the design.
+
 const (
 	// maxClusters bounds the clusters that a topic remembers. An nsqlookupd without a data
 	// path is a new cluster after each restart.
@@ -91,13 +107,13 @@ type Update struct {
 type reconciler struct {
 	mode      ChannelMode
 	phase     phase
-	clusters  []clusterState
+	clusters  []clusterState    // least recently heard first
 	local     map[string]bool   // the topic's durable channels
 	missing   map[string]bool   // channels to create, and whether they start paused
 	deleted   map[string]uint64 // by channel: the value of deletions at that time
-	deletions uint64
-	former    []string // channels of a deleted topic of the same name
-	unsaved   bool
+	deletions uint64            // counts the local deletions, and thus orders them
+	former    []string          // channels of a deleted topic of the same name
+	unsaved   bool              // for the next Update.Save
 
 	copies  map[string][]listing // the local and missing channels that are copies; the slices are never modified
 	doubted map[string]bool      // by address; see doubt
@@ -110,7 +126,7 @@ type reconciler struct {
 	// An event that was in transit during a local pause or unpause may be older than that
 	// request. The registry's pause of the name is ignored until a later question is answered.
 	overridden map[string]uint64 // by channel, "" for the topic: the value of overrides at that time
-	overrides  uint64
+	overrides  uint64            // counts the local pauses and unpauses
 }
 
 // listed holds the channels of one answer, and the value of reconciler.deletions at that time.
@@ -160,12 +176,14 @@ func (r *reconciler) created(name string, copied bool) (paused bool) {
 	return paused
 }
 
-// remove records a local deletion.
+// remove records a local deletion. The fences predate it, so each cluster needs a new one. Polled
+// nsqlookupds have no index, and get none.
 func (r *reconciler) remove(name string) {
 	r.exclude(name)
 	for i := range r.clusters {
 		c := &r.clusters[i]
-		c.Fence, c.NeedsFence = 0, c.ID != ""
+		c.Fence = 0
+		c.NeedsFence = c.ID != ""
 	}
 }
 
@@ -178,6 +196,7 @@ func (r *reconciler) forget(name string) {
 	delete(r.overridden, name)
 }
 
+// exclude records the channel as the newest deletion. Beyond maxDeletions, it forgets the oldest ones.
 func (r *reconciler) exclude(name string) {
 	r.forget(name)
 	r.deletions++
@@ -196,14 +215,17 @@ func (r *reconciler) override(name string) {
 	r.overridden[name] = r.overrides
 }
 
-// pruneUnlisted forgets old deletions of the channels that no nsqlookupd lists. That requires an answer
-// from each of the addresses since the deletion.
+// pruneUnlisted bounds the record of local deletions. A forgotten deletion would let the channel return, so
+// it forgets only the channels that no nsqlookupd lists, according to an answer from each of the addresses since
+// the deletion. It keeps the newest keptDeletions of those too.
 func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 	if len(r.deleted) <= keptDeletions {
-		r.latest = nil
+		r.latest = nil // there is nothing to prune, so the answers need no memory
 		return
 	}
 
+	// The nsqlookupds answer at different times, so collect the latest answer of each across calls. An answer
+	// that is not current may omit a channel that its registry has.
 	if r.latest == nil {
 		r.latest = make(map[string]listed)
 	}
@@ -214,17 +236,18 @@ func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 	}
 	maps.DeleteFunc(r.latest, func(address string, _ listed) bool { return !slices.Contains(addresses, address) })
 	if len(addresses) == 0 || len(r.latest) < len(addresses) {
-		return
+		return // an nsqlookupd that has not answered may list any channel
 	}
 
-	needed, answered := make(map[string]bool), r.deletions
+	stillListed := make(map[string]bool)
+	covered := r.deletions // the deletions up to this number precede all answers
 	for _, l := range r.latest {
-		answered = min(answered, l.deletions)
+		covered = min(covered, l.deletions)
 		for _, c := range l.channels {
-			needed[c.Name] = true
+			stillListed[c.Name] = true
 		}
 	}
-	r.prune(keptDeletions, func(name string) bool { return needed[name] || r.deleted[name] > answered })
+	r.prune(keptDeletions, func(name string) bool { return stillListed[name] || r.deleted[name] > covered })
 }
 
 // prune forgets all but the newest keep deletions that are not needed.
@@ -254,7 +277,7 @@ func (r *reconciler) mark(cluster string) mark {
 	return m
 }
 
-// answered records that a request sent at m was answered.
+// answered records that a request sent at m was answered. That ends the overrides that preceded the request.
 func (r *reconciler) answered(m mark) {
 	maps.DeleteFunc(r.overridden, func(_ string, at uint64) bool { return at <= m.overrides })
 }
@@ -266,13 +289,18 @@ func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
 		return
 	}
 	if index < m.index { // the whole cluster was rolled back, for example to disk snapshots
-		c.Index, r.unsaved = index, true
+		// Later answers must not count as lagging, and the cluster may have lost the withheld names.
+		c.Index = index
+		r.unsaved = true
 		for name := range r.withheld {
 			r.release(name)
 		}
 	}
+	// The index is a fence only if no channel was deleted since the request was sent.
 	if c.NeedsFence && m.deletions == r.deletions {
-		c.Fence, c.NeedsFence, r.unsaved = index, false, true
+		c.Fence = index
+		c.NeedsFence = false
+		r.unsaved = true
 	}
 }
 
@@ -280,24 +308,30 @@ func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
 // of all current nsqlookupds.
 func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 	u := Update{Paused: make(map[string]bool)}
-	current := false
+	anyCurrent := false
+	// The newest answer comes first, so that the older ones of its cluster are recognized as lagging.
 	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(b.Index, a.Index) })
 	for i := range answers {
 		answers[i].Topic = r.correctAbandonments(answers[i])
 		r.apply(answers[i], &u)
-		current = current || answers[i].current()
+		anyCurrent = anyCurrent || answers[i].current()
 	}
 	u.Remove = r.reviewCopies(answers, addresses)
-	if (r.phase == phaseNew && len(answers) > 0) || (r.phase == phaseAdopting && current) {
+
+	// An adopting topic needs a current answer, because any other may omit a channel that must count as deleted.
+	if (r.phase == phaseNew && len(answers) > 0) || (r.phase == phaseAdopting && anyCurrent) {
 		r.startFollowing()
 	}
-	if current {
+	if anyCurrent {
 		r.pruneUnlisted(answers, addresses)
 	}
+
 	u.Create = slices.Sorted(maps.Keys(r.missing))
-	u.Register, r.released = r.released, nil
+	u.Register = r.released
+	r.released = nil
 	slices.Sort(u.Withheld)
-	u.Save, r.unsaved = r.unsaved, false
+	u.Save = r.unsaved
+	r.unsaved = false
 	return u
 }
 
@@ -309,53 +343,83 @@ func (r *reconciler) startFollowing() {
 			r.remove(name)
 		}
 	}
-	r.phase, r.former, r.unsaved = phaseFollowing, nil, true
+	r.phase = phaseFollowing
+	r.former = nil
+	r.unsaved = true
 }
 
-// apply applies one answer. Of a lagging member's answer, only pending channels count.
+// apply applies one answer: its pauses, the channels that the topic lacks, and its verdict on the withheld
+// channels. Of a lagging member's answer, only pending channels count, because the topic already has a newer
+// view of the committed state. apply removes no channel; reviewCopies does that after all answers.
 func (r *reconciler) apply(a answer, u *Update) {
 	known := r.cluster(a.Cluster)
 	lagging := known != nil && a.Index < known.Index
-	unaware := a.Cluster == "" || known == nil && r.phase != phaseNew
+	// A registry cannot know of a deletion if it is polled, or if an existing topic hears from it for the first
+	// time, as after a loss of its data. This must be determined before followPauses records the cluster.
+	unaware := a.Cluster == "" || (known == nil && r.phase != phaseNew)
 	if !lagging {
 		known = r.followPauses(a, known, u)
 	}
-
-	first := a.initial && r.phase == phaseNew
-	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
-	ordinary := first && !lagging
-	for _, c := range a.Topic.Channels {
-		outdated := lagging && !c.Pending
-		unwanted := !first && !r.mode.copies(c, r.phase)
-		if r.local[c.Name] || outdated || unwanted {
-			continue
-		}
-
-		switch deleted := r.deleted[c.Name] > 0; {
-		case deleted && (known.Fence == 0 || c.Declared <= known.Fence):
-			// The channel was deleted on this nsqd, and is not known to have been declared again since.
-		case r.phase == phaseAdopting && !deleted:
-			r.remove(c.Name)
-			u.Skipped = append(u.Skipped, c.Name)
-		case c.Abandoned && !ordinary:
-		default:
-			if _, wanted := r.missing[c.Name]; ordinary {
-				if !wanted || r.copies[c.Name] != nil {
-					r.withhold(c.Name) // reviewWithheld releases it if this answer confirms it
-				}
-				delete(r.copies, c.Name)
-			} else if !wanted {
-				r.copies[c.Name] = []listing{}
-			}
-			delete(r.deleted, c.Name)
-			r.missing[c.Name] = r.missing[c.Name] || c.Paused
-		}
-	}
-
+	r.addChannels(a, known, lagging, u)
 	if !lagging {
 		r.noteInUse(a)
 		r.reviewWithheld(a, unaware, u)
 	}
+}
+
+// addChannels decides which of the channels that a lists the topic must create, and adds them to r.missing.
+// known is the state of the answer's cluster, and is not nil. lagging reports that the topic already has a
+// newer answer from that cluster.
+func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u *Update) {
+	// Upstream nsqd creates the channels in the answer to a new topic's first query. They are therefore
+	// ordinary channels in every ChannelMode. All later channels are copies.
+	firstQuery := a.initial && r.phase == phaseNew
+	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
+	ordinary := firstQuery && !lagging
+
+	for _, c := range a.Topic.Channels {
+		outdated := lagging && !c.Pending
+		excludedByMode := !firstQuery && !r.mode.copies(c, r.phase)
+		if r.local[c.Name] || outdated || excludedByMode {
+			continue
+		}
+
+		deleted := r.deleted[c.Name] > 0
+		// An operator has declared the channel at an index that is known to follow the deletion.
+		declaredAgain := known.Fence != 0 && c.Declared > known.Fence
+		switch {
+		case deleted && !declaredAgain:
+			// The registry keeps a name after its deletion on this nsqd, so the listing alone does not restore it.
+		case r.phase == phaseAdopting && !deleted:
+			// The topic has no record of its earlier deletions, so a channel that it lacks counts as deleted.
+			r.remove(c.Name)
+			u.Skipped = append(u.Skipped, c.Name)
+		case c.Abandoned && !ordinary:
+			// The channel was deleted elsewhere, so a copy would only collect messages. A new topic still
+			// starts with the channel, as in upstream NSQ.
+		default:
+			r.want(c, ordinary)
+		}
+	}
+}
+
+// want records that the topic must create c, as an ordinary channel or as a copy. Several answers can list the
+// channel before it is created. It is then ordinary if any of them says so, and likewise paused.
+func (r *reconciler) want(c wire.ChannelSettings, ordinary bool) {
+	_, alreadyWanted := r.missing[c.Name]
+	if ordinary {
+		// The name is inherited from the registry, so it is withheld until reviewWithheld finds it confirmed.
+		// If an earlier answer has made the channel ordinary, that answer may already have confirmed it.
+		alreadyOrdinary := alreadyWanted && r.copies[c.Name] == nil
+		if !alreadyOrdinary {
+			r.withhold(c.Name)
+		}
+		delete(r.copies, c.Name)
+	} else if !alreadyWanted {
+		r.copies[c.Name] = []listing{} // reviewCopies adds the listings
+	}
+	delete(r.deleted, c.Name)
+	r.missing[c.Name] = r.missing[c.Name] || c.Paused
 }
 
 // record stores a as the newest answer of its cluster.
@@ -366,6 +430,8 @@ func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterS
 	}
 	r.unsaved = r.unsaved || !slices.Equal(c.Paused, paused)
 	c.Index, c.Paused = a.Index, paused
+
+	// Move the cluster to the end, and drop the least recently heard one beyond maxClusters.
 	r.clusters = slices.DeleteFunc(r.clusters, func(o clusterState) bool { return o.ID == c.ID })
 	r.clusters = append(r.clusters[max(0, len(r.clusters)+1-maxClusters):], c)
 	return &r.clusters[len(r.clusters)-1]
@@ -375,5 +441,6 @@ func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterS
 // member of the cluster.
 func (r *reconciler) unconfirmed(address, cluster string) bool {
 	c := r.cluster(cluster)
-	return r.phase == phaseAdopting || (c != nil && c.NeedsFence) || r.doubted[address] || r.needsConfirmation()
+	needsFence := c != nil && c.NeedsFence
+	return r.phase == phaseAdopting || needsFence || r.doubted[address] || r.needsConfirmation()
 }

@@ -10,6 +10,10 @@ import (
 // A copy is a channel that upstream nsqd would not have: the registry listed it after the topic's
 // first query, and no client has subscribed to it or created it on this nsqd. The nsqd does not
 // register a copy, so the registry's listing is independent evidence that the channel is wanted.
+//
+// Removing a copy discards its messages, and an answer can omit a channel that was never deleted: the member
+// may lag, or the registry may have lost its data. Each copy therefore has a listing for every nsqlookupd that
+// has listed it. A copy is removed only when a final answer, as noteOmitted defines it, leaves it no listing.
 
 // settleTime is how long an nsqlookupd must have been connected before its not listing a channel
 // is taken as final. After a restart it may have lost the name, and upstream nsqds register again
@@ -30,7 +34,8 @@ var ChannelModes = map[string]ChannelMode{"": CopyAll, "all": CopyAll, "declared
 
 // copies reports whether a topic in the given phase copies the channel.
 func (m ChannelMode) copies(c wire.ChannelSettings, p phase) bool {
-	return m == CopyAll || (m == CopyDeclared && (c.Declared > 0 || p == phaseNew))
+	declaredOrNewTopic := c.Declared > 0 || p == phaseNew
+	return m == CopyAll || (m == CopyDeclared && declaredOrNewTopic)
 }
 
 // A listing records that one nsqlookupd has listed a copy.
@@ -46,7 +51,7 @@ type listing struct {
 // registry that has lost its data proves nothing: it has another cluster ID, a lower index or a new
 // connection.
 func (l listing) deletedBy(a answer) bool {
-	if a.Cluster == "" {
+	if a.Cluster == "" { // a polled nsqlookupd has no index, but has not restarted while its connection lasts
 		return l.Cluster == "" && l.Address == a.address && l.connection == a.connection
 	}
 	return l.Cluster == a.Cluster && l.Index > 0 && a.Index > l.Index
@@ -57,11 +62,11 @@ func (l listing) deletedBy(a answer) bool {
 // not respond keeps its listing. An abandoned channel counts as not listed, unless that is provisional.
 func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove []string) {
 	if len(r.copies) == 0 {
-		r.doubted = nil
+		r.doubted = nil // no removal is left to decide
 		return nil
 	}
 
-	omitted := make(map[string]bool)
+	omitted := make(map[string]bool) // the copies that a final answer does not list
 	for _, a := range answers {
 		known := r.cluster(a.Cluster)
 		lagging := known != nil && a.Index < known.Index
@@ -72,15 +77,19 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 			}
 		}
 
-		delete(r.doubted, a.address)
+		delete(r.doubted, a.address) // the cases below renew the doubt if this answer does not settle it
 		for name := range r.copies {
 			c, listed := channels[name]
+			// A lagging member's committed channels may have been deleted since. Its pending ones are its own
+			// registrations, which the other members may not know.
 			currentlyListed := listed && (c.Pending || !lagging)
 			switch {
-			case c.Provisional: // the final answer can have the same index, so the listing must keep an earlier one
+			case c.Provisional:
+				// The abandonment may still be cancelled, so the copy stays. It may also become final at the
+				// same index, so the listing keeps its earlier index, which deletedBy needs as proof.
 			case currentlyListed:
 				r.noteListed(name, a, c.Pending)
-			case lagging:
+			case lagging: // the member may not know the channel yet
 				r.doubt(a.address)
 			case r.noteOmitted(name, a, addresses):
 				omitted[name] = true
@@ -93,7 +102,7 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		if len(r.copies[name]) > 0 {
 			continue
 		}
-		if r.local[name] {
+		if r.local[name] { // otherwise the copy has not been created yet
 			remove = append(remove, name)
 		}
 		r.forget(name)
@@ -102,16 +111,18 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 	return remove
 }
 
-// noteListed records that a lists the copy.
+// noteListed records that a lists the copy. It replaces the previous listing of the same nsqlookupd. The state
+// needs no write if only the index or the connection of that listing has changed.
 func (r *reconciler) noteListed(name string, a answer, pending bool) {
 	l := listing{Address: a.address, Cluster: a.Cluster, connection: a.connection}
 	if !pending {
 		l.Index = a.Index
 	}
-	listings, known := []listing{l}, false
+	listings := []listing{l}
+	unchanged := false
 	for _, old := range r.copies[name] {
 		if old.Address == l.Address {
-			known = old.Cluster == l.Cluster && (old.Index == 0) == (l.Index == 0)
+			unchanged = old.Cluster == l.Cluster && (old.Index == 0) == (l.Index == 0)
 			continue
 		}
 		if old.Cluster == l.Cluster && old.Index == 0 { // a pending name is now committed
@@ -119,23 +130,37 @@ func (r *reconciler) noteListed(name string, a answer, pending bool) {
 		}
 		listings = append(listings, old)
 	}
-	r.copies[name], r.unsaved = listings, r.unsaved || !known
+	r.copies[name] = listings
+	r.unsaved = r.unsaved || !unchanged
 }
 
-// noteOmitted records that a does not list the copy, and reports whether that answer is final.
+// noteOmitted records that a, which does not lag, omits the copy. It reports whether that answer is final,
+// which means that the omission is not just due to a restart of the nsqlookupd. Only a final answer removes
+// listings. addresses are those of all current nsqlookupds.
 func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (final bool) {
-	settled, before := a.settled && a.current(), r.copies[name]
+	before := r.copies[name]
 	configured := func(l listing) bool { return slices.Contains(addresses, l.Address) }
+
+	// An answer is final if it proves a deletion, or if the other nsqds have had settleTime to register a
+	// lost name again.
+	settled := a.settled && a.current()
 	final = settled || slices.ContainsFunc(before, func(l listing) bool { return l.deletedBy(a) })
 	if final {
+		// A proven deletion holds for the whole cluster, but a settled answer speaks only for its sender. An
+		// nsqlookupd that is no longer configured will never withdraw its listing.
 		r.copies[name] = slices.DeleteFunc(slices.Clone(before), func(l listing) bool {
-			return l.deletedBy(a) || (settled && l.Address == a.address) || !configured(l)
+			withdrawn := settled && l.Address == a.address
+			return l.deletedBy(a) || withdrawn || !configured(l)
 		})
 		r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
 	}
+
+	// A stream sends nothing more about an unchanged topic, so the nsqlookupd must be asked again if the
+	// removal depends on a final answer from it.
 	left := r.copies[name]
-	if slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address }) ||
-		(!final && !slices.ContainsFunc(left, configured)) {
+	ownListingRemains := slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address })
+	unlistedButNotFinal := !final && !slices.ContainsFunc(left, configured)
+	if ownListingRemains || unlistedButNotFinal {
 		r.doubt(a.address)
 	}
 	return final

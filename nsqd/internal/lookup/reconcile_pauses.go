@@ -89,20 +89,25 @@ func (r *reconciler) followPauses(a answer, last *clusterState, u *Update) *clus
 	return c
 }
 
-// ignorePauses returns Paused and Ignored after the untrusted answer a. The accepted pauses stay, so
-// that the first trusted answer is compared with the last trusted one.
+// ignorePauses returns the sorted values of clusterState.Paused and clusterState.Ignored after the untrusted
+// answer a. last is the cluster's previous state, or nil. The accepted pauses stay, so that the first trusted
+// answer is compared with the last trusted one. The ignored names accumulate until that answer, so that a pause
+// that was withdrawn and set again in the meantime still counts as a change.
 func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 	for name, paused := range pausesOf(a.Topic) {
 		had := last.hasPause(name)
 		if had {
 			accepted = append(accepted, name)
 		}
+		newPause := paused && !had
 		// Polled nsqlookupds share one clusterState, so a missing pause may be another registry's.
-		if last.hasIgnored(name) || (paused != had && (paused || a.Cluster != "")) {
+		newUnpause := !paused && had && a.Cluster != ""
+		if last.hasIgnored(name) || newPause || newUnpause {
 			ignored = append(ignored, name)
 		}
 	}
 	if a.Cluster == "" && last != nil {
+		// A name that this answer omits may have been paused by another polled nsqlookupd, so all pauses stay.
 		accepted = last.Paused
 	}
 	slices.Sort(ignored)
@@ -118,11 +123,13 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 	return slices.DeleteFunc(slices.Clone(last.Ignored), func(name string) bool { return r.overridden[name] == 0 })
 }
 
-// applyPauses adds the pauses that changed since the cluster's last answer to u, and returns
-// all pauses of a. Because only changes count, a local pause or unpause stays in effect.
+// applyPauses adds to u the pauses and unpauses that the trusted answer a has made since last, the previous
+// answer of its cluster. last is nil if there is none. Because only changes count, a local pause or unpause
+// stays in effect. The result is the sorted names with which the next answer is compared; "" is the topic.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
 	for name, paused := range pausesOf(a.Topic) {
 		// The answer may be older than a local pause or unpause, so it must not count as a change.
+		// The previous value is kept, so that a later answer still reveals a real change.
 		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
 		if overridden {
 			paused = last.hasPause(name)
@@ -134,22 +141,30 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 		changed := false
 		switch {
 		case r.phase == phaseNew:
+			// A new topic starts with all of the registry's pauses.
 			changed = paused
 		case paused && !overridden && last.hasIgnored(name):
+			// The pause was made while the cluster was not trusted, and has not been applied yet.
 			changed = true
-		case a.Cluster == "": // polled answers have no order
-		case r.phase == phaseAdopting: // it may have been unpaused here
+		case a.Cluster == "":
+			// Polled answers have no order, so a difference between two of them is no evidence of a change.
+		case r.phase == phaseAdopting:
+			// The topic has no record of earlier answers, and may have been unpaused here after this pause.
 		case last != nil:
 			changed = paused != last.hasPause(name)
-		default: // a cluster that has lost its data must unpause nothing
+		default:
+			// This is the first answer of a cluster, which may have replaced one that lost its data. It must
+			// unpause nothing. A pause that a known cluster has too is not new, and may have been undone here.
 			changed = paused && !slices.ContainsFunc(r.clusters, func(c clusterState) bool { return c.hasPause(name) })
 		}
 
-		// A channel that is still to be created gets its pause with its creation.
-		if changed && (name == "" || r.local[name]) {
+		if !changed {
+			continue
+		}
+		if exists := name == "" || r.local[name]; exists {
 			u.Paused[name] = paused
-		} else if _, wanted := r.missing[name]; changed && wanted {
-			r.missing[name] = paused
+		} else if _, wanted := r.missing[name]; wanted {
+			r.missing[name] = paused // the channel gets its pause when it is created
 		}
 	}
 

@@ -16,8 +16,8 @@ type withholding int
 
 const (
 	awaitsConfirmation withholding = iota + 1 // it may have been deleted, and a consistent answer must decide
-	listedAsAbandoned
-	notListed
+	listedAsAbandoned                         // the registry reports that it was deleted on the nsqds that had it
+	notListed                                 // the registry has deleted the name
 )
 
 // withhold withholds the registration of a channel, except under upstream's rule.
@@ -62,7 +62,8 @@ func (r *reconciler) localInUse() (names []string) {
 func (r *reconciler) correctAbandonments(a answer) *wire.TopicSettings {
 	known := r.cluster(a.Cluster)
 	usedAgain := func(c wire.ChannelSettings) bool {
-		return c.Deleted > 0 && known != nil && known.Index >= c.Deleted && r.wasInUse(c.Name)
+		heardSinceDeletion := c.Deleted > 0 && known != nil && known.Index >= c.Deleted
+		return heardSinceDeletion && r.wasInUse(c.Name)
 	}
 	if !slices.ContainsFunc(a.Topic.Channels, usedAgain) {
 		return a.Topic
@@ -94,8 +95,9 @@ func (r *reconciler) noteInUse(a answer) {
 	r.unsaved = r.unsaved || !slices.Equal(before, r.localInUse())
 }
 
-// reviewWithheld applies a, which does not lag, to the withheld channels. unaware reports that its registry
-// cannot know of a deletion, so that a missing name may have been lost and must be registered.
+// reviewWithheld applies a, which does not lag, to the withheld channels. It releases a channel for
+// registration if that cannot undo a deletion, and otherwise updates the reason for withholding it. unaware
+// reports that the answer's registry cannot know of a deletion, because it is polled or may have lost its data.
 func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 	if len(r.withheld) == 0 {
 		return
@@ -109,14 +111,20 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 		switch c, listed := channels[name]; {
 		case c.Abandoned:
 			r.withheld[name] = listedAsAbandoned
-		case listed && a.current(), !listed && unaware:
+		case listed && a.current(): // the registry confirms that the channel was not deleted
 			r.release(name)
-		case listed:
+		case listed: // a partitioned member may still list a deleted channel
 			r.withheld[name] = awaitsConfirmation
+		case unaware: // the registry may have lost the name, and only a registration restores it
+			r.release(name)
 		default:
 			r.withheld[name] = notListed
 		}
-		if after := r.withheld[name]; before == awaitsConfirmation && (after == listedAsAbandoned || after == notListed) {
+
+		// The nsqd logs the channels in u.Withheld, so only the first verdict is added, and not each repetition.
+		after := r.withheld[name]
+		deletedElsewhere := after == listedAsAbandoned || after == notListed
+		if before == awaitsConfirmation && deletedElsewhere {
 			u.Withheld = append(u.Withheld, name)
 		}
 	}

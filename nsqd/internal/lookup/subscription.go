@@ -158,6 +158,8 @@ func (s *Subscription) Close() {
 			src.ask(s.name, false)
 		}
 	}
+
+	// Remember the channels for a new topic of the same name; see reconciler.startFollowing.
 	channels := slices.Concat(s.reconciler.former, s.reconciler.deletedByAge(), slices.Collect(maps.Keys(s.reconciler.local)))
 	if len(channels) > 0 {
 		slices.Sort(channels)
@@ -177,13 +179,16 @@ func (s *Subscription) next() Update {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
 	s.topic.StateChanged()
-	before := s.reconciler.deletions
+	deletionsBefore := s.reconciler.deletions
 	answers := slices.Collect(maps.Values(s.answers))
-	// An unconfirmed answer to a request is retried with the heartbeat, because the cluster may have no quorum.
 	pushed := slices.ContainsFunc(answers, func(a answer) bool { return !a.Requested })
 	u := s.reconciler.reconcile(answers, s.topics.addresses)
 	s.answers = nil
-	if s.reconciler.deletions != before || pushed && s.reconciler.needsConfirmation() {
+
+	// A new deletion needs a fence, and a pushed event cannot confirm a withheld channel. Both require a consistent
+	// answer. If a requested answer was not consistent, the cluster may have no quorum, so the heartbeat asks again.
+	recordedDeletion := s.reconciler.deletions != deletionsBefore
+	if recordedDeletion || (pushed && s.reconciler.needsConfirmation()) {
 		s.topics.confirm(s)
 	}
 	return u

@@ -13,6 +13,12 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
+// A new topic must know its channels before it passes on a message, or a channel that the registry lists would
+// miss that message. Upstream nsqd makes the first publish wait for one query, and continues without the
+// channels if that query fails. Here, the topic accepts messages and holds them while it collects the first
+// answers of the nsqlookupds. The hold is bounded, so that delivery also works while they are down; waitLimit
+// has the rules.
+
 const (
 	// minHold is how long a new topic without any answer waits for retries, counted from the start
 	// of the outage. It exceeds upstream's default request timeout.
@@ -52,8 +58,12 @@ func newSource(address string) *source {
 }
 
 // interrupt records that the nsqlookupd may have restarted.
-func (src *source) interrupt() { src.connection, src.connected = src.connection+1, time.Now() }
+func (src *source) interrupt() {
+	src.connection++
+	src.connected = time.Now()
+}
 
+// ask queues the topic for the next request, and wakes the link. An urgent topic stays urgent.
 func (src *source) ask(topic string, urgent bool) {
 	if urgent {
 		delete(src.queued, topic)
@@ -67,10 +77,11 @@ func (src *source) ask(topic string, urgent bool) {
 // A question is a request for the settings of one topic.
 type question struct {
 	sub   *Subscription
-	mark  mark
+	mark  mark // taken when the question was dequeued
 	first bool // the topic has had no answer yet
 }
 
+// A deletedTopic has the channels that a topic had, or had deleted, when it was itself deleted.
 type deletedTopic struct {
 	name     string
 	channels []string
@@ -101,6 +112,8 @@ func newTopics(c Config, log hclog.Logger) *topics {
 	}
 }
 
+// add returns a Subscription for the topic, and asks every source about it. isNew is false for a topic that was
+// loaded from disk. held reports that the topic must keep its messages until Topic.Release.
 func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
 	s = &Subscription{
 		topics: t, name: name, topic: topic, reconciler: newReconciler(state, t.mode),
@@ -120,7 +133,8 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 	}
 
 	if t.configured {
-		t.waiting[s], s.held = true, state.Phase != phaseAdopting
+		t.waiting[s] = true
+		s.held = state.Phase != phaseAdopting // an adopting topic takes missing channels for deleted ones
 		t.schedule(s)
 	} else {
 		s.endFirstQuery()
@@ -128,7 +142,7 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 
 	for _, src := range t.sources {
 		src.ask(name, true)
-		if isNew && src.failing {
+		if isNew && src.failing { // upstream nsqd would query it now, and it may have recovered
 			signal(src.retry)
 		}
 	}
@@ -159,12 +173,14 @@ func (t *topics) setSources(sources []*source) {
 		}
 	}
 
+	// Subscription.State is nil without sources, so the stored state of every topic changes.
 	if t.configured != (len(sources) > 0) {
 		for _, s := range t.all {
 			s.topic.StateChanged()
 		}
 	}
-	t.sources, t.configured = sources, len(sources) > 0
+	t.sources = sources
+	t.configured = len(sources) > 0
 	t.scheduleWaiting()
 }
 
@@ -188,7 +204,8 @@ func (t *topics) identified(src *source) {
 	defer t.mu.Unlock()
 	src.interrupt()
 	if !src.identified {
-		src.identified, src.failing = true, false
+		src.identified = true
+		src.failing = false
 	}
 }
 
@@ -196,7 +213,8 @@ func (t *topics) identified(src *source) {
 func (t *topics) streaming(src *source, starting bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	src.followed, src.starting = make(map[string]bool), starting
+	src.followed = make(map[string]bool)
+	src.starting = starting
 	t.askAll(src)
 }
 
@@ -204,7 +222,10 @@ func (t *topics) streaming(src *source, starting bool) {
 func (t *topics) failed(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	src.followed, src.starting = nil, false
+	src.followed = nil
+	src.starting = false
+
+	// The failure shortens a wait only if it is the first of an outage, or the first since a topic was created.
 	if !src.failing || src.missed < t.created {
 		t.scheduleWaiting()
 	}
@@ -282,27 +303,45 @@ func (t *topics) reconfirm(src *source) {
 	}
 }
 
-// received takes an event from src. q is the question that it answers, or zero. With untrusted, its
-// pauses are ignored.
+// received stores an event from src as the newest answer of src about its topic, and schedules that topic for
+// run, which applies the answer. q is the question that the event answers, or zero for a pushed change. With
+// untrusted, the event's pauses are ignored.
 func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, untrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	src.failing, src.cluster = false, e.Cluster
-	if e.Topic == nil {
+	src.failing = false
+	src.cluster = e.Cluster
+	if e.Topic == nil { // an acknowledgement, policies or a change of the protection
 		return
 	}
 	s := t.all[e.Topic.Name]
-	if s == nil || (s != q.sub && !s.heard[src] && !src.starting) {
-		return // meant for a deleted topic of the same name
+	if s == nil { // the topic was deleted
+		return
 	}
 
+	// Until src has answered a question of s, its events may be meant for a deleted topic of the same name.
+	// A starting member is exempt, because it is never recorded in s.heard.
+	answersQuestion := s == q.sub
+	if !answersQuestion && !s.heard[src] && !src.starting {
+		return
+	}
+
+	// The names come from the network, and only durable channels are followed.
 	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
 		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
 	})
-	a := answer{SubscriptionEvent: e, address: src.address, connection: src.connection,
-		settled: time.Since(src.connected) >= settleTime, initial: s.number > src.missed, untrusted: untrusted}
+	a := answer{
+		SubscriptionEvent: e,
+		address:           src.address,
+		connection:        src.connection,
+		settled:           time.Since(src.connected) >= settleTime,
+		initial:           s.number > src.missed, // src has not failed since the topic was created
+		untrusted:         untrusted,
+	}
 
+	// A starting member answers from a stored state that may be old. Its answer is kept apart, and useStored
+	// applies it only if no ready member serves the topic.
 	if src.starting {
 		if s.stored == nil {
 			s.stored = make(map[*source]answer)
@@ -314,15 +353,18 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 
 	delete(s.stored, src)
 	s.heard[src] = true
-	if s == q.sub {
+	if answersQuestion { // the event is newer than the local pauses that preceded the question
 		s.reconciler.answered(q.mark)
 	}
-	if e.Consistent {
+	if e.Consistent { // its index can be a fence, or reveal that the cluster was rolled back
 		s.reconciler.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
 
-	a.Consistent = e.Consistent || (!e.Requested && s.answers[src].Consistent) // it is newer still
+	// A pushed change can replace a consistent answer that has not been applied yet. The change is newer than
+	// that answer, so it counts as consistent too.
+	replacesConsistent := !e.Requested && s.answers[src].Consistent
+	a.Consistent = e.Consistent || replacesConsistent
 	if s.answers == nil {
 		s.answers = make(map[*source]answer)
 	}
@@ -375,7 +417,8 @@ func (t *topics) run(ctx context.Context) {
 	}
 }
 
-// ready reports whether the answers for s are to be applied now.
+// ready reports whether the answers for s are to be applied now. While s still waits for its first answers,
+// ready schedules it for the end of that wait. A closed Subscription is never ready.
 func (t *topics) ready(s *Subscription) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -404,40 +447,54 @@ func (t *topics) ready(s *Subscription) bool {
 func (t *topics) useStored(s *Subscription) {
 	stored := s.stored
 	s.stored = nil
-	if len(stored) == 0 || slices.ContainsFunc(t.sources, func(src *source) bool {
-		return s.heard[src] && src.followed != nil && !src.starting
-	}) {
+	isServingMember := func(src *source) bool { return s.heard[src] && src.followed != nil && !src.starting }
+	if len(stored) == 0 || slices.ContainsFunc(t.sources, isServingMember) {
 		return
 	}
 	maps.Copy(stored, s.answers)
 	s.answers = stored
 }
 
-// waitLimit returns how long s waits for its first answers, given those it has. querying reports that an
-// attempt is in progress whose answer would give ordinary channels. mu is held.
+// waitLimit returns how long s waits for its first answers, counted from s.since and given the answers that it
+// has. Each source justifies a wait according to the chance that it adds a channel, and the longest wait
+// applies. querying reports that an attempt is in progress whose answer would give ordinary channels, so that
+// AwaitFirstQuery must keep waiting too. mu is held.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
+	// A new topic without any answer also waits for the retries of failed queries. A retry can only add copies,
+	// so it is useless with CopyNone. An ephemeral topic would drop the messages that exceed its memory.
 	unanswered := len(s.answers) == 0 && s.reconciler.phase == phaseNew
-	// A retry can only add copies. An ephemeral topic would drop the messages that exceed its memory.
-	if unanswered && t.configured && t.mode != CopyNone && !wire.Ephemeral(s.name) {
-		limit = minHold - t.outageAt(s.since)
+	retryCanHelp := t.configured && t.mode != CopyNone
+	if unanswered && retryCanHelp && !wire.Ephemeral(s.name) {
+		limit = minHold - t.outageAt(s.since) // in a long outage, new topics no longer wait
 	}
 
 	for _, src := range t.sources {
-		represented, consistent := false, false // by another member of its cluster
+		clusterAnswered := false  // a member of the cluster of src has answered
+		clusterConfirmed := false // and that answer was consistent
 		for _, a := range s.answers {
 			if src.cluster != "" && a.Cluster == src.cluster {
-				represented, consistent = true, consistent || a.Consistent
+				clusterAnswered = true
+				clusterConfirmed = clusterConfirmed || a.Consistent
 			}
 		}
+		_, stored := s.stored[src] // does not shorten minHold: the starting member may soon know more
+		answered := s.heard[src] || stored
+		failedBeforeTopic := src.failing && s.number > src.missed
 
-		_, stored := s.stored[src] // does not shorten minHold: the member may soon know more
 		switch {
-		case unanswered && src.failing && s.number > src.missed: // it may have recovered, and add has started a retry
-			limit, querying = max(limit, shortHold), true
-		case s.heard[src] || stored || src.failing || consistent:
-		case represented || !src.identified || s.reconciler.phase == phaseFollowing:
-			limit, querying = max(limit, shortHold), true
+		case unanswered && failedBeforeTopic:
+			// The nsqlookupd may have recovered, and add has started a retry.
+			limit = max(limit, shortHold)
+			querying = true
+		case answered || src.failing || clusterConfirmed:
+			// No answer is expected, or it would only repeat the cluster's committed state.
+		case clusterAnswered || !src.identified || s.reconciler.phase == phaseFollowing:
+			// The answer is unlikely to add a channel: another member has answered, the nsqlookupd has never
+			// responded, or the topic was loaded from disk with the channels of its earlier answers.
+			limit = max(limit, shortHold)
+			querying = true
 		default:
+			// A request is in flight, and its answer may have a channel that no other has. This is the longest wait.
 			return t.hold, true
 		}
 	}
@@ -463,7 +520,8 @@ func (t *topics) outageAt(when time.Time) time.Duration {
 	return max(0, outage)
 }
 
-// apply updates the topic and ends its hold.
+// apply updates the topic and ends its hold. A failed update is retried. The hold then continues for up to
+// minHold, so that a channel whose creation has failed briefly misses no message.
 func (t *topics) apply(s *Subscription) {
 	err := s.topic.Apply(s.next)
 	t.mu.Lock()
