@@ -31,16 +31,17 @@ const (
 
 var errNoSubscriptions = errors.New("nsqlookupd does not offer subscriptions")
 
-// subscribe receives topic settings from the nsqlookupd until the link is removed.
+// subscribe receives topic settings and policies from the nsqlookupd until the link is removed. It begins after
+// the first response to IDENTIFY, which has the HTTP address, and retries each failure with backoff.
 func (l *link) subscribe() {
-	var retry <-chan time.Time
-	var warned time.Time
+	var retry <-chan time.Time // nil before the first failure
+	var lastWarning time.Time
 	backoff := minBackoff
 	for {
 		select {
-		case <-l.identified:
+		case <-l.identified: // the link has connected, so the nsqlookupd is running
 		case <-retry:
-		case <-l.source.retry:
+		case <-l.source.retry: // a new topic is held, and must not wait for the backoff
 		case <-l.ctx.Done():
 			return
 		}
@@ -50,31 +51,36 @@ func (l *link) subscribe() {
 		if l.ctx.Err() != nil {
 			return
 		}
+
+		// The held topics and the trust in other links must not wait for this nsqlookupd, and its policies
+		// no longer count as confirmed by a quorum.
 		l.client.topics.failed(l.source)
 		l.standing.decide()
 		l.client.policies.disconnected(l)
 
 		// Brief failures are normal while an nsqlookupd restarts, so only lasting ones cause a warning.
 		level := hclog.Debug
-		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
-			level, warned = hclog.Warn, time.Now()
+		if backoff >= maxBackoff && time.Since(lastWarning) >= repeatInterval {
+			level = hclog.Warn
+			lastWarning = time.Now()
 		}
 		l.log.Log(level, "LOOKUPD("+l.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
 
 		backoff = min(2*backoff, maxBackoff)
-		if forbidden(err) {
+		if forbidden(err) { // the nsqlookupd logs each denial
 			backoff = deniedBackoff
-		} else if time.Since(begun) >= steadyTime {
+		} else if time.Since(begun) >= steadyTime { // the attempt has lasted, so this is a new outage
 			backoff = minBackoff
 		}
-		retry = time.After(backoff/2 + rand.N(backoff/2))
+		retry = time.After(backoff/2 + rand.N(backoff/2)) // the jitter keeps the nsqds from retrying all at once
 	}
 }
 
 // forbidden reports whether the nsqlookupd rejected this nsqd's token or certificate.
 func forbidden(err error) bool {
 	e, ok := errors.AsType[*StatusError](err)
-	return (ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)) || denied(err)
+	deniedByStatus := ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)
+	return deniedByStatus || denied(err)
 }
 
 // receive streams if the nsqlookupd can, and polls otherwise, until there is an error.
@@ -162,6 +168,7 @@ func (s *stream) handle(e wire.SubscriptionEvent, q question) {
 	client := s.link.client
 	restated := client.trust.hear(s.link, statement{e.Cluster, e.Protection})
 	if e.Ack && !s.offered {
+		// Requested policies precede the acknowledgement. An nsqlookupd that has sent none is an older version.
 		e.Policies = &wire.Policies{Cluster: e.Cluster}
 	}
 	if e.Policies != nil {
@@ -174,6 +181,7 @@ func (s *stream) handle(e wire.SubscriptionEvent, q question) {
 	s.link.forward(e, q)
 }
 
+// read passes the events of the connection to s.events, until it fails or ctx ends.
 func (s *stream) read(ctx context.Context, r io.Reader) error {
 	return wire.ReadJSONLines(r, wire.MaxSubscriptionEvent, func(e wire.SubscriptionEvent) error {
 		if e.Error != "" {
@@ -188,6 +196,8 @@ func (s *stream) read(ctx context.Context, r io.Reader) error {
 	})
 }
 
+// run handles pushed events, and sends a request whenever topics are queued or a heartbeat is due. It returns
+// the error that ends the stream.
 func (s *stream) run(ctx context.Context) error {
 	heartbeat := time.NewTicker(wire.SubscriptionHeartbeat)
 	defer heartbeat.Stop()
@@ -208,11 +218,14 @@ func (s *stream) run(ctx context.Context) error {
 	return err
 }
 
-// exchange sends one request and handles events until it is acknowledged.
+// exchange sends one request with the queued topics, and handles events until it is acknowledged. A request
+// without topics is a heartbeat. If the nsqlookupd does not respond in time, s.overdue ends ctx.
 func (s *stream) exchange(ctx context.Context) error {
 	questions, removed := s.topics.take(s.source, maxBatch)
-	request := wire.SubscriptionRequest{Remove: removed, Policies: !s.offered && s.link.client.policies.store != nil}
-	asked := make(map[string]question)
+	// One request subscribes to the policies for the rest of the connection.
+	needsPolicies := !s.offered && s.link.client.policies.store != nil
+	request := wire.SubscriptionRequest{Remove: removed, Policies: needsPolicies}
+	asked := make(map[string]question) // by topic
 	for _, q := range questions {
 		request.Add = append(request.Add, q.sub.name)
 		asked[q.sub.name] = q
@@ -227,6 +240,7 @@ func (s *stream) exchange(ctx context.Context) error {
 	for {
 		select {
 		case e := <-s.events:
+			// Pushed changes arrive between the answers. They may predate the request, so they answer no question.
 			var q question
 			if e.Requested && e.Topic != nil {
 				q = asked[e.Topic.Name]
@@ -235,7 +249,7 @@ func (s *stream) exchange(ctx context.Context) error {
 				s.overdue.Reset(s.timeout)
 			}
 			s.handle(e, q)
-			if e.Ack {
+			if e.Ack { // it follows the last answer
 				return nil
 			}
 		case <-ctx.Done():
@@ -287,7 +301,9 @@ func (l *link) pollPolicies() {
 	if l.isNsqraft() {
 		var err error
 		protection, err = l.askSettings("/policies", url.Values{"consistent": {"true"}}, offered)
-		if e, ok := errors.AsType[*StatusError](err); err != nil && (!ok || e.Status != http.StatusNotFound) {
+		e, ok := errors.AsType[*StatusError](err)
+		unsupported := ok && e.Status == http.StatusNotFound // an older version, which has no policies
+		if err != nil && !unsupported {
 			l.log.Debug("LOOKUPD("+l.addr+"): failed to query the queue policies", "err", err)
 			return
 		}

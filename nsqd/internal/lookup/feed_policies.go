@@ -37,7 +37,8 @@ type policyFeed struct {
 	mu sync.Mutex
 }
 
-// received takes the policies that l offers. consistent reports a linearizable read.
+// received records the policies that l offers, and applies the best offer of all links. consistent reports a
+// linearizable read. It logs a warning if the nsqd does not follow the offer and an operator has to act.
 func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	if f.store == nil {
 		return
@@ -45,17 +46,28 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	previous := l.offer
-	l.offer = offer{p, previous.confirmed || consistent}
+	l.offer = offer{policies: p, confirmed: previous.confirmed || consistent}
 	current := f.choose()
+
+	// The rest only decides about warnings.
 	if !l.trustedWithSettings() {
+		// choose has ignored the offer, which matters only if it has policies that the nsqd does not follow.
 		if p.Revision > 0 && compareChanges(p, current) != 0 {
 			l.client.trust.ignore(l, "policies")
 		}
 		return
 	}
+
+	// Only a consistent read shows that the registry is behind, and not just this member. An offer without a
+	// cluster ID is from an nsqlookupd that does not support policies.
+	registryIsBehind := consistent && p.Cluster != "" && compareChanges(p, current) < 0
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
-	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 &&
-		(p.Cluster != current.Cluster || !f.offeredByAny(current)) {
+	if !registryIsBehind || repeated {
+		return
+	}
+	// Another member of the same cluster may have delivered a later change while this offer was in transit.
+	overtaken := p.Cluster == current.Cluster && f.offeredByAny(current)
+	if !overtaken {
 		f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
 			"to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
 			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
@@ -117,8 +129,13 @@ func (f *policyFeed) choose() *wire.Policies {
 //     It then follows a cluster that has a quorum, even if that cluster's last change is older.
 //   - After a forced recovery, two clusters have the same change. The one with a quorum wins.
 func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
+	// An nsqlookupd that has not answered may belong to the cluster of current. A registry without policies
+	// also counts here, so such offers are removed only afterwards.
 	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
 	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
+
+	// Find the most recent change. An nsqd that has moved begins with a confirmed offer instead of current,
+	// so that the policies of its previous cluster cannot win.
 	chosen := current
 	if i := slices.IndexFunc(offers, func(o offer) bool { return o.confirmed }); moved && i >= 0 {
 		chosen = offers[i].policies
@@ -128,9 +145,13 @@ func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 			chosen = o.policies
 		}
 	}
-	same := slices.DeleteFunc(offers, func(o offer) bool { return !o.confirmed || compareChanges(o.policies, chosen) != 0 })
-	if len(same) > 0 && !slices.ContainsFunc(same, func(o offer) bool { return o.policies.Cluster == chosen.Cluster }) {
-		return same[0].policies
+
+	// Break a tie between clusters last, so that the same offers never cause a second switch. The chosen
+	// cluster gives way only if it has no quorum, and another cluster with the same change has one.
+	tied := slices.DeleteFunc(offers, func(o offer) bool { return !o.confirmed || compareChanges(o.policies, chosen) != 0 })
+	chosenHasQuorum := slices.ContainsFunc(tied, func(o offer) bool { return o.policies.Cluster == chosen.Cluster })
+	if len(tied) > 0 && !chosenHasQuorum {
+		return tied[0].policies
 	}
 	return chosen
 }

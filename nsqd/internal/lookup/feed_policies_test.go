@@ -74,7 +74,7 @@ func TestChoiceOfPoliciesIsStable(t *testing.T) {
 			stays = stays || offers[i].policies == nil || offers[i].policies.Cluster == current.Cluster
 		}
 		chosen := choosePolicies(current, offers)
-		if chosen != current && chosen.Revision == 0 || stays && compareChanges(chosen, current) < 0 {
+		if (chosen != current && chosen.Revision == 0) || (stays && compareChanges(chosen, current) < 0) {
 			t.Fatalf("case %d: %+v replaces %+v", i, chosen, current)
 		}
 		if again := choosePolicies(chosen, offers); again != chosen {

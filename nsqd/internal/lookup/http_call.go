@@ -48,14 +48,17 @@ var ErrUnreachable = errors.New("no nsqlookupd is reachable")
 // there are no others, the error is an *UntrustedError.
 func (c *Client) Call(ctx context.Context, r Request, v any) error {
 	if c.config.Guarded {
-		c.trust.await(ctx)
+		c.trust.await(ctx) // a link that has not stated its protection yet may disqualify its cluster
 	}
 
+	// Rotate the list, so that a failed nsqlookupd does not delay every call.
 	links := slices.Clone(c.list())
 	if i := slices.Index(links, c.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
 	}
 
+	// Omit the nsqlookupds that have no known HTTP address or are not trusted. result is the error to return
+	// if no attempt succeeds: ErrUnreachable until there is a more specific one.
 	result := ErrUnreachable
 	links = slices.DeleteFunc(links, func(l *link) bool {
 		if l.httpAddress() == "" {
@@ -70,17 +73,21 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 
 	for a := range attempts(ctx, links, r) {
 		err := a.decode(v)
-		refused, ok := errors.AsType[*StatusError](err)
-		if err == nil || (ok && refused.Status < http.StatusInternalServerError && !refused.UnknownPath()) {
+		status, hasStatus := errors.AsType[*StatusError](err)
+		unknownPath := hasStatus && status.UnknownPath()
+		// A refusal is the registry's verdict on the request, so it is as final as a success.
+		refused := hasStatus && status.Status < http.StatusInternalServerError && !unknownPath
+		if err == nil || refused {
 			c.answered.Store(a.link)
 			return err
 		}
 
-		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) { // otherwise another call has moved on
+		// Let the next call begin behind the failed link, unless another call has already moved on to a usable one.
+		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) {
 			c.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
 		}
 		// An unknown path only shows that this nsqlookupd lacks the route, so it hides no other error.
-		if !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
+		if !unknownPath || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
 	}

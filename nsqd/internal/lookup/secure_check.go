@@ -16,22 +16,24 @@ import (
 	"nsqraft/internal/server/tlsconfig"
 )
 
-// A refusal is a failed CheckRenewal. It is reused for deniedBackoff, because a failed reload is
-// repeated every second and the nsqlookupds log each denial.
+// A refusal is the result of a failed CheckRenewal, which reuses it for up to deniedBackoff.
 type refusal struct {
-	config    *tls.Config
-	committed int // the number of committed links; a change suggests that the roles have changed
+	config    *tls.Config // has the refused certificate
+	committed int         // the number of links that had a committed registration
 	at        time.Time
 	err       error
 }
 
-// CheckRenewal asks the nsqlookupds whether this nsqd may register with the certificate of after. It
-// returns an error if one of them accepts only the certificate of before, and none accepts only that
-// of after. An nsqlookupd that does not respond within callTimeout is ignored.
+// CheckRenewal asks the nsqlookupds whether this nsqd may register with a renewed certificate. before has the
+// previous certificate, and after has the renewed one. It returns an error if the renewal loses an nsqlookupd
+// and gains none: one of them denies only the renewed certificate, and none accepts only the renewed one.
+// An nsqlookupd that does not respond within callTimeout is ignored.
 func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
-	if c.config.TLS == nil {
+	if c.config.TLS == nil { // the nsqd presents no certificate to its nsqlookupds
 		return nil
 	}
+
+	// A probe is an HTTP request to a route that only nsqraft's nsqlookupd has.
 	links := slices.DeleteFunc(c.list(), func(l *link) bool { return !l.isNsqraft() || l.httpAddress() == "" })
 	committed := 0
 	for _, l := range links {
@@ -40,6 +42,9 @@ func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
 		}
 	}
 
+	// A failed reload is repeated every second, and the nsqlookupds log each denial, so a recent refusal of the
+	// same certificate is reused. A different number of committed links suggests that the nsqlookupds' roles
+	// have changed, and that they must be asked again.
 	last := c.secured.refusal.Load()
 	recent := last != nil && time.Since(last.at) < deniedBackoff
 	if recent && last.committed == committed && tlsconfig.SameCertificate(last.config, after.Client) {
@@ -70,7 +75,7 @@ func (c *Client) compareCertificates(links []*link, before, after *tlsconfig.Con
 	for i, l := range links {
 		lost := deniesCertificate(renewed[i]) && !deniesCertificate(previous[i])
 		switch {
-		case renewed[i] == nil && deniesCertificate(previous[i]):
+		case renewed[i] == nil && deniesCertificate(previous[i]): // the renewal gains this nsqlookupd
 			return nil
 		case lost && first == nil:
 			first = explainDenial(l.addr, renewed[i])

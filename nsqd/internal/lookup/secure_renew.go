@@ -63,15 +63,17 @@ func (c *Client) outdated() bool {
 // nsqlookupds continue to list this nsqd. It keeps the last registration unless its nsqlookupd is
 // untrusted.
 func (c *Client) renewNext() {
-	links, replaced := c.list(), false
+	links := c.list()
+	replaced := false
 	for conn, h := range c.secured.snapshot() {
 		outdated, untrusted := c.isOutdated(h)
 		l := find(links, h.addr)
+		committedElsewhere := func(other *link) bool { return other != l && other.committed() }
 		switch {
 		case !outdated:
-		case l == nil:
+		case l == nil: // an HTTP connection, which carries no registration
 			conn.Close()
-		case !replaced && (untrusted || slices.ContainsFunc(links, func(other *link) bool { return other != l && other.committed() })):
+		case !replaced && (untrusted || slices.ContainsFunc(links, committedElsewhere)):
 			c.log.Info("LOOKUP(" + l.addr + "): reconnecting with the current certificates")
 			l.disconnect()
 			replaced = true

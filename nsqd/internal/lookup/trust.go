@@ -114,9 +114,12 @@ func (t *trust) check(l *link, covers func(wire.Protection) bool) error {
 	return t.checkLocked(l, covers)
 }
 
+// checkLocked is check for a caller that holds mu. With Config.Guarded, l is trusted if l and all other links
+// to its cluster have stated a protection that satisfies covers, and if TLS or a configured address vouches
+// for that cluster.
 func (t *trust) checkLocked(l *link, covers func(wire.Protection) bool) error {
 	own := l.standing.statement
-	if own == nil {
+	if own == nil { // the nsqlookupd has not responded yet
 		return ErrUnreachable
 	}
 
@@ -124,9 +127,13 @@ func (t *trust) checkLocked(l *link, covers func(wire.Protection) bool) error {
 	// that the nsqd has discovered needs a certificate, or a configured member of its cluster.
 	vouched := t.client.config.TLS != nil
 	configured := t.client.configuredAddresses()
+
+	// A change through one member reaches all members, so one unprotected member disqualifies l. l is examined
+	// first, so that the error names its own lack of protection if it has one.
 	for _, other := range append([]*link{l}, t.client.list()...) {
 		s := other.standing.statement
-		if other != l && (s == nil || s.cluster != own.cluster || own.cluster == "") {
+		sameCluster := s != nil && own.cluster != "" && s.cluster == own.cluster // "" is unknown, and matches no other
+		if other != l && !sameCluster {
 			continue
 		}
 		if !covers(s.protection) {
@@ -196,7 +203,8 @@ func (t *trust) regained() (links []*link) {
 		case t.checkLocked(l, wire.Protection.CoversSettings) != nil:
 			distrusted[s.cluster] = true
 		case l.standing.withheld:
-			l.standing.withheld, links = false, append(links, l)
+			l.standing.withheld = false
+			links = append(links, l)
 		}
 	}
 	maps.DeleteFunc(t.ignored, func(s ignoredSetting, _ bool) bool { return !distrusted[s.cluster] })
