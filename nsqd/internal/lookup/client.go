@@ -133,21 +133,21 @@ func (c *Client) Open() {
 // watch logs when this nsqd is no longer registered with any nsqlookupd, and when it is registered
 // again.
 func (c *Client) watch() {
-	was := true
+	wasListed := true
 	for {
 		select {
 		case <-time.After(pingInterval):
 		case <-c.ctx.Done():
 			return
 		}
-		is := c.Listed()
+		listed := c.Listed()
 		switch {
-		case was && !is:
+		case wasListed && !listed:
 			c.log.Warn("LOOKUP " + Unlisted)
-		case !was && is:
+		case !wasListed && listed:
 			c.log.Info("LOOKUP this nsqd is registered with an nsqlookupd again")
 		}
-		was = is
+		wasListed = listed
 	}
 }
 
@@ -190,6 +190,8 @@ func (c *Client) connectTo(addrs []string) (changed bool) {
 	return len(added)+len(removed) > 0
 }
 
+// replace makes addrs the addresses of c.links. It starts the missing links, cancels those that are no longer
+// listed, and returns the addresses of both. It does nothing after Close.
 func (c *Client) replace(addrs []string) (added, removed []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -273,6 +275,7 @@ func (c *Client) Committed() bool {
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
 }
 
+// list returns all links, including the fallback links, in a slice that the caller may modify.
 func (c *Client) list() []*link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -318,10 +321,10 @@ func (c *Client) connected() bool {
 // listed anywhere, so all other links skip their backoff and reconnect now.
 func (c *Client) hurry(l *link) {
 	l.mu.Lock()
-	was := l.live
+	wasLive := l.live
 	l.live = false
 	l.mu.Unlock()
-	if !was || c.connected() {
+	if !wasLive || c.connected() {
 		return
 	}
 	c.mu.Lock()

@@ -113,7 +113,8 @@ type report struct {
 	cluster.Status
 }
 
-// member reports whether the nsqlookupd considers itself part of a live cluster.
+// member reports whether the nsqlookupd considers itself part of a live cluster. It does not if it was
+// removed, runs standalone, or was left behind by a forced recovery.
 func (r report) member() bool {
 	return len(r.Members) > 0 && r.Role != "removed" && r.Role != "alone" && r.RecoveredBy == ""
 }
@@ -135,53 +136,71 @@ func (c *Client) survey(known membership) membership {
 			continue
 		}
 		reports = append(reports, r)
-		if r.current() && r.Whole() && len(r.Members) == len(known.Members) && known.updated(reports).equal(known) {
+		healthyAndSameSize := r.current() && r.Whole() && len(r.Members) == len(known.Members)
+		if healthyAndSameSize && known.updated(reports).equal(known) {
 			return known
 		}
 	}
 	return known.updated(reports)
 }
 
-// updated returns m after the reports. A member is dropped only on the report of a current
-// member of its own cluster, or of the cluster that replaced it. If a recovery has left two
-// working clusters, the members of both are kept.
+// updated returns the membership that follows from m and the reports. It does not modify m.
+//
+// A member is dropped only on a current report, which is that of a ready member with a leader. That report
+// must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
+// recovery has left two working clusters, the members of both are kept.
 func (m membership) updated(reports []report) membership {
 	reports = slices.DeleteFunc(slices.Clone(reports), func(r report) bool { return !r.member() })
 	decided := make(map[string]bool) // clusters whose members are known from a current report
 	for _, r := range reports {
 		if r.current() {
-			// Older versions stored no cluster ID.
-			decided[r.ClusterID], decided[m.Clusters[r.addr]], decided[""] = true, true, true
+			decided[r.ClusterID] = true
+			decided[m.Clusters[r.addr]] = true // the sender's previous cluster, which its present one may have replaced
+			decided[""] = true                 // older versions stored no cluster ID
 		}
 	}
+	anyCurrent := len(decided) > 0
 
+	// A configured address stays connected even if it is no member, so its cluster ID is always kept.
 	next := newMembership(m.Given)
 	for _, addr := range m.Given {
 		next.Clusters[addr] = m.Clusters[addr]
 	}
+
+	// Keep the members that no current report covers, and those that have themselves answered as members.
 	for instance, addr := range m.Members {
-		running := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
-		if running || !decided[m.Clusters[addr]] {
-			next.Members[instance], next.Clusters[addr] = addr, m.Clusters[addr]
+		answered := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
+		if answered || !decided[m.Clusters[addr]] {
+			next.Members[instance] = addr
+			next.Clusters[addr] = m.Clusters[addr]
 		}
 	}
 
-	// A report that is not current may list removed members, so it counts only if there is no current one.
+	// Add the reported members. A report that is not current may list removed members, so it counts only if
+	// there is no current one, and it replaces no known cluster ID.
 	for _, r := range reports {
+		if anyCurrent && !r.current() {
+			continue
+		}
 		for _, member := range r.Members {
-			if member == nil || (!r.current() && len(decided) > 0) {
+			if member == nil { // a null in the JSON response
 				continue
 			}
-			if addr := cmp.Or(member.TCPAddress, next.Members[member.Instance], m.Members[member.Instance]); addr != "" {
-				next.Members[member.Instance] = addr
-				if r.current() || next.Clusters[addr] == "" {
-					next.Clusters[addr] = r.ClusterID
-				}
+			// The sender may not know the member's address. An address from another report or from m then remains.
+			addr := cmp.Or(member.TCPAddress, next.Members[member.Instance], m.Members[member.Instance])
+			if addr == "" {
+				continue
+			}
+			next.Members[member.Instance] = addr
+			if r.current() || next.Clusters[addr] == "" {
+				next.Clusters[addr] = r.ClusterID
 			}
 		}
 	}
 
-	for _, r := range reports { // a member knows its own cluster best
+	// After a forced recovery, two clusters can list the same member. The member's own report decides, so it is
+	// applied last.
+	for _, r := range reports {
 		if _, kept := next.Clusters[r.addr]; kept && r.current() {
 			next.Clusters[r.addr] = r.ClusterID
 		}
@@ -194,7 +213,8 @@ func (m membership) updated(reports []report) membership {
 func (c *Client) withKnown(known map[string]string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	addrs, taken := slices.Clone(c.configured), slices.Clone(c.configured)
+	addrs := slices.Clone(c.configured)
+	taken := slices.Clone(c.configured) // the addresses that lead to a configured member
 	for _, l := range c.links {
 		if slices.Contains(c.configured, l.addr) { // it may be configured under another name than it advertises
 			taken = append(taken, l.announced())

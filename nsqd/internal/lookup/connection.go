@@ -60,7 +60,7 @@ type command struct {
 }
 
 // write sends IDENTIFY, the registrations, and then changes and heartbeats, until ctx is done or
-// the connection fails.
+// the connection fails. It never returns nil. It does not wait for the responses, which read checks.
 func (c *connection) write(ctx context.Context) error {
 	self := c.link.client.config.Identity()
 	self.FallsBack = c.link.client.config.fallsBack()
@@ -85,34 +85,39 @@ func (c *connection) write(ctx context.Context) error {
 
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
-	var recheck <-chan time.Time
-	detached := c.link.detached()
+	var recheck <-chan time.Time  // nil unless a check of pending registrations is scheduled
+	detached := c.link.detached() // nil unless this is a fallback link
 	for {
+		// The nsqlookupd does not announce that it has committed pending registrations. Only the response
+		// to another command shows it, so an extra PING asks.
 		if recheck == nil && c.link.isPending() {
 			recheck = time.After(pendingInterval)
 		}
 		select {
 		case <-recheck:
 			recheck = nil
-			if c.link.isPending() {
+			if c.link.isPending() { // another response may have reported the commit in the meantime
 				err = c.ping(ctx)
 			}
 		case <-detached:
-			detached = nil
+			// The fallback no longer needs this link. DETACH tells the member that the nsqd is not exiting.
+			detached = nil                                           // a closed channel would be selected again
 			err = c.send(ctx, []command{{line: wire.DetachCommand}}) // its response ends the link
 		case <-c.frequentPings:
+			// The response to IDENTIFY has accepted frequent PINGs, which only nsqraft's nsqlookupd does.
 			c.sendsCount = true
 			ping.Reset(wire.FrequentPingInterval)
 		case <-ping.C:
 			c.link.log.Debug("LOOKUPD(" + c.link.addr + "): sending heartbeat")
 			err = c.ping(ctx)
 		case <-c.link.wake:
-			notices, behind := c.link.take()
-			if behind {
+			notices, overflowed := c.link.take()
+			if overflowed { // notices were dropped, so only a comparison finds the changes
 				err = c.catchUp(ctx)
 			} else {
 				err = c.follow(ctx, notices)
 			}
+			// PING carries the nsqd's state, and a change such as a drain must not wait for the next heartbeat.
 			if err == nil && c.link.client.config.State() != c.state {
 				err = c.ping(ctx)
 			}
@@ -153,11 +158,11 @@ func (c *connection) follow(ctx context.Context, notices []notice) error {
 	return c.send(ctx, commands)
 }
 
-// catchUp sends the difference between the current registrations and those already sent. On a new
-// connection, that is all of them.
+// catchUp sends the difference between the current registrations and those already sent, which c.known
+// holds. On a new connection, that is all of them. Afterwards, c.known equals the current registrations.
 func (c *connection) catchUp(ctx context.Context) error {
 	registrations := c.link.client.config.Registrations()
-	want := make(map[string]map[string]bool)
+	want := make(map[string]map[string]bool) // the current channels by topic, in the form of c.known
 	for _, r := range registrations {
 		if want[r.Topic] == nil {
 			want[r.Topic] = make(map[string]bool)
@@ -167,26 +172,28 @@ func (c *connection) catchUp(ctx context.Context) error {
 		}
 	}
 
+	// Unregister the names that no longer exist. Unregistering a topic also unregisters its channels.
 	var notices []notice
 	for _, topic := range slices.Sorted(maps.Keys(c.known)) {
 		if want[topic] == nil {
-			notices = append(notices, notice{Registration{topic, ""}, false})
+			notices = append(notices, notice{Registration: Registration{topic, ""}, exists: false})
 			continue
 		}
 		for _, channel := range slices.Sorted(maps.Keys(c.known[topic])) {
 			if !want[topic][channel] {
-				notices = append(notices, notice{Registration{topic, channel}, false})
+				notices = append(notices, notice{Registration: Registration{topic, channel}, exists: false})
 			}
 		}
 	}
 
-	// Registering a channel also registers its topic, so only a topic without channels needs a command of its own.
+	// Register the new names. Registering a channel also registers its topic, so only a topic without channels
+	// needs a command of its own.
 	for _, r := range registrations {
-		known := c.known[r.Topic] != nil
+		topicKnown := c.known[r.Topic] != nil
 		newChannel := r.Channel != "" && !c.known[r.Topic][r.Channel]
-		newBareTopic := r.Channel == "" && !known && len(want[r.Topic]) == 0
+		newBareTopic := r.Channel == "" && !topicKnown && len(want[r.Topic]) == 0
 		if newChannel || newBareTopic {
-			notices = append(notices, notice{r, true})
+			notices = append(notices, notice{Registration: r, exists: true})
 		}
 	}
 
@@ -273,7 +280,8 @@ func (c *connection) oldest() (command, bool) {
 // answered records that the oldest command has received its response.
 func (c *connection) answered() {
 	c.link.mu.Lock()
-	c.link.lastResponse, c.link.live = time.Now(), true // the first response is always IDENTIFY's
+	c.link.lastResponse = time.Now()
+	c.link.live = true // the first response is always IDENTIFY's
 	c.link.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()

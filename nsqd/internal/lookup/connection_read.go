@@ -60,7 +60,7 @@ func explainReadError(err error) error {
 
 // check validates body as the response to cmd, and records its content in the link.
 func (c *connection) check(cmd command, body []byte) error {
-	if cmd.body == nil {
+	if cmd.body == nil { // only IDENTIFY has a body
 		return c.checkStatus(cmd, body)
 	}
 	if len(body) > 2 && string(body[:2]) == "E_" {
@@ -76,8 +76,10 @@ func (c *connection) check(cmd command, body []byte) error {
 	if err := json.Unmarshal(body, &welcome); err != nil {
 		return &stepError{"parsing response", errors.New(shortened(body))}
 	}
-	l, peer := c.link, welcome.peerInfo
+	l := c.link
+	peer := welcome.peerInfo
 	if welcome.Closing {
+		// The member still answers questions about topics, so the link needs its HTTP address.
 		l.setPeer(peer, false)
 		return &stepError{cmd.line, errors.New("nsqlookupd cannot commit the registration; its cluster may have no quorum")}
 	}
@@ -93,14 +95,19 @@ func (c *connection) check(cmd command, body []byte) error {
 	return nil
 }
 
-// checkStatus is check for the commands other than IDENTIFY.
+// checkStatus validates the response to a command other than IDENTIFY, and records it in the link. A valid
+// response is OK if the nsqlookupd has committed the registrations, and wire.Pending if it only serves them. The
+// response to a PING may continue with a space and a wire.Membership. Any error closes the connection.
 func (c *connection) checkStatus(cmd command, body []byte) error {
 	name, _, _ := strings.Cut(cmd.line, " ")
-	status, membership, extended := strings.Cut(string(body), " ")
-	if (status != "OK" && status != wire.Pending) || (extended && name != "PING") {
+	status, membership, hasMembership := strings.Cut(string(body), " ")
+	accepted := status == "OK" || status == wire.Pending
+	if !accepted || (hasMembership && name != "PING") {
 		return &stepError{cmd.line, errors.New(shortened(body))}
 	}
-	if extended {
+	if hasMembership {
+		// A member sends its membership only on a new connection and after a change, so the connection keeps it.
+		// It is a new value each time, because fallback.pinged recognizes a change by the pointer.
 		c.membership = new(wire.Membership)
 		if err := json.Unmarshal([]byte(membership), c.membership); err != nil {
 			return &stepError{"parsing response", errors.New(shortened(body))}
@@ -108,11 +115,13 @@ func (c *connection) checkStatus(cmd command, body []byte) error {
 	}
 
 	l := c.link
-	if name == wire.DetachCommand {
+	if name == wire.DetachCommand { // the member has confirmed the end of this fallback link
 		l.cancel()
 		return nil
 	}
 	l.setPending(status == wire.Pending)
+	// Only the response to a PING shows the fallback that a member works, because it follows all earlier
+	// registrations and reports whether the member is isolated.
 	if name == "PING" && l.client.config.fallsBack() {
 		l.client.fallback.pinged(l, c.membership, status == "OK")
 	}

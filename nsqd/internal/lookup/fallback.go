@@ -9,6 +9,13 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
+// An nsqd that is configured with only some members of a cluster would disappear from all lookups when those
+// members fail. It therefore learns the other members from the responses to PING, and opens a fallback link to
+// each of them while no configured member works. nsqd/DESIGN.md, "Fallback", describes the protocol.
+//
+// A link is configured if its address is in Config.Addresses or SetAddresses. Only configured links decide to
+// which clusters the nsqd belongs; a fallback link can merely update the members of such a cluster.
+
 const (
 	// fallbackDelay is how long all configured members of a cluster must have failed before the fallback
 	// begins. A connection that was merely closed is replaced sooner.
@@ -38,12 +45,14 @@ type contact struct {
 	forgotten time.Time // when the cluster of a fallback link was forgotten; zero while it is known
 }
 
-// set reports whether it has changed the state.
+// set records whether the link works, and reports whether that is a change. The first call always is one.
 func (c *contact) set(working bool) bool {
 	if c.working == working && !c.since.IsZero() {
 		return false
 	}
-	c.working, c.since, c.steady = working, time.Now(), false
+	c.working = working
+	c.since = time.Now()
+	c.steady = false
 	c.worked = c.worked || working
 	return true
 }
@@ -77,7 +86,9 @@ func (c Config) fallsBack() bool { return c.Fallback && !c.Follow && c.Token == 
 func (f *fallback) pinged(l *link, m *wire.Membership, committed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if changed := l.contact.set(committed && (m == nil || !m.Isolated)); changed || m != l.contact.reported {
+	isolated := m != nil && m.Isolated // the cluster may expire the registrations that this member has committed
+	changed := l.contact.set(committed && !isolated)
+	if changed || m != l.contact.reported {
 		l.contact.reported = m
 		f.learn(l)
 		signal(f.wake)
@@ -108,24 +119,33 @@ func (f *fallback) disconnected(l *link) {
 	}
 }
 
-// learn applies the membership that l has reported. mu is held.
+// learn applies the membership that l has reported. It updates the member for which a configured link stands,
+// and the addresses of that cluster's members. It adds no cluster to which no configured link belongs. mu is held.
 func (f *fallback) learn(l *link) {
 	c := &l.contact
-	var m wire.Membership
+	var m wire.Membership // stays empty for a standalone or upstream nsqlookupd, and without a connection
 	if c.reported != nil {
 		m = *c.reported
 	}
 
 	// A configured address changes its cluster only by working for another registry. Until then, it may
 	// be a member that has lost its data.
-	if l.target == nil && (c.working || c.member.cluster == "" || c.member.cluster == m.Cluster) {
-		if c.member.cluster != "" && c.member.cluster != m.Cluster {
+	configured := l.target == nil
+	changesCluster := c.member.cluster != "" && c.member.cluster != m.Cluster
+	if configured && (c.working || !changesCluster) {
+		if changesCluster {
+			// The previous cluster still lists this member, but the nsqd must not fall back to it.
 			c.former = c.member
 		}
 		c.member = memberID{m.Cluster, m.Node}
 	}
-	if known, ok := f.clusters[m.Cluster]; ok || (m.Cluster != "" && m.Cluster == c.member.cluster) {
-		f.clusters[m.Cluster] = known.updated(m.Members, c.working)
+
+	// Any link may update a known cluster, so that a fallback follows the changes of its members. Only a
+	// configured link has c.member, and can therefore add a cluster.
+	members, known := f.clusters[m.Cluster]
+	ownCluster := m.Cluster != "" && m.Cluster == c.member.cluster
+	if known || ownCluster {
+		f.clusters[m.Cluster] = members.updated(m.Members, c.working)
 	}
 }
 
@@ -193,41 +213,52 @@ func (p *fallbackPlan) elapsed(start time.Time, d time.Duration) bool {
 	return false
 }
 
-// plan forgets the clusters without a configured link, and returns the changes that are due.
+// plan forgets the clusters without a configured link, and returns the changes of fallback links that are due.
+// Each cluster is decided separately: its fallback begins when all its configured links have failed for
+// fallbackDelay, and ends when one of them has worked for fallbackOverlap.
 func (f *fallback) plan() (p fallbackPlan) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	configured, extra := f.client.linksByKind()
-	contacts := make(map[string][]contact) // by cluster
+	configured, fallbacks := f.client.linksByKind()
+	contacts := make(map[string][]contact) // of the configured links, by cluster
 	for _, l := range configured {
 		contacts[l.contact.member.cluster] = append(contacts[l.contact.member.cluster], l.contact)
 	}
 	maps.DeleteFunc(f.clusters, func(id string, _ memberAddresses) bool { return contacts[id] == nil })
 
-	recovered := func(c contact) bool { return c.steady }
-	for _, l := range extra {
+	// End the fallback links that are no longer needed.
+	steady := func(c contact) bool { return c.steady }
+	for _, l := range fallbacks {
 		if members, known := f.clusters[l.target.cluster]; known {
-			l.contact.forgotten = time.Time{}
-			if !slices.Equal(members[l.target.node], l.target.addresses) || slices.ContainsFunc(contacts[l.target.cluster], recovered) {
+			l.contact.forgotten = time.Time{} // a new configured address may have led to the same cluster again
+			// The member was removed or has other addresses. In the second case, a later plan opens a new link.
+			outdated := !slices.Equal(members[l.target.node], l.target.addresses)
+			recovered := slices.ContainsFunc(contacts[l.target.cluster], steady)
+			if outdated || recovered {
 				p.detach = append(p.detach, l)
 			}
 			continue
 		}
+
+		// No configured link belongs to this link's cluster any longer. The link keeps the nsqd listed for
+		// handoverTime, unless no configured address could take over or the link itself has no connection.
 		if l.contact.forgotten.IsZero() {
 			l.contact.forgotten = time.Now()
 		}
-		if len(configured) == 0 || l.contact.reported == nil || p.elapsed(l.contact.forgotten, handoverTime) {
+		noHandover := len(configured) == 0 || l.contact.reported == nil
+		if noHandover || p.elapsed(l.contact.forgotten, handoverTime) {
 			p.disconnect = append(p.disconnect, l)
 		}
 	}
 
+	// Open the missing fallback links of each cluster that has no usable configured link.
 	usable := func(c contact) bool {
 		untried := c.since.IsZero() // with stored members, every start would otherwise begin a fallback
 		return c.working || untried || !p.elapsed(c.since, fallbackDelay)
 	}
 	for cluster, members := range f.clusters {
 		if !slices.ContainsFunc(contacts[cluster], usable) {
-			p.connect = append(p.connect, unlinked(cluster, members, slices.Concat(configured, extra))...)
+			p.connect = append(p.connect, unlinked(cluster, members, slices.Concat(configured, fallbacks))...)
 		}
 	}
 	return p
@@ -236,13 +267,16 @@ func (f *fallback) plan() (p fallbackPlan) {
 // unlinked returns the members that have an address and none of the links. fallback.mu is held.
 func unlinked(cluster string, members memberAddresses, links []*link) (targets []*target) {
 	for _, node := range slices.Sorted(maps.Keys(members)) {
-		id, addresses := memberID{cluster, node}, members[node]
+		id := memberID{cluster, node}
+		addresses := members[node]
 		linked := slices.ContainsFunc(links, func(l *link) bool {
 			if l.target != nil {
 				return l.target.memberID == id
 			}
 			c := &l.contact
-			return c.member == id || c.former == id || (c.member.cluster == "" && slices.Contains(addresses, l.addr))
+			// A configured link that has not led to any member yet is recognized by its address.
+			sameAddress := c.member.cluster == "" && slices.Contains(addresses, l.addr)
+			return c.member == id || c.former == id || sameAddress
 		})
 		if len(addresses) > 0 && !linked {
 			targets = append(targets, newTarget(id, addresses))

@@ -44,7 +44,8 @@ func newHintStore(c *Client, owner hintOwner) *hintStore {
 // run passes the stored hints to the fallback, and then stores its changes until the Client is closed.
 func (s *hintStore) run() {
 	defer close(s.done)
-	ctx, f := s.client.ctx, s.client.fallback
+	ctx := s.client.ctx
+	f := s.client.fallback
 	if h := s.load(); h != nil {
 		f.restore(h)
 	}
@@ -153,7 +154,7 @@ func (f *fallback) hints() (h *hints, decided bool) {
 	defer f.mu.Unlock()
 	configured, _ := f.client.linksByKind()
 	h = &hints{Configured: make(map[string]hintedMember), Clusters: make(map[string]memberAddresses)}
-	unidentified := 0
+	unidentified := 0 // configured addresses that have neither worked nor led to a member
 	for _, l := range configured {
 		if m := l.contact.member; m.cluster != "" {
 			h.Configured[l.addr] = hintedMember{m.cluster, m.node}
@@ -162,7 +163,7 @@ func (f *fallback) hints() (h *hints, decided bool) {
 			unidentified++
 		}
 	}
-	unnamed := 0
+	unnamed := 0 // members to which no configured address is known to lead
 	for id, members := range h.Clusters {
 		unnamed += len(unlinked(id, members, configured))
 	}
@@ -170,9 +171,10 @@ func (f *fallback) hints() (h *hints, decided bool) {
 	switch {
 	case unidentified == len(configured): // no nsqlookupd has contradicted the file
 		return nil, false
-	case unnamed == 0:
+	case unnamed == 0: // there is no member to fall back to
 		return nil, true
 	case unnamed <= unidentified && time.Since(f.reconfigured) < identifyTime:
+		// Each unnamed member may still turn out to be behind one of the unidentified addresses.
 		return nil, false
 	}
 	return h, true

@@ -60,9 +60,9 @@ type notice struct {
 
 // A link keeps this nsqd registered with one nsqlookupd until its context is cancelled.
 type link struct {
-	offer    offer // guarded by policyFeed.mu
-	standing standing
-	contact  contact
+	offer    offer    // guarded by policyFeed.mu
+	standing standing // its state in trust
+	contact  contact  // its state in fallback; guarded by fallback.mu
 
 	// Read-only after newLink.
 	client     *Client
@@ -101,7 +101,8 @@ func newLink(c *Client, addr string) *link {
 func (l *link) notify(n notice) {
 	l.mu.Lock()
 	if len(l.notices) == maxNotices {
-		l.notices, l.overflowed = nil, true
+		l.notices = nil
+		l.overflowed = true
 	}
 	if !l.overflowed {
 		l.notices = append(l.notices, n)
@@ -130,14 +131,14 @@ func (l *link) disconnect() {
 	}
 }
 
-// take removes and returns the queued notices in order. behind reports that they overflowed and
-// were dropped.
-func (l *link) take() (notices []notice, behind bool) {
+// take removes and returns the queued notices in order. overflowed reports that they exceeded
+// maxNotices and were dropped.
+func (l *link) take() (notices []notice, overflowed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	notices, behind = l.notices, l.overflowed
+	notices, overflowed = l.notices, l.overflowed
 	l.notices, l.overflowed = nil, false
-	return notices, behind
+	return notices, overflowed
 }
 
 // listed reports whether the nsqlookupd is assumed to list this nsqd in its lookups.
@@ -178,14 +179,15 @@ func (l *link) committed() bool {
 	return l.live && !l.pending
 }
 
-// run connects to the nsqlookupd, and reconnects with backoff until the link is removed.
+// run connects to the nsqlookupd, and reconnects with backoff until the link is removed or detached. The link
+// has at most one such connection at a time. Its context ends when run returns, which also ends subscribe.
 func (l *link) run() {
 	defer l.cancel()
 	backoff := minBackoff
 	for {
 		begun := time.Now()
 		level := hclog.Debug
-		if backoff == minBackoff {
+		if backoff == minBackoff { // an outage logs only its first attempt
 			level = hclog.Info
 		}
 		l.log.Log(level, "LOOKUP connecting to "+l.addr)
@@ -194,6 +196,8 @@ func (l *link) run() {
 		l.client.fallback.disconnected(l)
 		l.client.topics.disconnected(l.source)
 		if l.httpAddress() == "" {
+			// subscribe needs the HTTP address from a response to IDENTIFY. Without that address, this failure
+			// must end the waits of the topics and of trust for this nsqlookupd.
 			l.client.topics.failed(l.source)
 			l.standing.decide()
 		}
@@ -201,16 +205,21 @@ func (l *link) run() {
 		if l.ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, errReconnect) {
+		if errors.Is(err, errReconnect) { // this nsqd has closed the connection on purpose
 			continue
 		}
 
+		// A connection that has lasted ends the previous outage, so its failure is logged as a new one. An
+		// attempt to connect that merely took long to fail is no such recovery.
 		if time.Since(begun) >= steadyTime {
 			backoff = minBackoff
-			if step, ok := errors.AsType[*stepError](err); !ok || step.step != connectStep { // a slow attempt is no recovery
+			failure, ok := errors.AsType[*stepError](err)
+			neverConnected := ok && failure.step == connectStep
+			if !neverConnected {
 				l.lastLoggedStep = ""
 			}
 		}
+		// A prompt retry would be refused again, and an nsqlookupd logs each denial.
 		if denied(err) || errors.Is(err, errOtherMember) {
 			backoff = deniedBackoff
 			l.mu.Lock()
@@ -223,8 +232,8 @@ func (l *link) run() {
 		// The jitter keeps the nsqds from reconnecting all at once.
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
-		case <-l.hurry:
-		case <-l.detached():
+		case <-l.hurry: // the nsqd has lost its last connection, or has a new certificate
+		case <-l.detached(): // a fallback link without a connection cannot send DETACH
 			return
 		case <-l.ctx.Done():
 			return
@@ -251,9 +260,11 @@ func (e *stepError) Unwrap() error { return e.err }
 // denied reports whether err means that the nsqlookupd denied access, because it does not know or
 // trust this nsqd's token or certificate.
 func denied(err error) bool {
-	step, _ := errors.AsType[*stepError](err)
-	alert, ok := errors.AsType[*net.OpError](err)
-	return (step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED")) || (ok && alert.Op == "remote error") // a TLS alert
+	step, isStep := errors.AsType[*stepError](err)
+	unauthorized := isStep && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED")
+	op, isOp := errors.AsType[*net.OpError](err)
+	tlsAlert := isOp && op.Op == "remote error"
+	return unauthorized || tlsAlert
 }
 
 // logFailure logs err in upstream's format. A failure that repeats within repeatInterval is logged at
@@ -310,7 +321,8 @@ func (l *link) setPeer(peer peerInfo, accepted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if accepted || peer != l.peer {
-		l.peer, l.viaDialled = peer, false
+		l.peer = peer
+		l.viaDialled = false // try the announced host again
 		signal(l.identified)
 	}
 }

@@ -34,8 +34,9 @@ func newTarget(id memberID, addresses []string) *target {
 
 func newFallbackLink(c *Client, t *target) *link {
 	l := newLink(c, t.addresses[0])
+	l.target = t
 	// The topics store the names of their sources, and a discovered address belongs only in hintFile.
-	l.target, l.source = t, newSource(t.cluster+"/"+t.node)
+	l.source = newSource(t.cluster + "/" + t.node)
 	l.source.fallback = true
 	return l
 }
@@ -67,6 +68,8 @@ func (l *link) dial(ctx context.Context) (conn net.Conn, preamble string, err er
 		return conn, magicV1, err
 	}
 
+	// A fallback link tries each address of its member, beginning with the last one that worked.
+	// connectToMember has already sent the preamble.
 	first := int(t.current.Load())
 	for n := range t.addresses {
 		i := (first + n) % len(t.addresses)
@@ -90,9 +93,9 @@ func (c *Client) connectToMember(ctx context.Context, addr string, id memberID) 
 
 	asking, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	keep := context.AfterFunc(asking, func() { conn.Close() })
+	stopClosing := context.AfterFunc(asking, func() { conn.Close() })
 	err = confirmMember(conn, id)
-	if !keep() {
+	if !stopClosing() { // the timeout has closed the connection
 		err = asking.Err()
 	}
 	if err != nil {

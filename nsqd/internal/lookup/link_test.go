@@ -43,7 +43,7 @@ func (f *fakeNSQD) current() []Registration {
 func (f *fakeNSQD) change(r Registration, exists bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.all = slices.DeleteFunc(f.all, func(o Registration) bool { return o == r || r.Channel == "" && o.Topic == r.Topic && !exists })
+	f.all = slices.DeleteFunc(f.all, func(o Registration) bool { return o == r || (r.Channel == "" && o.Topic == r.Topic && !exists) })
 	if exists {
 		f.all = append(f.all, r)
 	}
