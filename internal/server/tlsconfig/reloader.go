@@ -29,8 +29,9 @@ type Options struct {
 	// CheckReload, if not nil, returns an error if a reload must not apply the Configs that it has read.
 	CheckReload func(*Configs) error
 
-	// CheckRenewal, if not nil, returns an error if peers would reject the certificate of after, which
-	// replaces that of before. Both have the current CAs. Calls do not overlap. See Reloader.Reload.
+	// CheckRenewal, if not nil, returns an error if peers would reject a renewed certificate. The argument
+	// before has the previous certificate, and after has the renewed one. Both have the current CAs.
+	// Calls do not overlap. See Reloader.Reload.
 	CheckRenewal func(before, after *Configs) error
 }
 

@@ -9,8 +9,9 @@ import (
 var errNoClientUsage = errors.New("the certificate or its issuer lacks the extended key usage clientAuth; " +
 	"issue a certificate that is also valid for clients")
 
-// CheckClientUsage returns an error if the certificate of before is valid for a client, and that of
-// after is not. Both must have a certificate.
+// CheckClientUsage returns an error if a renewal loses the extended key usage clientAuth: the previous
+// certificate is valid for a TLS client, and the renewed one is not. The argument before must have the previous
+// certificate, and after the renewed one.
 func CheckClientUsage(before, after *Configs) error {
 	if before.validForClients() && !after.validForClients() {
 		return errNoClientUsage
@@ -18,7 +19,8 @@ func CheckClientUsage(before, after *Configs) error {
 	return nil
 }
 
-// validForClients includes the issuers, whose usages restrict those of the certificate.
+// validForClients reports whether the certificate and all its issuers permit the extended key usage clientAuth.
+// The issuers count because their usages restrict those of the certificates that they sign.
 func (c *Configs) validForClients() bool {
 	return !slices.ContainsFunc(chainOf(c.Certificates[0]), func(link *x509.Certificate) bool {
 		return !AllowsUsage(link, x509.ExtKeyUsageClientAuth)
