@@ -36,12 +36,12 @@ var ErrLost = errors.New("was deleted or replaced while it was in use")
 
 // Check returns an error if the directory or one of the recorded files was deleted or
 // replaced, or cannot be examined. It may block if the disk hangs.
-func (f *WatchedDir) Check() error {
-	for path, was := range f.files {
+func (d *WatchedDir) Check() error {
+	for path, was := range d.files {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), err == nil && !os.SameFile(info, was):
-			return fmt.Errorf("the data path %s %w", f.path, ErrLost)
+			return fmt.Errorf("the data path %s %w", d.path, ErrLost)
 		case err != nil:
 			return fmt.Errorf("check the data directory: %w", err)
 		}

@@ -35,7 +35,7 @@ func TestCheckDetectsDeletedOrReplacedDirectory(t *testing.T) {
 		if err := tt.do(dir); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.Check(); errors.Is(err, ErrLost) != tt.lost || !tt.lost && err != nil {
+		if err := f.Check(); errors.Is(err, ErrLost) != tt.lost || (!tt.lost && err != nil) {
 			t.Errorf("%s: got %v, want ErrLost = %v", tt.name, err, tt.lost)
 		}
 	}

@@ -18,7 +18,9 @@ func ParseDuration(text string) (time.Duration, error) {
 	days, daysErr := strconv.ParseUint(number, 10, 16)
 	part, partErr := time.ParseDuration(cmp.Or(rest, "0"))
 	sum := time.Duration(days)*24*time.Hour + part
-	if !hasDays || daysErr != nil || partErr != nil || part < 0 || sum < 0 {
+	wellFormed := hasDays && daysErr == nil && partErr == nil
+	inRange := part >= 0 && sum >= 0 // a negative sum has overflowed
+	if !wellFormed || !inRange {
 		return 0, fmt.Errorf("%q is not a duration such as 60s, 24h or 7d", text)
 	}
 	return sum, nil

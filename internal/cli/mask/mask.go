@@ -67,7 +67,9 @@ func Arguments(args []string) []string {
 		}
 		// A space after = or a comma moves the secret to the next argument, as in
 		// "--lookupd-token= x" or "--producer-opt=auth_secret, x".
-		secret = !secret && (value == "" && strings.HasPrefix(name, "-") || strings.HasSuffix(arg, ",")) && Secret(arg)
+		flagWithoutValue := value == "" && strings.HasPrefix(name, "-")
+		valueFollows := flagWithoutValue || strings.HasSuffix(arg, ",")
+		secret = !secret && valueFollows && Secret(arg)
 	}
 	return shown
 }

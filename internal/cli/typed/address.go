@@ -35,7 +35,7 @@ func Address(text string) error {
 // ListenAddress returns text as a <host>:<port> to listen on. An empty port selects a free
 // one, with a warning.
 func ListenAddress(w *Warnings, flag, text string) (string, error) {
-	if host, port, err := net.SplitHostPort(text); text == "" || err == nil && port == "" {
+	if host, port, err := net.SplitHostPort(text); text == "" || (err == nil && port == "") {
 		w.Addf("--%s %q has no port; listening on a random port", flag, text)
 		text = net.JoinHostPort(host, "0")
 	}
@@ -54,8 +54,8 @@ func Socket(text string) bool {
 	if strings.HasSuffix(text, "/") { // a directory, or an address with a stray trailing slash
 		return false
 	}
-	return strings.Contains(text, "/") && !strings.Contains(text, "://") ||
-		strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
+	isPath := strings.Contains(text, "/") && !strings.Contains(text, "://")
+	return isPath || strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
 }
 
 // Listener is ListenAddress for a flag that also accepts a unix socket. As in upstream nsqd,
@@ -90,7 +90,7 @@ func Endpoint(text string) error {
 		return Address(text)
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
 		return fmt.Errorf("%q must be host:port or an http or https URL", text)
 	}
 	return nil

@@ -56,7 +56,7 @@ func TestHost(t *testing.T) {
 		"": "", "10.0.0.5:4150": "", "a:4150": "", "[::1]:4150": "", "http://10.0.0.5": "", "0.0.0.0": "", "::": "", "[::]": "", "a,b": "", "a b": "", `"a"`: "", "a/b": "",
 	} {
 		got, err := Host(text)
-		if (err == nil) != (want != "") || err == nil && got != want {
+		if (err == nil) != (want != "") || (err == nil && got != want) {
 			t.Errorf("Host(%q) = %q, %v; want %q", text, got, err, want)
 		}
 	}

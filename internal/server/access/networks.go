@@ -35,7 +35,7 @@ func ParseNetworks(list string) (Networks, error) {
 func (n Networks) Contains(ip netip.Addr) bool {
 	ip = ip.Unmap().WithZone("")
 	return slices.ContainsFunc(n, func(network netip.Prefix) bool {
-		return network.Contains(ip) || ip == netip.IPv6Loopback() && network.Contains(Loopback)
+		return network.Contains(ip) || (ip == netip.IPv6Loopback() && network.Contains(Loopback))
 	})
 }
 

@@ -58,7 +58,9 @@ func (r *Recorder) Connected(address string, state *tls.ConnectionState) Connect
 		c = &certificate{name: printable(tlsconfig.NameOf(leaf))}
 		r.certificates[key] = c
 	}
-	c.chain, c.expires, c.address = chain, expiry(chain), address
+	c.chain = chain
+	c.expires = expiry(chain)
+	c.address = address
 	c.connections++
 	if len(r.certificates) > maxCertificates {
 		evict(r.certificates, lessUrgent)

@@ -65,7 +65,8 @@ func (r *Recorder) HandshakeFailed(address string, err error) {
 		refusal.Verified = true
 	case cluster.CertificateUnknownCA:
 		if trust.Recheck(r.acceptedAs(leaf)) != nil {
-			refusal.Reason, refusal.Verified = cluster.CertificateCARemoved, true
+			refusal.Reason = cluster.CertificateCARemoved
+			refusal.Verified = true
 		}
 	}
 	r.Refuse(refusal)

@@ -87,7 +87,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	if err != nil {
 		return remarks, err
 	}
-	if slices.ContainsFunc(ignored, controlsAccess) || c.Strict && slices.ContainsFunc(ignored, dashed) {
+	if slices.ContainsFunc(ignored, controlsAccess) || (c.Strict && slices.ContainsFunc(ignored, dashed)) {
 		return remarks, usageError(stderr,
 			fmt.Errorf("%q is not a flag, so these arguments would be ignored: %q; write flags as --name=value", ignored[0], ignored))
 	}
@@ -161,7 +161,7 @@ func usageError(stderr io.Writer, err error) error {
 // dashed reports whether arg looks like a flag. It accepts the long dashes that word
 // processors substitute.
 func dashed(arg string) bool {
-	return len(arg) > 1 && strings.HasPrefix(arg, "-") || strings.HasPrefix(arg, "–") || strings.HasPrefix(arg, "—")
+	return (len(arg) > 1 && strings.HasPrefix(arg, "-")) || strings.HasPrefix(arg, "–") || strings.HasPrefix(arg, "—")
 }
 
 // overlay sets each option from its flag or, failing that, from its environment variable. It

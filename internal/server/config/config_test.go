@@ -523,7 +523,7 @@ func TestMisspelledSecurityKeysAreErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		remarks, err := Load("app", &secured{}, []string{"--config", file}, func(string) (string, bool) { return "", false }, io.Discard)
-		if want == "" && (err != nil || len(remarks.Warnings) != 1) || want != "" && (err == nil || !strings.Contains(err.Error(), "security setting "+want)) {
+		if (want == "" && (err != nil || len(remarks.Warnings) != 1)) || (want != "" && (err == nil || !strings.Contains(err.Error(), "security setting "+want))) {
 			t.Errorf("%q: %v, warnings %q; want an error about %q", text, err, remarks.Warnings, want)
 		}
 	}

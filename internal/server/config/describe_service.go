@@ -85,5 +85,6 @@ func (a audit) lineProblems(file *envfile.File) (problems []string, faulty map[s
 // first, as a repeated flag does.
 func (a audit) isList(name string) bool {
 	o := a.option(name)
-	return name == a.prefix+"ARGS" || o != nil && (o.repeats || o.field.Kind() == reflect.Slice)
+	repeatable := o != nil && (o.repeats || o.field.Kind() == reflect.Slice)
+	return name == a.prefix+"ARGS" || repeatable
 }

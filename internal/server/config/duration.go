@@ -48,10 +48,12 @@ func (o *option) unitWarning(file string, env func(string) (string, bool)) strin
 		origin, text = o.variable(env)
 		origin = "environment variable " + origin
 	case o.source == FromFile:
-		origin, text, inFile = "key "+o.key+" in "+file, o.fileText, true
+		origin, text = "key "+o.key+" in "+file, o.fileText
+		inFile = true
 	}
 	d, bare := bareDuration(typed.Trim(text))
-	if !bare || d == 0 || inFile && (d < 0 || d >= o.typical/implausibleRatio) {
+	implausiblyShort := d > 0 && d < o.typical/implausibleRatio
+	if !bare || d == 0 || (inFile && !implausiblyShort) {
 		return ""
 	}
 	return fmt.Sprintf(`%s: %d has no unit, so it means %[2]d milliseconds; write "%[2]ds" for seconds or "%[2]dms" for milliseconds`,

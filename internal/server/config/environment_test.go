@@ -45,7 +45,7 @@ func TestMisspelledSecurityVariables(t *testing.T) {
 				}
 			}
 			remarks, err := Load("nsqd", &secured{}, args, os.LookupEnv, io.Discard)
-			if (err == nil) != (tt.meant == "") || err != nil && !strings.Contains(err.Error(), "security setting "+tt.meant+",") {
+			if (err == nil) != (tt.meant == "") || (err != nil && !strings.Contains(err.Error(), "security setting "+tt.meant+",")) {
 				t.Errorf("got %v, want an error about %q", err, tt.meant)
 			}
 			if (len(remarks.Warnings) > 0) != tt.warns {

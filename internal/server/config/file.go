@@ -52,7 +52,8 @@ func (o *option) setFromFile(w *typed.Warnings, file string, value any) error {
 	}
 	switch err := o.setTOML(value); {
 	case err == nil:
-		o.source, o.fileText = FromFile, fmt.Sprint(value)
+		o.source = FromFile
+		o.fileText = fmt.Sprint(value)
 	case o.anyType || o.flagged.IsValid():
 		w.Addf("%v; ignoring this key", keyError(o.key, file, err))
 	default:
@@ -198,7 +199,12 @@ func misspelledAccessKey(keys map[string]any, path []string, name string, option
 		}
 		for _, spelling := range []string{key, strings.Join(full, "_")} {
 			o := nearest(spelling, options)
-			if o == nil || !controlsAccess("-"+o.flag) || o.source == FromFile || o.flagged.IsValid() || len(path) == 0 && o.key == key {
+			if o == nil || !controlsAccess("-"+o.flag) {
+				continue
+			}
+			alreadySet := o.source == FromFile || o.flagged.IsValid()
+			spelledCorrectly := len(path) == 0 && o.key == key
+			if alreadySet || spelledCorrectly {
 				continue
 			}
 			return fmt.Errorf("unknown key %q in %s looks like the security setting %s, which would be ignored; "+

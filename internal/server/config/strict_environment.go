@@ -92,9 +92,11 @@ func (a audit) check() error {
 // mistake returns why --strict-env rejects the variable, or "".
 func (a audit) mistake(name string) string {
 	text, set := a.lookup(name)
-	o, lost := a.option(name), a.swallowedBy(name)
+	o := a.option(name)
+	lost := a.swallowedBy(name)
+	needsValue := o != nil && o.field.Kind() != reflect.Slice && o.field.Kind() != reflect.String
 	switch {
-	case set && text == "" && o != nil && o.field.Kind() != reflect.Slice && o.field.Kind() != reflect.String:
+	case set && text == "" && needsValue:
 		return fmt.Sprintf("environment variable %s has no value; give it one, or remove the line to use the default", name)
 	case text == "":
 		return ""

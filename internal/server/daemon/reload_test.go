@@ -60,7 +60,7 @@ func TestReloadAppliesTheLogLevelAndReportsTheRest(t *testing.T) {
 		if got.Reason != tt.reason || !strings.Contains(got.Cause, tt.cause) || strings.Contains(got.Cause, "hunter") {
 			t.Errorf("%q is reported as %+v, want reason %q and %q", tt.text, got, tt.reason, tt.cause)
 		}
-		if fails := tt.bad != nil || tt.reason != "" && tt.reason != cluster.FileNeedsRestart; fails != (err != nil) || log.GetLevel() != tt.level || s.reloads != 1 {
+		if fails := tt.bad != nil || (tt.reason != "" && tt.reason != cluster.FileNeedsRestart); fails != (err != nil) || log.GetLevel() != tt.level || s.reloads != 1 {
 			t.Errorf("%q: error %v, level %v and %d reloads; want level %v and one reload", tt.text, err, log.GetLevel(), s.reloads, tt.level)
 		}
 	}

@@ -211,7 +211,9 @@ func (d *Dialer) connectAny(ctx context.Context, network string, addrs []string,
 		var next <-chan time.Time
 		if len(addrs) > 0 {
 			address := net.JoinHostPort(addrs[0], port)
-			addrs, running, next = addrs[1:], running+1, time.After(fallbackDelay)
+			addrs = addrs[1:]
+			running++
+			next = time.After(fallbackDelay)
 			go func() {
 				conn, err := d.connect(ctx, network, address)
 				results <- result{conn, err}
@@ -223,7 +225,8 @@ func (d *Dialer) connectAny(ctx context.Context, network string, addrs []string,
 			running--
 			switch {
 			case r.err == nil && conn == nil:
-				conn, err, addrs = r.conn, nil, nil
+				conn, err = r.conn, nil
+				addrs = nil // start no further attempt
 				cancel()
 			case r.err == nil:
 				r.conn.Close()

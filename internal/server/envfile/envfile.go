@@ -172,7 +172,7 @@ func (p *parser) value() string {
 
 	for {
 		part := p.until(`\` + lineEnds)
-		if spaced && strings.HasPrefix(part, "#") || strings.Contains(part, " #") || strings.Contains(part, "\t#") {
+		if (spaced && strings.HasPrefix(part, "#")) || strings.Contains(part, " #") || strings.Contains(part, "\t#") {
 			p.mistake(p.line, "systemd reads a comment after a value as part of the value; move the comment to its own line")
 		}
 		if !p.at(`\`) {

@@ -45,7 +45,8 @@ func (w *Watcher) Run(ctx context.Context, log hclog.Logger, reload func() error
 	}
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
-	previous, failure := w.loaded, ""
+	previous := w.loaded
+	failure := "" // the error of the last reload
 	for {
 		select {
 		case <-ctx.Done():
@@ -55,12 +56,13 @@ func (w *Watcher) Run(ctx context.Context, log hclog.Logger, reload func() error
 		current := w.stat()
 		stable := current.equal(previous)
 		previous = current
-		if !stable || current.equal(w.loaded) && failure == "" && !w.status.Failing() {
+		if !stable || (current.equal(w.loaded) && failure == "" && !w.status.Failing()) {
 			continue
 		}
 		switch err := reload(); {
 		case err == nil:
-			w.loaded, failure = current, ""
+			w.loaded = current
+			failure = ""
 			log.Info("reloaded the certificates and access rules after a file changed")
 		case err.Error() != failure:
 			failure = err.Error()

@@ -105,7 +105,8 @@ type jsonSink struct{ hclog.SinkAdapter }
 
 func (s jsonSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	if level == Fatal {
-		level, args = hclog.Error, append(args, "fatal", true)
+		level = hclog.Error
+		args = append(args, "fatal", true)
 	}
 	s.SinkAdapter.Accept(name, level, msg, args...)
 }

@@ -52,11 +52,11 @@ type blockedWriter struct {
 	out     bytes.Buffer
 }
 
-func (s *blockedWriter) Write(p []byte) (int, error) {
-	<-s.release
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.out.Write(p)
+func (w *blockedWriter) Write(p []byte) (int, error) {
+	<-w.release
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.out.Write(p)
 }
 
 // A blocked writer does not block the callers. The dropped lines are counted.

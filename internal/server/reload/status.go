@@ -106,7 +106,8 @@ func split(err error) (all []error) {
 func describe(err error) cluster.UnappliedFile {
 	f := cluster.UnappliedFile{Reason: cluster.FileInvalid, Since: time.Now().Unix()}
 	if e, ok := errors.AsType[*Error](err); ok {
-		f.File, f.Reason = strings.ToValidUTF8(e.File, "?"), e.Reason
+		f.File = strings.ToValidUTF8(e.File, "?")
+		f.Reason = e.Reason
 	}
 	cause := mask.Text(fsutil.ExplainPermission(err, "").Error())
 	if e, ok := errors.AsType[*syntaxError](err); ok {

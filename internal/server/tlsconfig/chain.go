@@ -44,7 +44,8 @@ func (t *Trust) Issuers(c *x509.Certificate) (issuers []*x509.Certificate) {
 		if issuer == nil {
 			break
 		}
-		issuers, c = append(issuers, issuer), issuer
+		issuers = append(issuers, issuer)
+		c = issuer
 	}
 	return issuers
 }

@@ -67,7 +67,7 @@ func TestExpiryCoversTheChain(t *testing.T) {
 			var warnings []string
 			r.Warn(func(_ string, attributes ...any) { warnings = append(warnings, fmt.Sprint(attributes...)) }, "", true)
 			c := r.Current()
-			if got := Expiry(c.Certificates...); got != past.Unix() || len(warnings) != 1 || expired != "leaf" && !strings.Contains(warnings[0], "the issuer "+expired) {
+			if got := Expiry(c.Certificates...); got != past.Unix() || len(warnings) != 1 || (expired != "leaf" && !strings.Contains(warnings[0], "the issuer "+expired)) {
 				t.Errorf("expired %s, intermediate in the %s: expiry %d, want %d; warnings %q", expired, where, got, past.Unix(), warnings)
 			}
 			if got, want := len(c.Server.Certificates[0].Certificate), strings.Count(files[0], "BEGIN"); got != want {
@@ -109,7 +109,7 @@ func TestCAFilesFromOtherTools(t *testing.T) {
 			continue
 		}
 		err = c.Client.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf.Cert, intermediate.Cert}})
-		if (err != nil) != (tt.revoked != "") || err != nil && !strings.Contains(err.Error(), tt.revoked+" was revoked") {
+		if (err != nil) != (tt.revoked != "") || (err != nil && !strings.Contains(err.Error(), tt.revoked+" was revoked")) {
 			t.Errorf("%s: %v, want %q revoked", name, err, tt.revoked)
 		}
 	}

@@ -19,6 +19,7 @@ func (c *prefixedConn) Read(p []byte) (int, error) {
 	if c.returned || len(p) == 0 {
 		return c.Conn.Read(p)
 	}
-	p[0], c.returned = c.first, true
+	p[0] = c.first
+	c.returned = true
 	return 1, nil
 }

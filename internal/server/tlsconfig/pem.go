@@ -80,7 +80,8 @@ func (t *Trust) Reverify(state tls.ConnectionState) error {
 	if t == nil || len(state.VerifiedChains) == 0 {
 		return t.Verify(state)
 	}
-	leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
+	leaf := state.PeerCertificates[0]
+	intermediates := x509.NewCertPool()
 	for _, c := range state.PeerCertificates[1:] {
 		intermediates.AddCert(c)
 	}
@@ -113,7 +114,8 @@ func Bundle(name string) (*Trust, error) {
 	if err != nil {
 		return nil, err
 	}
-	trust, found := &Trust{Pool: x509.NewCertPool(), revoked: make(map[revocation]bool), listedAt: make(map[string]time.Time)}, 0
+	trust := &Trust{Pool: x509.NewCertPool(), revoked: make(map[revocation]bool), listedAt: make(map[string]time.Time)}
+	found := 0
 	lists := 0
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		found++

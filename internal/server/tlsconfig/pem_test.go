@@ -89,7 +89,7 @@ func TestBundleSkipsAllButRevocationLists(t *testing.T) {
 		"-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n": false,
 	} {
 		name := write(t, certificate+extra)
-		if trust, err := Bundle(name); (err == nil) != skipped || skipped && len(trust.Skipped) != 1 {
+		if trust, err := Bundle(name); (err == nil) != skipped || (skipped && len(trust.Skipped) != 1) {
 			t.Errorf("Bundle with %.30q = %+v, %v; want skipped = %v", extra, trust, err, skipped)
 		}
 		if _, err := Authorities(name); err == nil {
