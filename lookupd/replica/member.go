@@ -119,11 +119,15 @@ type Environment struct {
 
 // Open restores the registry from env.Store and starts Raft and the member's goroutines. It does
 // not wait for a leader.
+//
+// The stored state is checked and restored before Raft starts, so that a member with damaged data never
+// votes. The port accepts connections last, when all components exist.
 func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (_ *Member, err error) {
 	initial, err := parseMembers(opts.InitialCluster)
 	if err != nil {
 		return nil, err
 	}
+	// Raft's timeouts adapt to the write latency, and the first election already needs that on a slow disk.
 	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
@@ -138,11 +142,11 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 
 		closeTimeout: max(shutdownWait, env.CloseTimeout),
 	}
-	who := m.store.Identity()
+	identity := m.store.Identity()
 	m.quorum = &quorum{
-		node:      who.Node,
-		instance:  who.Instance,
-		self:      serverID(who.Node, who.Instance),
+		node:      identity.Node,
+		instance:  identity.Instance,
+		self:      serverID(identity.Node, identity.Instance),
 		heartbeat: opts.HeartbeatTimeout,
 		log:       log,
 	}
@@ -170,7 +174,9 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 			m.port.Close()
 		}
 	}()
-	if err := m.openRaft(env, len(initial) <= 1 && opts.Join == ""); err != nil {
+	// A member whose flags name no peer forms its cluster immediately. All others use joinOrBootstrap.
+	alone := len(initial) <= 1 && opts.Join == ""
+	if err := m.openRaft(env, alone); err != nil {
 		return nil, err
 	}
 
@@ -181,32 +187,56 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	return m, nil
 }
 
+// openPort creates the internal port and the gRPC clients. The port accepts no connection before start, so
+// its callbacks may use components that do not exist yet.
 func (m *Member) openPort(env Environment) {
 	m.lost = make(chan string, maxLost)
 	m.port = peernet.NewPort(peernet.Config{
-		Listener: env.Listener, Advertise: m.opts.address(), Dial: env.Dial, TLS: env.TLS, AllowPlaintext: env.AllowPlaintext,
-		Self: func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) },
+		Listener:       env.Listener,
+		Advertise:      m.opts.address(),
+		Dial:           env.Dial,
+		TLS:            env.TLS,
+		AllowPlaintext: env.AllowPlaintext,
+		Self:           func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) },
 		OnHello: func(cluster, server string) {
 			if m.lineage.replaced(cluster) {
 				m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
 			}
 		},
-		Lost: m.lost, Quarantine: &m.quorum.quarantine, Log: newRateLimitedLogger(m.log.Named("port")),
+		Lost:       m.lost,
+		Quarantine: &m.quorum.quarantine,
+		Log:        newRateLimitedLogger(m.log.Named("port")),
 	})
 	m.peers = peernet.NewPeers(m.port)
 }
 
-// createComponents creates the components and connects them.
+// createComponents creates the components in the order of their dependencies, and connects them. Raft is
+// already running, but no component runs before start.
 func (m *Member) createComponents(env Environment, sessions Sessions, initial map[string]string, started time.Time) {
 	q := m.quorum
-	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
+	q.raft = m.raft
+	q.transport = m.transport
+	q.peers = m.peers
 
 	m.backoff = &backoff{base: m.opts.HeartbeatTimeout}
-	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, sessions: sessions, started: started, tcp: env.TCP, log: m.log}
 
-	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
-	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
-	m.proposer.applyDuration, m.proposer.fatal = env.Metrics.Apply, env.Fatal
+	m.prober = &linkProber{
+		quorum:     q,
+		workFailed: m.workFailed,
+		sessions:   sessions,
+		started:    started,
+		tcp:        env.TCP,
+		log:        m.log,
+	}
+
+	// The start time normally exceeds the epochs of all earlier runs, so no counter has to be stored.
+	firstEpoch := uint64(started.UnixNano())
+	m.proposer = newProposer(q, m.local, sessions, firstEpoch, m.log)
+	m.proposer.append = m.raft.Apply
+	m.proposer.inflight = &m.inflight
+	m.proposer.transfers = newTransferWatch(m.opts.ElectionTimeout)
+	m.proposer.applyDuration = env.Metrics.Apply
+	m.proposer.fatal = env.Fatal
 
 	m.reads = &reads{
 		quorum:          q,
@@ -219,53 +249,109 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	}
 
 	m.succession = &succession{
-		quorum: q, opts: m.opts, inflight: &m.inflight, transferTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
-		lost: m.lost, dial: env.Dial, status: m.peers.Status, writeLatency: m.store.Log.Took, log: m.log,
-	}
-	m.membership = &membership{
-		quorum: q, configuration: guardedConfiguration{m.raft, m.transport},
-		succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
-		peers: m.peers, handshake: m.peers.Handshake,
-		store: m.store, opts: m.opts, initial: initial, lineage: m.lineage,
-		fatal: env.Fatal, log: m.log,
-	}
-	m.comparison = &comparison{
-		quorum: q, local: m.local, transfer: m.succession.transfer, fatal: env.Fatal, log: m.log,
-		wake: make(chan struct{}, 1), mismatches: make(map[raft.ServerID]mismatch),
-	}
-	m.duties = &duties{
-		quorum: q, local: m.local, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
-		comparison: m.comparison, recordWriteLatency: m.transport.NoteDisk, transferred: m.transport.Transferred,
-		opts: m.opts, fatal: env.Fatal, log: m.log,
-	}
-	m.maintenance = &maintenance{raft: m.raft, snapshots: m.snapshots, store: m.store, log: m.log, commandSet: m.duties.commandSet}
-	m.duties.commandSets.stored = m.store.Identity().CommandSets
-	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
-	m.report = &report{
-		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
-		store: m.store, opts: m.opts, metrics: env.Metrics,
-		sessions: sessions, http: env.HTTP, tcp: env.TCP,
-		expiry: env.Expiry, unapplied: env.UnappliedFiles, ignored: env.IgnoredFlags, started: started,
-		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
+		quorum:       q,
+		opts:         m.opts,
+		transferTo:   m.raft.LeadershipTransferToServer,
+		inflight:     &m.inflight,
+		campaign:     m.transport.Campaign,
+		lost:         m.lost,
+		dial:         env.Dial,
+		status:       m.peers.Status,
+		writeLatency: m.store.Log.Took,
+		log:          m.log,
 	}
 
-	// Dependencies on components that were created later.
+	m.membership = &membership{
+		quorum:        q,
+		configuration: guardedConfiguration{m.raft, m.transport},
+		succession:    m.succession,
+		reads:         m.reads,
+		sessions:      sessions,
+		applyNoop:     m.proposer.applyNoop,
+		peers:         m.peers,
+		handshake:     m.peers.Handshake,
+		store:         m.store,
+		lineage:       m.lineage,
+		opts:          m.opts,
+		initial:       initial,
+		fatal:         env.Fatal,
+		log:           m.log,
+	}
+
+	m.comparison = &comparison{
+		quorum:     q,
+		local:      m.local,
+		transfer:   m.succession.transfer,
+		fatal:      env.Fatal,
+		log:        m.log,
+		wake:       make(chan struct{}, 1),
+		mismatches: make(map[raft.ServerID]mismatch),
+	}
+
+	m.duties = &duties{
+		quorum:             q,
+		local:              m.local,
+		reads:              m.reads,
+		proposer:           m.proposer,
+		succession:         m.succession,
+		comparison:         m.comparison,
+		promote:            m.membership.promote,
+		recordWriteLatency: m.transport.NoteDisk,
+		transferred:        m.transport.Transferred,
+		opts:               m.opts,
+		fatal:              env.Fatal,
+		log:                m.log,
+	}
+	m.duties.commandSets.stored = m.store.Identity().CommandSets
+
+	m.maintenance = &maintenance{
+		raft:       m.raft,
+		snapshots:  m.snapshots,
+		store:      m.store,
+		log:        m.log,
+		commandSet: m.duties.commandSet,
+		memberSets: func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) },
+	}
+
+	m.report = &report{
+		quorum:      q,
+		local:       m.local,
+		reads:       m.reads,
+		sessions:    sessions,
+		membership:  m.membership,
+		duties:      m.duties,
+		maintenance: m.maintenance,
+		disk:        &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
+		store:       m.store,
+		opts:        m.opts,
+		metrics:     env.Metrics,
+		http:        env.HTTP,
+		tcp:         env.TCP,
+		expiry:      env.Expiry,
+		unapplied:   env.UnappliedFiles,
+		ignored:     env.IgnoredFlags,
+		started:     started,
+	}
+
+	// These are the only dependencies on components that were created later.
 	m.membership.commandSets = func(s raft.ServerID) (its, needed uint32) {
 		return m.duties.commandSets.compareMember(s, q.self, q.servers())
 	}
 	m.comparison.ask = m.report.askMembers
 	m.prober.epoch = m.proposer.epoch
 	m.proposer.commandSet = m.duties.commandSet
-	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
+	m.proposer.departed = m.membership.departed
+	m.reads.departed = m.membership.departed
 }
 
 // workFailed returns when a Raft or gRPC request to the member id last got no response.
 func (m *Member) workFailed(id raft.ServerID) time.Time {
-	replicated, called := m.transport.Progress(id).Failed, m.peers.TimedOut(id)
-	if replicated.After(called) {
-		return replicated
+	raftFailed := m.transport.Progress(id).Failed
+	grpcFailed := m.peers.TimedOut(id)
+	if raftFailed.After(grpcFailed) {
+		return raftFailed
 	}
-	return called
+	return grpcFailed
 }
 
 // start starts the member's goroutines. Close stops them and waits.
@@ -292,8 +378,13 @@ func (m *Member) start() {
 
 	if m.opts.Clustered() {
 		tuner := &tuner{
-			raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log,
-			backoff: m.backoff,
+			raft:      m.raft,
+			quorum:    m.quorum,
+			transfers: m.proposer.transfers,
+			needed:    m.transport.NeededTimeouts,
+			opts:      m.opts,
+			log:       m.log,
+			backoff:   m.backoff,
 		}
 		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
 		m.wg.Go(func() { m.prober.run(m.ctx) })
@@ -375,6 +466,8 @@ func awaitStop(stopped <-chan error, ticks <-chan time.Time, timeout time.Durati
 // the grace period expires.
 func (m *Member) Leave(ctx context.Context) {
 	m.HandOver(ctx)
+	// A standalone member's registry ends with the process. A removed member cannot commit, and neither can one
+	// that restarts for a recovery, because it has no quorum.
 	if m.opts.Clustered() && m.membership.departed() == "" && m.store.Identity().Recovering == "" {
 		m.proposer.orphan(ctx)
 	}

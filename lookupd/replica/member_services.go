@@ -13,7 +13,8 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// peerService serves the RPCs of other members.
+// peerService serves the RPCs of other members. It only converts between messages and calls of the
+// components. The service definition in package peerpb documents each RPC.
 type peerService struct {
 	peerpb.UnimplementedPeerServer
 	proposer   *proposer
@@ -25,6 +26,8 @@ type peerService struct {
 	prober     *linkProber
 }
 
+// Propose is the leader's side of proposer.commit. It does not forward the batch: on a follower, it fails with
+// ErrNotLeader, and the sender's writer tries again.
 func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (*peerpb.ProposeResponse, error) {
 	// Reject an invalid batch here. In the log, it would stop every member.
 	if _, err := fsm.Decode(req.Batch); err != nil {
@@ -87,6 +90,7 @@ func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.
 	return &peerpb.AddResponse{Node: id, Refusal: refusal}, nil
 }
 
+// Status also answers the polls of a comparison, whose requests carry registry hashes.
 func (s *peerService) Status(_ context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
 	st := s.report.status()
 	st.Hashes = s.duties.comparison.handlePoll(req)
@@ -101,13 +105,15 @@ func (s *peerService) Probe(_ context.Context, req *peerpb.ProbeRequest) (*peerp
 }
 
 // introductionService serves the RPCs that need no membership: status requests, and forming or
-// joining a cluster.
+// joining a cluster. Unlike for peerService, the handshake has not checked the caller's cluster ID.
 type introductionService struct {
 	peerpb.UnimplementedIntroductionServer
 	membership *membership
 	report     *report
 }
 
+// Status also receives the two announcements of a forced recovery: the claim of a member that is about to
+// recover (membership.recover), and the lineage of a recovered cluster (membership.spreadLineage).
 func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
 	s.membership.receiveLineage(ctx, req)
 	st := s.report.status()
@@ -156,8 +162,7 @@ func (s *introductionService) Belongs(ctx context.Context, req *peerpb.BelongsRe
 	return &peerpb.BelongsResponse{Out: out}, nil
 }
 
-// toStatus converts the errors that remote callers distinguish into gRPC status codes. fromStatus
-// is the inverse.
+// toStatus converts the errors that remote callers distinguish into gRPC status codes.
 func toStatus(err error) error {
 	switch {
 	case err == nil:
@@ -175,6 +180,8 @@ func toStatus(err error) error {
 	}
 }
 
+// fromStatus is the inverse of toStatus. Any other failure, such as a timeout or a closed connection, becomes
+// ErrUnknown, because the peer may have carried out the request.
 func fromStatus(err error) error {
 	switch status.Code(err) {
 	case codes.OK:

@@ -88,6 +88,8 @@ func (o *Options) Validate() error {
 	return o.validateCluster()
 }
 
+// validateTimings takes the timeouts that are zero from the preset. It then applies Raft's own rules for
+// them, so that an error can name the flags.
 func (o *Options) validateTimings() error {
 	preset, ok := timings[o.RaftTiming]
 	if !ok || o.RaftTiming == standaloneTiming {
@@ -112,6 +114,8 @@ func (o *Options) validateTimings() error {
 	return nil
 }
 
+// validateCluster checks the options of a member that can have peers. It also sets RaftAdvertise if that is
+// empty: to the member's own entry in InitialCluster, or else to Fallback.
 func (o *Options) validateCluster() error {
 	if o.DataPath == "" {
 		return errors.New("--initial-cluster and --join require --data-path, the directory for the Raft log")
@@ -132,6 +136,7 @@ func (o *Options) validateCluster() error {
 		if !ok {
 			return fmt.Errorf("--initial-cluster has no entry for this member, --node-id %s", o.NodeID)
 		}
+		// The other members dial the address in the list, so this member must not advertise another one.
 		if o.RaftAdvertise == "" {
 			o.RaftAdvertise = self
 		} else if o.RaftAdvertise != self {
@@ -147,7 +152,8 @@ func (o *Options) validateCluster() error {
 		return fmt.Errorf("--raft-advertise %w", err)
 	}
 
-	if o.Join != "" && o.Join != joinWait && len(o.joinAddresses()) == 0 {
+	joinsByAddress := o.Join != "" && o.Join != joinWait
+	if joinsByAddress && len(o.joinAddresses()) == 0 { // for example, the value is only a comma
 		return fmt.Errorf("--join %q has no address", o.Join)
 	}
 	for _, addr := range o.joinAddresses() {
@@ -193,7 +199,8 @@ func parseMembers(entries []string) (map[string]string, error) {
 		if other, ok := seen[addr]; ok {
 			return nil, fmt.Errorf("--initial-cluster gives %s and %s the same address %s", other, id, addr)
 		}
-		members[id], seen[addr] = addr, id
+		members[id] = addr
+		seen[addr] = id
 	}
 	return members, nil
 }

@@ -32,7 +32,7 @@ type proposer struct {
 	sessions      Sessions
 	log           hclog.Logger
 	writer        *writer
-	append        func(batch []byte, timeout time.Duration) raft.ApplyFuture // raft.Apply; succeeds only on the leader
+	append        func(batch []byte, timeout time.Duration) raft.ApplyFuture // Raft.Apply; succeeds only on the leader
 	inflight      *inflightRequests
 	transfers     *transferWatch
 	applyDuration prometheus.Observer // seconds from append to the result
@@ -45,11 +45,13 @@ type proposer struct {
 
 // newProposer returns a proposer whose writer starts at epoch. The caller must set the remaining
 // fields.
-func newProposer(q *quorum, c *localRegistry, sessions Sessions, epoch uint64, log hclog.Logger) *proposer {
-	p := &proposer{quorum: q, local: c, sessions: sessions, log: log}
+func newProposer(q *quorum, local *localRegistry, sessions Sessions, epoch uint64, log hclog.Logger) *proposer {
+	p := &proposer{quorum: q, local: local, sessions: sessions, log: log}
 	p.writer = newWriter(q.node, epoch, p.commit, log.Named("writer"))
-	p.writer.now, p.writer.leader, p.writer.onFenced = time.Now, q.knownLeader, sessions.CloseAll
-	p.writer.unapplied.applied = func() uint64 { return c.view().Index() }
+	p.writer.now = time.Now
+	p.writer.leader = q.knownLeader
+	p.writer.onFenced = sessions.CloseAll
+	p.writer.unapplied.applied = func() uint64 { return local.view().Index() }
 	return p
 }
 
@@ -62,6 +64,7 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 		proposal.Resolve(0, fmt.Errorf("%w: this nsqlookupd is no longer a member of its cluster: %s", ErrUnavailable, why))
 		return proposal
 	}
+	// Every version supports command set 1, so those mutations need no check.
 	if set := fsm.CommandSetOf(m); set > 1 && set > p.commandSet() {
 		proposal.Resolve(0,
 			fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it", ErrUnavailable))
@@ -90,14 +93,17 @@ func (p *proposer) newSession() fsm.SessionID {
 	return fsm.SessionID{Node: p.quorum.node, Epoch: p.epoch(), Serial: p.serial.Add(1)}
 }
 
-// commit is the writer's committer. It applies batch locally on the leader, and otherwise
-// forwards it to the leader.
+// commit makes one attempt to commit batch, and is the writer's committer. The leader appends the batch to
+// its own log. A follower sends it to the leader, whose peerService.Propose does the same.
+//
+// A successful result means that a quorum has stored the batch and that the leader has applied it. A
+// follower's own registry may apply it later. See committer for the meaning of the errors.
 func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error) {
 	addr, id := p.quorum.raft.LeaderWithID()
 	if p.quorum.leads() {
 		return p.apply(ctx, batch)
 	}
-	if id == "" || id == p.quorum.self {
+	if id == "" || id == p.quorum.self { // no leader is known, or this member has just stepped down
 		return fsm.Outcome{}, ErrNotLeader
 	}
 	client, err := p.quorum.peers.Client(id, addr)
@@ -107,7 +113,7 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	resp, err := client.Propose(ctx, &peerpb.ProposeRequest{Batch: batch})
 	if err != nil {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			p.quorum.peers.Reset(id)
+			p.quorum.peers.Reset(id) // the connection may be dead, and a new one may take a working route
 		}
 		return fsm.Outcome{}, fromStatus(err)
 	}
@@ -124,19 +130,23 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	}, nil
 }
 
-// apply commits a batch through the local Raft. It returns ErrNotLeader on a follower.
+// apply commits a batch through the local Raft, and returns the outcome of applying it. The error is
+// ErrNotLeader if the batch has not reached the log, as on a follower, and otherwise ErrUnknown.
 func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error) {
 	begun := time.Now()
-	enqueue := attemptTimeout
+	// Raft takes no context, but only a timeout for queueing the entry. With 0, it would wait forever.
+	enqueueTimeout := attemptTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		enqueue = max(time.Millisecond, time.Until(deadline))
+		enqueueTimeout = max(time.Millisecond, time.Until(deadline))
 	}
 	if !p.inflight.begin() {
 		return fsm.Outcome{}, fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	term := p.quorum.raft.CurrentTerm()
-	future := p.append(batch, enqueue)
+	future := p.append(batch, enqueueTimeout)
 	err := await(ctx, callbackFuture{future, p.inflight.pending.Done})
+
+	// Once ctx is done, err need not be Raft's response, and shows nothing about a leadership transfer.
 	if ctx.Err() == nil && p.transfers.record(err, term, time.Now()) {
 		p.fatal(fmt.Errorf("a leadership transfer is stuck, so this leader rejects every write (hashicorp/raft#696); "+
 			"restart this member: %w", err))
@@ -177,7 +187,7 @@ func (p *proposer) endStrays(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
 	if known, _ := p.quorum.knownLeader(); !known {
-		return
+		return // nothing can be committed, and the next call finds the same sessions
 	}
 	var strays []*Proposal
 	for s := range p.local.view().Sessions(p.quorum.node, p.epoch()) {

@@ -17,6 +17,26 @@ import (
 	"nsqraft/internal/ctxtime"
 )
 
+// A member must commit the mutations of all its nsqds in order and at most once, although the leader can
+// change or fall silent at any time. After a timeout, the member cannot know whether a log has its
+// request. Giving up could lose a mutation, and submitting it again could apply it after a later one.
+//
+// The writer therefore numbers its batches. Its epoch identifies one incarnation of the member, and the
+// sequence number counts the batches of that epoch. The registry applies only the next number. It answers
+// a repetition of the last number with the recorded outcome, and rejects all others. An earlier epoch is
+// fenced: the registry rejects all its batches.
+//
+// The writer keeps these invariants:
+//
+//   - At most one batch is in flight, so the registry has to record only the last outcome.
+//   - A batch that may have reached a log is never changed. It is sent again until its outcome is known.
+//   - A sequence number is used again only if its batch has certainly reached no log.
+//   - A proposal fails with ErrUnavailable only if it will never be committed. In any doubt, it fails with
+//     ErrUnknown.
+//
+// A second batch in flight does not improve throughput, and waiting to fill a batch saves little CPU time.
+// See "Write path" and "Performance" in ../DESIGN.md.
+
 const (
 	// A batch is one log entry. It is small enough that 64 batches fit in one AppendEntries, and
 	// large enough that a burst of registrations is not limited by disk or network round trips.
@@ -63,12 +83,12 @@ type committer func(ctx context.Context, batch []byte) (fsm.Outcome, error)
 // order. It resends a batch unchanged until the outcome is known. The registry applies each batch
 // only once, because batches have sequence numbers within the writer's epoch.
 type writer struct {
-	// Read-only after newWriter.
+	// Read-only once run has started.
 	node     string
 	commit   committer
 	now      func() time.Time
-	leader   func() (known bool, changed <-chan struct{})
-	onFenced func() // called when the epoch changes, which invalidates the open sessions
+	leader   func() (known bool, changed <-chan struct{}) // see quorum.knownLeader
+	onFenced func()                                       // called when the epoch changes, which invalidates the open sessions
 	log      hclog.Logger
 	queue    chan *Proposal
 
@@ -80,11 +100,12 @@ type writer struct {
 	settled chan settlement // to the resolving goroutine; closed when run returns
 
 	// Owned by run.
-	sequence     uint64
+	sequence     uint64        // of the batch in flight, or else of the last applied batch
 	held         []*Proposal   // dequeued and not yet resolved
 	attemptLimit time.Duration // timeout of the next attempt
 }
 
+// newWriter returns a writer for the member node. The caller must set now, leader and onFenced.
 func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logger) *writer {
 	w := &writer{
 		node:         node,
@@ -131,7 +152,8 @@ func (s settlement) resolve() {
 	}
 }
 
-// run commits batches until ctx is done, and then fails the remaining proposals.
+// run commits batches until ctx is done, and then fails the remaining proposals. Each iteration handles one
+// batch, and resolves its proposals unless they go into the next batch.
 func (w *writer) run(ctx context.Context) {
 	// A commit can wake many sessions. Another goroutine does that, so that the next batch need not wait.
 	var resolving sync.WaitGroup
@@ -142,12 +164,13 @@ func (w *writer) run(ctx context.Context) {
 	})
 	defer resolving.Wait()
 	defer close(w.settled)
-	defer w.drain()
+	defer w.drain() // runs first, because it sends to w.settled
 
 	if w.begin(ctx) != nil {
 		return
 	}
 	for {
+		// After requeue, w.held already has proposals, and they must not wait for a new one.
 		if len(w.held) == 0 {
 			select {
 			case p := <-w.queue:
@@ -164,24 +187,27 @@ func (w *writer) run(ctx context.Context) {
 		}
 		batch := w.fillBatch()
 		if len(batch.Mutations) == 0 {
-			continue
+			continue // all proposals were cancelled
 		}
 
 		outcome, err := w.deliver(ctx, batch)
 		switch {
 		case err == nil:
+			// A follower learns the outcome before its own registry has applied the batch. The batch is recorded
+			// before settle acknowledges it, so that Member.Unapplied has every such acknowledged write.
 			if outcome.Status == fsm.StatusApplied {
 				w.unapplied.add(outcome.Index, withoutRejected(batch, outcome.Results))
 			}
 			w.settle(ctx, outcome)
 		case errors.Is(err, ErrNotLeader):
+			// The batch has reached no log, so it may be built again for the next leader.
 			w.requeue()
 		case errors.Is(err, ErrRejected):
 			w.log.Error("a batch of registry changes was rejected", "err", err)
 			// The batch has reached no log, so the next one takes its sequence number.
 			w.sequence--
 			w.resolveHeld(fmt.Errorf("%w: %w", ErrUnavailable, err))
-		default: // ctx has ended
+		default: // ctx has ended, and a leader may have the batch
 			w.resolveHeld(ErrUnknown)
 			return
 		}
@@ -200,7 +226,7 @@ func (w *writer) begin(ctx context.Context) error {
 		outcome, err := w.deliver(ctx, w.newBatch())
 		switch {
 		case errors.Is(err, ErrNotLeader):
-			continue
+			continue // the batch has reached no log, so the same epoch is tried again
 		case err != nil:
 			return err
 		case outcome.Status == fsm.StatusApplied:
@@ -214,11 +240,12 @@ func (w *writer) begin(ctx context.Context) error {
 	}
 }
 
+// newBatch returns an empty batch with the current epoch and sequence number.
 func (w *writer) newBatch() *fsmpb.Batch {
 	return &fsmpb.Batch{Writer: w.node, Epoch: w.epoch.Load(), Sequence: w.sequence, Time: w.now().UnixNano()}
 }
 
-// awaitLeader returns once a leader is known.
+// awaitLeader returns nil once a leader is known, or the error of ctx once it is done.
 func (w *writer) awaitLeader(ctx context.Context) error {
 	for {
 		known, changed := w.leader()
@@ -233,8 +260,12 @@ func (w *writer) awaitLeader(ctx context.Context) error {
 	}
 }
 
-// fillBatch fills w.held from the queue up to the batch limits, and returns the batch. It fails and
-// omits abandoned proposals.
+// fillBatch returns the next batch without waiting. The batch has the proposals that are already in w.held,
+// followed by those in the queue up to the batch limits. It omits abandoned proposals, which fail with
+// ErrUnavailable, and can therefore be empty.
+//
+// Afterwards, w.held[i] is the proposal of the batch's mutation i. settle relies on that to assign the
+// results.
 func (w *writer) fillBatch() *fsmpb.Batch {
 	waiting := w.held
 	w.held = nil
@@ -265,7 +296,8 @@ func (w *writer) fillBatch() *fsmpb.Batch {
 	return batch
 }
 
-// nextSequence numbers the batch if there is anything in it.
+// nextSequence gives batch the next sequence number. An empty batch gets none, because it is not sent,
+// and the registry would reject the next batch after the gap.
 func (w *writer) nextSequence(batch *fsmpb.Batch) {
 	if len(batch.Mutations) > 0 {
 		w.sequence++
@@ -276,6 +308,7 @@ func (w *writer) nextSequence(batch *fsmpb.Batch) {
 // deliver sends batch until its outcome is known or ctx ends. ErrNotLeader and
 // ErrRejected are returned only if no attempt can have reached a log.
 func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, error) {
+	// Decode validates the batch. In the log, an invalid batch would stop every member.
 	data, err := fsm.Encode(batch)
 	if err == nil {
 		_, err = fsm.Decode(data)
@@ -285,16 +318,17 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 	}
 
 	// Every attempt sends the same bytes. The state machine answers a duplicate with the recorded outcome.
-	sent := false
+	mayBeInLog := false // an attempt has ended with an unknown outcome
 	for {
 		begun := time.Now()
 		outcome, err := w.attempt(ctx, data)
 		took := time.Since(begun)
 		switch {
 		case err == nil:
+			// The timeout follows the last commit: it stays long on slow disks, and shrinks when they recover.
 			w.attemptLimit = min(max(attemptTimeout, 2*took), maxAttempt)
 			return outcome, nil
-		case errors.Is(err, ErrRejected) && sent:
+		case errors.Is(err, ErrRejected) && mayBeInLog:
 			// One leader may have appended the batch, but its successor, an older version,
 			// rejects it. The next valid sequence number is unknown, so start a new epoch.
 			return fsm.Outcome{Status: fsm.StatusGap, Epoch: batch.Epoch, Sequence: batch.Sequence}, nil
@@ -302,12 +336,16 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			return fsm.Outcome{}, err
 		case ctx.Err() != nil:
 			return fsm.Outcome{}, ctx.Err()
-		case errors.Is(err, ErrNotLeader) && !sent:
+		case errors.Is(err, ErrNotLeader) && !mayBeInLog:
+			// The caller builds the batch again. Without the pause, it would spin until this member learns of
+			// the new leader.
 			sleep(ctx, retryPause)
 			return fsm.Outcome{}, err
-		case !errors.Is(err, ErrNotLeader):
-			sent = true
-			if took >= w.attemptLimit {
+		case errors.Is(err, ErrNotLeader):
+			// The refusal says nothing about the earlier attempt. Only a leader can report its outcome.
+		default:
+			mayBeInLog = true
+			if took >= w.attemptLimit { // it timed out; see attemptTimeout
 				w.attemptLimit = min(2*w.attemptLimit, maxAttempt)
 			}
 			w.log.Debug("the outcome of a batch is unknown; sending it again", "sequence", batch.Sequence, "err", err)
@@ -320,7 +358,8 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 	}
 }
 
-// attempt tries once to commit data. It is cancelled when the leader changes.
+// attempt tries once to commit data. It is cancelled when the leader changes, so that the next attempt need
+// not wait for the timeout of a request to a dead leader.
 func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.attemptLimit)
 	defer cancel()
@@ -344,6 +383,7 @@ func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) 
 // settle starts a new epoch.
 func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	if outcome.Status == fsm.StatusApplied && len(outcome.Results) == len(w.held) {
+		// The index is published before the results, so that a client that has its result reads its own write.
 		w.acknowledge(outcome.Index)
 		w.settled <- settlement{proposals: w.held, results: outcome.Results}
 		w.held = nil
@@ -357,7 +397,7 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	w.resolveHeld(ErrUnknown)
 	w.epoch.Store(max(outcome.Epoch, w.epoch.Load()) + 1)
 	w.onFenced()
-	w.begin(ctx) // a later batch meets the same error
+	w.begin(ctx) // if this fails, the next batch fails for the same reason, and run handles that
 }
 
 // acknowledge records that a batch of this writer was applied at index. Local reads wait for that
@@ -377,11 +417,13 @@ func (w *writer) requeue() {
 	}
 }
 
+// resolveHeld fails the proposals in w.held with err.
 func (w *writer) resolveHeld(err error) {
 	w.settled <- settlement{proposals: w.held, err: err}
 	w.held = nil
 }
 
+// drain fails all remaining proposals. A leader may have the held ones, but the queued ones were never sent.
 func (w *writer) drain() {
 	w.resolveHeld(ErrUnknown)
 	for {

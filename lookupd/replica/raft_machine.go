@@ -14,14 +14,18 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// markedMachine stores each entry's index in the commit mark before it applies the entry, so that
-// a read never shows state that a restart could lose.
+// A markedMachine is the state machine that Raft calls. It adds the commit mark to fsm.Machine.
+//
+// Raft does not store its commit index. After a restart without a leader, a member could therefore not tell
+// which entries of its log are committed, and would serve an older state than before. The commit mark is a
+// file with the highest applied index, and localRegistry.restore replays the log up to it. Each entry's index
+// is stored before the entry is applied, so that a read never shows state that a restart could lose.
 type markedMachine struct {
 	*fsm.Machine
 	mark             storage.CommitMark
 	store            *raftguard.Store // shares a disk with the mark
 	log              *raftLog
-	marked           uint64 // highest index stored in the mark
+	marked           uint64 // highest index stored in the mark; owned by Raft's FSM goroutine
 	fatal            func(error)
 	snapshotDuration prometheus.Observer // seconds to write one snapshot
 	checkSpace       func(size int64) error
@@ -30,16 +34,25 @@ type markedMachine struct {
 // marked returns the FSM to pass to Raft. Call it after restore.
 func (c *localRegistry) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
 	return &markedMachine{
-		Machine: c.machine, mark: store.Mark, store: store.Log, log: log, marked: c.view().Index(),
-		fatal: c.fatal, snapshotDuration: took, checkSpace: store.Dir.CheckSpace,
+		Machine:          c.machine,
+		mark:             store.Mark,
+		store:            store.Log,
+		log:              log,
+		marked:           c.view().Index(),
+		fatal:            c.fatal,
+		snapshotDuration: took,
+		checkSpace:       store.Dir.CheckSpace,
 	}
 }
 
+// Apply implements raft.FSM. On the leader, proposer.apply receives its result, which is an fsm.Outcome.
 func (m *markedMachine) Apply(entry *raft.Log) any {
 	m.advanceMark(entry.Index)
 	return m.Machine.Apply(entry)
 }
 
+// StoreConfiguration implements raft.ConfigurationStore. A membership change also advances the index of the
+// view, so it needs the mark too.
 func (m *markedMachine) StoreConfiguration(index uint64, c raft.Configuration) {
 	m.advanceMark(index)
 	m.Machine.StoreConfiguration(index, c)
@@ -63,6 +76,7 @@ func (m *markedMachine) advanceMark(index uint64) {
 func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
 	err := m.Machine.Restore(snapshot)
 	if errors.Is(err, fsm.ErrSnapshotVersion) {
+		// The leader would send the same format again, so only an upgrade lets this member catch up.
 		m.fatal(storage.Unusable("the snapshot received from the leader", err))
 	}
 	if err != nil {
@@ -71,6 +85,7 @@ func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
 	return m.log.installed()
 }
 
+// Snapshot implements raft.FSM.
 func (m *markedMachine) Snapshot() (raft.FSMSnapshot, error) {
 	snapshot, err := m.Machine.Snapshot()
 	return measuredSnapshot{snapshot, m, m.log.base.Load()}, err
@@ -85,6 +100,8 @@ type measuredSnapshot struct {
 
 var errSnapshotOvertaken = errors.New("a newer snapshot has arrived from the leader")
 
+// Persist implements raft.FSMSnapshot. It encodes the registry twice. The first pass only measures the size,
+// so that a snapshot never takes the disk space that the log needs.
 func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 	begun := time.Now()
 	defer func() { s.machine.snapshotDuration.Observe(time.Since(begun).Seconds()) }()
@@ -99,8 +116,9 @@ func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 
 	err = s.FSMSnapshot.Persist(sink)
 	if err == nil && s.machine.log.base.Load() != s.base {
-		// Raft would record this snapshot as its newest one. As a leader, it could then not continue from
-		// the snapshot that it sends.
+		// A snapshot from the leader was installed meanwhile, and has moved the base. Raft would nevertheless
+		// record this older snapshot as its newest one. As a leader, it could then not continue from the
+		// snapshot that it sends.
 		return errSnapshotOvertaken
 	}
 	return err
