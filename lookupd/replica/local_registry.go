@@ -72,6 +72,8 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
 	}
+	// Only the newest snapshot is tried. The log may have been compacted up to it, and then does not continue
+	// an older one.
 	if len(snapshots) > 0 {
 		meta, rd, err := store.Snapshots.Open(snapshots[0].ID)
 		if err == nil {
@@ -92,6 +94,7 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	if err != nil {
 		return 0, fmt.Errorf("read the last log index: %w", err)
 	}
+	// A member that lacks entries which it has acknowledged must not start, because it would vote without them.
 	if err := store.CheckComplete(path, snapshots, mark, last); err != nil {
 		return 0, err
 	}

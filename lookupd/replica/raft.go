@@ -23,15 +23,15 @@ const (
 	maxEntries = 256
 )
 
-// openRaft starts Raft on the stored state. If only is true and there is no state, it first
+// openRaft starts Raft on the stored state. If alone is true and there is no state, it first
 // bootstraps a single-member cluster.
-func (m *Member) openRaft(env Environment, only bool) error {
+func (m *Member) openRaft(env Environment, alone bool) error {
 	stream := m.port.RaftStream(&m.quorum.addresses)
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newRateLimitedLogger(m.log.Named("raft-net")))
-	m.solitude.atStart = only
+	m.solitude.atStart = alone
 	cfg := m.raftConfig()
 	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
-	if only {
+	if alone {
 		if err := m.bootstrap(cfg); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	})
 
 	machine := m.local.marked(m.store, m.logs, env.Metrics.Snapshot)
-	m.store.Log.SealVote()
+	m.store.Log.SealVote() // addresses may have changed while this member was down
 	if err := m.detectMove(machine); err != nil {
 		return err
 	}
@@ -98,9 +98,9 @@ func (m *Member) raftConfig() *raft.Config {
 	// them.
 	c.SnapshotInterval = 10 * time.Second
 	c.SnapshotThreshold = 2048
-	c.TrailingLogs = 1         // raftLog.compactionLimit decides how many more entries to keep
-	c.ShutdownOnRemove = false // a removed member keeps running; see membership.depart
-	c.NoSnapshotRestoreOnStart = true
+	c.TrailingLogs = 1                // raftLog.compactionLimit decides how many more entries to keep
+	c.ShutdownOnRemove = false        // a removed member keeps running; see membership.depart
+	c.NoSnapshotRestoreOnStart = true // localRegistry.restore has already loaded the snapshot
 	c.NoLegacyTelemetry = true
 	c.Logger = &soleMemberLogger{newRateLimitedLogger(m.log.Named("raft")), func() bool { return m.solitude.alone(m.quorum.self) }}
 	return c

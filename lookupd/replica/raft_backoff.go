@@ -55,7 +55,8 @@ func (b *backoff) recordWait(began time.Time) {
 	}
 	b.inARow++
 	if b.inARow >= repeatedDelays {
-		b.repeated, b.longest = now, max(b.longest, took)
+		b.repeated = now
+		b.longest = max(b.longest, took)
 	}
 	b.delayed = now
 }
@@ -73,6 +74,7 @@ func (b *backoff) update(stable bool) time.Duration {
 	case now.Sub(b.repeated) > backoffReset:
 		b.timeout, b.longest = 0, 0
 	case now.Sub(b.repeated) > backoffWindow, now.Sub(b.unstable) > backoffWindow:
+		// Neither delays nor leader changes alone raise the backoff.
 	case b.unstable.Sub(b.raised) > 2*b.timeout: // an election takes up to two timeouts, and counts once
 		b.timeout = min(max(backoffFactor*b.base, 2*b.timeout), backoffFactor*b.longest, maxBackoff)
 		b.raised = now

@@ -10,20 +10,33 @@ import (
 )
 
 // This file joins a follower's log to the snapshot that precedes it.
+//
+// A snapshot from the leader can arrive late or twice, and it replaces entries to which the leader's requests
+// still refer. Raft handles these cases badly: it installs a snapshot that it already has, keeps entries that
+// conflict with the snapshot, and rejects requests that overlap it.
+//
+// The base (raftLog.base) is the position up to which a snapshot has replaced the log. It only advances, all
+// entries up to it are committed, and the log lacks no entry after it.
+//
+// A placeholder in the log for the snapshot's last entry would also satisfy Raft's check, but this member
+// could later replicate that invented entry as a leader. See "Catching up by snapshot" in ../DESIGN.md.
 
 // A logPosition identifies a log entry. Two logs that have the same position are equal up to it.
 type logPosition struct{ index, term uint64 }
 
 // excludes reports whether a log that has the entry p cannot have other, which is no later than p.
 func (p logPosition) excludes(other logPosition) bool {
-	return other.term > p.term || other.index == p.index && other.term != p.term
+	// The terms in a log never decrease, and a log has one entry at each index.
+	return other.term > p.term || (other.index == p.index && other.term != p.term)
 }
 
-// advanceBase records that a snapshot covers the entries up to p.
+// advanceBase records that a snapshot covers the entries up to p. It never moves the base back, although a
+// compaction and an installation can call it concurrently.
 func (l *raftLog) advanceBase(p logPosition) {
 	for {
 		old := l.base.Load()
-		if old != nil && old.index >= p.index || l.base.CompareAndSwap(old, &p) {
+		alreadyCovered := old != nil && old.index >= p.index
+		if alreadyCovered || l.base.CompareAndSwap(old, &p) {
 			return
 		}
 	}
@@ -35,38 +48,56 @@ func (l *raftLog) advanceBase(p logPosition) {
 // lost response, it would therefore reject the repeated request and all earlier ones, and receive the same
 // snapshot forever. skipCovered compares the request with the snapshot instead, and clears the previous
 // entry, so that Raft omits its own check. It invents no entry, so none can be replicated.
+//
+// A request that skipCovered changes commits no entry that has not been compared with the leader's log.
 func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 	base := l.base.Load()
 	if base == nil || req.PrevLogEntry > base.index {
-		return
+		return // the request refers to no entry that a snapshot has replaced
 	}
+	// Raft's own check works while the log has the previous entry. A request that begins the log has no
+	// previous entry, and Raft then looks for entry 1.
 	if err := l.GetLog(max(req.PrevLogEntry, 1), new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
 		return
 	}
 
+	// The snapshot covers the first entries of the request. last is the request's newest position that is not
+	// after the base, and is therefore the one to compare with it.
 	covered := min(base.index-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := logPosition{req.PrevLogEntry, req.PrevLogTerm}
 	if covered > 0 {
 		last = logPosition{req.Entries[covered-1].Index, req.Entries[covered-1].Term}
 	}
 
-	// A request that ends before the base cannot be verified. Every leader has these committed entries,
-	// unless old copies of the data were restored. For that case, the response must not help to commit.
-	couldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
+	// A leader counts a successful response towards a commit only for uncommitted entries of its own term.
+	responseCouldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
 	switch {
 	case last == *base:
+		// Both logs are equal up to the base, so the remaining entries continue this one. Raft commits up to the
+		// end of its own log, which may have other entries than the leader's after the end of the request. The
+		// commit index therefore stops at that end.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	case base.excludes(last):
-		if last.index <= req.LeaderCommitIndex { // otherwise, the sender may be a deposed leader
+		// The sender's log conflicts with the snapshot, and Raft rejects the unchanged request. An uncommitted
+		// entry may come from a deposed leader. If the sender has committed it, however, two committed
+		// histories differ, and this member must stop; see raft_divergence.go.
+		if last.index <= req.LeaderCommitIndex {
 			l.contradicted(last.index, l.applied()) // it reports the error as fatal
 		}
 		return
-	case !couldCommit:
+	case !responseCouldCommit:
+		// The request ends before the base, so it cannot be verified. Every leader has these committed entries,
+		// and accepting them lets it proceed to the base. Nothing has been compared, so the request must commit
+		// nothing here. Raft ignores a commit index of 0.
 		req.LeaderCommitIndex = 0
 	default:
+		// The request cannot be verified either, and the leader may be waiting for this response to commit. If
+		// old copies of the data were restored, it is reusing the snapshot's indexes for new entries, which this
+		// member would acknowledge without having them. Raft rejects the unchanged request.
 		return
 	}
-	req.PrevLogEntry, req.PrevLogTerm, req.Entries = 0, 0, req.Entries[covered:]
+	req.PrevLogEntry, req.PrevLogTerm = 0, 0
+	req.Entries = req.Entries[covered:]
 }
 
 // offer records a snapshot that Raft is about to install. It fails if the snapshot conflicts with an
@@ -79,10 +110,13 @@ func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	applied := l.applied()
 	base := l.base.Load()
 	covered := base != nil && end.index <= base.index
+	logMatches := err == nil && own.Term == end.term
+	logConflicts := err == nil && own.Term != end.term
 	switch {
-	case err == nil && own.Term != end.term && end.index <= applied, covered && base.excludes(end):
+	case logConflicts && end.index <= applied, covered && base.excludes(end):
+		// A snapshot may replace uncommitted entries, but applied and covered entries are committed.
 		return l.contradicted(end.index, applied)
-	case err == nil && own.Term == end.term, covered:
+	case logMatches, covered:
 		return raftguard.ErrSnapshotRedundant
 	}
 	l.offered.Store(&end)
@@ -116,6 +150,9 @@ func (l *raftLog) resume() error {
 // continueFrom makes the log continue the snapshot that ends at end. It deletes a log that ends before
 // that entry or conflicts with it, and returns the last deleted index, or 0. Such entries may not be the
 // cluster's and must never be replicated, but Raft would keep them (hashicorp/raft#697).
+//
+// It keeps a log that has the entry end, because that log equals the snapshot up to there. It also keeps a
+// log that begins after end, because those entries were appended to the snapshot.
 func (l *raftLog) continueFrom(end logPosition) (deleted uint64, err error) {
 	last, err := l.LastIndex()
 	if err != nil {
@@ -127,10 +164,12 @@ func (l *raftLog) continueFrom(end logPosition) (deleted uint64, err error) {
 		return 0, err
 	}
 
-	conflicts, endsBefore := err == nil && own.Term != end.term, last > 0 && last < end.index
+	conflicts := err == nil && own.Term != end.term
+	endsBefore := last > 0 && last < end.index // an empty log has nothing to delete
 	if conflicts || endsBefore {
 		first, err := l.FirstIndex()
 		if err == nil {
+			// raftLog.DeleteRange would refuse this, because the range includes applied indexes.
 			err = l.LogCache.DeleteRange(first, last)
 		}
 		if err != nil {

@@ -52,10 +52,10 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 	if err != nil || end == 0 { // a snapshot has replaced all of it, see installed
 		return err
 	}
-	if applied := l.applied(); last >= end && first <= applied {
+	if applied := l.applied(); last >= end && first <= applied { // a suffix with an applied entry
 		return l.contradicted(first, applied)
 	}
-	if last < end {
+	if last < end { // a prefix
 		if last, err = l.compactionLimit(first, last); err != nil || last < first {
 			return err
 		}

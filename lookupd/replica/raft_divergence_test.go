@@ -136,7 +136,7 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 		if err != nil || len(snapshots) == 0 {
 			t.Fatalf("test setup: %s received no snapshot: %v", old.id, err)
 		}
-		if first, err := old.store.Log.FirstIndex(); err != nil || first != 0 && first <= snapshots[0].Index {
+		if first, err := old.store.Log.FirstIndex(); err != nil || (first != 0 && first <= snapshots[0].Index) {
 			t.Errorf("the log begins at %d, %v; want it to begin after the snapshot at %d", first, err, snapshots[0].Index)
 		}
 	})

@@ -22,7 +22,7 @@ func await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// callbackFuture calls ended when the wrapped future's Error returns, even if the caller of await
+// callbackFuture calls onDone when the wrapped future's Error returns, even if the caller of await
 // has given up by then.
 type callbackFuture struct {
 	raft.Future

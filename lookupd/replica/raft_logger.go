@@ -102,6 +102,7 @@ func (s *seenLines) record(key string, now time.Time) (repeated int, pass bool) 
 		s.lines[key] = line
 	}
 	repeated = line.repeated
-	line.written, line.repeated = now, 0
+	line.written = now
+	line.repeated = 0
 	return repeated, true
 }

@@ -22,12 +22,13 @@ func (s *raftSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	if damage := s.damage.Load(); damage != nil {
 		return nil, *damage
 	}
-	var newest uint64
+	var newest uint64 // the index of Raft's newest snapshot; 0 if it has none or is still starting
 	if r := s.raft.Load(); r != nil {
 		newest = snapshotIndex(r)
 	}
 	list, err := s.SnapshotStore.List()
-	if err == nil && newest > 0 && (len(list) == 0 || list[0].Index < newest) {
+	lacksNewest := newest > 0 && (len(list) == 0 || list[0].Index < newest)
+	if err == nil && lacksNewest {
 		err = fmt.Errorf("the snapshot at index %d is missing, or its metadata is damaged", newest)
 	}
 	if err != nil {

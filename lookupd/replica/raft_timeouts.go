@@ -34,20 +34,27 @@ type tuner struct {
 	floor   time.Duration // the backoff that is in effect; owned by run
 }
 
+// run adapts the timeouts until ctx is done. It also supplies both inputs of the backoff: whether the leader
+// is stable, and how late the timer of this goroutine fires.
 func (t *tuner) run(ctx context.Context) {
 	tick := time.NewTimer(tuneInterval)
 	defer tick.Stop()
-	var leaders uint64
+	var leaderChanges uint64
 	for {
 		known, changed := t.quorum.knownLeader()
-		before := leaders
-		leaders = t.quorum.leaderChanges.Load()
-		if err := t.backOff(t.backoff.update(known && leaders == before)); err != nil {
+		previous := leaderChanges
+		leaderChanges = t.quorum.leaderChanges.Load()
+		stable := known && leaderChanges == previous
+
+		// The backoff comes first, because it sets the floor that tune applies.
+		if err := t.backOff(t.backoff.update(stable)); err != nil {
 			t.log.Error("cannot extend the Raft timeouts", "err", err)
 		}
 		if err := t.tune(); err != nil {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
+
+		// With a leader and without an extension, no election is waiting for a change, so the tuner wakes less often.
 		interval := tuneInterval
 		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
 			interval = calmTuneInterval
@@ -84,6 +91,8 @@ func (t *tuner) setWithLease(c raft.ReloadableConfig) error {
 	return raftguard.SetTimeouts(t.raft, c.HeartbeatTimeout, c.ElectionTimeout, max(t.opts.LeaderLeaseTimeout, t.floor))
 }
 
+// tune sets the heartbeat and election timeouts from the measured latencies and the backoff. The election
+// timeout is never below the heartbeat timeout, as Raft requires.
 func (t *tuner) tune() error {
 	heartbeat, election := t.needed()
 	t.quorum.neededTimeout.Store(int64(max(election, t.floor)))

@@ -72,7 +72,8 @@ func (s *Store) CheckComplete(path string, snapshots []*raft.SnapshotMeta, mark,
 	if len(snapshots) > 0 {
 		snapshot = snapshots[0].Index
 	}
-	gap, short := s.contiguousFrom > snapshot+1, mark > max(snapshot, last)
+	gap := s.contiguousFrom > snapshot+1 // entries are missing between the snapshot and the log
+	short := mark > max(snapshot, last)  // applied entries are missing at the end
 	if files, ok := s.Snapshots.(*snapshotStore); ok && (gap || short) {
 		if err := files.checkAccess(); err != nil {
 			return err // the missing entries may be in that snapshot
@@ -99,22 +100,23 @@ const checkTimeout = time.Second
 // bbolt memory-maps the file and trusts its content. Damage would cause a fault or a panic on an
 // arbitrary goroutine, or look like a shorter log. checkLog encounters it on one goroutine and
 // returns an error. It costs one pass over the log, about as much as Raft's own scan.
-func checkLog(path string) (wholeFrom uint64, err error) {
+func checkLog(path string) (contiguousFrom uint64, err error) {
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
-		return 0, nil
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
+		return 0, nil // OpenBolt creates the file, and bindIdentity detects whether an earlier one was lost
 	}
 	if err != nil {
 		return 0, err
 	}
 
+	// A fault in the memory map becomes a panic, and any panic becomes an error with its remedy.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("%v", v)
 		}
 		switch {
-		case errors.Is(err, berrors.ErrTimeout):
+		case errors.Is(err, berrors.ErrTimeout): // the file is locked, which is no damage
 			err = fmt.Errorf("%s: another process is using it", path)
 		case err != nil:
 			err = Unusable(path, err)
@@ -124,6 +126,7 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 	if err := fsutil.SyncAndEvict(path); err != nil { // to check the content that OpenBolt will see
 		return 0, err
 	}
+	// The file is opened twice: raft-boltdb decodes the entries, and only bbolt exposes the keys and the size.
 	options := &bbolt.Options{ReadOnly: true, Timeout: checkTimeout}
 	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
@@ -143,10 +146,10 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 		if err := checkMetas(path, db.Info().PageSize); err != nil {
 			return err
 		}
-		wholeFrom, err = checkBuckets(tx, store)
+		contiguousFrom, err = checkBuckets(tx, store)
 		return err
 	})
-	return wholeFrom, err
+	return contiguousFrom, err
 }
 
 // checkMetas verifies both of bbolt's meta pages. Each commit overwrites the older one. If one is
@@ -179,8 +182,10 @@ func checkMetas(path string, pageSize int) error {
 
 var errNoTerm = errors.New("it has log entries but no Raft term")
 
-// checkBuckets verifies raft-boltdb's two buckets in tx. store must read the same file.
-func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err error) {
+// checkBuckets verifies raft-boltdb's two buckets in tx, and returns the index from which the log has no gaps.
+// The bucket "logs" has the entries under their big-endian indexes. The bucket "conf" has the stable values,
+// such as the term and the vote. store must read the same file.
+func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err error) {
 	logs, conf := tx.Bucket([]byte("logs")), tx.Bucket([]byte("conf"))
 	if logs == nil && conf == nil {
 		return 0, nil // the creation of the file was interrupted
@@ -198,8 +203,9 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 		if index <= last {
 			return fmt.Errorf("log entry %d is out of order: it follows entry %d", index, last)
 		}
-		if index != last+1 || wholeFrom == 0 {
-			wholeFrom = index
+		// A gap is no damage if a snapshot covers it. CheckComplete verifies that.
+		if afterGap := index != last+1; afterGap || contiguousFrom == 0 {
+			contiguousFrom = index
 		}
 		last = index
 
@@ -222,10 +228,11 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 		_, err := verifyChecksum(key, sealed)
 		return err
 	})
-	if err == nil && last > 1 && !found[string(currentTermKey)] { // entry 1 may be there before any term
+	// A member that has lost its term could vote twice in one term. Only entry 1 can be stored before any term.
+	if err == nil && last > 1 && !found[string(currentTermKey)] {
 		err = errNoTerm
 	}
-	return wholeFrom, err
+	return contiguousFrom, err
 }
 
 // checksummedValues adds a checksum to each stable value of a Backend, to detect a corrupt term or

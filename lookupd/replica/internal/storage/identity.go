@@ -186,7 +186,7 @@ func writeIdentity(dir string, id Identity) error {
 }
 
 // bindIdentity checks that the stable store belongs to id. In a new, empty store it records the
-// instance ID.
+// instance ID. fresh means that loadIdentity has just created id.
 func bindIdentity(values raftguard.Backend, id Identity, dir string, fresh bool) error {
 	bound, err := values.Get(instanceKey)
 	if err != nil && err.Error() != "not found" {
@@ -196,10 +196,14 @@ func bindIdentity(values raftguard.Backend, id Identity, dir string, fresh bool)
 	if err != nil {
 		return fmt.Errorf("read the last log index: %w", err)
 	}
+	storeIsNew := len(bound) == 0 && last == 0
+	// A first start may have been killed after it wrote the identity. A member of a cluster, however, has had a
+	// store before, and has lost it.
+	neverJoined := fresh || id.Cluster == ""
 	switch {
 	case string(bound) == id.Instance:
 		return nil
-	case len(bound) == 0 && last == 0 && (fresh || id.Cluster == ""):
+	case storeIsNew && neverJoined:
 		return values.Set(instanceKey, []byte(id.Instance))
 	default:
 		return mismatchError(dir, logFile)

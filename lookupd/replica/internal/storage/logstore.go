@@ -64,7 +64,7 @@ type logOpener struct {
 // open returns the log and the index from which it has no gaps. The caller must close a
 // log that is an io.Closer. If the entries cannot be copied to the requested store, open
 // returns the current store and sets o.postponed.
-func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, wholeFrom uint64, err error) {
+func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, contiguousFrom uint64, err error) {
 	where, err := o.bolt.Get(entriesKey)
 	if err != nil && err.Error() != "not found" {
 		return nil, 0, fmt.Errorf("read the location of the log: %w", err)
@@ -74,9 +74,9 @@ func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, whol
 		return o.migrateToBolt(log)
 	case inWAL:
 		return o.openWAL()
-	case want == LogStoreBoltDB:
+	case want == LogStoreBoltDB: // an interrupted migration may have left WAL files
 		return o.bolt, o.boltFrom, o.discardWAL()
-	case o.id.Format < dataFormat && !o.id.MayMove:
+	case o.id.Format < dataFormat && !o.id.MayMove: // a rolling upgrade may still be rolled back
 		return o.bolt, o.boltFrom, nil
 	}
 	return o.migrateToWAL(log)
@@ -85,7 +85,7 @@ func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, whol
 func (o *logOpener) walDir() string { return filepath.Join(o.dir, logDir) }
 
 // openWAL opens the authoritative WAL.
-func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
+func (o *logOpener) openWAL() (_ *wal.Log, contiguousFrom uint64, err error) {
 	if err := deleteEntries(o.bolt); err != nil { // left by an interrupted migration
 		return nil, 0, fmt.Errorf("delete obsolete entries from %s: %w", filepath.Join(o.dir, logFile), err)
 	}
@@ -96,14 +96,14 @@ func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
 	if err != nil {
 		return nil, 0, Unusable(o.walDir(), err)
 	}
-	wholeFrom, err = entries.FirstIndex()
+	contiguousFrom, err = entries.FirstIndex()
 	if err == nil {
 		err = checkHasTerm(entries, o.bolt)
 	}
 	if err != nil {
 		return nil, 0, errors.Join(Unusable(o.walDir(), err), entries.Close())
 	}
-	return entries, wholeFrom, nil
+	return entries, contiguousFrom, nil
 }
 
 // migrateToWAL also creates the WAL of a new member, by migrating its empty log.
@@ -116,6 +116,7 @@ func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error
 		return nil, 0, err
 	}
 	steps := (&walMigration{dir: o.dir, id: o.id, bolt: o.bolt, from: o.boltFrom}).steps()
+	// Before the commit step, logFile is still authoritative, so a failure only postpones the migration.
 	o.postponed = o.checkSpace(size)
 	if o.postponed == nil {
 		o.postponed = runSteps(steps[:commitStep])

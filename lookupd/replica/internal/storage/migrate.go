@@ -51,7 +51,8 @@ func (m *walMigration) copyToWAL() error {
 // raiseFormat raises the directory's format, so that older versions reject it.
 func (m *walMigration) raiseFormat() error {
 	id := *m.id
-	id.Format, id.MayMove = dataFormat, false
+	id.Format = dataFormat
+	id.MayMove = false
 	if err := writeIdentity(m.dir, id); err != nil {
 		return err
 	}
@@ -86,7 +87,8 @@ func copyEntries(to, from raft.LogStore, first, last uint64) error {
 		if err := from.GetLog(index, entry); err != nil {
 			return fmt.Errorf("read log entry %d: %w", index, err)
 		}
-		batch, size = append(batch, entry), size+len(entry.Data)
+		batch = append(batch, entry)
+		size += len(entry.Data)
 		if len(batch) < batchEntries && size < batchBytes && index < last {
 			continue
 		}
@@ -145,7 +147,8 @@ func markBoltFormat(dir string, id *Identity) error {
 	if id.Format < dataFormat {
 		return nil
 	}
-	id.Format, id.MayMove = 0, true
+	id.Format = 0 // format 1
+	id.MayMove = true
 	return writeIdentity(dir, *id)
 }
 

@@ -100,7 +100,7 @@ func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
 // snapshot. Earlier versions wrote that file last, after removing older snapshots, so two
 // consecutive crashes could leave no other.
 func (s *snapshotStore) addMissingChecksum(names []string) error {
-	if whole, err := s.List(); err != nil || len(whole) > 0 {
+	if valid, err := s.List(); err != nil || len(valid) > 0 {
 		return err
 	}
 	var orphans []*snapshotMeta
@@ -164,7 +164,7 @@ func (s *snapshotStore) readMeta(id string) (*snapshotMeta, error) {
 
 // listValid returns the valid snapshots, newest first. inaccessible has the errors, by name, of
 // the snapshots that could not be read and may be valid too.
-func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[string]error, err error) {
+func (s *snapshotStore) listValid() (valid []*snapshotMeta, inaccessible map[string]error, err error) {
 	names, err := s.names()
 	if err != nil {
 		return nil, nil, err
@@ -183,7 +183,7 @@ func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[str
 		}
 		switch {
 		case err == nil:
-			whole = append(whole, meta)
+			valid = append(valid, meta)
 		case errors.Is(err, raftguard.ErrLaterVersion):
 			return nil, nil, Unusable("snapshot "+name, err)
 		case accessAdvice(err) != "":
@@ -194,8 +194,8 @@ func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[str
 		}
 	}
 
-	slices.SortFunc(whole, newestFirst)
-	return whole, inaccessible, nil
+	slices.SortFunc(valid, newestFirst)
+	return valid, inaccessible, nil
 }
 
 // checkAccess returns an error if List omits a snapshot because it cannot be read.
@@ -210,8 +210,8 @@ func (s *snapshotStore) checkAccess() error {
 
 // List implements raft.SnapshotStore.
 func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
-	whole, _, err := s.listValid()
-	for _, meta := range whole[:min(len(whole), retainedSnapshots)] {
+	valid, _, err := s.listValid()
+	for _, meta := range valid[:min(len(valid), retainedSnapshots)] {
 		list = append(list, &meta.SnapshotMeta)
 	}
 	return list, err
@@ -267,22 +267,24 @@ func (s *snapshotStore) checkSpace(size int64) error {
 	return nil
 }
 
-// reap removes all snapshots except the newest retain. A failure only wastes disk space, and is
-// logged.
+// reap keeps the newest retain valid snapshots, and removes the older and the damaged ones. A failure only
+// wastes disk space.
 func (s *snapshotStore) reap(retain int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	whole, inaccessible, err := s.listValid()
-	if err != nil || len(whole) == 0 {
-		return
+	valid, inaccessible, err := s.listValid()
+	if err != nil || len(valid) == 0 {
+		return // a snapshot may be removed only if a valid one remains
 	}
 	names, err := s.names()
 	if err != nil {
 		return
 	}
 	for _, name := range names {
-		kept := slices.ContainsFunc(whole[:min(len(whole), retain)], func(m *snapshotMeta) bool { return m.ID == name })
-		if kept || inaccessible[name] != nil || strings.HasSuffix(name, unfinishedSuffix) {
+		kept := slices.ContainsFunc(valid[:min(len(valid), retain)], func(m *snapshotMeta) bool { return m.ID == name })
+		mayBeValid := inaccessible[name] != nil
+		mayBeInProgress := strings.HasSuffix(name, unfinishedSuffix) // otherwise, the next start removes it
+		if kept || mayBeValid || mayBeInProgress {
 			continue
 		}
 		path := filepath.Join(s.dir, name)
@@ -317,7 +319,8 @@ func (s *snapshotStore) Create(
 // newID returns the name of a new snapshot. It sorts after a damaged snapshot of the same index, even if
 // the clock has stepped back.
 func (s *snapshotStore) newID(term, index uint64) (string, error) {
-	prefix, millis := fmt.Sprintf("%d-%d-", term, index), time.Now().UnixMilli()
+	prefix := fmt.Sprintf("%d-%d-", term, index)
+	millis := time.Now().UnixMilli()
 	names, err := s.names()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = s.recreateDir()

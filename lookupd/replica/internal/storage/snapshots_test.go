@@ -99,7 +99,7 @@ func TestConsecutiveInterruptedSnapshotsKeepAUsableOne(t *testing.T) {
 				}
 				after := copyDirectory(t, here)
 				got := newestState(t, mustOpenSnapshots(t, after))
-				if got != before && got != index || done == len(steps) && got != index {
+				if (got != before && got != index) || (done == len(steps) && got != index) {
 					t.Errorf("after %d of %d steps of snapshot %d, the newest usable one is %d; want that snapshot or, if it is unfinished, %d", done, len(steps), index, got, before)
 				}
 				for _, name := range snapshotNames(t, after) {
@@ -192,7 +192,7 @@ func TestCheckSpaceDeletesOnlyTheOlderSnapshot(t *testing.T) {
 	}
 	for _, tt := range tests {
 		err := s.checkSpace(tt.size)
-		if fits := err == nil; fits != tt.fits || !fits && !errors.Is(err, ErrNoSpace) {
+		if fits := err == nil; fits != tt.fits || (!fits && !errors.Is(err, ErrNoSpace)) {
 			t.Errorf("%d bytes: %v, want them to fit: %v", tt.size, err, tt.fits)
 		}
 		if names := snapshotNames(t, dir); len(names) != tt.stays || newestState(t, s) != 20 {

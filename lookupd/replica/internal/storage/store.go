@@ -54,6 +54,9 @@ var currentTermKey = []byte("CurrentTerm") // Raft's
 // store. Without enough disk space for that, it logs a warning and keeps the current store.
 // fail is called once, when the log can no longer be written. took observes the duration of
 // each append in seconds.
+//
+// Open verifies each file before anything relies on it: first the identity, then raft.db, then that both belong
+// together, and only then the log entries. It fails if any of them is damaged, and repairs nothing.
 func Open(store LogStore, dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (_ *Store, err error) {
 	if err := store.Validate(); err != nil {
 		return nil, err
@@ -78,6 +81,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		return nil, fmt.Errorf("open %s: %w", filepath.Join(dir, logFile), err)
 	}
 
+	// The files are closed in reverse order, by Store.Close or after an error below.
 	closers := []func() error{bolt.Close}
 	closeAll := func() error {
 		var errs []error
@@ -98,13 +102,14 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		return nil, err
 	}
 	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: fsutil.FreeSpace}
-	entries, wholeFrom, err := opener.open(store, log)
+	entries, contiguousFrom, err := opener.open(store, log)
 	if err != nil {
 		return nil, err
 	}
-	inUse := LogStoreBoltDB
+	inUse := LogStoreBoltDB // need not be the requested store, because a migration can be postponed
 	if files, ok := entries.(*wal.Log); ok {
-		inUse, closers = LogStoreWAL, append(closers, files.Close)
+		inUse = LogStoreWAL
+		closers = append(closers, files.Close)
 	}
 	if opener.postponed != nil {
 		log.Warn("cannot migrate the raft log; keeping the current log store until the next start", "store", inUse, "err", opener.postponed)
@@ -112,7 +117,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	log.Info("opened the raft log", "store", inUse, "member", node, "path", dir)
 
 	onFailure := func(err error) {
-		if errors.Is(err, raftguard.ErrLaterVersion) {
+		if errors.Is(err, raftguard.ErrLaterVersion) { // the remedy is an upgrade, and the disk is intact
 			fail(Unusable("a replicated Raft log entry", err))
 			return
 		}
@@ -121,12 +126,13 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	s := &Store{
 		identity:       id,
 		Log:            raftguard.NewStore(timedBackend{splitBackend{entries, values}, took, inUse}, dir, onFailure),
-		contiguousFrom: wholeFrom,
+		contiguousFrom: contiguousFrom,
 		close:          closeAll,
 	}
 
-	if left, err := fsutil.Match(dir, identityFile+".*.tmp"); err == nil {
-		for _, path := range left { // temporary files of an interrupted writeIdentity
+	// An interrupted writeIdentity leaves temporary files. They only waste space, so errors are ignored.
+	if leftovers, err := fsutil.Match(dir, identityFile+".*.tmp"); err == nil {
+		for _, path := range leftovers {
 			os.Remove(path)
 		}
 	}
@@ -146,6 +152,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
 		return nil, err
 	}
+	// A new member ID is checked last, because it is allowed only if the log and the snapshots have no state.
 	if err := s.rename(dir, node); err != nil {
 		return nil, err
 	}
@@ -191,7 +198,8 @@ func (s *Store) ResetUnfinishedBootstrap() error {
 		return fmt.Errorf("read the last log index: %w", err)
 	}
 	snapshots, err := s.Snapshots.List()
-	if err != nil || term != 1 || last > 0 || len(snapshots) > 0 {
+	unfinished := term == 1 && last == 0 && len(snapshots) == 0
+	if err != nil || !unfinished {
 		return err
 	}
 	return s.Log.SetUint64(currentTermKey, 0)
