@@ -29,6 +29,17 @@ const (
 // A membership manages the members of the cluster. On the leader it adds, promotes and removes
 // members. On every member it forms or joins a cluster (membership_join.go,
 // membership_invite.go) and detects the member's own removal (membership_departure.go).
+//
+// Raft is safe only if a voter remembers its votes and its log, and only if one process uses them. Operators,
+// however, replace disks, copy data directories and reuse addresses. The membership therefore keeps these
+// invariants:
+//
+//   - A member that has lost its data returns as a new instance, and its old instance never votes again.
+//   - A new instance votes only after it has caught up. Until then, the old instance counts towards the quorum
+//     size, as a placeholder (see vacated).
+//   - An instance is neither replaced nor moved to another address while it still responds.
+//
+// See "Identity and membership" in ../DESIGN.md.
 type membership struct {
 	// Read-only.
 	quorum        *quorum
@@ -56,7 +67,7 @@ type membership struct {
 	joinProblem     atomic.Pointer[string] // why it has not joined yet; see joinOrBootstrap
 	relocateProblem atomic.Pointer[string] // why its new address is not recorded yet; see relocate
 	// recoveredBy is the member that forced a new cluster without this one (see Recover), or nil
-	// if none is known. left holds the members that this cluster's recovery left behind.
+	// if none is known. splitMembers holds the members that this cluster's recovery left behind.
 	recoveredBy  atomic.Pointer[successor]
 	splitMembers splitMemberSet
 }
@@ -78,13 +89,13 @@ func vacated(id raft.ServerID) raft.ServerAddress { return peernet.Vacated(id) }
 // isVacated reports whether s is a placeholder for a lost instance.
 func isVacated(s raft.Server) bool { return s.Address == vacated(s.ID) }
 
-// successorOf reports whether servers has a new instance that is to replace s. keptFor reports
-// whether servers has a placeholder that s is to replace.
-func successorOf(s raft.Server, servers []raft.Server) bool {
+// hasReplacement reports whether servers has a new instance that is to replace s.
+func hasReplacement(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && !isVacated(o) })
 }
 
-func keptFor(s raft.Server, servers []raft.Server) bool {
+// hasPlaceholder reports whether servers has a placeholder that s is to replace.
+func hasPlaceholder(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && isVacated(o) })
 }
 
@@ -94,10 +105,15 @@ func keptFor(s raft.Server, servers []raft.Server) bool {
 // A node with a known ID and an empty data directory is a new instance. The old instance's terms
 // and votes are lost, so it must never vote again. It stays as a placeholder (see vacated) until
 // the new instance is promoted.
+//
+// A member that has moved with its data also sends a join request, to have its new address recorded. Every
+// request may be repeated, because its response can be lost.
 func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) error {
 	if !m.quorum.leads() {
 		return ErrNotLeader
 	}
+	// The request comes from outside the cluster, and its values go into the configuration. An instance ID is
+	// random, so a short one is not genuine.
 	if !validNodeID(req.Node) || len(req.Instance) < 8 || !validNodeID(req.Instance) {
 		return fmt.Errorf("%w: invalid member ID %q or instance ID %q", ErrRejected, req.Node, req.Instance)
 	}
@@ -107,21 +123,28 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 
 	id := serverID(req.Node, req.Instance)
 	for _, s := range m.quorum.servers() {
+		sameInstance := s.ID == id
+		sameMember := nodeOf(s.ID) == req.Node
+		sameAddress := string(s.Address) == req.Address
 		switch {
-		case s.ID == id && string(s.Address) == req.Address:
+		case sameInstance && sameAddress:
 			return nil // added by an earlier attempt
-		case s.ID == id:
+		case sameInstance:
+			// The instance has moved, unless the request comes from a copy of its data. AddNonvoter then changes
+			// only its address, and a voter keeps its vote.
 			if err := m.checkOldAddress(ctx, s); err != nil {
 				return err
 			}
-		case nodeOf(s.ID) == req.Node && s.ID != id && !isVacated(s):
+		case sameMember && !isVacated(s):
+			// s is the old instance. It must give up its address first, because the new instance usually has the
+			// same one, and Raft rejects duplicates.
 			if err := m.checkReplaceable(ctx, s, req.Address); err != nil {
 				return err
 			}
 			if err := m.vacate(ctx, s); err != nil {
 				return err
 			}
-		case string(s.Address) == req.Address && nodeOf(s.ID) != req.Node:
+		case sameAddress && !sameMember:
 			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is the address of member %s", req.Address, nodeOf(s.ID)))
 		}
 	}
@@ -150,13 +173,12 @@ func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// checkReplaceable returns nil if a new instance at address by may replace s. It returns an error
+// checkReplaceable returns nil if a new instance at newAddress may replace s. It returns an error
 // if s may still be running: s is this member, has responded recently, responds now, or is silent
 // at another address. Probing the address is not enough, because the address may lead to a new
 // process while Raft's connections to the old one still work.
-func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by string) error {
-	contact, ok := m.quorum.transport.Contact(s.ID)
-	if s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact {
+func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, newAddress string) error {
+	if m.recentlyActive(s.ID) {
 		return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd", ErrRejected, nodeOf(s.ID))
 	}
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
@@ -164,24 +186,30 @@ func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by str
 	err := m.handshake(ctx, s)
 	switch {
 	case err == nil:
-	case string(s.Address) == by, errors.Is(err, peernet.ErrRefused), errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
+	case string(s.Address) == newAddress, errors.Is(err, peernet.ErrRefused), errors.Is(err, syscall.ECONNREFUSED):
+		// The old address now belongs to the new instance, to another process, or to none.
 		return nil
 	default:
 		return fmt.Errorf("member %s at %s does not respond (%w) but may still be running; "+
 			"if it is permanently lost, remove it first: POST /cluster/remove?node=%s",
 			nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
 	}
-	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
+}
+
+// recentlyActive reports whether the instance id is this member, or has responded to it within recentContact.
+func (m *membership) recentlyActive(id raft.ServerID) bool {
+	contact, ok := m.quorum.transport.Contact(id)
+	return id == m.quorum.self || (ok && time.Since(contact.At) < recentContact)
 }
 
 // checkOldAddress returns an error if s is still running at its known address. A process with the
 // same identity at another address then has a copy of its data directory.
 func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
-	contact, ok := m.quorum.transport.Contact(s.ID)
-	heard := s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact
+	active := m.recentlyActive(s.ID)
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	if heard || m.handshake(ctx, s) == nil {
+	if active || m.handshake(ctx, s) == nil {
 		return fmt.Errorf("%w: member %s is still running at %s", ErrRejected, nodeOf(s.ID), s.Address)
 	}
 	return nil
@@ -190,7 +218,7 @@ func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
 // promote records new addresses and promotes the non-voters that have caught up. It removes the
 // placeholder of a replaced instance first, because with both as voters the quorum would
 // immediately depend on the new one. If the leader fails between the two steps, the next leader
-// completes them.
+// completes them. The leader calls promote at every tick, so a failed step is only logged.
 func (m *membership) promote(ctx context.Context) {
 	if err := m.recordAddresses(ctx); err != nil {
 		m.log.Warn("cannot record the new address of a member", "err", err)
@@ -200,15 +228,19 @@ func (m *membership) promote(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		joins := s.Suffrage == raft.Nonvoter
-		if isVacated(s) || joins && !(m.caughtUp(s) && m.canApply(s)) {
-			continue
+		if isVacated(s) {
+			continue // a placeholder is removed in the iteration for its replacement
 		}
+		isNonvoter := s.Suffrage == raft.Nonvoter
+		if isNonvoter && !(m.caughtUp(s) && m.canApply(s)) {
+			continue // as a voter, it would count towards the quorum size without being able to help
+		}
+		// A voter can have a placeholder too, because leaders of older versions promote without removing it.
 		if err := m.removePlaceholders(ctx, s, servers); err != nil {
 			m.log.Warn("cannot remove the old instance of a replaced member", "member", nodeOf(s.ID), "err", err)
 			continue
 		}
-		if !joins {
+		if !isNonvoter {
 			continue
 		}
 		if err := await(ctx, m.configuration.AddVoter(s.ID, s.Address, 0, dutyTimeout)); err != nil {
@@ -264,15 +296,20 @@ func (m *membership) remove(ctx context.Context, id string) error {
 // leader. To remove itself, the leader transfers leadership and asks the new leader, so that the
 // followers need not wait for an election timeout.
 func (m *membership) removeLocally(ctx context.Context, id string) error {
-	gone, voters, live := m.without(id)
-	// A new leader has had no contact with its followers yet.
-	for begun := time.Now(); live < voters/2+1 && m.quorum.leads() && time.Since(begun) < recentContact && ctx.Err() == nil; {
+	instances, voters, live := m.planRemoval(id)
+	// A new leader has had no contact with its followers yet. They get recentContact to respond before their
+	// silence prevents the removal.
+	for begun := time.Now(); live < voters/2+1 && m.quorum.leads(); {
+		if time.Since(begun) >= recentContact || ctx.Err() != nil {
+			break
+		}
 		sleep(ctx, retryPause)
-		gone, voters, live = m.without(id)
+		instances, voters, live = m.planRemoval(id)
 	}
 
+	// Only a leader knows which voters are live. If this member has lost its leadership, RemoveServer reports that.
 	switch {
-	case len(gone) == 0:
+	case len(instances) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
 	case m.quorum.leads() && live < voters/2+1:
 		// The remaining voters must commit the removal. Until enough of them return, neither they
@@ -287,7 +324,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		return m.removeAt(ctx, next, id)
 	}
 
-	for _, s := range gone {
+	for _, s := range instances {
 		m.log.Warn("removing a member on request", "member", id, "instance", instanceOf(s.ID))
 		err := await(ctx, m.configuration.RemoveServer(s.ID, 0, changeTimeout))
 		if errors.Is(err, raft.ErrNotLeader) {
@@ -300,13 +337,13 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	return nil
 }
 
-// without returns the servers of member id, the number of other voters, and how many of those are
-// reachable from this leader.
-func (m *membership) without(id string) (gone []raft.Server, voters, live int) {
+// planRemoval returns the servers of member id, the number of voters that would remain without them, and how
+// many of those voters are reachable from this leader.
+func (m *membership) planRemoval(id string) (instances []raft.Server, voters, live int) {
 	for _, s := range m.quorum.servers() {
 		switch {
 		case nodeOf(s.ID) == id:
-			gone = append(gone, s)
+			instances = append(instances, s)
 		case s.Suffrage == raft.Voter:
 			voters++
 			if m.quorum.live(s) {
@@ -314,7 +351,7 @@ func (m *membership) without(id string) (gone []raft.Server, voters, live int) {
 			}
 		}
 	}
-	return gone, voters, live
+	return instances, voters, live
 }
 
 // removeAt asks leader to remove member id, which is this member.

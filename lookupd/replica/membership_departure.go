@@ -51,25 +51,32 @@ func (m *membership) depart(why string) {
 // it polls the other members while the latest configuration omits this instance or no leader is
 // known. It stores the result on disk.
 func (m *membership) watchRemoval(ctx context.Context) {
+	// A removal is permanent, so a restarted member needs no leader to confirm it again.
 	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
 		return
 	}
 
-	heard, checked := time.Now(), time.Now()
+	quietSince := time.Now() // when this member last had no reason to ask, or last asked
+	recoveryChecked := time.Now()
 	for ; ctx.Err() == nil; sleep(ctx, cadence.Until(renewEvery)) {
-		if time.Since(checked) >= clusterCheckInterval {
+		// A forced recovery also separates members without notifying them, so this loop polls for that too.
+		if time.Since(recoveryChecked) >= clusterCheckInterval {
 			m.checkSuccessor(ctx)
 			m.spreadLineage(ctx)
-			checked = time.Now()
+			recoveryChecked = time.Now()
 		}
 
+		// A leader stops contacting a removed member, and a node that has not joined cannot have been removed.
 		known, _ := m.quorum.knownLeader()
-		if known && m.quorum.isMember() || !m.joined() {
-			heard = time.Now()
+		followsAsMember := known && m.quorum.isMember()
+		if followsAsMember || !m.joined() {
+			quietSince = time.Now()
 			continue
 		}
-		if m.quorum.isMember() && time.Since(heard) < removalCheckInterval {
+		// A missing leader usually means only an election, so the query waits. It does not wait if the local
+		// configuration already omits this instance.
+		if m.quorum.isMember() && time.Since(quietSince) < removalCheckInterval {
 			continue
 		}
 
@@ -80,7 +87,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			m.depart(why)
 			return
 		}
-		heard = time.Now()
+		quietSince = time.Now()
 	}
 }
 
@@ -114,7 +121,9 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
 	st, err := m.peers.Status(ctx, by.address)
-	if err == nil && !m.leftBehind(st) || err != nil && time.Since(by.confirmedAt) > claimLifetime {
+	rejoined := err == nil && !m.leftBehind(st)
+	unreachable := err != nil && time.Since(by.confirmedAt) > claimLifetime
+	if rejoined || unreachable {
 		m.recoveredBy.CompareAndSwap(by, nil)
 	}
 }
@@ -122,51 +131,53 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 // queryRemoval finds the leader through any known member and asks whether this instance was
 // removed. It returns the reason, or "" if the instance is a member or no leader responds.
 func (m *membership) queryRemoval(ctx context.Context) string {
-	asked := map[string]bool{m.opts.address(): true}
-	ask := func(addr string) string {
-		if addr == "" || asked[addr] {
-			return ""
-		}
-		asked[addr] = true
-
-		ctx, cancel := context.WithTimeout(ctx, introTimeout)
-		defer cancel()
-		st, err := m.peers.Status(ctx, addr)
-		if err == nil {
-			m.leftBehind(st)
-		}
-		if err != nil || st.LeaderAddress == "" || st.Cluster != m.store.ClusterID() {
-			return ""
-		}
-
-		var resp *peerpb.BelongsResponse
-		err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
-			resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
-			return err
-		})
-		if err != nil {
-			m.log.Debug("cannot ask the leader whether this nsqlookupd is still a member", "leader", st.LeaderAddress, "err", err)
-			return ""
-		}
-		return resp.Out
-	}
-
+	// The local configuration may be out of date, so the addresses in the flags are tried too.
+	var addresses []string
 	for _, s := range m.quorum.servers() {
-		if why := ask(string(s.Address)); why != "" {
-			return why
-		}
+		addresses = append(addresses, string(s.Address))
 	}
 	for _, addr := range m.initial {
-		if why := ask(addr); why != "" {
-			return why
-		}
+		addresses = append(addresses, addr)
 	}
-	for _, addr := range m.opts.joinAddresses() {
-		if why := ask(addr); why != "" {
+	addresses = append(addresses, m.opts.joinAddresses()...)
+
+	asked := map[string]bool{m.opts.address(): true}
+	for _, addr := range addresses {
+		if addr == "" || asked[addr] {
+			continue
+		}
+		asked[addr] = true
+		if why := m.queryRemovalVia(ctx, addr); why != "" {
 			return why
 		}
 	}
 	return ""
+}
+
+// queryRemovalVia is queryRemoval through the member at addr. That member only names the leader, because its
+// own configuration may be out of date or uncommitted.
+func (m *membership) queryRemovalVia(ctx context.Context, addr string) string {
+	ctx, cancel := context.WithTimeout(ctx, introTimeout)
+	defer cancel()
+	st, err := m.peers.Status(ctx, addr)
+	if err != nil {
+		return ""
+	}
+	m.leftBehind(st) // the leader may be missing because that member has forced a new cluster
+	if st.LeaderAddress == "" || st.Cluster != m.store.ClusterID() {
+		return ""
+	}
+
+	var resp *peerpb.BelongsResponse
+	err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
+		resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
+		return err
+	})
+	if err != nil {
+		m.log.Debug("cannot ask the leader whether this nsqlookupd is still a member", "leader", st.LeaderAddress, "err", err)
+		return ""
+	}
+	return resp.Out
 }
 
 // checkMembership handles the request of queryRemoval on the leader. It returns the reason why

@@ -90,19 +90,21 @@ func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.Sta
 	return m.peers.Status(ctx, address)
 }
 
-// addRefusal returns the reason why the node with status st cannot be added, or "" if it can.
+// addRefusal returns the reason why the node with status st cannot be added, or "" if it can. Only an empty
+// node that runs with --join=wait can be added, so that a mistyped address cannot take a node with data or
+// with another purpose.
+//
+// The exception is a node whose earlier addition was interrupted. It is in the configuration and may have
+// received log entries, but has not stored the cluster ID. It passes all checks, so that the request can be
+// repeated.
 func (m *membership) addRefusal(st *peerpb.StatusResponse) string {
-	id := serverID(st.Node, st.Instance)
-	member := false // in this configuration, even if the node does not know that yet
-	for _, s := range m.quorum.servers() {
-		member = member || s.ID == id
-	}
+	_, configured := findServer(m.quorum.servers(), serverID(st.Node, st.Instance))
 	switch {
-	case member && st.Cluster == m.store.ClusterID():
+	case configured && st.Cluster == m.store.ClusterID():
 		return fmt.Sprintf("%s: %s is already a member", refusedMember, st.Node)
 	case st.Cluster != "" && st.Cluster != m.store.ClusterID():
 		return fmt.Sprintf("%s: %s belongs to cluster %s, not to %s", refusedForeign, st.Node, st.Cluster, m.store.ClusterID())
-	case !st.Empty && !member:
+	case !st.Empty && !configured:
 		return fmt.Sprintf("%s: %s has data from an earlier membership; restart it with an empty --data-path", refusedUsed, st.Node)
 	case !st.Waiting:
 		return fmt.Sprintf("%s: %s is not waiting to be added; restart it with --join=%s", refusedAwake, st.Node, joinWait)

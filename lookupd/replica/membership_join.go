@@ -56,22 +56,27 @@ func idsOf(initial string) string {
 // one. A request whose response was lost is repeated.
 func (m *membership) joinOrBootstrap(ctx context.Context) {
 	defer m.joinProblem.Store(nil)
-	said := ""
+	lastProblem := ""
 	for ctx.Err() == nil && !m.joined() {
 		err := m.tryJoinOrBootstrap(ctx)
-		if err != nil && ctx.Err() == nil && err.Error() != said {
-			said = err.Error()
-			lacks := said
-			m.joinProblem.Store(&lacks)
+		if err != nil && ctx.Err() == nil && err.Error() != lastProblem {
+			lastProblem = err.Error()
+			m.joinProblem.Store(new(lastProblem))
 			m.log.Info("not part of a cluster yet", "err", err)
 		}
 		sleep(ctx, joinRetryInterval)
 	}
 }
 
+// tryJoinOrBootstrap is one attempt of joinOrBootstrap. Its error tells the operator what the node is waiting
+// for.
+//
+// With --initial-cluster, an empty node cannot tell a first start from the loss of its disk, so it asks the
+// other initial members. If any of them has data, the cluster exists, and the node may only join it. A new
+// cluster is formed only if all of them respond and are empty.
 func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	switch m.opts.Join {
-	case "":
+	case "": // --initial-cluster decides, below
 	case joinWait:
 		return m.awaitInvite(ctx)
 	default:
@@ -88,7 +93,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	for _, id := range sortedIDs(m.initial) {
 		st := others[id]
 		if st == nil || st.Empty {
-			continue
+			continue // it is no evidence of an existing cluster
 		}
 		// The cluster already exists. Only an initial member that has lost its data may rejoin
 		// this way. Other nodes must use --join.
@@ -106,6 +111,8 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		}
 	}
 
+	// No member that confirms --initial-cluster has named a leader. joinVia asks one of them again, and reports the
+	// missing leader.
 	if leaderless != "" {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
@@ -124,6 +131,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 				id, m.initial[id], peernet.Explain(err))
 		}
 	}
+	// All members reach this point together, and each would choose another cluster ID. Only the first one proceeds.
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
 		return fmt.Errorf(cluster.WaitingPrefix+"for %s to form the cluster", first)
 	}
@@ -134,15 +142,14 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 // Otherwise it would continue in its old cluster, or without one, while the operator expects it
 // in the new cluster. It polls until every listed member has responded once.
 //
-// A single foreign member is probably misconfigured itself, and is only logged. The error is
-// fatal if a majority of --join or of --initial-cluster is foreign, and awaitLeader is
-// false. It is never fatal for a recovered member: that member has the surviving data, and the
-// cluster that was formed without it is the mistake.
+// A single foreign member, which is one of an unrelated cluster, is probably misconfigured itself and is only
+// logged. The error is fatal if a majority of --join or of --initial-cluster is foreign. movedFrom is this
+// member's previous address, if it has one, and serves only the error message.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
-	named, need := m.seedAddresses()
-	strangers := 0
-	for len(named) > 0 && strangers < need && ctx.Err() == nil {
-		for addr := range named {
+	unanswered, majority := m.seedAddresses()
+	foreign := 0
+	for len(unanswered) > 0 && foreign < majority && ctx.Err() == nil {
+		for addr := range unanswered {
 			ask, cancel := context.WithTimeout(ctx, introTimeout)
 			st, err := m.peers.Status(ask, addr)
 			cancel()
@@ -150,33 +157,45 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 				continue
 			}
 
-			delete(named, addr)
+			delete(unanswered, addr)
 			own := m.store.ClusterID()
 			switch {
 			case st.Empty || st.Cluster == own:
+				// It is in no cluster yet, or in this one.
 			case m.lineage.replaced(st.Cluster):
+				// A forced recovery changes the cluster ID, so the flags are right although the IDs differ.
 				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; "+
 					"restart it with an empty --data-path to join this cluster", "address", addr)
 			case m.leftBehind(st):
+				// Its cluster was recovered from this one, which leftBehind has logged.
 			default:
-				strangers++
+				foreign++
 				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster",
 					"address", addr, "other_cluster", st.Cluster, "cluster", own)
 			}
 		}
-		if strangers < need {
+		if foreign < majority {
 			sleep(ctx, clusterCheckInterval)
 		}
 	}
 
-	if strangers >= need && m.store.Identity().Former == "" && ctx.Err() == nil && !m.awaitLeader(ctx) {
-		owner := "cluster " + m.store.ClusterID()
-		if movedFrom != "" {
-			owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
-		}
-		m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; "+
-			"use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
+	if foreign < majority {
+		return
 	}
+	if m.store.Identity().Former != "" {
+		// A recovered member has the surviving data. The cluster that was formed without it is the mistake.
+		return
+	}
+	// A leader shows that this member's own cluster works, so the member keeps serving it despite its flags.
+	if ctx.Err() != nil || m.awaitLeader(ctx) {
+		return
+	}
+	owner := "cluster " + m.store.ClusterID()
+	if movedFrom != "" {
+		owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
+	}
+	m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; "+
+		"use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
 }
 
 // seedAddresses returns the addresses of the other members in --join or --initial-cluster, and how
@@ -330,7 +349,9 @@ func (m *membership) askForLeader(ctx context.Context, addr string) (*peerpb.Sta
 func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerpb.StatusResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	statuses, errs := make([]*peerpb.StatusResponse, len(addresses)), make([]error, len(addresses))
+	statuses := make([]*peerpb.StatusResponse, len(addresses))
+	errs := make([]error, len(addresses))
+	// The first usable status starts this timer, so that one unreachable address does not use up the time of the join.
 	stragglers := time.AfterFunc(math.MaxInt64, cancel)
 	defer stragglers.Stop()
 
@@ -354,7 +375,7 @@ func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerp
 			problems = append(problems, errs[i].Error())
 		case best >= 0 && st.Cluster != statuses[best].Cluster:
 			return nil, fmt.Errorf("%s and %s belong to different clusters; remove one of them from --join", addresses[best], addresses[i])
-		case best < 0 || st.Term > statuses[best].Term:
+		case best < 0 || st.Term > statuses[best].Term: // the leader of an earlier term has been deposed
 			best = i
 		}
 	}

@@ -86,22 +86,34 @@ func (l *lineage) replaced(cluster string) bool {
 
 // recoveredFrom reports whether the cluster of the member with status st has replaced cluster.
 func recoveredFrom(st *peerpb.StatusResponse, cluster string) bool {
-	return cluster != "" && (st.Former == cluster || st.Cluster != cluster && slices.Contains(st.Lineage.GetClusters(), cluster))
+	// Former names only the last recovery. The lineage has all of them, but may also have the member's current
+	// cluster; see lineage.replaced.
+	inLineage := st.Cluster != cluster && slices.Contains(st.Lineage.GetClusters(), cluster)
+	return cluster != "" && (st.Former == cluster || inLineage)
 }
 
 // spreadLineage sends the lineage of a recovered cluster to its current and former members. It
-// notes those that still run in a former cluster, or were recovered from one separately.
+// records those that still run in a former cluster, or were recovered from one separately, so that /cluster
+// reports the split.
 func (m *membership) spreadLineage(ctx context.Context) {
-	l, own := m.lineage.current.Load(), m.store.ClusterID()
-	if own == "" || !slices.ContainsFunc(l.Clusters, m.lineage.replaced) {
-		return
+	lineage := m.lineage.current.Load()
+	own := m.store.ClusterID()
+	if own == "" || !slices.ContainsFunc(lineage.Clusters, m.lineage.replaced) {
+		return // this member has no cluster, or one that no recovery has created
 	}
-	req := &peerpb.StatusRequest{Cluster: own, Address: m.opts.address(), Lineage: l}
-	for _, st := range m.survey(ctx, append(m.knownAddresses(), l.Addresses...), req) {
-		if st.Cluster == own || st.Empty || st.Out != "" || m.leftBehind(st) {
+	req := &peerpb.StatusRequest{Cluster: own, Address: m.opts.address(), Lineage: lineage}
+	for _, st := range m.survey(ctx, append(m.knownAddresses(), lineage.Addresses...), req) {
+		// An empty or removed node serves no registry, so it cannot be the other side of a split.
+		inNoCluster := st.Empty || st.Out != ""
+		if st.Cluster == own || inNoCluster {
 			continue
 		}
-		if slices.ContainsFunc(l.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) }) {
+		if m.leftBehind(st) {
+			continue // its cluster has replaced this one in turn, so this member is the outdated one
+		}
+		// The old address may now belong to an unrelated cluster, which is no split.
+		related := slices.ContainsFunc(lineage.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) })
+		if related {
 			m.splitMembers.record(st.Node)
 		}
 	}

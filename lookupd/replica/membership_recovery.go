@@ -35,6 +35,9 @@ var ErrRestart = errors.New("restarting to force a new single-member cluster")
 // survivor has a newer log, another recovery has started, or disk space is insufficient.
 func (m *Member) Recover(ctx context.Context) error { return m.membership.recover(ctx) }
 
+// recover implements Member.Recover. A recovery can lose acknowledged writes and split the cluster, so recover
+// first excludes every alternative that this member can see. All checks precede the claim, so that a refused
+// request does not keep another survivor from recovering.
 func (m *membership) recover(ctx context.Context) error {
 	switch {
 	case m.departed() != "":
@@ -43,21 +46,25 @@ func (m *membership) recover(ctx context.Context) error {
 		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
 
+	// A second recovery would create a second new cluster.
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
 		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; " +
 			"restart this member with an empty --data-path and --join=" + successor + ", without --initial-cluster")
 	}
+	// A reachable quorum elects a leader by itself, and loses nothing.
 	voters := len(m.quorum.voterIDs())
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
 		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed",
 			1+len(answers), voters))
 	}
 
-	// The new cluster keeps only this member's log.
+	// The new cluster keeps only this member's log, so the survivor with the newest log must recover.
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
-		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not report the term
+		// An older version does not report the term, so only its index is compared.
+		theirs := logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}
+		if theirs.compare(own) > 0 {
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); "+
 				"recover from that member instead",
 				st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
@@ -70,8 +77,8 @@ func (m *membership) recover(ctx context.Context) error {
 		return err
 	}
 
-	// The claim precedes its announcement. Of two connected members that recover at once, at least one therefore
-	// sees the claim of the other.
+	// The claim is the exclusive right to recover. It is taken before it is announced in GoesAlone. Of two connected
+	// members that recover at once, at least one therefore sees the claim of the other.
 	if by := m.claim.acquire(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; " +
 			"if it has not done so in a minute, retry on this member")
@@ -84,6 +91,7 @@ func (m *membership) recover(ctx context.Context) error {
 	}
 
 	// Only the intent is stored here. forceNewCluster carries it out at the restart, while Raft is not running.
+	// The lineage is saved first, so that the new cluster can always recognize the members of the old one.
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
 	if err == nil {
 		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })
@@ -115,7 +123,8 @@ func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 // forceNewCluster writes, which covers the whole log. Without this check the recovery would fail
 // during the restart, when the member no longer serves requests.
 func (m *membership) checkRecoverySpace() error {
-	view, size := m.reads.local.view(), sizeSink(0)
+	view := m.reads.local.view()
+	var size sizeSink
 	if err := view.WriteSnapshot(&size); err != nil {
 		return fmt.Errorf("measure the registry: %w", err)
 	}
@@ -274,5 +283,9 @@ func forceNewCluster(s *storage.Store, cfg *raft.Config, address string) (err er
 	if err := raft.RecoverCluster(cfg, machine, s.Log, s.Log, s.Snapshots, nobody, alone); err != nil {
 		return fmt.Errorf("force a new single-member cluster: %w", err)
 	}
-	return s.ChangeIdentity(func(id *storage.Identity) { id.Former, id.Cluster, id.Recovering = id.Cluster, id.Recovering, "" })
+	return s.ChangeIdentity(func(id *storage.Identity) {
+		id.Former = id.Cluster
+		id.Cluster = id.Recovering
+		id.Recovering = ""
+	})
 }

@@ -268,7 +268,7 @@ func TestOldAndRecoveredClustersReportEachOther(t *testing.T) {
 					if slices.Contains(left, n.id) {
 						by = last.opts.address()
 					}
-					if st := n.ClusterStatus(t.Context()); st.RecoveredBy != by || st.Leader == "" && len(left) == 2 {
+					if st := n.ClusterStatus(t.Context()); st.RecoveredBy != by || (st.Leader == "" && len(left) == 2) {
 						return false
 					}
 				}

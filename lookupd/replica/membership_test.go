@@ -275,7 +275,7 @@ func TestTransferToAMemberWithASlowDiskReportsItsOutcome(t *testing.T) {
 		next.disk.slow.Store(int64(busy))
 		time.AfterFunc(busy, func() { next.disk.slow.Store(0) })
 		err := old.Transfer(t.Context(), next.id)
-		if leads := next.raft.State() == raft.Leader; leads != (err == nil) || err != nil && !strings.Contains(err.Error(), "OVERTAKEN") {
+		if leads := next.raft.State() == raft.Leader; leads != (err == nil) || (err != nil && !strings.Contains(err.Error(), "OVERTAKEN")) {
 			t.Errorf("transfer: %v; %s leads: %v; want success if it leads, and otherwise OVERTAKEN", err, next.id, leads)
 		}
 		if old.raft.State() == raft.Leader {

@@ -78,8 +78,9 @@ func (r *report) status() *peerpb.StatusResponse {
 	if r.quorum.leads() {
 		st.Blocked = r.quorum.blocked()
 	}
-	if d := r.duties.term.Load(); d != nil {
-		st.LeaderSince, st.CommitP99 = d.since.UnixMilli(), int64(r.metrics.Apply.recent.p99())
+	if t := r.duties.term.Load(); t != nil {
+		st.LeaderSince = t.since.UnixMilli()
+		st.CommitP99 = int64(r.metrics.Apply.recent.p99())
 	}
 	return st
 }
@@ -101,7 +102,8 @@ func (r *report) askMember(ctx context.Context, s raft.Server, req *peerpb.Statu
 	st, err := client.Status(ctx, req)
 	switch {
 	case err == nil:
-		a.StatusResponse, a.roundTrip = st, time.Since(asked)
+		a.StatusResponse = st
+		a.roundTrip = time.Since(asked)
 		a.skew = time.Duration(st.Clock - asked.Add(a.roundTrip/2).UnixNano())
 	case status.Code(err) == codes.Unimplemented: // an older version
 		if st, err := r.quorum.peers.Status(ctx, string(s.Address)); err == nil && serverID(st.Node, st.Instance) == s.ID {

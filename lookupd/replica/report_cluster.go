@@ -21,26 +21,40 @@ import (
 // this value while they are slow.
 const memberTimeout = 500 * time.Millisecond
 
-// cluster queries all members and returns the response to GET /cluster. See Member.ClusterStatus.
+// cluster queries all members and returns the response to GET /cluster. See Member.ClusterStatus. It needs no
+// leader and no quorum: a member that does not respond is reported as unreachable.
 func (r *report) cluster(ctx context.Context) *cluster.Status {
 	_, leader := r.quorum.raft.LeaderWithID()
 	own := r.status()
 	own.Dependence = r.dependence()
-	v, now := r.local.view(), time.Now()
+	v := r.local.view()
+	now := time.Now()
 	st := &cluster.Status{
-		ClusterID: r.store.ClusterID(), NodeID: r.quorum.node, Instance: r.quorum.instance,
-		Role: strings.ToLower(own.Role), Leader: nodeOf(leader), Term: own.Term, Ready: own.Ready,
-		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
-		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: own.DataPathLost,
-		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
+		ClusterID:          r.store.ClusterID(),
+		NodeID:             r.quorum.node,
+		Instance:           r.quorum.instance,
+		Role:               strings.ToLower(own.Role),
+		Leader:             nodeOf(leader),
+		Term:               own.Term,
+		Ready:              own.Ready,
+		CommitIndex:        own.CommitIndex,
+		AppliedIndex:       own.AppliedIndex,
+		LastLogIndex:       own.LastLogIndex,
+		LastLogTerm:        own.LastLogTerm,
+		RegistryHash:       hashText(own.Hash),
+		Members:            []*cluster.Member{},
+		DataPathLost:       own.DataPathLost,
+		Namesakes:          findDuplicateAddresses(v),
+		Orphans:            orphans(v),
+		Strays:             strays(v, now),
 		UnplannedElections: len(r.duties.elections.ages()),
 	}
 
-	presence.Fill(st, v, presence.Missing(v, now), now)
+	presence.Fill(st, v, presence.Missing(v, now), now) // the absent nsqds and their failovers
 	_, simulated := presence.CountSimulated(v)
 	st.SimulatedNSQDs = &simulated
-	if lacks := r.membership.joinProblem.Load(); lacks != nil {
-		st.Waits = *lacks
+	if why := r.membership.joinProblem.Load(); why != nil {
+		st.Waits = *why
 	}
 	if why := r.membership.relocateProblem.Load(); why != nil {
 		st.Moving = *why
@@ -51,43 +65,17 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	answers := r.askMembers(ctx, servers, &peerpb.StatusRequest{Dependence: true})
 	for i, s := range servers {
 		if s.ID == r.quorum.self {
-			answers[i].StatusResponse = own
+			answers[i].StatusResponse = own // askMembers omits this member
 		}
 	}
 	st.FallbackOnly = fallbackOnly(v, answers)
+	// This follows askMembers, which may have just discovered the recovery.
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
+	healthy := r.addMembers(st, servers, answers, leader)
 
-	var healthy, blocked []string
-	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
-	commit := own.CommitIndex
-	for i, a := range answers {
-		commit = max(commit, a.GetCommitIndex())
-		if servers[i].ID == leader {
-			blocked = a.GetBlocked()
-		}
-	}
-	for i, s := range servers {
-		if s.Suffrage == raft.Voter {
-			st.Voters++
-		}
-		if isVacated(s) && successorOf(s, servers) {
-			continue // the new instance is reported instead
-		}
-		m := r.memberStatus(s, answers[i], string(leader), commit)
-		switch {
-		case s.Suffrage == raft.Nonvoter && keptFor(s, servers):
-			m.Voter, m.Healthy = true, false
-		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
-			healthy = append(healthy, m.ID)
-		}
-		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {
-			st.Role = "nonvoter"
-		}
-		st.Members = append(st.Members, m)
-	}
-
+	// Raft's state would describe a standalone member as a leader, and a removed one as a follower.
 	switch {
 	case !r.opts.Clustered():
 		st.Role = "alone"
@@ -97,6 +85,45 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	st.FailureTolerance = failureTolerance(st, healthy)
 	slices.SortFunc(st.Members, func(a, b *cluster.Member) int { return strings.Compare(a.ID, b.ID) })
 	return st
+}
+
+// addMembers adds one entry for each member to st, and counts the voters. answers[i] is the response of
+// servers[i]. It returns the IDs of the voters that are healthy and can store new entries.
+//
+// A member that is being replaced has two servers: the placeholder of its old instance, which holds the vote,
+// and the new instance, which is catching up. They are reported as one unhealthy voter.
+func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers []memberResponse, leader raft.ServerID) (healthy []string) {
+	var blocked []string // the followers that cannot store new entries, which only the leader knows
+	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
+	commit := st.CommitIndex
+	for i, a := range answers {
+		commit = max(commit, a.GetCommitIndex())
+		if servers[i].ID == leader {
+			blocked = a.GetBlocked()
+		}
+	}
+
+	for i, s := range servers {
+		if s.Suffrage == raft.Voter {
+			st.Voters++
+		}
+		if isVacated(s) && hasReplacement(s, servers) {
+			continue // the new instance is reported instead
+		}
+		m := r.memberStatus(s, answers[i], string(leader), commit)
+		switch {
+		case s.Suffrage == raft.Nonvoter && hasPlaceholder(s, servers): // the new instance
+			m.Voter = true
+			m.Healthy = false
+		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
+			healthy = append(healthy, m.ID)
+		}
+		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {
+			st.Role = "nonvoter" // Raft's state is Follower for both kinds
+		}
+		st.Members = append(st.Members, m)
+	}
+	return healthy
 }
 
 // askMembers sends req to the servers other than this member, and returns their responses in order.
@@ -115,6 +142,8 @@ func (r *report) askMembers(ctx context.Context, servers []raft.Server, req *pee
 	return answers
 }
 
+// memberStatus converts the response st of server s. The member is healthy if it is ready and knows the same
+// leader as this member. Its lag is measured from the index commit.
 func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, commit uint64) *cluster.Member {
 	m := &cluster.Member{
 		ID: nodeOf(s.ID), Instance: instanceOf(s.ID), Address: string(s.Address),
@@ -124,9 +153,17 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 		return m
 	}
 
-	m.HTTPAddress, m.TCPAddress, m.Version, m.Ready, m.Term = st.HttpAddress, st.TcpAddress, st.Version, st.Ready, st.Term
-	m.AppliedIndex, m.LastLogIndex, m.LastLogTerm, m.RegistryHash = st.AppliedIndex, st.LastLogIndex, st.LastLogTerm, hashText(st.Hash)
-	m.Registry, m.BrokenLinks = r.compareHash(st.StatusResponse), brokenLinks(st.StatusResponse)
+	m.HTTPAddress = st.HttpAddress
+	m.TCPAddress = st.TcpAddress
+	m.Version = st.Version
+	m.Ready = st.Ready
+	m.Term = st.Term
+	m.AppliedIndex = st.AppliedIndex
+	m.LastLogIndex = st.LastLogIndex
+	m.LastLogTerm = st.LastLogTerm
+	m.RegistryHash = hashText(st.Hash)
+	m.Registry = r.compareHash(st.StatusResponse)
+	m.BrokenLinks = brokenLinks(st.StatusResponse)
 	m.Role = strings.ToLower(st.Role)
 	if !m.Voter {
 		m.Role = "nonvoter"
@@ -136,13 +173,22 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 		m.Lag = commit - st.AppliedIndex
 	}
 
-	m.UptimeSeconds, m.SnapshotIndex = int64(time.Duration(st.Uptime).Seconds()), st.SnapshotIndex
-	m.DataBytes, m.DiskFreeBytes, m.CertificateExpires = st.DataBytes, st.DiskFreeBytes, st.CertificateExpires
-	m.FsyncP99MS, m.CommitP99MS = milliseconds(time.Duration(st.FsyncP99)), milliseconds(time.Duration(st.CommitP99))
+	m.UptimeSeconds = int64(time.Duration(st.Uptime).Seconds())
+	m.SnapshotIndex = st.SnapshotIndex
+	m.DataBytes = st.DataBytes
+	m.DiskFreeBytes = st.DiskFreeBytes
+	m.CertificateExpires = st.CertificateExpires
+	m.FsyncP99MS = milliseconds(time.Duration(st.FsyncP99))
+	m.CommitP99MS = milliseconds(time.Duration(st.CommitP99))
 	m.SlowWriteMS = milliseconds(time.Duration(st.SlowWrite))
-	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.roundTrip), st.skew.Milliseconds(), st.LeaderSince
-	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
-	m.IgnoredFlags, m.DataPathLost = st.IgnoredFlags, st.DataPathLost
+	m.RoundTripMS = milliseconds(st.roundTrip)
+	m.ClockSkewMS = st.skew.Milliseconds()
+	m.LeaderSinceMS = st.LeaderSince
+	m.Registrations = st.Registrations
+	m.Topics = st.Topics
+	m.Producers = st.Producers
+	m.IgnoredFlags = st.IgnoredFlags
+	m.DataPathLost = st.DataPathLost
 	m.Dependents = cluster.NSQDList{Count: int(st.Dependence.GetCount()), Addresses: st.Dependence.GetAddresses()}
 	for _, f := range st.UnappliedFiles {
 		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{
@@ -174,15 +220,15 @@ func (r *report) compareHash(st *peerpb.StatusResponse) string {
 func Dependents(v *fsm.View, node string) []string {
 	addresses := []string{}
 	for p := range v.Producers() {
-		with, without := false, false
+		var onNode, liveElsewhere bool
 		for _, id := range p.Sessions() {
 			if id.Node == node {
-				with = true
+				onNode = true
 			} else if s := v.Session(id); s != nil && !s.Orphaned {
-				without = true
+				liveElsewhere = true
 			}
 		}
-		if with && !without && !presence.Simulated(p.Info) {
+		if onNode && !liveElsewhere && !presence.Simulated(p.Info) {
 			addresses = append(addresses, Announced(p.Info))
 		}
 	}

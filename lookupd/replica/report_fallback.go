@@ -14,7 +14,8 @@ func (m *Member) Membership() *wire.Membership {
 	if !m.opts.Clustered() {
 		return nil
 	}
-	q, stale := m.quorum, m.reads.freshness().Stale
+	q := m.quorum
+	stale := m.reads.freshness().Stale
 	if m.membership.departed() != "" || !q.isMember() {
 		return &wire.Membership{Node: q.node, Isolated: true}
 	}

@@ -17,7 +17,9 @@ type Check struct {
 	Err  error
 }
 
-// health returns the results of this member's readiness checks. See Member.Health.
+// health returns the results of this member's readiness checks. See Member.Health. The member must not be
+// stopping, must be a voter, must have a leader, and must have a recent registry. Where several causes apply
+// to one check, the later one below is more specific and replaces the earlier one.
 func (r *report) health() []Check {
 	failing := func(bad bool, text string) error {
 		if bad {
@@ -35,7 +37,9 @@ func (r *report) health() []Check {
 		member = fmt.Errorf("this nsqlookupd is no longer a member of its cluster: %s; restart it with an empty --data-path to rejoin", why)
 	}
 	fresh := r.reads.freshness()
-	leader, behind := failing(!fresh.LeaderKnown, "no leader is known"), fresh.Stale
+	tooStale := fresh.Stale < 0 || fresh.Stale > readyStale // a negative value means that no bound is known
+	leader := failing(!fresh.LeaderKnown, "no leader is known")
+	// Heartbeats can keep a leader in office although its entries reach no quorum, as in an MTU black hole.
 	if leader == nil && r.quorum.leads() && r.commits.stalled() {
 		leader = fmt.Errorf("this leader has not been able to commit for more than %v", readyStale)
 	}
@@ -43,8 +47,7 @@ func (r *report) health() []Check {
 		{"running", failing(r.quorum.stopping.Load(), "this member is stopping")},
 		{"member", member},
 		{"leader", leader},
-		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale,
-			"the registry has not caught up with the leader")},
+		{"caught-up", failing(!r.reads.ready.Load() || tooStale, "the registry has not caught up with the leader")},
 	}
 }
 
@@ -76,15 +79,22 @@ type Stats struct {
 	DataBytes, DiskFreeBytes int64                       // of the data path; 0: not known
 }
 
-// stats returns the Raft statistics for one metrics scrape. See Member.Stats.
+// stats returns the Raft statistics for one metrics scrape. See Member.Stats. Unlike cluster, it queries no other
+// member.
 func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{
-		HasLeader: f.LeaderKnown && r.leaderUsable(), IsLeader: r.quorum.leads(),
-		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
-		AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
-		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(), RegistryMismatches: r.duties.comparison.differing(),
-		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
+		HasLeader:          f.LeaderKnown && r.leaderUsable(),
+		IsLeader:           r.quorum.leads(),
+		Term:               r.quorum.raft.CurrentTerm(),
+		CommitIndex:        r.quorum.raft.CommitIndex(),
+		AppliedIndex:       r.local.view().Index(),
+		LastLogIndex:       r.quorum.raft.LastIndex(),
+		LastContact:        f.LastContact,
+		LeaderChanges:      r.quorum.leaderChanges.Load(),
+		RegistryMismatches: r.duties.comparison.differing(),
+		FollowerLag:        make(map[string]uint64),
+		Links:              make(map[string]cluster.LinkKind),
 		UnplannedElections: len(r.duties.elections.ages()),
 	}
 
@@ -99,18 +109,21 @@ func (r *report) stats() Stats {
 		if s.Suffrage == raft.Voter {
 			st.Voters++
 		}
+		// Only a leader has current contacts. A follower may have acknowledged entries since LastLogIndex was read.
 		if contact, ok := r.quorum.transport.Contact(s.ID); ok && st.IsLeader {
 			st.FollowerLag[nodeOf(s.ID)] = st.LastLogIndex - min(st.LastLogIndex, contact.LastLog)
 		}
 	}
 
-	live := 0 // counted by the leader, because only its links decide about commits
+	// The failure tolerance is the number of live voters beyond a quorum, or -1 without a quorum. The leader counts
+	// them, because only its links decide about commits.
+	live := 0
 	switch {
-	case !st.HasLeader:
+	case !st.HasLeader: // nothing can be committed
 	case st.IsLeader:
 		live = r.quorum.dependableVoters()
 	default:
-		live = int(r.duties.liveVoters.Load())
+		live = int(r.duties.liveVoters.Load()) // from the last lease renewal
 	}
 	st.FailureTolerance = max(-1, live-(st.Voters/2+1))
 	return st

@@ -57,7 +57,7 @@ func failureTolerance(st *cluster.Status, healthy []string) int {
 func linkBroken(members []*cluster.Member, a, b string) bool {
 	return slices.ContainsFunc(members, func(m *cluster.Member) bool {
 		return slices.ContainsFunc(m.BrokenLinks, func(l cluster.BrokenLink) bool {
-			return l.From == a && l.To == b || l.From == b && l.To == a
+			return (l.From == a && l.To == b) || (l.From == b && l.To == a)
 		})
 	})
 }
@@ -89,7 +89,8 @@ func (w *commitWatch) sample(r consensus) {
 	case !outstanding:
 		w.since = time.Time{}
 	case w.since.IsZero() || w.term != term || w.commit != commit:
-		w.term, w.commit, w.since = term, commit, time.Now()
+		w.term, w.commit = term, commit
+		w.since = time.Now()
 	}
 }
 
