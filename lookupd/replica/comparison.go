@@ -91,7 +91,8 @@ func (c *comparison) request() {
 // hashes at all those indexes, so that members that lag have an index in common with the others.
 func (c *comparison) poll(ctx context.Context) hashPoll {
 	poll := hashPoll{voters: c.quorum.voterIDs(), hashes: make(map[raft.ServerID]registryHashes)}
-	peers, indexes := c.quorum.linkPeers(), []uint64{c.local.view().Index()}
+	peers := c.quorum.linkPeers()
+	indexes := []uint64{c.local.view().Index()}
 	var responding []raft.Server
 	for i, st := range c.ask(ctx, peers, &peerpb.StatusRequest{}) {
 		if st.StatusResponse != nil {
@@ -146,6 +147,8 @@ func (c *comparison) compare(id raft.ServerID, theirs registryHashes) mismatch {
 	return 0
 }
 
+// record records whether the registry of member id differs. A known mismatch keeps its state, which only a
+// round can change.
 func (c *comparison) record(id raft.ServerID, differs bool) (state mismatch, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,7 +156,8 @@ func (c *comparison) record(id raft.ServerID, differs bool) (state mismatch, isN
 	case !differs:
 		delete(c.mismatches, id)
 	case c.mismatches[id] == 0:
-		c.mismatches[id], isNew = mismatchUnpolled, true
+		c.mismatches[id] = mismatchUnpolled
+		isNew = true
 	}
 	return c.mismatches[id], isNew
 }

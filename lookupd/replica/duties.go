@@ -60,16 +60,23 @@ type term struct {
 	leases leases
 }
 
-// lead runs the leader's work for the given term. The caller cancels ctx when leadership ends.
+// lead runs the leader's work for the term with the given number. The caller cancels ctx when leadership ends.
+//
+// A leader may treat another member's silence as a failure only for the time in which it could have heard that
+// member. Any other time counts towards no lease and no grace period, because the leader would otherwise remove
+// running nsqds for a fault of its own.
 func (d *duties) lead(ctx context.Context, number uint64) {
 	if !d.transferred(number) {
-		d.elections.merge(map[uint64]uint32{number: 0})
+		d.elections.merge(map[uint64]uint32{number: 0}) // an unplanned election, 0 seconds ago
 	}
+	// Until an entry of this term is applied, the local registry may lack acknowledged writes, and is no basis for
+	// reads or decisions.
 	if err := d.begin(ctx, number); err != nil {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
 		return
 	}
 
+	// The state of the term is prepared before d.term is set, because handleRenewal uses it from then on.
 	t := &term{number: number, since: time.Now()}
 	d.graceTimers.start(t.since)
 	defer d.graceTimers.stop()
@@ -78,19 +85,19 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 	defer d.term.CompareAndSwap(t, nil)
 	d.reads.beginTerm(number)
 	defer d.reads.endTerm(number)
-	d.quorum.leading.notify()
+	d.quorum.leading.notify() // becomeReady is waiting for a leader that serves reads
 
 	tick := time.NewTimer(cadence.Until(dutyTick))
 	defer tick.Stop()
-	slow := time.NewTimer(d.succession.nextYieldCheck())
-	defer slow.Stop()
+	diskCheck := time.NewTimer(d.succession.nextYieldCheck()) // more often than tick, because writes are waiting
+	defer diskCheck.Stop()
 	last := time.Now()
 	for {
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(dutyTick))
-		case <-slow.C:
-			slow.Reset(d.succession.nextYieldCheck())
+		case <-diskCheck.C:
+			diskCheck.Reset(d.succession.nextYieldCheck())
 			d.succession.yieldIfSlow(ctx)
 			continue
 		case <-ctx.Done():
@@ -98,16 +105,20 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		}
 
 		now := time.Now()
-		late := now.Sub(last) > lateTick
+		wasPaused := now.Sub(last) > lateTick
 		last = now
-		if late || !d.hearsQuorum(t, now) { // the time since the last tick does not count towards any lease or grace period
+		if wasPaused || !d.hearsQuorum(t, now) {
+			// This leader may have missed renewals, so it discards the time since the last tick.
 			d.graceTimers.start(now)
 			t.leases.restart(now)
 		}
-		if late {
+		// After a pause, the work waits for the next tick. Missing renewals must not stop it, because they can last,
+		// and tombstones and promotions do not depend on them.
+		if wasPaused {
 			continue
 		}
 
+		// One run ends only a limited number of sessions, and the rest does not wait for the next tick.
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = d.run(ctx, t); err != nil && ctx.Err() == nil {
@@ -122,7 +133,8 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 // hearsQuorum reports whether a quorum of voters, including this leader, is renewing its leases. If it
 // is not, the fault is probably the leader's, and the silence of a member proves nothing.
 func (d *duties) hearsQuorum(t *term, now time.Time) bool {
-	voters, heard := d.quorum.voterIDs(), 0
+	voters := d.quorum.voterIDs()
+	heard := 0
 	since := now.Add(-max(recentContact, d.quorum.contactTimeout()))
 	for _, id := range voters {
 		if id == d.quorum.self || t.leases.renewedSince(nodeOf(id), since) {
@@ -189,11 +201,18 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 
 // dueDecisions returns the decisions that are due. more reports that sessions remain to be ended,
 // because one entry ends at most endChunk of them.
+//
+// The sessions of a member's incarnation disappear in two steps. When its lease expires, they are orphaned but
+// stay listed. When --session-grace has passed as well, they are ended. A renewal in between reclaims them. The
+// decisions follow from the registry and the timers, so one that is not committed is made again at the next tick.
 func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
 	view := d.local.view()
-	known, waiting := make(map[incarnation]bool), make(map[incarnation]bool)
+	known := make(map[incarnation]bool)   // the incarnations in the registry, which need a lease
+	inGrace := make(map[incarnation]bool) // those with orphaned sessions, which need a grace timer
 	d.graceTimers.advance(now)
 	lives := view.Lives()
+	// The leader sends itself no renewals. Once it is stopping, a renewal would reclaim the sessions that
+	// Member.Leave has orphaned.
 	if !d.quorum.stopping.Load() {
 		t.leases.renewed(incarnation{d.quorum.node, d.proposer.epoch()})
 	}
@@ -201,23 +220,28 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	for i, l := range lives {
 		id := incarnation{l.Node, l.Epoch}
 		known[id] = true
-		silent, back := t.leases.status(id, l.Orphaned, now)
-		newest := isNewestIncarnation(lives, i)
+		silent, renewedSinceOrphaned := t.leases.status(id, l.Orphaned, now)
+		leaseExpired := silent > leaseTTL
+		mayBeRunning := isNewestIncarnation(lives, i) // an earlier process of the member has been replaced
 		var waited time.Duration
 		if l.Orphaned && l.Sessions > 0 {
-			waiting[id] = true
+			inGrace[id] = true
 			waited = d.graceTimers.elapsed(l, silent)
 		}
+		graceExpired := waited > d.opts.SessionGrace
 
 		switch {
-		case !l.Orphaned && silent > leaseTTL:
+		case !l.Orphaned && leaseExpired:
 			t.leases.setDecision(id, decidedOrphan)
 			decisions = append(decisions, fsm.OrphanNode(l.Node, l.Epoch, t.number))
-		case back && silent <= leaseTTL && newest:
+		case renewedSinceOrphaned && !leaseExpired && mayBeRunning:
+			// The member was only unreachable. A fresh lease alone would not show that, because a new leader gives
+			// one to every incarnation.
 			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
-		// An incarnation that may still be running first gets one lease period to contact this leader.
-		case waited > d.opts.SessionGrace && (silent > leaseTTL || !newest):
+		case graceExpired && (leaseExpired || !mayBeRunning):
+			// The grace period may have passed under earlier leaders. An incarnation that may still be running
+			// therefore first gets one lease period to contact this leader.
 			if t.leases.markExpiring(id) {
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member",
 					"member", l.Node, "sessions", l.Sessions)
@@ -228,8 +252,10 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	}
 
 	t.leases.forget(known)
-	d.graceTimers.retain(waiting)
+	d.graceTimers.retain(inGrace)
 
+	// Every member ignores a tombstone after its lifetime. Clearing it removes it from the registry too, so that a
+	// restart cannot give it a new lifetime; see tombstoneTimes.
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
 			break

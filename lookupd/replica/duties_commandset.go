@@ -83,7 +83,9 @@ func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Ser
 func (c *commandSets) replace(resp *peerpb.RenewResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.byServer, c.common, c.leading = resp.CommandSets, resp.CommandSet, time.Time{}
+	c.byServer = resp.CommandSets
+	c.common = resp.CommandSet
+	c.leading = time.Time{}
 }
 
 // lastKnown returns the table to store: the last known set of each of the other members.
@@ -146,6 +148,7 @@ func (c *commandSets) compareMember(s, self raft.ServerID, members []raft.Server
 	return c.byServer[string(s)], min(voters, newestKinds)
 }
 
+// reported returns the set that all members support according to the last leader, or 1 if none has reported it.
 func (c *commandSets) reported() uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

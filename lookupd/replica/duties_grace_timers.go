@@ -18,7 +18,7 @@ import (
 type graceTimers struct {
 	mu            sync.Mutex
 	byIncarnation map[incarnation]graceTimer
-	counted       time.Time // the time up to which of is counted; zero on a follower
+	counted       time.Time // the time up to which the timers have been advanced; zero on a follower
 }
 
 // A graceTimer is the elapsed grace period since one orphaning. An incarnation that is reclaimed
@@ -28,7 +28,7 @@ type graceTimer struct {
 	elapsed   time.Duration // measured by the leaders' clocks
 }
 
-// start starts counting at now. The time since the last pass is discarded.
+// start starts counting at now. The time since the last call of advance is discarded.
 func (w *graceTimers) start(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -50,7 +50,7 @@ func (w *graceTimers) advance(now time.Time) {
 	w.counted = now
 }
 
-// uncountedLocked returns the time since the last count or pass, capped at lateTick. A longer gap
+// uncountedLocked returns the time since the last call of start or advance, capped at lateTick. A longer gap
 // means that the leader was stalled, and nsqds could not register during it.
 func (w *graceTimers) uncountedLocked(now time.Time) time.Duration {
 	if w.counted.IsZero() {
@@ -94,29 +94,33 @@ func (w *graceTimers) retain(waiting map[incarnation]bool) {
 
 // merge adds the timers reported by another member. For the same orphaning the longer time wins,
 // and otherwise the later orphaning wins.
-func (w *graceTimers) merge(told []*peerpb.Wait, now time.Time) {
+func (w *graceTimers) merge(reported []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mergeLocked(told, now)
+	w.mergeLocked(reported, now)
 }
 
-func (w *graceTimers) mergeLocked(told []*peerpb.Wait, now time.Time) {
-	passed := w.uncountedLocked(now) // the next pass adds this, and the report may be this leader's own value
-	for _, t := range told {
-		id, heard := incarnation{t.Node, t.Epoch}, graceTimer{t.OrphanedAt, time.Duration(t.Waited) - passed}
+func (w *graceTimers) mergeLocked(reported []*peerpb.Wait, now time.Time) {
+	// The report may be this leader's own value, and would then include time that advance is about to add again.
+	passed := w.uncountedLocked(now)
+	for _, t := range reported {
+		id := incarnation{t.Node, t.Epoch}
+		theirs := graceTimer{t.OrphanedAt, time.Duration(t.Waited) - passed}
 		known, ok := w.byIncarnation[id]
-		if !ok || known.orphaning < heard.orphaning || known.orphaning == heard.orphaning && known.elapsed < heard.elapsed {
-			w.putLocked(id, heard)
+		laterOrphaning := theirs.orphaning > known.orphaning
+		longer := theirs.orphaning == known.orphaning && theirs.elapsed > known.elapsed
+		if !ok || laterOrphaning || longer {
+			w.putLocked(id, theirs)
 		}
 	}
 }
 
 // replace replaces all timers with the leader's, which already include this member's report.
-func (w *graceTimers) replace(told []*peerpb.Wait, now time.Time) {
+func (w *graceTimers) replace(reported []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.byIncarnation = nil
-	w.mergeLocked(told, now)
+	w.mergeLocked(reported, now)
 }
 
 // snapshot returns all timers as of now.

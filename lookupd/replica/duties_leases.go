@@ -87,7 +87,7 @@ func (ls *leases) restart(now time.Time) {
 
 // status returns the time since l's last renewal, and whether l has renewed since it was orphaned.
 // It clears any pending decision on l.
-func (ls *leases) status(l incarnation, orphaned bool, now time.Time) (silent time.Duration, back bool) {
+func (ls *leases) status(l incarnation, orphaned bool, now time.Time) (silent time.Duration, renewedSinceOrphaned bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	known := ls.ofLocked(l, now)
@@ -114,8 +114,10 @@ func (ls *leases) committed(l incarnation, orphaned bool, now time.Time) (v leas
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	known := ls.ofLocked(l, now)
-	if known.decided == decidedOrphan && orphaned || known.decided == decidedReclaim && !orphaned {
-		v, known.decided = known.decided, undecided
+	tookEffect := (known.decided == decidedOrphan && orphaned) || (known.decided == decidedReclaim && !orphaned)
+	if tookEffect {
+		v = known.decided
+		known.decided = undecided
 	}
 	return v, now.Sub(known.renewedAt)
 }

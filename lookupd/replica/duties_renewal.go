@@ -24,25 +24,38 @@ const (
 func (d *duties) renew(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(renewEvery))
 	defer tick.Stop()
-	var soon <-chan time.Time
+	var soon <-chan time.Time // an additional renewal before the next tick
 	for {
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(renewEvery))
 		case <-soon:
-		case <-d.quorum.leading.wait():
+		case <-d.quorum.leading.wait(): // a new leader gets its first renewal immediately
 		case <-ctx.Done():
 			return
 		}
-		if addr, id := d.quorum.raft.LeaderWithID(); id != "" && id != d.quorum.self && !d.quorum.stopping.Load() {
-			d.renewWith(ctx, id, addr)
-			if !d.reads.ready.Load() && d.reads.settling.index.Load() == nil && d.quorum.isMember() {
-				soon = time.After(renewEvery / 4) // readiness waits for the next answer
-			}
+
+		// The leader renews its own lease in dueDecisions. A stopping member must not renew, because the leader
+		// would reclaim the sessions that Member.Leave has orphaned.
+		addr, leader := d.quorum.raft.LeaderWithID()
+		follows := leader != "" && leader != d.quorum.self
+		if !follows || d.quorum.stopping.Load() {
+			continue
+		}
+		d.renewWith(ctx, leader, addr)
+
+		// A starting member becomes ready only after a response has reported that the other members hold no
+		// uncommitted registrations (see settling), so it asks more often until then. That cannot help a node
+		// outside the configuration.
+		awaitsSettling := !d.reads.ready.Load() && d.reads.settling.index.Load() == nil
+		if awaitsSettling && d.quorum.isMember() {
+			soon = time.After(renewEvery / 4)
 		}
 	}
 }
 
+// renewWith sends one renewal to the leader id, and records the state of the cluster from its response. A
+// failure needs no retry, because the next renewal follows within renewEvery.
 func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.ServerAddress) {
 	client, err := d.quorum.peers.Client(id, addr)
 	if err != nil {
@@ -51,8 +64,9 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 
 	ctx, cancel := context.WithTimeout(ctx, max(renewTimeout, d.quorum.contactTimeout()))
 	defer cancel()
+	v := d.local.view()
 	// The time is taken before the request, so that the staleness derived from it is never understated.
-	v, asked := d.local.view(), time.Now()
+	asked := time.Now()
 	_, write := d.succession.writeLatency()
 	set, sets := d.commandSets.snapshot(d.quorum.self)
 	resp, err := client.Renew(ctx, &peerpb.RenewRequest{

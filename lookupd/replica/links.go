@@ -117,7 +117,8 @@ func (ls *links) track(peers []raft.Server, timeout time.Duration) {
 		if l == nil {
 			l = new(link)
 		}
-		l.voter, l.timeout = s.Suffrage == raft.Voter, timeout
+		l.voter = s.Suffrage == raft.Voter
+		l.timeout = timeout
 		ls.peers[s.ID] = l
 	}
 }
@@ -137,7 +138,10 @@ func (ls *links) recordSuccess(id raft.ServerID, began time.Time) {
 		if l.failures > 0 {
 			l.steadyFrom = now.Add(steadyTimeouts * l.timeout)
 		}
-		l.worked, l.took, l.failures, l.broken = began, now.Sub(began), 0, peerpb.LinkState_LINK_UNKNOWN
+		l.worked = began
+		l.took = now.Sub(began)
+		l.failures = 0
+		l.broken = peerpb.LinkState_LINK_UNKNOWN
 	})
 }
 
@@ -148,7 +152,8 @@ func (ls *links) recordFailure(id raft.ServerID, began time.Time, how peerpb.Lin
 		if l.failures == 1 {
 			l.failingSince = began
 		}
-		if isBroken(l.broken) || l.failures >= brokenProbes && now.Sub(l.failingSince) >= brokenProbes*l.timeout {
+		lasting := l.failures >= brokenProbes && now.Sub(l.failingSince) >= brokenProbes*l.timeout
+		if isBroken(l.broken) || lasting {
 			l.broken = how
 		}
 	})
@@ -159,7 +164,9 @@ func (ls *links) recordReport(report *peerpb.LinkReport, padded bool) {
 	ls.with(raft.ServerID(report.GetServer()), func(l *link, now time.Time) {
 		if l.failures > 0 && l.report.GetStarted() != report.Started {
 			// The failures concerned an earlier process, or none was running.
-			l.failures, l.broken, l.steadyFrom = 0, peerpb.LinkState_LINK_UNKNOWN, now.Add(steadyTimeouts*l.timeout)
+			l.failures = 0
+			l.broken = peerpb.LinkState_LINK_UNKNOWN
+			l.steadyFrom = now.Add(steadyTimeouts * l.timeout)
 		}
 		l.report, l.reported = report, now
 		if padded {
@@ -190,7 +197,8 @@ func (ls *links) broken(id raft.ServerID) (broken bool) {
 func (ls *links) own() connectivity {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	c, now := connectivity{1, 1}, time.Now()
+	c := connectivity{confirmed: 1, possible: 1} // this member itself
+	now := time.Now()
 	for _, l := range ls.peers {
 		if !l.voter || l.brokenEitherWay(now) {
 			continue
@@ -209,7 +217,8 @@ func (ls *links) reportedBy(id raft.ServerID, voters int) (c connectivity, at ti
 	c.possible = voters
 	ls.with(id, func(l *link, now time.Time) {
 		if r := l.currentReport(now); r != nil && int(r.Voters) == voters {
-			c, at = connectivity{int(r.Confirmed), int(r.Possible)}, l.reported
+			c = connectivity{int(r.Confirmed), int(r.Possible)}
+			at = l.reported
 		}
 	})
 	return c, at

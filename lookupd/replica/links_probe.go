@@ -66,7 +66,8 @@ type probeTarget struct {
 	roundTrip time.Duration // duration of the last exchange on conn
 }
 
-// run probes the other members until ctx is done.
+// run probes the other members until ctx is done. Each probe has its own goroutine, so that a broken link delays
+// no other, and at most one probe runs for each member.
 func (p *linkProber) run(ctx context.Context) {
 	targets := make(map[raft.Server]*probeTarget)
 	var probes sync.WaitGroup
@@ -79,10 +80,14 @@ func (p *linkProber) run(ctx context.Context) {
 
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
-	var changed time.Time
+	var changed time.Time // when any link or report last changed
 	for {
-		peers, now := p.quorum.linkPeers(), time.Now()
+		peers := p.quorum.linkPeers()
+		now := time.Now()
 		p.quorum.links.track(peers, p.quorum.probeTimeout())
+
+		// Drop the members that have left or moved. A running probe owns its connection, so its target stays until
+		// a later tick.
 		for s, t := range targets {
 			if !slices.Contains(peers, s) && !t.busy.Load() {
 				t.disconnect()
@@ -100,9 +105,14 @@ func (p *linkProber) run(ctx context.Context) {
 			}
 		}
 
+		// The probes carry the reports, which all members need soon after a change to decide about leadership.
+		hurry := now.Sub(changed) < hurryPeriod
 		for _, s := range peers {
 			t := targets[s]
-			due := now.Sub(changed) < hurryPeriod || now.Sub(t.last) > idleProbeInterval-linkTick/2 || p.workFailed(s.ID).After(t.last)
+			// Half a tick is subtracted, so that the jitter of the timer does not postpone a probe by a whole tick.
+			intervalPassed := now.Sub(t.last) > idleProbeInterval-linkTick/2
+			// A Raft or gRPC request that has failed since the last probe puts the link in doubt.
+			due := hurry || intervalPassed || p.workFailed(s.ID).After(t.last)
 			if due && t.busy.CompareAndSwap(false, true) {
 				t.last = now
 				probes.Go(func() {
@@ -124,7 +134,8 @@ func (p *linkProber) run(ctx context.Context) {
 // observe reports whether the link to t has changed since the last call, and logs when it breaks or
 // recovers.
 func (p *linkProber) observe(t *probeTarget) (changed bool) {
-	before, now := t.summary, p.quorum.links.summary(t.server.ID)
+	before := t.summary
+	now := p.quorum.links.summary(t.server.ID)
 	t.summary = now
 	switch node := nodeOf(t.server.ID); {
 	case now.outbound == before.outbound:
@@ -143,18 +154,21 @@ func (p *linkProber) observe(t *probeTarget) (changed bool) {
 // comes first. It distinguishes a stalled link from an unreachable member, and carries the reports
 // across a stalled link.
 func (p *linkProber) probe(ctx context.Context, t *probeTarget) {
-	id, began := t.server.ID, time.Now()
+	id := t.server.ID
+	began := time.Now()
 	if p.workFailed(id).After(t.connected) {
 		t.disconnect()
 	}
 	var err error
-	size, failure := routinePadding, peerpb.LinkState_LINK_UNREACHABLE
+	size := routinePadding
+	failure := peerpb.LinkState_LINK_UNREACHABLE // what an error would mean
 	if t.conn == nil {
 		if err = p.connect(ctx, t); err == nil {
 			err = p.exchange(ctx, t, 0)
 		}
 		if err == nil {
-			size, failure = thoroughPadding, peerpb.LinkState_LINK_STALLED
+			size = thoroughPadding
+			failure = peerpb.LinkState_LINK_STALLED
 		}
 	}
 	sent := time.Now()
@@ -175,7 +189,9 @@ func (p *linkProber) connect(ctx context.Context, t *probeTarget) error {
 	if err != nil {
 		return err
 	}
-	t.conn, t.connected, t.roundTrip = conn, began, time.Since(began)
+	t.conn = conn
+	t.connected = began
+	t.roundTrip = time.Since(began)
 	return nil
 }
 

@@ -235,7 +235,7 @@ func (q *quorum) responding(s raft.Server) (last uint64, ok bool) {
 // live reports whether s is this leader or has had contact with it within recentContact.
 func (q *quorum) live(s raft.Server) bool {
 	contact, ok := q.contact(s)
-	return s.ID == q.self || ok && contact.Within(recentContact)
+	return s.ID == q.self || (ok && contact.Within(recentContact))
 }
 
 // blocked returns the server IDs of this leader's followers that cannot store new entries.
@@ -263,7 +263,8 @@ func (q *quorum) liveVoters() int {
 // dependableVoters returns the number of voters from which this leader derives the failure tolerance;
 // see dependable.
 func (q *quorum) dependableVoters() int {
-	voters, successor := len(q.voterIDs()), 0
+	voters := len(q.voterIDs())
+	successor := 0 // the connectivity of the best-connected follower
 	for _, s := range q.linkPeers() {
 		if s.Suffrage == raft.Voter && q.live(s) {
 			theirs, _ := q.links.reportedBy(s.ID, voters)
@@ -279,7 +280,11 @@ func (q *quorum) dependableVoters() int {
 func dependable(voters, live, successor int) int { return min(live, max(successor, voters/2+1)) }
 
 // watch follows Raft's leadership until ctx is done. It runs lead for each term that this member
-// leads, calls ended when it steps down, and notifies q.leading of leader changes.
+// leads, calls ended when it steps down, and notifies q.leading of leader changes. It waits for each call of lead
+// before it starts the next, so the work of two terms never overlaps.
+//
+// An observation only wakes the loop, which then reads Raft's current state. It is therefore harmless that Raft
+// drops observations while the channel is full.
 func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term uint64), ended func(term uint64)) {
 	events := make(chan raft.Observation, 64)
 	observer := raft.NewObserver(events, false, func(o *raft.Observation) bool {
@@ -292,21 +297,26 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 	q.raft.RegisterObserver(observer)
 	defer q.raft.DeregisterObserver(observer)
 
-	stop := func() {}
-	defer func() { stop() }()
-	var term uint64
+	stopLead := func() {}
+	defer func() { stopLead() }()
+	var leadTerm uint64                              // the term for which lead was started; 0: none
 	poll := time.NewTimer(cadence.Until(leaderPoll)) // an observation may be dropped, or come before the observer
 	defer poll.Stop()
 	for {
-		if now := q.raft.CurrentTerm(); !q.leads() {
-			if term != 0 {
-				ended(term) // first, because the election timer is already running
+		current := q.raft.CurrentTerm()
+		switch {
+		case !q.leads():
+			if leadTerm != 0 {
+				ended(leadTerm) // before the wait in stopLead, because the election timer is already running
 			}
-			stop()
-			stop, term = func() {}, 0
-		} else if now != term {
-			stop()
-			stop, term = during(ctx, func(ctx context.Context) { lead(ctx, now) }), now
+			stopLead()
+			stopLead = func() {}
+			leadTerm = 0
+		case current != leadTerm:
+			// This member was elected, possibly again without this loop having seen it step down.
+			stopLead()
+			stopLead = during(ctx, func(ctx context.Context) { lead(ctx, current) })
+			leadTerm = current
 		}
 
 		select {
@@ -317,7 +327,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 			// Notify only on a real change, because a notification cancels commit attempts in
 			// flight.
 			_, leader := q.raft.LeaderWithID()
-			if noted := q.lastLeader.Load(); noted == nil && leader != "" || noted != nil && *noted != leader {
+			if leaderChanged(q.lastLeader.Load(), leader) {
 				q.recordLeader()
 			}
 		case <-ctx.Done():
@@ -337,11 +347,19 @@ func during(ctx context.Context, f func(context.Context)) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
+// leaderChanged reports whether current differs from the recorded leader. Both nil and "" mean no leader.
+func leaderChanged(recorded *raft.ServerID, current raft.ServerID) bool {
+	if recorded == nil {
+		return current != ""
+	}
+	return *recorded != current
+}
+
 // recordLeader logs a leader change and notifies q.leading. A new leader also cancels holdBack.
 func (q *quorum) recordLeader() {
 	_, leader := q.raft.LeaderWithID()
 	previous := q.lastLeader.Swap(&leader)
-	if previous == nil && leader != "" || previous != nil && *previous != leader {
+	if leaderChanged(previous, leader) {
 		if leader == "" {
 			q.log.Warn("no leader", "term", q.raft.CurrentTerm())
 		} else {

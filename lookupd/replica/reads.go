@@ -165,7 +165,8 @@ func (r *reads) confirm(ctx context.Context) (uint64, error) {
 	if r.readTerm.Load() != term {
 		return 0, fmt.Errorf("%w: no entry of term %d applied yet", ErrNotLeader, term)
 	}
-	index, since := r.quorum.raft.CommitIndex(), time.Now()
+	index := r.quorum.raft.CommitIndex()
+	since := time.Now() // after the index was read
 	if err := r.quorum.confirmLeadership(ctx, term, since); err != nil {
 		return 0, err
 	}

@@ -66,28 +66,33 @@ func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration
 // becomeReady enables reads once the local registry includes every write that the cluster had
 // acknowledged when the member started. After --serve-stale-after without a working leader, it
 // enables reads of the stored state instead. A member that has never been ready keeps waiting,
-// because its stored state may be an arbitrary part of the registry. It returns ErrNeverReady.
+// because its stored state may be an arbitrary part of the registry. Its reads fail with ErrNeverReady.
 //
 // A leader works once it has committed an entry, and only then answers renewals. Members with
 // full disks can elect one leader after another that never does.
 func (r *reads) becomeReady(ctx context.Context) {
-	patience := time.NewTimer(r.serveStaleAfter)
-	defer patience.Stop()
-	tick := time.NewTicker(renewEvery)
+	staleTimer := time.NewTimer(r.serveStaleAfter)
+	defer staleTimer.Stop()
+	tick := time.NewTicker(renewEvery) // a renewal and the end of maxSettleWait notify no channel
 	defer tick.Stop()
 
-	var caughtUp time.Time
-	var renewals uint64
+	var caughtUpAt time.Time
+	var renewals uint64 // answered renewals at the last reset of staleTimer
 	for {
 		// The channels are taken before the state is read, so that no change in between is missed.
-		applied, leading := r.local.viewChanged.wait(), r.quorum.leading.wait()
+		applied := r.local.viewChanged.wait()
+		leading := r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
-			current := f.Stale >= 0 && r.quorum.isMember()
-			if current && caughtUp.IsZero() {
-				caughtUp = time.Now()
+			// The staleness has a bound once this member has applied an index that a leader reported after its start.
+			// A node outside the configuration may have been removed, and would then receive no more entries.
+			caughtUp := f.Stale >= 0 && r.quorum.isMember()
+			if caughtUp && caughtUpAt.IsZero() {
+				caughtUpAt = time.Now()
 			}
-			if current && (r.settled() || time.Since(caughtUp) >= maxSettleWait) {
+			// The other members may still be committing the registrations that they accepted without a quorum. The
+			// wait for them is limited, so that they cannot keep this member from serving.
+			if caughtUp && (r.settled() || time.Since(caughtUpAt) >= maxSettleWait) {
 				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
 					r.log.Error("cannot record on disk that this member has been ready", "err", err)
 				}
@@ -95,9 +100,10 @@ func (r *reads) becomeReady(ctx context.Context) {
 				r.open()
 				return
 			}
-			if n := r.renewals.Load(); current || n != renewals {
+			// With a working leader, catching up is only a matter of time, so stale reads are postponed.
+			if n := r.renewals.Load(); caughtUp || n != renewals {
 				renewals = n
-				patience.Reset(r.serveStaleAfter)
+				staleTimer.Reset(r.serveStaleAfter)
 			}
 		}
 
@@ -106,25 +112,35 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-leading:
 		case <-reported:
 		case <-tick.C:
-		case <-patience.C:
-			switch {
-			case r.departed() != "": // watchRemoval logs the reason
-			case !r.quorum.hasConfiguration(): // joinOrBootstrap logs the reason
-				r.stranded.Store(true)
-			case !r.store.Identity().WasReady:
-				r.log.Warn("no leader yet, and this member has never caught up with the cluster; " +
-					"it serves lookups only while nsqds are connected to it")
-				r.stranded.Store(true)
-			default:
-				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale",
-					"index", r.local.view().Index())
-				r.open()
+		case <-staleTimer.C:
+			if r.serveStoredState() {
 				return
 			}
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// serveStoredState handles the expiry of --serve-stale-after. It enables reads and returns true if the stored
+// registry was complete at some time. Otherwise the member must keep waiting for a leader.
+func (r *reads) serveStoredState() bool {
+	switch {
+	case r.departed() != "": // watchRemoval logs the reason
+		return false
+	case !r.quorum.hasConfiguration(): // joinOrBootstrap logs the reason
+		r.stranded.Store(true)
+		return false
+	case !r.store.Identity().WasReady:
+		r.log.Warn("no leader yet, and this member has never caught up with the cluster; " +
+			"it serves lookups only while nsqds are connected to it")
+		r.stranded.Store(true)
+		return false
+	}
+	r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale",
+		"index", r.local.view().Index())
+	r.open()
+	return true
 }
 
 // unready returns the result of readable for a member that is not ready. The view is nil if the
@@ -145,6 +161,7 @@ func (r *reads) unready() (*fsm.View, error) {
 
 // open enables reads, unless this member has left the cluster.
 func (r *reads) open() {
+	// The check follows the store, so that this cannot undo the close of a concurrent membership.depart.
 	r.ready.Store(true)
 	if r.departed() != "" {
 		r.close()

@@ -72,32 +72,36 @@ func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 // need longer to save its vote and still win. The transfer is repeated only after this member is
 // re-elected, because two transfers in one term can leave Raft stuck (see transferWatch).
 func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.Server, err error) {
-	for asked := uint64(0); ; {
+	var attemptedTerm uint64 // the last term in which a transfer was attempted; 0: none
+	for {
 		// The channel is taken before the leader is read, so that no change in between is missed.
 		_, changed := s.quorum.knownLeader()
 		next.Address, next.ID = s.quorum.raft.LeaderWithID()
 		term := s.quorum.raft.CurrentTerm()
 
 		switch {
-		case s.quorum.leads() && term != asked:
+		case s.quorum.leads() && term != attemptedTerm:
+			// This is the first attempt, or this member has won the election that the last attempt caused.
 			err = s.transferLocally(ctx, to)
-			switch refused := errors.As(err, new(Conflict)); {
-			case errors.Is(err, ErrRejected), refused && asked == 0:
-				return next, err
-			case refused: // no transfer was started: the target is still busy
-				sleep(ctx, retryPause)
+			noSuccessor := errors.As(err, new(Conflict)) // no transfer was started
+			switch {
+			case errors.Is(err, ErrRejected), noSuccessor && attemptedTerm == 0:
+				return next, err // the target is no voter, or was unreachable from the start
+			case noSuccessor:
+				sleep(ctx, retryPause) // the target responded before, and is still busy with the election
 			default:
-				asked = term
+				attemptedTerm = term // also after an error, because the target may still win
 			}
 			if ctx.Err() == nil {
 				continue
 			}
-		case asked == 0:
-			return next, ErrNotLeader
+		case attemptedTerm == 0:
+			return next, ErrNotLeader // it lost its leadership before the first attempt
 		case next.ID != "" && next.ID != s.quorum.self:
 			return next, nil
 		}
 
+		// The election after the transfer has no result yet, or ctx is done.
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -136,21 +140,34 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 	return err
 }
 
-// successor returns the reachable voter with the longest log, other than this leader. It prefers
-// voters that are as well connected as this leader, and omits those that cannot receive the log.
+// successor returns the best voter to take over from this leader. ok is false if no other voter can.
+//
+// A voter that is as well connected as this leader comes first, because leadership would soon move away from any
+// other. Among equals, the longest log wins, because a transfer must first bring the target's log up to date.
 func (s *succession) successor() (best raft.Server, ok bool) {
-	var most uint64
-	var bestIsWorse bool
+	var bestLastLog uint64
+	var bestIsWorse bool // best is worse connected than this leader
 	for _, other := range s.quorum.servers() {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self {
 			continue
 		}
-		last, answers := s.quorum.responding(other)
-		if !answers || s.quorum.links.outbound(other.ID) == peerpb.LinkState_LINK_STALLED && last < s.quorum.raft.LastIndex() {
+		lastLog, responds := s.quorum.responding(other)
+		if !responds {
+			continue // Raft could wait for it forever; see transferLocally
+		}
+		// A stalled link carries only small requests, so missing entries may never arrive.
+		stalled := s.quorum.links.outbound(other.ID) == peerpb.LinkState_LINK_STALLED
+		if stalled && lastLog < s.quorum.raft.LastIndex() {
 			continue
 		}
-		if worse := s.worseConnected(other.ID); !ok || bestIsWorse && !worse || worse == bestIsWorse && last > most {
-			best, most, bestIsWorse, ok = other, last, worse, true
+
+		isWorse := s.worseConnected(other.ID)
+		betterLinks := bestIsWorse && !isWorse
+		longerLog := isWorse == bestIsWorse && lastLog > bestLastLog
+		if !ok || betterLinks || longerLog {
+			best, ok = other, true
+			bestLastLog = lastLog
+			bestIsWorse = isWorse
 		}
 	}
 	return best, ok
@@ -160,7 +177,10 @@ func (s *succession) successor() (best raft.Server, ok bool) {
 // It tries up to three times, because concurrent writes can make a transfer fail.
 func (s *succession) transferAtShutdown(ctx context.Context) {
 	s.quorum.stopping.Store(true)
-	for try := 0; try < 3 && ctx.Err() == nil && s.quorum.leads() && len(s.quorum.voterIDs()) > 1; try++ {
+	for try := 0; try < 3 && ctx.Err() == nil; try++ {
+		if !s.quorum.leads() || len(s.quorum.voterIDs()) <= 1 {
+			return // there is nothing to transfer, or no other voter to take it
+		}
 		if err := s.transferLocally(ctx, ""); err != nil {
 			s.log.Warn("leadership transfer failed", "err", err)
 			sleep(ctx, 20*time.Millisecond)

@@ -17,6 +17,9 @@ import (
 // heartbeat timeouts. All other failures are left to the timeouts: a dead or partitioned host
 // sends nothing, the kernel of a paused or starved process still accepts connections, and one
 // closed connection proves nothing.
+//
+// A firewall that rejects connections looks like a crash. That costs an election but no data, because Raft
+// checks the votes and logs as usual. See "Leader failover" in ../DESIGN.md.
 
 const (
 	// A dying process may still accept connections just after its first connection closes. So the
@@ -48,11 +51,15 @@ func (s *succession) following() (l leadership, ok bool) {
 	l.term = s.quorum.raft.CurrentTerm()
 	l.addr, l.id = s.quorum.raft.LeaderWithID()
 	votes := slices.Contains(s.quorum.voterIDs(), s.quorum.self)
+	if l.id == "" || l.id == s.quorum.self {
+		return l, false
+	}
 	// Raft clears the leader before it changes the term. If the term is unchanged afterwards, the
 	// leader belongs to that term.
-	ok = l.id != "" && l.id != s.quorum.self && s.quorum.raft.CurrentTerm() == l.term &&
-		s.quorum.raft.State() == raft.Follower && votes && !s.quorum.stopping.Load()
-	return l, ok
+	if s.quorum.raft.CurrentTerm() != l.term {
+		return l, false
+	}
+	return l, s.quorum.raft.State() == raft.Follower && votes && !s.quorum.stopping.Load()
 }
 
 // watchLeaderCrash starts an election when the leader's process has died, at most once per leader and
@@ -61,43 +68,51 @@ func (s *succession) following() (l leadership, ok bool) {
 // The server ID of a closed connection is only what the peer claimed in the handshake. A false
 // claim costs a few dials, because only refused connections trigger the election.
 func (s *succession) watchLeaderCrash(ctx context.Context) {
-	var stoodAgainst leadership
+	var handled leadership // the last leader whose crash has made this member campaign
 	for {
+		var closedPeer string
 		select {
-		case id := <-s.lost:
-			l, ok := s.following()
-			if !ok || string(l.id) != id || l == stoodAgainst || s.abstains.Load() {
-				continue
-			}
-			if s.quorum.links.outbound(l.id) == peerpb.LinkState_LINK_UNREACHABLE {
-				continue // the leader has been refusing connections while it sent heartbeats
-			}
-
-			for len(s.lost) > 0 {
-				<-s.lost // the following probe covers these events too
-			}
-			if !s.crashed(ctx, l.addr) {
-				continue
-			}
-
-			if !s.awaitTurn(ctx, l.id) {
-				continue
-			}
-			// Another member may have started an election during the probe or the wait.
-			if now, ok := s.following(); !ok || now != l || ctx.Err() != nil {
-				continue
-			}
-
-			stoodAgainst = l
-			s.log.Warn("the leader's process has exited; starting an election", "leader", nodeOf(l.id), "term", l.term)
-			campaign, cancel := context.WithTimeout(ctx, campaignTimeout)
-			if err := s.campaign(campaign); err != nil {
-				s.log.Debug("cannot start an election", "err", err)
-			}
-			cancel()
+		case closedPeer = <-s.lost:
 		case <-ctx.Done():
 			return
 		}
+
+		leader, ok := s.following()
+		if !ok || string(leader.id) != closedPeer {
+			continue // only the loss of its own leader concerns a follower
+		}
+		// A crash closes several connections, and a second election would disturb the first. A member that abstains
+		// is too poorly connected to lead; see watchLinks.
+		if leader == handled || s.abstains.Load() {
+			continue
+		}
+		if s.quorum.links.outbound(leader.id) == peerpb.LinkState_LINK_UNREACHABLE {
+			continue // the leader has been refusing connections while it sent heartbeats, so a refusal proves nothing
+		}
+
+		for len(s.lost) > 0 {
+			<-s.lost // the following probe covers these events too
+		}
+		if !s.crashed(ctx, leader.addr) {
+			continue
+		}
+
+		// All followers notice the crash at once, and would split the vote if they all campaigned.
+		if !s.awaitTurn(ctx, leader.id) {
+			continue
+		}
+		// Another member may have started an election during the probe or the wait.
+		if current, ok := s.following(); !ok || current != leader || ctx.Err() != nil {
+			continue
+		}
+
+		handled = leader
+		s.log.Warn("the leader's process has exited; starting an election", "leader", nodeOf(leader.id), "term", leader.term)
+		campaign, cancel := context.WithTimeout(ctx, campaignTimeout)
+		if err := s.campaign(campaign); err != nil {
+			s.log.Debug("cannot start an election", "err", err)
+		}
+		cancel()
 	}
 }
 
@@ -145,28 +160,36 @@ func (s *succession) awaitTurn(ctx context.Context, gone raft.ServerID) bool {
 // election before this member. A longer log ranks first, then a lower ID. A voter that does not
 // respond is assumed to have an equally long log. contested reports that one of them is already a
 // candidate.
+//
+// Raft grants no vote to a candidate with a shorter log, so this order favours the one that can win. The ID only
+// makes all followers compute the same order.
 func (s *succession) rank(ctx context.Context, gone raft.ServerID) (rank int, contested bool) {
 	ctx, cancel := context.WithTimeout(ctx, rankTimeout)
 	defer cancel()
-	type rival struct{ before, candidate bool }
-	rivals := make(chan rival)
-	asked, own := 0, s.quorum.raft.LastIndex()
+	type standing struct{ ranksBefore, isCandidate bool }
+	standings := make(chan standing)
+	ownLastLog := s.quorum.raft.LastIndex()
+	asked := 0
 	for _, other := range s.quorum.servers() {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self || other.ID == gone {
 			continue
 		}
 		asked++
 		go func() {
-			last, candidate := own, false
+			lastLog := ownLastLog
+			isCandidate := false
 			if st, err := s.status(ctx, string(other.Address)); err == nil {
-				last, candidate = st.LastLogIndex, st.Role == raft.Candidate.String()
+				lastLog = st.LastLogIndex
+				isCandidate = st.Role == raft.Candidate.String()
 			}
-			rivals <- rival{last > own || last == own && other.ID < s.quorum.self, candidate}
+			ranksBefore := lastLog > ownLastLog || (lastLog == ownLastLog && other.ID < s.quorum.self)
+			standings <- standing{ranksBefore, isCandidate}
 		}()
 	}
-	for range asked {
-		if r := <-rivals; r.before {
-			rank, contested = rank+1, contested || r.candidate
+	for range asked { // every goroutine sends once, at the latest when ctx is done
+		if other := <-standings; other.ranksBefore {
+			rank++
+			contested = contested || other.isCandidate
 		}
 	}
 	return rank, contested

@@ -27,7 +27,8 @@ const maxHoldBackPauses = 4
 // timeouts. The delay therefore lasts until there is a leader (quorum.recordLeader), or until the others
 // report that they need this member (reviewHoldBack).
 func (s *succession) holdBack(term uint64) {
-	voters, now := s.quorum.voterIDs(), time.Now()
+	voters := s.quorum.voterIDs()
+	now := time.Now()
 	silent := now.Sub(s.quorum.transport.MajorityAcked(term, voters))
 	switch {
 	case s.quorum.raft.CurrentTerm() != term:

@@ -109,11 +109,17 @@ func (p *movePacer) withdraw() { p.wanted = time.Time{} }
 
 // watchLinks keeps leadership with the best-connected voter until ctx is done. It is independent of
 // duties.lead, which never starts on a leader that cannot commit.
+//
+// Raft itself ignores connectivity, so a member that cannot serve a quorum can win an election and stay the
+// leader. At each tick, such a member abstains from elections, and a leader gives way to a better-connected
+// voter. See "Broken links" in ../DESIGN.md.
 func (s *succession) watchLinks(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var pacer movePacer
-	var committed uint64 // at the previous tick
+	// The rivals' logs are compared with the commit index of the previous tick, because a healthy follower can always
+	// lack the newest entries.
+	var committed uint64
 	hadLeader := time.Now()
 	for {
 		select {
@@ -127,13 +133,19 @@ func (s *succession) watchLinks(ctx context.Context) {
 		if known, _ := s.quorum.knownLeader(); known {
 			hadLeader = now
 		}
-		voters, own, rivals := len(s.quorum.voterIDs()), s.quorum.links.own(), s.rivals(committed)
+		voters := len(s.quorum.voterIDs())
+		own := s.quorum.links.own()
+		rivals := s.rivals(committed)
 		committed = s.quorum.raft.CommitIndex()
+
+		// An unfit member is not connected to a quorum, while a rival is. It abstains only for a limited time without a
+		// leader, because it may be the only member whose log can win.
 		unfit := outmatched(voters, own, rivals)
 		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
 		s.quorum.transport.Abstain(s.abstains.Load())
 		s.reviewHoldBack(voters)
 
+		// The rest concerns only a leader. One that is stopping already transfers its leadership.
 		if !s.quorum.leads() || s.quorum.stopping.Load() {
 			pacer.withdraw()
 			continue
@@ -144,11 +156,16 @@ func (s *succession) watchLinks(ctx context.Context) {
 			s.quorum.raft.VerifyLeader()
 		}
 
-		own.possible += s.congestedLinks(rivals)
-		if m, ok := chooseMove(voters, own, rivals); !ok {
+		own.possible += s.congestedLinks(rivals) // a link that a snapshot saturates is no reason to move
+		move, wanted := chooseMove(voters, own, rivals)
+		if !wanted {
 			pacer.withdraw()
-		} else if pacer.allow(now, m.to.reported, s.quorum.probeTimeout()-max(minProbeTimeout, s.quorum.heartbeat)) {
-			s.moveLeadership(ctx, m, own, unfit)
+			continue
+		}
+		// A move interrupts writes, so the pacer requires that its reason lasts, and for longer under overload.
+		overload := s.quorum.probeTimeout() - max(minProbeTimeout, s.quorum.heartbeat)
+		if pacer.allow(now, move.to.reported, overload) {
+			s.moveLeadership(ctx, move, own, unfit)
 		}
 	}
 }
@@ -187,14 +204,17 @@ func (s *succession) congestedLinks(rivals []rival) (n int) {
 func (s *succession) moveLeadership(ctx context.Context, m leaderMove, own connectivity, unfit bool) {
 	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
-	to, term := m.to.server, s.quorum.raft.CurrentTerm()
+	to := m.to.server
+	term := s.quorum.raft.CurrentTerm()
 	s.log.Warn("this leader has broken links; moving leadership to a better-connected member",
 		"member", nodeOf(to.ID), "connected_voters", own.possible, "successor_connected_voters", m.to.confirmed)
 	var err error
 	if !m.forced {
 		err = s.transferLocally(ctx, nodeOf(to.ID))
 	}
-	if (m.forced || err != nil && unfit) && s.quorum.leads() && s.quorum.raft.CurrentTerm() == term {
+	// A transfer that has failed may still have caused an election, and no second one must follow it.
+	force := m.forced || (err != nil && unfit)
+	if force && s.quorum.leads() && s.quorum.raft.CurrentTerm() == term {
 		err = s.quorum.transport.Nominate(to.ID, to.Address)
 	}
 	if err != nil && s.quorum.leads() {

@@ -32,7 +32,7 @@ const (
 // maximum. If all disks have just become slow, the others have not reported that yet.
 func (s *succession) yieldIfSlow(ctx context.Context) {
 	took, _ := s.writeLatency()
-	if took < slowWriteLimit || !s.yielded.IsZero() && time.Since(s.yielded) < yieldPause {
+	if took < slowWriteLimit || (!s.yielded.IsZero() && time.Since(s.yielded) < yieldPause) {
 		return
 	}
 	to, theirs, ok := s.fastest()
@@ -63,12 +63,20 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.quorum.servers() {
-		theirs := s.peerLatencies[nodeOf(other.ID)]
-		if other.Suffrage != raft.Voter || other.ID == s.quorum.self || theirs == 0 || ok && theirs >= took {
+		if other.Suffrage != raft.Voter || other.ID == s.quorum.self {
 			continue
 		}
-		if _, answers := s.quorum.responding(other); answers && !s.worseConnected(other.ID) && !s.quorum.links.broken(other.ID) {
-			best, took, ok = other, theirs, true
+		theirs := s.peerLatencies[nodeOf(other.ID)]
+		if theirs == 0 {
+			continue // it has reported no latency in this term
+		}
+		if ok && theirs >= took {
+			continue // it is no faster than best
+		}
+		// The latency may have been reported before the member failed or its links broke.
+		if _, responds := s.quorum.responding(other); responds && !s.worseConnected(other.ID) && !s.quorum.links.broken(other.ID) {
+			best, ok = other, true
+			took = theirs
 		}
 	}
 	return best, took, ok
