@@ -92,7 +92,8 @@ func (p *Peers) Client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 	if err != nil {
 		return nil, err
 	}
-	c.conn, p.conns[id] = conn, c
+	c.conn = conn
+	p.conns[id] = c
 	return peerpb.NewPeerClient(conn), nil
 }
 

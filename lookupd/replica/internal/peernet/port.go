@@ -85,7 +85,9 @@ func NewPort(config Config) *Port {
 	}
 	p := &Port{config: config, conns: make(map[net.Conn]*tlsSession)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.raft, p.peer, p.introduction = newSubListener(p), newSubListener(p), newSubListener(p)
+	p.raft = newSubListener(p)
+	p.peer = newSubListener(p)
+	p.introduction = newSubListener(p)
 	return p
 }
 
@@ -144,9 +146,13 @@ func (p *Port) accept() {
 	}
 }
 
-// serverHandshake performs the server side of the handshake and passes conn to its subListener.
+// serverHandshake performs the server side of the handshake and passes conn to its subListener. After an error,
+// the caller must close conn.
+//
+// After the optional TLS handshake, the dialler sends one byte for the kind of connection, and a Hello with its own
+// IDs and the server ID that it expects. The reply has this member's IDs and, for a rejection, the reason.
 func (p *Port) serverHandshake(conn *portConn) error {
-	conn.SetDeadline(time.Now().Add(helloTimeout))
+	conn.SetDeadline(time.Now().Add(helloTimeout)) // a silent client must not hold one of maxConns
 	kind, err := p.acceptKind(conn)
 	if err != nil {
 		return fmt.Errorf("read connection type: %w", err)
@@ -160,6 +166,7 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
 	}
+	// This precedes the checks, because a rejected dialler can reveal a cluster that a recovery has split.
 	if p.config.OnHello != nil {
 		p.config.OnHello(hello.Cluster, hello.From)
 	}
@@ -169,10 +176,12 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
+		// At a new address, this member could be a copy of one that still runs; see Quarantine.
 		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
 		}
 	}
+	// A refusal is sent too, so that the dialler can log the reason.
 	if err := writeMessage(conn, reply); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
@@ -182,7 +191,7 @@ func (p *Port) serverHandshake(conn *portConn) error {
 
 	conn.SetDeadline(time.Time{})
 	if kind != kindIntroduction {
-		conn.peer = hello.From
+		conn.peer = hello.From // Config.Lost reports only the connections of members
 	}
 	return target.deliver(conn)
 }
@@ -256,8 +265,11 @@ func (p *Port) connectOnce(
 	return conn, reply, nil
 }
 
+// clientHandshake performs the dialler's side of the handshake; see serverHandshake. It uses TLS if secure is set.
+// The error wraps ErrRefused if the peer rejects the connection. After any error, the caller must close conn.
 func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
-	// On raw: conn.Conn is about to be replaced.
+	// A deadline in the past interrupts the handshake when ctx ends. It is set on conn.raw, because dialTLS replaces
+	// conn.Conn concurrently.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 
@@ -269,24 +281,25 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 
 	hello := &peerpb.Hello{To: to}
 	hello.Cluster, hello.From = p.config.Self()
-	_, unsent := conn.Write([]byte{kind})
-	if unsent == nil {
-		unsent = writeMessage(conn, hello)
+	_, writeErr := conn.Write([]byte{kind})
+	if writeErr == nil {
+		writeErr = writeMessage(conn, hello)
 	}
 
 	// Read even if the write failed: a peer that rejects this member's certificate sends a TLS
-	// alert before it closes.
+	// alert before it closes, and that alert explains the failure better.
 	reply := &peerpb.HelloReply{}
 	if err := readMessage(conn, reply); err != nil {
-		if unsent != nil && !isAlert(err) {
-			return nil, unsent
+		if writeErr != nil && !isAlert(err) {
+			return nil, writeErr
 		}
 		return nil, err
 	}
 	if reply.Refusal != "" {
 		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Refusal)
 	}
-	// An error response of the TCP port starts with two zero bytes, which read as an empty reply.
+	// The address may be nsqlookupd's TCP port by mistake. Its error response starts with two zero bytes, which read as
+	// an empty reply.
 	if reply.Server == "" {
 		return nil, errors.New("the response is not that of a Raft port")
 	}

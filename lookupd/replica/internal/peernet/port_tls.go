@@ -21,8 +21,12 @@ type tlsSession struct {
 // the connection type.
 func (p *Port) acceptKind(conn *portConn) (byte, error) {
 	first, err := readByte(conn)
-	if err != nil || p.config.TLS == nil || p.config.AllowPlaintext && first != tlsconfig.HandshakeByte {
+	if err != nil || p.config.TLS == nil {
 		return first, err
+	}
+	// No connection type equals the first byte of a TLS handshake, so that byte identifies a member without TLS.
+	if p.config.AllowPlaintext && first != tlsconfig.HandshakeByte {
+		return first, nil
 	}
 	server, client := p.config.TLS()
 	if err := p.secure(conn, client, tls.Server(tlsconfig.Unread(conn.Conn, first), typedRejections(server))); err != nil {
@@ -88,8 +92,12 @@ func (p *Port) verify(state *tls.ConnectionState) error {
 // lacksTLS reports whether err is how a member without TLS responds to a TLS handshake: it closes
 // the connection.
 func lacksTLS(err error) bool {
-	return errors.As(err, new(*handshakeError)) &&
-		(errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	if !errors.As(err, new(*handshakeError)) {
+		return false
+	}
+	closed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe)
+	reset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return closed || reset
 }
 
 // Recheck closes the connections that the VerifyConnection function of Config.TLS now rejects, and
