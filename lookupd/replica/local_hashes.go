@@ -16,11 +16,11 @@ func (h *hashHistory) record(index, hash uint64) {
 }
 
 // hashAt returns the hash that the registry had at index, if that is still known.
-func (c *localRegistry) hashAt(index uint64) (hash uint64, ok bool) {
-	if v := c.view(); v.Index() == index {
+func (r *localRegistry) hashAt(index uint64) (hash uint64, ok bool) {
+	if v := r.view(); v.Index() == index {
 		return v.Hash(), true // the history lacks the index of a snapshot that was loaded at startup
 	}
-	h := &c.hashes
+	h := &r.hashes
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	own := h.recent[index%uint64(len(h.recent))]

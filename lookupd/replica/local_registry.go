@@ -26,36 +26,36 @@ type localRegistry struct {
 }
 
 func newLocalRegistry(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localRegistry {
-	c := &localRegistry{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
-	c.machine = fsm.NewMachine(c.registry, fsm.Hooks{
-		Verify: raftguard.Verify, Fatal: c.cannotApply, Applied: c.applied, Tombstoned: c.tombstones.record, Restored: c.tombstones.restore,
+	r := &localRegistry{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
+	r.machine = fsm.NewMachine(r.registry, fsm.Hooks{
+		Verify: raftguard.Verify, Fatal: r.cannotApply, Applied: r.applied, Tombstoned: r.tombstones.record, Restored: r.tombstones.restore,
 	})
-	return c
+	return r
 }
 
 // view returns the current state. It never blocks.
-func (c *localRegistry) view() *fsm.View { return c.registry.View() }
+func (r *localRegistry) view() *fsm.View { return r.registry.View() }
 
 // cannotApply reports a fatal error for an entry that the state machine rejects. It runs on
 // Raft's goroutine and does not return, because Raft must not apply the next entry.
-func (c *localRegistry) cannotApply(err error) {
+func (r *localRegistry) cannotApply(err error) {
 	if errors.Is(err, fsm.ErrUnknownKind) || errors.Is(err, raftguard.ErrLaterVersion) {
 		err = storage.Unusable("a replicated Raft log entry", err)
 	}
-	c.fatal(err)
+	r.fatal(err)
 	runtime.Goexit()
 }
 
 // applied is called after each entry, on Raft's goroutine.
-func (c *localRegistry) applied(index uint64) {
-	c.hashes.record(index, c.view().Hash())
-	c.viewChanged.notify()
+func (r *localRegistry) applied(index uint64) {
+	r.hashes.record(index, r.view().Hash())
+	r.viewChanged.notify()
 }
 
 // changed returns a channel that is closed at the first view newer than v.
-func (c *localRegistry) changed(v *fsm.View) <-chan struct{} {
-	moved := c.viewChanged.wait()
-	if c.view() != v {
+func (r *localRegistry) changed(v *fsm.View) <-chan struct{} {
+	moved := r.viewChanged.wait()
+	if r.view() != v {
 		return closedChannel
 	}
 	return moved
@@ -67,7 +67,7 @@ var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); r
 // snapshot and replays the log up to the commit mark. It returns the number of replayed bytes.
 // Raft delivers the same entries again once it learns that they are committed, and the state
 // machine skips them.
-func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
+func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
 	snapshots, err := store.Snapshots.List()
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
@@ -77,12 +77,12 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	if len(snapshots) > 0 {
 		meta, rd, err := store.Snapshots.Open(snapshots[0].ID)
 		if err == nil {
-			err = errors.Join(c.registry.Restore(rd), rd.Close())
+			err = errors.Join(r.registry.Restore(rd), rd.Close())
 		}
 		if err != nil {
 			return 0, storage.Unusable("snapshot "+snapshots[0].ID, err)
 		}
-		c.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
+		r.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
 		log.Info("restored snapshot", "id", meta.ID, "index", meta.Index)
 	}
 
@@ -100,8 +100,8 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	}
 
 	// Entries after the mark may be uncommitted, so only Raft may deliver them.
-	for index := c.view().Index() + 1; index <= min(mark, last); index++ {
-		bytes, err := c.replay(store, index)
+	for index := r.view().Index() + 1; index <= min(mark, last); index++ {
+		bytes, err := r.replay(store, index)
 		if err != nil {
 			return 0, storage.Unusable(fmt.Sprintf("log entry %d", index), err)
 		}
@@ -111,7 +111,7 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 }
 
 // replay applies the log entry at index in the same way as Raft would, and returns its size.
-func (c *localRegistry) replay(store *storage.Store, index uint64) (bytes int64, err error) {
+func (r *localRegistry) replay(store *storage.Store, index uint64) (bytes int64, err error) {
 	var entry raft.Log
 	if err := store.Log.GetLog(index, &entry); err != nil {
 		return 0, err
@@ -123,10 +123,10 @@ func (c *localRegistry) replay(store *storage.Store, index uint64) (bytes int64,
 		if err != nil {
 			return 0, err
 		}
-		c.registry.Apply(entry.Index, entry.Term, batch)
-		c.applied(index)
+		r.registry.Apply(entry.Index, entry.Term, batch)
+		r.applied(index)
 	case raft.LogConfiguration:
-		c.machine.StoreConfiguration(index, raft.Configuration{})
+		r.machine.StoreConfiguration(index, raft.Configuration{})
 	}
 	return bytes, nil
 }

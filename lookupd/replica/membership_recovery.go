@@ -203,23 +203,23 @@ const (
 	maxSplitMembers = 64 // more than any cluster has
 )
 
-func (l *splitMemberSet) record(node string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lastSeen == nil {
-		l.lastSeen = make(map[string]time.Time)
+func (s *splitMemberSet) record(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lastSeen == nil {
+		s.lastSeen = make(map[string]time.Time)
 	}
-	if _, known := l.lastSeen[node]; known || len(l.lastSeen) < maxSplitMembers {
-		l.lastSeen[node] = time.Now()
+	if _, known := s.lastSeen[node]; known || len(s.lastSeen) < maxSplitMembers {
+		s.lastSeen[node] = time.Now()
 	}
 }
 
 // ids returns the sorted node IDs seen within splitMemberTTL.
-func (l *splitMemberSet) ids() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.lastSeen, func(_ string, at time.Time) bool { return time.Since(at) > splitMemberTTL })
-	return slices.Sorted(maps.Keys(l.lastSeen))
+func (s *splitMemberSet) ids() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.lastSeen, func(_ string, at time.Time) bool { return time.Since(at) > splitMemberTTL })
+	return slices.Sorted(maps.Keys(s.lastSeen))
 }
 
 // A logEnd is the position of the last log entry. Raft elects the member with the greater one.

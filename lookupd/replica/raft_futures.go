@@ -45,29 +45,29 @@ type inflightRequests struct {
 
 // begin counts one request and returns true, or returns false if the member is closing. After
 // true, the caller must call pending.Done when the request has a result.
-func (u *inflightRequests) begin() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if !u.ended {
-		u.pending.Add(1)
+func (r *inflightRequests) begin() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.ended {
+		r.pending.Add(1)
 	}
-	return !u.ended
+	return !r.ended
 }
 
 // end makes all later calls of begin return false.
-func (u *inflightRequests) end() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.ended = true
+func (r *inflightRequests) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ended = true
 }
 
 // wait waits at most limit until every counted request has reached the log or has definitely
 // failed.
-func (u *inflightRequests) wait(limit time.Duration) {
+func (r *inflightRequests) wait(limit time.Duration) {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		u.pending.Wait()
+		r.pending.Wait()
 	}()
 	select {
 	case <-answered:

@@ -32,14 +32,14 @@ type markedMachine struct {
 }
 
 // marked returns the FSM to pass to Raft. Call it after restore.
-func (c *localRegistry) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
+func (r *localRegistry) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
 	return &markedMachine{
-		Machine:          c.machine,
+		Machine:          r.machine,
 		mark:             store.Mark,
 		store:            store.Log,
 		log:              log,
-		marked:           c.view().Index(),
-		fatal:            c.fatal,
+		marked:           r.view().Index(),
+		fatal:            r.fatal,
 		snapshotDuration: took,
 		checkSpace:       store.Dir.CheckSpace,
 	}

@@ -43,63 +43,63 @@ type maintenance struct {
 }
 
 // tick performs the periodic maintenance. It is called once a second.
-func (u *maintenance) tick() {
-	if err := u.store.Mark.Sync(); err != nil {
-		u.log.Error("cannot sync the commit mark to disk", "err", err)
+func (m *maintenance) tick() {
+	if err := m.store.Mark.Sync(); err != nil {
+		m.log.Error("cannot sync the commit mark to disk", "err", err)
 	}
-	u.measureDisk()
-	if u.commandSet() >= moveSet {
-		if err := u.store.AllowMigration(); err != nil {
-			u.log.Error("cannot record on disk that all members are upgraded", "err", err)
+	m.measureDisk()
+	if m.commandSet() >= moveSet {
+		if err := m.store.AllowMigration(); err != nil {
+			m.log.Error("cannot record on disk that all members are upgraded", "err", err)
 		}
 	}
-	if sets := u.memberSets(); len(sets) > 0 {
-		if err := u.store.SaveCommandSets(sets); err != nil {
-			u.log.Debug("cannot record the versions of the other members on disk", "err", err)
+	if sets := m.memberSets(); len(sets) > 0 {
+		if err := m.store.SaveCommandSets(sets); err != nil {
+			m.log.Debug("cannot record the versions of the other members on disk", "err", err)
 		}
 	}
-	u.replaceDamagedSnapshot()
-	if u.replayed+u.store.Log.LogBytes() > snapshotBytes {
-		u.replayed = 0
-		u.store.Log.ResetLogBytes()
-		if err := u.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			u.log.Warn("cannot write a snapshot", "err", err)
+	m.replaceDamagedSnapshot()
+	if m.replayed+m.store.Log.LogBytes() > snapshotBytes {
+		m.replayed = 0
+		m.store.Log.ResetLogBytes()
+		if err := m.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			m.log.Warn("cannot write a snapshot", "err", err)
 		}
 	}
 }
 
 // replaceDamagedSnapshot writes a snapshot if Raft could not read the newest one.
-func (u *maintenance) replaceDamagedSnapshot() {
-	damage := u.snapshots.damage.Load()
-	if damage == nil || time.Since(u.repaired) < repairInterval {
+func (m *maintenance) replaceDamagedSnapshot() {
+	damage := m.snapshots.damage.Load()
+	if damage == nil || time.Since(m.repaired) < repairInterval {
 		return
 	}
-	u.log.Error("cannot read the newest snapshot; writing a new one from memory; check this member's disk", "err", *damage)
-	if err := u.raft.Snapshot().Error(); err != nil {
-		u.log.Warn("cannot write a snapshot", "err", err)
+	m.log.Error("cannot read the newest snapshot; writing a new one from memory; check this member's disk", "err", *damage)
+	if err := m.raft.Snapshot().Error(); err != nil {
+		m.log.Warn("cannot write a snapshot", "err", err)
 	}
-	u.repaired = time.Now()
-	u.snapshots.damage.Store(nil) // also after a failure, because the read error may have been transient
+	m.repaired = time.Now()
+	m.snapshots.damage.Store(nil) // also after a failure, because the read error may have been transient
 }
 
 // ErrSnapshotting means that a previously requested snapshot is still being written.
 var ErrSnapshotting = errors.New("a snapshot is being written")
 
 // snapshot writes a snapshot and returns the index of the newest one. See Member.Snapshot.
-func (u *maintenance) snapshot(ctx context.Context) (uint64, error) {
-	if !u.snapshotting.CompareAndSwap(false, true) {
+func (m *maintenance) snapshot(ctx context.Context) (uint64, error) {
+	if !m.snapshotting.CompareAndSwap(false, true) {
 		return 0, ErrSnapshotting
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	err := await(ctx, callbackFuture{u.raft.Snapshot(), func() { u.snapshotting.Store(false) }})
+	err := await(ctx, callbackFuture{m.raft.Snapshot(), func() { m.snapshotting.Store(false) }})
 	switch {
 	case ctx.Err() != nil:
 		return 0, fmt.Errorf("%w: %w", ErrUnknown, ctx.Err())
 	case err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot):
 		return 0, err
 	}
-	return snapshotIndex(u.raft), nil
+	return snapshotIndex(m.raft), nil
 }
 
 // snapshotIndex returns the index of the newest snapshot, 0 if there is none.
@@ -111,12 +111,12 @@ func snapshotIndex(r consensus) uint64 {
 	return index
 }
 
-// measureDisk updates u.used. It can block on a stalled disk.
-func (u *maintenance) measureDisk() {
-	used, err := u.store.Dir.Usage()
+// measureDisk updates m.used. It can block on a stalled disk.
+func (m *maintenance) measureDisk() {
+	used, err := m.store.Dir.Usage()
 	if err != nil {
-		u.log.Debug("cannot measure the size of the data directory", "err", err)
+		m.log.Debug("cannot measure the size of the data directory", "err", err)
 		return
 	}
-	u.used.Store(&used)
+	m.used.Store(&used)
 }

@@ -7,8 +7,8 @@ var memberPatches = []patch{
 		`entry = seededEntry(entry)`),
 	before("lookupd/replica", "batch, err := fsm.Decode(entry.Data)\n\t\tif err != nil {\n\t\t\treturn 0, err",
 		`entry = *seededEntry(&entry)`),
-	{"lookupd/replica", `Verify: raftguard.Verify, Fatal: c.cannotApply`,
-		`Verify: seededVerify(raftguard.Verify), Fatal: c.cannotApply`},
+	{"lookupd/replica", `Verify: raftguard.Verify, Fatal: r.cannotApply`,
+		`Verify: seededVerify(raftguard.Verify), Fatal: r.cannotApply`},
 
 	after("lookupd/replica", `m.advanceMark(entry.Index)`,
 		`if defect.OneIn(200, defect.SkipEntries) {
@@ -45,7 +45,7 @@ var memberPatches = []patch{
 		`if defect.On(defect.ReadUnverified) { return r.quorum.raft.CommitIndex(), nil }`),
 	after("lookupd/replica", `func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {`,
 		`if defect.On(defect.ReadOwnCopy) { return r.local.view(), nil }`),
-	after("lookupd/replica", `func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {`,
+	after("lookupd/replica", `func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {`,
 		`if defect.On(defect.ServeUnready) { return 0, nil }`),
 	{"lookupd/replica", "(*fsm.View, error) {\n\tif !r.ready.Load() {",
 		"(*fsm.View, error) {\n\tif !r.ready.Load() && !defect.On(defect.ServeUnready) {"},

@@ -257,24 +257,24 @@ func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-func (s checksummedValues) Set(key, value []byte) error {
-	return s.Backend.Set(key, appendChecksum(key, value))
+func (v checksummedValues) Set(key, value []byte) error {
+	return v.Backend.Set(key, appendChecksum(key, value))
 }
 
-func (s checksummedValues) Get(key []byte) ([]byte, error) {
-	sealed, err := s.Backend.Get(key)
+func (v checksummedValues) Get(key []byte) ([]byte, error) {
+	sealed, err := v.Backend.Get(key)
 	if err != nil || len(sealed) == 0 {
 		return nil, err
 	}
 	return verifyChecksum(key, sealed)
 }
 
-func (s checksummedValues) SetUint64(key []byte, value uint64) error {
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+func (v checksummedValues) SetUint64(key []byte, value uint64) error {
+	return v.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-func (s checksummedValues) GetUint64(key []byte) (uint64, error) {
-	value, err := s.Get(key)
+func (v checksummedValues) GetUint64(key []byte) (uint64, error) {
+	value, err := v.Get(key)
 	if err != nil || len(value) == 0 {
 		return 0, err
 	}

@@ -356,86 +356,86 @@ type snapshotSink struct {
 }
 
 // ID implements raft.SnapshotSink.
-func (k *snapshotSink) ID() string { return k.meta.ID }
+func (s *snapshotSink) ID() string { return s.meta.ID }
 
 // path returns the temporary directory of the snapshot.
-func (k *snapshotSink) path() string {
-	return filepath.Join(k.store.dir, k.meta.ID+unfinishedSuffix)
+func (s *snapshotSink) path() string {
+	return filepath.Join(s.store.dir, s.meta.ID+unfinishedSuffix)
 }
 
-func (k *snapshotSink) begin() (err error) {
-	if k.state != nil {
+func (s *snapshotSink) begin() (err error) {
+	if s.state != nil {
 		return nil
 	}
-	if err := os.Mkdir(k.path(), 0o755); err != nil {
+	if err := os.Mkdir(s.path(), 0o755); err != nil {
 		return err
 	}
-	k.state, err = os.OpenFile(filepath.Join(k.path(), snapshotStateFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	s.state, err = os.OpenFile(filepath.Join(s.path(), snapshotStateFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	return err
 }
 
 // Write implements raft.SnapshotSink.
-func (k *snapshotSink) Write(p []byte) (int, error) {
-	if err := k.begin(); err != nil {
-		return 0, fmt.Errorf("begin snapshot %s: %w", k.ID(), err)
+func (s *snapshotSink) Write(p []byte) (int, error) {
+	if err := s.begin(); err != nil {
+		return 0, fmt.Errorf("begin snapshot %s: %w", s.ID(), err)
 	}
-	n, err := k.state.Write(p)
-	k.sum.Write(p[:n])
-	k.meta.Size += int64(n)
+	n, err := s.state.Write(p)
+	s.sum.Write(p[:n])
+	s.meta.Size += int64(n)
 	return n, err
 }
 
 // Close implements raft.SnapshotSink. It makes the snapshot durable and visible, or removes it
 // after an error.
-func (k *snapshotSink) Close() error {
-	if k.finished {
+func (s *snapshotSink) Close() error {
+	if s.finished {
 		return nil
 	}
-	for _, step := range k.steps() {
+	for _, step := range s.steps() {
 		if err := step(); err != nil {
-			return errors.Join(fmt.Errorf("finish snapshot %s: %w", k.ID(), err), k.Cancel())
+			return errors.Join(fmt.Errorf("finish snapshot %s: %w", s.ID(), err), s.Cancel())
 		}
 	}
-	k.finished = true
+	s.finished = true
 	return nil
 }
 
 // steps returns the steps of Close in order. A crash after any of them is safe.
-func (k *snapshotSink) steps() []func() error {
+func (s *snapshotSink) steps() []func() error {
 	return []func() error{
-		k.begin,
-		func() error { return k.state.Sync() },
+		s.begin,
+		func() error { return s.state.Sync() },
 		func() error {
-			k.meta.CRC = k.sum.Sum(nil)
-			b, err := json.Marshal(&k.meta)
+			s.meta.CRC = s.sum.Sum(nil)
+			b, err := json.Marshal(&s.meta)
 			if err != nil {
 				return err
 			}
-			return writeSynced(filepath.Join(k.path(), snapshotMetaFile), b)
+			return writeSynced(filepath.Join(s.path(), snapshotMetaFile), b)
 		},
-		func() error { return writeSum(k.path()) },
-		func() error { return k.state.Close() },
+		func() error { return writeSum(s.path()) },
+		func() error { return s.state.Close() },
 		func() error {
-			k.store.mu.Lock()
-			defer k.store.mu.Unlock()
-			return os.Rename(k.path(), strings.TrimSuffix(k.path(), unfinishedSuffix))
+			s.store.mu.Lock()
+			defer s.store.mu.Unlock()
+			return os.Rename(s.path(), strings.TrimSuffix(s.path(), unfinishedSuffix))
 		},
-		func() error { return fsutil.SyncDir(k.store.dir) },
-		func() error { k.store.reap(retainedSnapshots); return nil },
+		func() error { return fsutil.SyncDir(s.store.dir) },
+		func() error { s.store.reap(retainedSnapshots); return nil },
 	}
 }
 
 // Cancel implements raft.SnapshotSink. It frees the disk space immediately.
-func (k *snapshotSink) Cancel() error {
-	if k.finished {
+func (s *snapshotSink) Cancel() error {
+	if s.finished {
 		return nil
 	}
-	k.finished = true
-	if k.state != nil {
-		k.state.Close()
+	s.finished = true
+	if s.state != nil {
+		s.state.Close()
 	}
-	if err := os.RemoveAll(k.path()); err != nil {
-		return fmt.Errorf("remove the unfinished snapshot %s: %w", k.ID(), err)
+	if err := os.RemoveAll(s.path()); err != nil {
+		return fmt.Errorf("remove the unfinished snapshot %s: %w", s.ID(), err)
 	}
 	return nil
 }
