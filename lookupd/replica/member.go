@@ -174,7 +174,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 			m.port.Close()
 		}
 	}()
-	// A member whose flags name no peer forms its cluster immediately. All others use joinOrBootstrap.
+	// A new member whose flags name no peer forms its cluster immediately. With peers, it uses joinOrBootstrap.
 	alone := len(initial) <= 1 && opts.Join == ""
 	if err := m.openRaft(env, alone); err != nil {
 		return nil, err

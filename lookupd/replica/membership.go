@@ -112,8 +112,8 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	if !m.quorum.leads() {
 		return ErrNotLeader
 	}
-	// The request comes from outside the cluster, and its values go into the configuration. An instance ID is
-	// random, so a short one is not genuine.
+	// The request comes from outside the cluster, and its values go into the configuration. A generated instance ID
+	// has 16 characters, so a short one is not genuine.
 	if !validNodeID(req.Node) || len(req.Instance) < 8 || !validNodeID(req.Instance) {
 		return fmt.Errorf("%w: invalid member ID %q or instance ID %q", ErrRejected, req.Node, req.Instance)
 	}

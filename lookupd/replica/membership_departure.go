@@ -67,7 +67,8 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			recoveryChecked = time.Now()
 		}
 
-		// A leader stops contacting a removed member, and a node that has not joined cannot have been removed.
+		// There is no reason to ask while this member has a leader, because a leader stops contacting a removed member.
+		// A node that has not joined yet cannot have been removed either.
 		known, _ := m.quorum.knownLeader()
 		followsAsMember := known && m.quorum.isMember()
 		if followsAsMember || !m.joined() {

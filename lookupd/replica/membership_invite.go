@@ -90,9 +90,9 @@ func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.Sta
 	return m.peers.Status(ctx, address)
 }
 
-// addRefusal returns the reason why the node with status st cannot be added, or "" if it can. Only an empty
-// node that runs with --join=wait can be added, so that a mistyped address cannot take a node with data or
-// with another purpose.
+// addRefusal returns the reason why the node with status st cannot be added, or "" if it can. The node must be
+// empty, because it will receive this cluster's log. It must also run with --join=wait, because acceptInvite
+// would otherwise reject the invitation.
 //
 // The exception is a node whose earlier addition was interrupted. It is in the configuration and may have
 // received log entries, but has not stored the cluster ID. It passes all checks, so that the request can be

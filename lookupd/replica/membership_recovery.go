@@ -91,7 +91,7 @@ func (m *membership) recover(ctx context.Context) error {
 	}
 
 	// Only the intent is stored here. forceNewCluster carries it out at the restart, while Raft is not running.
-	// The lineage is saved first, so that the new cluster can always recognize the members of the old one.
+	// The lineage is saved first, because the recovery discards the configuration with the old members' addresses.
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
 	if err == nil {
 		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })

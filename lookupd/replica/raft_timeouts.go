@@ -54,7 +54,7 @@ func (t *tuner) run(ctx context.Context) {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
 
-		// With a leader and without an extension, no election is waiting for a change, so the tuner wakes less often.
+		// Only an election or an extended timeout needs a quick reaction. Otherwise, the tuner wakes less often.
 		interval := tuneInterval
 		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
 			interval = calmTuneInterval

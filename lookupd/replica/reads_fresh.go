@@ -73,7 +73,7 @@ func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration
 func (r *reads) becomeReady(ctx context.Context) {
 	staleTimer := time.NewTimer(r.serveStaleAfter)
 	defer staleTimer.Stop()
-	tick := time.NewTicker(renewEvery) // a renewal and the end of maxSettleWait notify no channel
+	tick := time.NewTicker(renewEvery) // for changes that notify no channel, such as the end of maxSettleWait
 	defer tick.Stop()
 
 	var caughtUpAt time.Time
