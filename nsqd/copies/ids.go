@@ -109,7 +109,8 @@ func (s *idSet) appendGroups(b []byte) []byte {
 // addGroups adds the IDs that appendGroups encoded. len(b) must be a multiple of groupSize.
 func (s *idSet) addGroups(b []byte) {
 	for g := range slices.Chunk(b, groupSize) {
-		group, some := ID(g), binary.BigEndian.Uint64(g[len(ID{}):])
+		group := ID(g)
+		some := binary.BigEndian.Uint64(g[len(ID{}):])
 		s.size += bits.OnesCount64(some &^ s.groups[group])
 		s.groups[group] |= some
 	}
@@ -124,7 +125,8 @@ func (s *idSet) all() iter.Seq[ID] {
 	return func(yield func(ID) bool) {
 		for group, some := range s.groups {
 			for ; some != 0; some &= some - 1 {
-				id, place := group, bits.TrailingZeros64(some)
+				id := group
+				place := bits.TrailingZeros64(some)
 				switch {
 				case group[len(group)-1] == 0:
 					id[len(id)-2], id[len(id)-1] = digits[group[len(group)-2]<<2|byte(place>>4)], digits[place&0xf]

@@ -21,7 +21,9 @@ import (
 // Due reports whether a failover is due, subject to the registry's authorization: the primary has
 // handed over, or has been disconnected unexpectedly for longer than its failover delay.
 func Due(k cluster.Kept, now time.Time) bool {
-	return !k.Connected && (k.HandedOver || !k.Left && k.TakeoverAfter > 0 && now.Sub(k.Heard) > k.TakeoverAfter)
+	delayHasPassed := k.TakeoverAfter > 0 && now.Sub(k.Heard) > k.TakeoverAfter
+	failed := !k.Left && delayHasPassed
+	return !k.Connected && (k.HandedOver || failed)
 }
 
 // aboutFile is the name of the file that stores an about across restarts of the replica.
@@ -58,7 +60,8 @@ type Keeper struct {
 
 // OpenKeeper opens the replica store in the directory dir, which need not exist yet.
 func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
-	o.MinMessage, o.Hold = frameHeader-4, true
+	o.MinMessage = frameHeader - 4
+	o.Hold = true
 	if o.MaxMessage > 0 { // otherwise the default applies
 		o.MaxMessage += deferredSize
 	}
@@ -77,10 +80,15 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 			if b, err := os.ReadFile(filepath.Join(s.dir, aboutFile)); err == nil {
 				var was about
 				json.Unmarshal(b, &was) // a corrupt file is treated as empty
-				s.about, s.names = was.Kept, was.Names
+				s.about = was.Kept
+				s.names = was.Names
 			}
-			s.about.ID, s.about.Connected, s.about.Complete, s.about.Heard = e.Name(), false, false, time.Now()
-			s.about.Began, s.about.Problem = time.Time{}, ""
+			s.about.ID = e.Name()
+			s.about.Connected = false
+			s.about.Complete = false
+			s.about.Heard = time.Now()
+			s.about.Began = time.Time{}
+			s.about.Problem = ""
 		}
 	}
 	return k, nil
@@ -140,7 +148,8 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	return func(records []byte) error { return s.apply(records, allowed) }, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.about.Connected, s.about.Heard = false, time.Now()
+		s.about.Connected = false
+		s.about.Heard = time.Now()
 	}, nil
 }
 

@@ -164,7 +164,8 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 // current returns m with the attempts and the deadline of its last requeue.
 func (q *queue) current(m Message) Message {
 	if now, ok := q.returned[m.ID]; ok {
-		m.Attempts, m.Until = max(m.Attempts, now.attempts), now.until
+		m.Attempts = max(m.Attempts, now.attempts)
+		m.Until = now.until
 	}
 	return m
 }
@@ -204,7 +205,9 @@ func decode(frame []byte) (m Message) {
 		frame = frame[:end]
 		frame[0] &^= deferredSign
 	}
-	m.ID, m.Timestamp, m.Attempts = idOf(frame), int64(binary.BigEndian.Uint64(frame)), binary.BigEndian.Uint16(frame[8:])
+	m.ID = idOf(frame)
+	m.Timestamp = int64(binary.BigEndian.Uint64(frame))
+	m.Attempts = binary.BigEndian.Uint16(frame[8:])
 	m.Body = frame[frameHeader-4:]
 	return m
 }

@@ -133,7 +133,8 @@ func (r *reader) put() (put Batch, ids []ID) {
 		}
 		put.Queues = append(put.Queues, r.name())
 	}
-	put.Until, put.Count = int64(r.number(8)), int(r.number(4))
+	put.Until = int64(r.number(8))
+	put.Count = int(r.number(4))
 	put.Frames = [][]byte{r.rest}
 
 	ids = make([]ID, 0, min(put.Count, len(r.rest)/frameHeader))
@@ -147,7 +148,8 @@ func (r *reader) put() (put Batch, ids []ID) {
 			r.bad = true
 			break
 		}
-		ids, rest = append(ids, ID(rest[idOffset:])), rest[size:]
+		ids = append(ids, ID(rest[idOffset:]))
+		rest = rest[size:]
 	}
 	r.bad = r.bad || len(ids) != put.Count || len(ids) == 0
 	return put, ids

@@ -48,7 +48,8 @@ func readResent(dir string) map[string]*idSet {
 	}
 	resent := make(map[string]*idSet)
 	for r := (reader{rest: b[4:]}); len(r.rest) > 0 && !r.bad; {
-		name, ids := r.name(), newIDSet()
+		name := r.name()
+		ids := newIDSet()
 		ids.addGroups(r.take(int(r.number(4)) * groupSize))
 		resent[name] = ids
 	}
@@ -107,7 +108,8 @@ func (k *Keeper) salvage(dir string, give func(queue string, messages []Message)
 
 	resent := readResent(dir)
 	for _, name := range slices.Sorted(maps.Keys(queues)) {
-		q, skip := queues[name], resent[name]
+		q := queues[name]
+		skip := resent[name]
 		if skip == nil {
 			skip = newIDSet()
 		}

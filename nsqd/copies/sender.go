@@ -98,7 +98,8 @@ func NewSender(o SenderOptions) *Sender {
 func (s *Sender) Rename(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.o.ID, s.head = id, headOf(id)
+	s.o.ID = id
+	s.head = headOf(id)
 }
 
 func headOf(id string) []byte { return []byte("KEEP " + id + "\n\x00\x00\x00\x00") }
@@ -235,7 +236,10 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	l := &link{epoch: s.last, addr: addr, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
 	s.link = l
 	s.mu.Unlock()
-	s.tell(l.epoch, func(c *command) { c.text, c.finished = append(c.text, begin...), -1 })
+	s.tell(l.epoch, func(c *command) {
+		c.text = append(c.text, begin...)
+		c.finished = -1
+	})
 
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
@@ -305,7 +309,8 @@ func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command 
 	l.bytes += len(c.text) - c.size
 	c.size = len(c.text)
 	if c.size >= commandSize {
-		l.full, l.open = append(l.full, c), nil
+		l.full = append(l.full, c)
+		l.open = nil
 	}
 
 	switch {
@@ -344,7 +349,10 @@ func (s *Sender) Epoch() uint64 {
 
 // Put replicates a batch of messages. It must be called before a consumer can finish them.
 func (s *Sender) Put(epoch uint64, b Batch) *Receipt {
-	c := s.tell(epoch, func(c *command) { c.text, c.finished = appendPut(c.text, b), -1 })
+	c := s.tell(epoch, func(c *command) {
+		c.text = appendPut(c.text, b)
+		c.finished = -1
+	})
 	if c == nil {
 		return nil
 	}
@@ -355,7 +363,8 @@ func (s *Sender) Put(epoch uint64, b Batch) *Receipt {
 func (s *Sender) Finished(epoch uint64, queue string, id ID) {
 	s.mention(epoch, func(c *command) {
 		if c.finished < 0 || c.queue != queue {
-			c.finished, c.queue = len(c.text), queue
+			c.finished = len(c.text)
+			c.queue = queue
 			c.text = appendNamed(c.text, recordFinished, queue)
 		}
 		c.text = append(c.text, id[:]...)
@@ -368,7 +377,8 @@ func (s *Sender) Finished(epoch uint64, queue string, id ID) {
 // nanoseconds.
 func (s *Sender) Returned(epoch uint64, queue string, id ID, attempts uint16, until int64) {
 	s.mention(epoch, func(c *command) {
-		c.text, c.finished = appendReturned(c.text, queue, id, attempts, until), -1
+		c.text = appendReturned(c.text, queue, id, attempts, until)
+		c.finished = -1
 	})
 }
 
@@ -380,7 +390,8 @@ func (s *Sender) Deleted(epoch uint64, queue string) { s.dropped(epoch, recordDe
 
 func (s *Sender) dropped(epoch uint64, kind byte, queue string) {
 	s.tell(epoch, func(c *command) {
-		c.text, c.finished = appendNamed(c.text, kind, queue), -1
+		c.text = appendNamed(c.text, kind, queue)
+		c.finished = -1
 		s.link.again = s.link.again || !s.link.complete
 	})
 }
@@ -420,7 +431,8 @@ func (s *Sender) synchronize(l *link) {
 	end := s.tell(l.epoch, func(c *command) {
 		again = l.again
 		if !again {
-			c.text, c.finished = beginRecord(c.text, recordEnd, 0), -1
+			c.text = beginRecord(c.text, recordEnd, 0)
+			c.finished = -1
 		}
 	})
 	switch {
@@ -447,7 +459,9 @@ func (s *Sender) announce(l *link) {
 			pause = lookAgain
 		default:
 			s.mu.Lock()
-			l.complete, s.known, s.problem = true, l.addr.HTTP, ""
+			l.complete = true
+			s.known = l.addr.HTTP
+			s.problem = ""
 			s.mu.Unlock()
 			s.o.Log.Info("all messages are replicated to " + l.addr.TCP)
 			complete = true
@@ -468,7 +482,10 @@ func (s *Sender) Leave(handOver bool) (told bool) {
 	if handOver {
 		word = 1
 	}
-	c := s.tell(s.Epoch(), func(c *command) { c.text, c.finished = append(beginRecord(c.text, recordLeft, 1), word), -1 })
+	c := s.tell(s.Epoch(), func(c *command) {
+		c.text = append(beginRecord(c.text, recordLeft, 1), word)
+		c.finished = -1
+	})
 	return c != nil && (&Receipt{c}).Wait()
 }
 
@@ -541,7 +558,9 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	case len(l.full) > 0:
 		c, l.full = l.full[0], l.full[1:]
 	case l.open != nil:
-		c, l.open, l.lingers = l.open, nil, false
+		c = l.open
+		l.open = nil
+		l.lingers = false
 	case asked && len(l.sent) == 0:
 		c = s.command(l)
 	default:
@@ -564,10 +583,12 @@ func (s *Sender) read(l *link, conn *connection) error {
 			s.mu.Unlock()
 			return errors.New("received a response with no command outstanding")
 		}
-		c, held := l.sent[0], len(l.sent) >= maxInFlight
+		c := l.sent[0]
+		held := len(l.sent) >= maxInFlight
 		l.sent = l.sent[1:]
 		l.bytes -= c.size
-		c.kept, c.counts = true, l.addr.HTTP == s.known
+		c.kept = true
+		c.counts = l.addr.HTTP == s.known
 		s.mu.Unlock()
 		close(c.done)
 		signal(l.room)

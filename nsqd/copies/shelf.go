@@ -239,7 +239,8 @@ func queueOf(file string) string {
 // begin starts a resend in a new directory. The older copies are retained until it is complete,
 // except for queues that were deleted.
 func (s *shelf) begin(in *reader) error {
-	name, takeoverAfter := in.name(), time.Duration(in.number(8))
+	name := in.name()
+	takeoverAfter := time.Duration(in.number(8))
 	there := make(map[string]bool)
 	for len(in.rest) > 0 && !in.bad {
 		there[in.name()] = true
@@ -263,7 +264,9 @@ func (s *shelf) begin(in *reader) error {
 		return err
 	}
 
-	s.queues, s.folder, s.syncing = make(map[string]*queue), next, true
+	s.queues = make(map[string]*queue)
+	s.folder = next
+	s.syncing = true
 	s.listed = there
 	s.failed.Store(nil)
 
@@ -272,8 +275,12 @@ func (s *shelf) begin(in *reader) error {
 		return err
 	}
 	return s.note(func(k *cluster.Kept) {
-		k.Owner, k.TakeoverAfter, k.Left, k.HandedOver = name, takeoverAfter, false, false
-		k.Began, k.Problem = time.Now(), ""
+		k.Owner = name
+		k.TakeoverAfter = takeoverAfter
+		k.Left = false
+		k.HandedOver = false
+		k.Began = time.Now()
+		k.Problem = ""
 	})
 }
 
@@ -313,7 +320,9 @@ func (s *shelf) count() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.about.Messages, s.about.Complete, s.about.Heard = messages, !s.syncing, time.Now()
+	s.about.Messages = messages
+	s.about.Complete = !s.syncing
+	s.about.Heard = time.Now()
 	if s.about.Complete {
 		s.about.Began = time.Time{}
 	}

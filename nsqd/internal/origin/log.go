@@ -64,7 +64,8 @@ type extent struct {
 // block ends, and the highest format.
 func (x *index) add(offset int64, b []byte) (used, highestFormat int) {
 	for at, blk := range blocksIn(b) {
-		used, highestFormat = at+len(blk), max(highestFormat, blk.format())
+		used = at + len(blk)
+		highestFormat = max(highestFormat, blk.format())
 		if n := len(x.extents); n == 0 || offset+int64(used)-x.extents[n-1].start > maxExtent {
 			x.extents = append(x.extents, extent{start: offset + int64(at), lowest: math.MaxUint64})
 		}
@@ -285,7 +286,8 @@ func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func(
 		}
 		kept := entries[:0]
 		for j, e := range entries {
-			if i > firstLater || i == firstLater && j >= skip || needed(e.ID) {
+			afterFirstN := i > firstLater || (i == firstLater && j >= skip)
+			if afterFirstN || needed(e.ID) {
 				kept = append(kept, e)
 			}
 		}
@@ -301,7 +303,8 @@ func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func(
 // replaceLocked adopts the index of a new file. A crash may still bring back the old one, so the next Append
 // syncs the directory.
 func (l *Log) replaceLocked(x index) {
-	l.index, l.listed = x, false
+	l.index = x
+	l.listed = false
 	l.withdrawLocked()
 	l.generation++
 	l.entries.Store(x.count)

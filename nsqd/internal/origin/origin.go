@@ -48,7 +48,8 @@ func Decode(b []byte) *wire.Origin {
 	if len(b) < namesOffset || b[0] != format || len(b) < namesOffset+int(b[namesOffset-1]) {
 		return nil
 	}
-	text, channelAt := string(b[idOffset:]), idSize+1+int(b[namesOffset-1])
+	text := string(b[idOffset:])
+	channelAt := idSize + 1 + int(b[namesOffset-1])
 	o := &wire.Origin{
 		Topic: text[idSize+1 : channelAt], Channel: text[channelAt:], ID: text[:idSize],
 		Attempts: binary.BigEndian.Uint16(b[2:]), Timestamp: int64(binary.BigEndian.Uint64(b[4:])),
@@ -61,7 +62,7 @@ func Decode(b []byte) *wire.Origin {
 	default:
 		return nil
 	}
-	if !wire.ValidTopic(o.Topic) || o.Channel != "" && !wire.ValidChannel(o.Channel) {
+	if !wire.ValidTopic(o.Topic) || (o.Channel != "" && !wire.ValidChannel(o.Channel)) {
 		return nil
 	}
 	return o
