@@ -71,7 +71,8 @@ func (q *Queue) removeSegmentFile(s *segment) error {
 func (q *Queue) reduceBadFile(s *segment) error {
 	q.loadGaps(s)
 	q.mu.Lock()
-	corrupt, inUse := slices.Clone(s.gaps.corrupt), len(s.extents) > 0
+	corrupt := slices.Clone(s.gaps.corrupt)
+	inUse := len(s.extents) > 0
 	q.mu.Unlock()
 	if len(corrupt) == 0 {
 		return nil

@@ -48,7 +48,8 @@ func contentChecksum(message []byte) uint32 {
 func appendEntries(b, frames []byte, offset int64) []byte {
 	for len(frames) > 0 {
 		length := binary.BigEndian.Uint32(frames)
-		message, start := frames[prefix:][:length], len(b)
+		message := frames[prefix:][:length]
+		start := len(b)
 		b = binary.BigEndian.AppendUint64(b, checksumFormat<<offsetBits|uint64(offset))
 		b = binary.BigEndian.AppendUint32(b, length)
 		b = append(b, message[attemptsAt:headerSize]...)
@@ -116,16 +117,19 @@ func (r *entryReader) load(index int64) error {
 		r.buf = make([]byte, entriesPerRead*entrySize)
 	}
 	buf := r.buf[:cap(r.buf)]
-	r.first, r.buf = index, buf[:0]
+	r.first = index
+	r.buf = buf[:0]
 	err := r.q.retryRead(func() error {
 		n, err := r.file.ReadAt(buf, index*entrySize)
 		if err == nil || errors.Is(err, io.EOF) {
-			r.buf, err = buf[:n-n%entrySize], nil
+			r.buf = buf[:n-n%entrySize]
+			err = nil
 		}
 		return err
 	})
 	if errors.Is(err, errBadSector) {
-		r.file, err = nil, nil
+		r.file = nil
+		err = nil
 	}
 	return err
 }
@@ -159,9 +163,11 @@ func (r *entryReader) search(offset, frameSize int64) (int64, error) {
 		case e.offset() == offset:
 			return index, nil
 		case e.offset() < offset:
-			low, estimate = index+1, index+max(1, (offset-e.offset())/frameSize)
+			low = index + 1
+			estimate = index + max(1, (offset-e.offset())/frameSize)
 		default:
-			high, estimate = probe, index-max(1, (e.offset()-offset)/frameSize)
+			high = probe
+			estimate = index - max(1, (e.offset()-offset)/frameSize)
 		}
 	}
 	return low, nil
@@ -172,9 +178,12 @@ func (r *entryReader) search(offset, frameSize int64) (int64, error) {
 func (r *entryReader) find(offset, size, end int64) (entry, error) {
 	consecutive := offset == r.expected
 	if offset >= r.limit {
-		r.buf, r.limit, consecutive = r.buf[:0], end, consecutive && !r.missed
+		r.buf = r.buf[:0]
+		r.limit = end
+		consecutive = consecutive && !r.missed
 	}
-	r.expected, r.missed = -1, true
+	r.expected = -1
+	r.missed = true
 
 	if !consecutive {
 		var err error
@@ -193,7 +202,8 @@ func (r *entryReader) find(offset, size, end int64) (entry, error) {
 			r.expected = offset + size
 			return nil, nil
 		default:
-			r.expected, r.missed = offset+size, false
+			r.expected = offset + size
+			r.missed = false
 			r.cursor++
 			return e, nil
 		}

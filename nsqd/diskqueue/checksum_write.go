@@ -66,7 +66,8 @@ func (q *Queue) writeFrames(f file, frames []byte, offset int64) error {
 	if w, ok := f.(*checksumWriter); ok {
 		pooled := buffers.Get().(*[]byte)
 		entries := appendEntries((*pooled)[:0], frames, offset)
-		w.previous, w.size = w.size, w.size+int64(len(entries))
+		w.previous = w.size
+		w.size = w.size + int64(len(entries))
 		err := q.writeAt(w.checksums, entries, w.previous)
 		if cap(entries) <= maxPooled {
 			*pooled = entries

@@ -30,7 +30,8 @@ func (q *Queue) holdLocked(at position, end int64, lengths []int32) {
 	if len(q.held) > 0 {
 		last := &q.held[len(q.held)-1]
 		if at == (position{last.at.segment, last.end}) && len(last.lengths)+len(lengths) <= maxRun {
-			last.lengths, last.end = append(last.lengths, lengths...), end
+			last.lengths = append(last.lengths, lengths...)
+			last.end = end
 			return
 		}
 		number = last.number + int64(len(last.lengths))
@@ -51,7 +52,8 @@ func (q *Queue) Held(i int64) Record {
 	defer q.mu.Unlock()
 	number := q.held[0].number + i
 	run := &q.held[sort.Search(len(q.held), func(i int) bool { return q.held[i].number > number })-1]
-	offset, before := run.at.offset, number-run.number
+	offset := run.at.offset
+	before := number - run.number
 	for _, length := range run.lengths[:before] {
 		offset += prefix + int64(length)
 	}
@@ -68,7 +70,8 @@ func (q *Queue) HeldBefore(p Position) int64 {
 		return 0
 	}
 	run := &q.held[runs-1]
-	at, n := run.at, 0
+	at := run.at
+	n := 0
 	for ; n < len(run.lengths) && at.before(limit); n++ {
 		at.offset += prefix + int64(run.lengths[n])
 	}
@@ -79,7 +82,8 @@ func (q *Queue) HeldBefore(p Position) int64 {
 func (q *Queue) SnapshotHeld() *Snapshot {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	s, from := &Snapshot{q: q, depth: q.holding}, q.releasedLocked()
+	s := &Snapshot{q: q, depth: q.holding}
+	from := q.releasedLocked()
 	for _, segment := range q.segments[q.indexLocked(from.segment):q.indexLocked(q.head.segment+1)] {
 		e := &extent{segment: segment, to: segment.size}
 		if segment.number == from.segment {
@@ -89,7 +93,8 @@ func (q *Queue) SnapshotHeld() *Snapshot {
 			e.to = q.head.offset
 		}
 		if e.from < e.to {
-			s.extents, segment.extents = append(s.extents, e), append(segment.extents, e)
+			s.extents = append(s.extents, e)
+			segment.extents = append(segment.extents, e)
 		}
 	}
 	return s
@@ -101,11 +106,13 @@ func (q *Queue) SnapshotHeld() *Snapshot {
 func (q *Queue) Reread(records []Record) ([][]byte, error) {
 	r := rereader{q: q}
 	defer r.close()
-	messages, reported := make([][]byte, len(records)), make(map[int64]bool)
+	messages := make([][]byte, len(records))
+	reported := make(map[int64]bool)
 	for i, record := range records {
 		message, reason, err := r.read(record)
 		if q.badSector(err) && q.strikeHeld(record.Segment) {
-			reason, err = err.Error(), nil
+			reason = err.Error()
+			err = nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)

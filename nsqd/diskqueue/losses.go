@@ -28,7 +28,8 @@ func (q *Queue) noteLoss(s *segment, start, end int64) {
 	if i > 0 {
 		if previous := &q.losses[i-1]; previous.at.segment == at.segment && previous.end >= at.offset {
 			if previous.end == at.offset {
-				previous.end, previous.messages = end, previous.messages+1
+				previous.end = end
+				previous.messages = previous.messages + 1
 			}
 			return
 		}
@@ -42,7 +43,8 @@ func (q *Queue) lostLocked() (messages, bytes int64) {
 		q.losses = q.losses[1:]
 	}
 	for _, l := range q.losses {
-		messages, bytes = messages+l.messages, bytes+l.end-l.at.offset
+		messages = messages + l.messages
+		bytes = bytes + l.end - l.at.offset
 	}
 	return messages, bytes
 }

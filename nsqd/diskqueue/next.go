@@ -142,7 +142,8 @@ func appendMessages(messages [][]byte, frames []byte, lengths []int32) [][]byte 
 	messages = slices.Grow(messages, len(lengths))
 	for _, n := range lengths {
 		end := prefix + int(n)
-		messages, frames = append(messages, frames[prefix:end:end]), frames[end:]
+		messages = append(messages, frames[prefix:end:end])
+		frames = frames[end:]
 	}
 	return messages
 }
@@ -401,7 +402,8 @@ func (q *Queue) Release(n int64) {
 		for _, length := range first.lengths[:n] {
 			first.at.offset += prefix + int64(length)
 		}
-		first.lengths, first.number = first.lengths[n:], first.number+n
+		first.lengths = first.lengths[n:]
+		first.number = first.number + n
 		q.holding -= n
 		n = 0
 	}

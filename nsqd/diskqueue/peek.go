@@ -124,7 +124,8 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 		if ok && !visit(Position{start.segment, offset}, message) {
 			return true, damaged, nil
 		}
-		offset, w.ahead = next, 0
+		offset = next
+		w.ahead = 0
 	}
 	return false, damaged, nil
 }

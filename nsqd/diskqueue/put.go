@@ -190,7 +190,8 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 			last = piece{}
 		}
 		q.mu.Lock()
-		q.out, q.sealed = last.file, last.file == nil
+		q.out = last.file
+		q.sealed = last.file == nil
 		q.mu.Unlock()
 	}
 
@@ -221,7 +222,9 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 			next = last.segment.number + 1
 			fits, messages = q.fit(frames, 0)
 		}
-		last.start, last.end, last.messages = last.end, last.end+fits, messages
+		last.start = last.end
+		last.end = last.end + fits
+		last.messages = messages
 		pieces = append(pieces, last)
 		if err = q.writeFrames(last.file, frames[:fits], last.start); err != nil {
 			break
@@ -249,7 +252,8 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 			}
 			q.out = p.file
 			q.segments = append(q.segments, p.segment)
-			q.sealed, q.created = false, true
+			q.sealed = false
+			q.created = true
 		}
 		p.segment.size = p.end
 		if p.segment.left != unknown {
@@ -271,7 +275,8 @@ func locateFrames(records []Record, frames []byte, at Position) {
 	for i := range records {
 		length := int(binary.BigEndian.Uint32(frames))
 		records[i] = Record{at, length}
-		at.Offset, frames = at.Offset+int64(prefix+length), frames[prefix+length:]
+		at.Offset = at.Offset + int64(prefix+length)
+		frames = frames[prefix+length:]
 	}
 }
 
@@ -299,7 +304,8 @@ func (q *Queue) writeAt(f file, b []byte, offset int64) error {
 		defer journal.Combine(f.Name(), offset+int64(len(b)))()
 	}
 	for done := 0; done < len(b); done += retrySize {
-		part, at := b[done:min(len(b), done+retrySize)], offset+int64(done)
+		part := b[done:min(len(b), done+retrySize)]
+		at := offset + int64(done)
 		if err := q.o.RetryWrite(int64(len(part)), func() error { return writeAll(f, part, at) }); err != nil {
 			return err
 		}

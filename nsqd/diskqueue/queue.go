@@ -356,7 +356,8 @@ func (q *Queue) Delete() error {
 func (q *Queue) drop(meta bool) error {
 	q.mu.Lock()
 	round := q.beginUnlocking()
-	q.unsafe, q.rewrites.failed = nil, nil
+	q.unsafe = nil
+	q.rewrites.failed = nil
 	q.mu.Unlock()
 	q.writing.Lock()
 	q.reading.Lock()
@@ -379,7 +380,8 @@ func (q *Queue) drop(meta bool) error {
 	q.syncBeforeRemoval(segments)
 	for _, s := range segments {
 		if err := q.removeFiles(s); err != nil {
-			errs, q.unremoved = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err)), append(q.unremoved, s)
+			errs = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err))
+			q.unremoved = append(q.unremoved, s)
 		}
 	}
 	if meta {
@@ -406,9 +408,15 @@ func (q *Queue) drop(meta bool) error {
 // clearAndUnlock drops all segments from the queue's state and closes their files. It returns the segments
 // and the positions after them. It is called in a round with all locks held, and releases mu.
 func (q *Queue) clearAndUnlock() ([]*segment, state) {
-	files, segments := q.openLocked(), q.withBypassedLocked(q.segments, q.next)
-	q.segments, q.held, q.holding, q.depth = nil, nil, 0, 0
-	q.sealed, q.skipped, q.missed = false, false, nil
+	files := q.openLocked()
+	segments := q.withBypassedLocked(q.segments, q.next)
+	q.segments = nil
+	q.held = nil
+	q.holding = 0
+	q.depth = 0
+	q.sealed = false
+	q.skipped = false
+	q.missed = nil
 	q.head = position{segment: q.next}
 	q.forgetRecentLocked()
 	q.moved = true

@@ -29,7 +29,8 @@ type recentPut struct {
 
 // rememberLocked copies a Put that was written as the pieces, if the reader keeps up.
 func (q *Queue) rememberLocked(frames []byte, pieces []piece) {
-	r, cost := &q.recent, int64(len(frames)+recentOverhead)
+	r := &q.recent
+	cost := int64(len(frames) + recentOverhead)
 	if !r.following {
 		return
 	}
@@ -52,17 +53,20 @@ func (q *Queue) forgetRecentLocked() {
 // takeRecentLocked is take for messages that have a copy. It returns nil if the one at the head has none. q.reading
 // is held.
 func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) {
-	r, at := &q.recent, q.head
+	r := &q.recent
+	at := q.head
 	q.lengths = q.lengths[:0]
 	for len(r.puts) > 0 && r.puts[0].at == at {
-		p, end := &r.puts[0], 0
+		p := &r.puts[0]
+		end := 0
 		for end < len(p.frames) {
 			n := int(binary.BigEndian.Uint32(p.frames[end:]))
 			if len(q.lengths) > 0 && (len(q.lengths) >= maxMessages || n > maxBytes) {
 				break
 			}
 			q.lengths = append(q.lengths, int32(n))
-			end, maxBytes = end+prefix+n, maxBytes-n
+			end = end + prefix + n
+			maxBytes = maxBytes - n
 		}
 
 		at.offset += int64(end)

@@ -77,7 +77,8 @@ func (w *window) load(offset, n int64) error {
 		buf = make([]byte, n)
 	}
 
-	w.at, w.buf = offset, nil
+	w.at = offset
+	w.buf = nil
 	got, err := w.file.ReadAt(buf, offset)
 	if got == len(buf) {
 		err = nil

@@ -86,7 +86,8 @@ func (q *Queue) beginUnlocking() *batch {
 		<-running.done
 		q.mu.Lock()
 	}
-	q.running, q.batch = q.batch, newBatch()
+	q.running = q.batch
+	q.batch = newBatch()
 	q.unsynced = 0
 	return q.running
 }
@@ -112,11 +113,17 @@ func (q *Queue) flush(shut bool) error {
 // released segments. With shut, it closes the files unless a Put has happened in the meantime. It
 // is called with mu held, and releases it.
 func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
-	rolled, out, created := q.rolled, q.out, q.created
-	q.rolled, q.created = nil, false
+	rolled := q.rolled
+	out := q.out
+	created := q.created
+	q.rolled = nil
+	q.created = false
 	q.advanceLocked()
-	state, moved := q.stateLocked(), q.moved
-	full, orphans, checksums := q.full, len(q.orphans) > 0, positions || b.checksums
+	state := q.stateLocked()
+	moved := q.moved
+	full := q.full
+	orphans := len(q.orphans) > 0
+	checksums := positions || b.checksums
 	if positions {
 		q.full = false
 	}
@@ -306,7 +313,8 @@ func (q *Queue) abandon(f file, cause error) {
 		q.batch.err = fmt.Errorf("sync disk queue %s: %w", q.name, cause)
 	}
 	if q.out == f {
-		q.out, q.sealed = nil, true
+		q.out = nil
+		q.sealed = true
 	} else {
 		q.rolled = slices.DeleteFunc(q.rolled, func(r file) bool { return r == f })
 	}
@@ -343,7 +351,8 @@ func (q *Queue) removeSegments(gone []*segment) error {
 	for _, s := range gone {
 		q.retain(s)
 		if err := q.removeFiles(s); err != nil {
-			errs, q.unremoved = append(errs, fmt.Errorf("remove a consumed segment: %w", err)), append(q.unremoved, s)
+			errs = append(errs, fmt.Errorf("remove a consumed segment: %w", err))
+			q.unremoved = append(q.unremoved, s)
 		}
 	}
 	return errors.Join(errs...)
@@ -424,7 +433,8 @@ func (q *Queue) armLocked(d time.Duration) {
 // exception is when a segment was created or can be removed.
 func (q *Queue) tick() {
 	q.mu.Lock()
-	next, rests := q.o.SyncTimeout-time.Since(q.settled), false
+	next := q.o.SyncTimeout - time.Since(q.settled)
+	rests := false
 	if next <= 0 && q.mostlyReleasedLocked(minTrim) {
 		q.mu.Unlock()
 		q.sealReleased()
@@ -436,8 +446,10 @@ func (q *Queue) tick() {
 	segments := q.created || q.full || freeing || q.indexLocked(q.releasedLocked().segment) > 0
 	positions := next <= 0 || segments
 	if positions {
-		next, rests = q.o.SyncTimeout, q.activity == q.seen && q.unsynced == 0
-		q.settled, q.seen = time.Now(), q.activity
+		next = q.o.SyncTimeout
+		rests = q.activity == q.seen && q.unsynced == 0
+		q.settled = time.Now()
+		q.seen = q.activity
 		q.forgetRecentLocked() // a stalled reader must not keep the shared memory
 	}
 	if rests {

@@ -47,7 +47,8 @@ func (q *Queue) sealReleased() {
 	}
 	q.sealed = true
 	if q.out != nil {
-		q.rolled, q.out = append(q.rolled, q.out), nil
+		q.rolled = append(q.rolled, q.out)
+		q.out = nil
 	}
 }
 

@@ -30,7 +30,8 @@ func (q *Queue) restoreUnlinked(f file) {
 		}
 		q.sealFile(f)
 
-		name, err := filepath.Base(open.Name()), fs.ErrExist // the other program's file is not overwritten
+		name := filepath.Base(open.Name())
+		err := fs.ErrExist // the other program's file is not overwritten
 		if deleted {
 			err = q.copyBack(name, open)
 		}

@@ -214,7 +214,8 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 
 		damaged = damaged || !ok
 		if ok {
-			frames, n = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...), n+1
+			frames = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...)
+			n = n + 1
 		}
 		offset = next
 
@@ -222,7 +223,8 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 			if err := show(frames, n); err != nil {
 				return damaged, err
 			}
-			frames, n = frames[:0], 0
+			frames = frames[:0]
+			n = 0
 		}
 	}
 

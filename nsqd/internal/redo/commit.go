@@ -147,7 +147,9 @@ func (l *Log) runRoundUnlocking() *round {
 
 // commitUnlocking commits the pending batch.
 func (l *Log) commitUnlocking(r *round) error {
-	b, before, table := l.pending, l.committed, l.tableBytes+l.smallBytes
+	b := l.pending
+	before := l.committed
+	table := l.tableBytes + l.smallBytes
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes

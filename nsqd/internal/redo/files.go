@@ -185,7 +185,8 @@ func (f *file) write(b []byte, offset int64) (int, error) {
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	if f.buffered && e.buffers(offset, len(b)) {
-		e.buffer, e.bufferTo = append(e.buffer, b...), f.File
+		e.buffer = append(e.buffer, b...)
+		e.bufferTo = f.File
 		l.recordWrite(e, b, offset)
 		return len(b), nil
 	}

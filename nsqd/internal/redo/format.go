@@ -133,7 +133,8 @@ func (d *decoder) bytes() []byte {
 
 // next decodes a record. d.rest is not empty.
 func (d *decoder) next() (r record, ok bool) {
-	r.kind, d.rest = kind(d.rest[0]), d.rest[1:]
+	r.kind = kind(d.rest[0])
+	d.rest = d.rest[1:]
 	r.name = string(d.bytes())
 	switch r.kind {
 	case kindSize:

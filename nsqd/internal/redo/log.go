@@ -256,7 +256,9 @@ func (l *Log) endLocked(e *entry) {
 
 // resizeLocked records the size of a new entry, or that of a truncated file.
 func (l *Log) resizeLocked(e *entry, size int64) {
-	e.size, e.syncedSize, e.syncingSize = size, min(size, e.syncedSize), min(size, e.syncingSize)
+	e.size = size
+	e.syncedSize = min(size, e.syncedSize)
+	e.syncingSize = min(size, e.syncingSize)
 	e.partial = 0
 	e.sized = l.recordLocked(e, kindSize, size)
 }
@@ -296,7 +298,8 @@ func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 		return
 	}
 	l.changes++
-	e.last, e.size = l.changes, offset+int64(len(b))
+	e.last = l.changes
+	e.size = offset + int64(len(b))
 	if e.size < e.combineTo {
 		e.partial += int64(len(b))
 	} else {
@@ -308,7 +311,8 @@ func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 	switch {
 	case e.direct:
 	case e.combineTo > 0 || e.inherited || len(b) >= largeWrite || !p.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
-		e.direct, p.direct = true, append(p.direct, e)
+		e.direct = true
+		p.direct = append(p.direct, e)
 	default:
 		return
 	}

@@ -97,7 +97,8 @@ func parseGeneration(b []byte) generation {
 		if frame == nil || g.length > 0 && (h.id != g.last.id || h.generation != g.last.generation) {
 			return g
 		}
-		g.last, g.frames = h, append(g.frames, frame)
+		g.last = h
+		g.frames = append(g.frames, frame)
 		g.length += int64(len(frame))
 		g.rest = g.rest[len(frame):]
 	}

@@ -71,7 +71,8 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 	r := Recovery{last: p.last, small: p.small, incomplete: make(map[string]*content)}
 	var mu sync.Mutex
 	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
-		path, c := filepath.Join(dir, name), p.files[name]
+		path := filepath.Join(dir, name)
+		c := p.files[name]
 		err := restore(fsys, path, c)
 		if err != nil { // the first fsync also reports a failed writeback of the earlier process
 			err = restore(fsys, path, c)
@@ -80,7 +81,8 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 			return err
 		}
 		mu.Lock()
-		r.incomplete[name], r.err = c, err
+		r.incomplete[name] = c
+		r.err = err
 		mu.Unlock()
 		if info, err := fsys.Stat(path); err != nil || info.Size() <= c.size { // the Log supplies the missing end
 			return err

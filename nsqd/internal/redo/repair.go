@@ -60,7 +60,9 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 	defer e.writing.Unlock()
 	l.flush(e)
 	l.mu.Lock()
-	from, to, ended := e.syncedSize, e.size, e.ended
+	from := e.syncedSize
+	to := e.size
+	ended := e.ended
 	l.mu.Unlock()
 	if ended {
 		return nil
@@ -68,7 +70,8 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 
 	// The uncommitted writes are not in the log, but the next commit includes them in the size.
 	// The blocks of the committed ones may be unreadable.
-	tail, unlogged := make([]byte, to-from), from
+	tail := make([]byte, to-from)
+	unlogged := from
 	if logged != nil && logged.loggedFrom() <= from {
 		unlogged = min(max(from, logged.size), to)
 	}

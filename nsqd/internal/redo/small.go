@@ -60,7 +60,9 @@ func (l *Log) setSmallLocked(name string, content []byte) *smallFile {
 	}
 	l.smallBytes += int64(len(content) - len(s.content))
 	l.changes++
-	s.content, s.last, s.changed = content, l.changes, time.Now()
+	s.content = content
+	s.last = l.changes
+	s.changed = time.Now()
 	if l.pending.hasSpace() {
 		l.pending.frame = s.appendRecordLocked(l.pending.frame)
 	}

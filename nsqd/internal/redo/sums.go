@@ -83,7 +83,8 @@ func (s *pageSums) appendLocked(b []byte, offset int64) {
 		if len(s.pages) == 0 || offset%pageSize == 0 || offset == s.cut || s.pages[len(s.pages)-1].end() != offset {
 			s.pages = append(s.pages, pageSum{offset: offset})
 		}
-		p, n := &s.pages[len(s.pages)-1], min(int64(len(b)), pageSize-offset%pageSize)
+		p := &s.pages[len(s.pages)-1]
+		n := min(int64(len(b)), pageSize-offset%pageSize)
 		p.sum = crc32.Update(p.sum, castagnoli, b[:n])
 		p.length += int32(n)
 		b, offset = b[n:], offset+n

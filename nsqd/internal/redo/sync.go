@@ -25,7 +25,8 @@ func (l *Log) SyncLater(path string) {
 // syncInTurn is the task of SyncLater.
 func (l *Log) syncInTurn(e *entry) {
 	l.mu.Lock()
-	needed, closed := e.needsSyncLocked(l.changes), l.closed
+	needed := e.needsSyncLocked(l.changes)
+	closed := l.closed
 	l.mu.Unlock()
 	if !needed || closed {
 		return
@@ -117,7 +118,9 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 		return *l.failure.Load()
 	}
 
-	upTo, from, to := l.changes, e.syncedSize, e.size
+	upTo := l.changes
+	from := e.syncedSize
+	to := e.size
 	e.syncingSize = e.size
 	l.mu.Unlock()
 	err := f.Sync()
@@ -134,7 +137,9 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	}
 
 	// The fsync may have missed a change that overlapped it.
-	e.unsynced, e.inherited, e.syncedSize = 0, false, e.syncingSize
+	e.unsynced = 0
+	e.inherited = false
+	e.syncedSize = e.syncingSize
 	e.unwatched = false
 	e.sums.forget(e.syncedSize)
 	if e.last > upTo {

@@ -72,7 +72,8 @@ func (w *writer) open() (err error) {
 		if err != nil {
 			return err
 		}
-		f.size, f.suspect = info.Size(), info.Size() > firstFrame
+		f.size = info.Size()
+		f.suspect = info.Size() > firstFrame
 		if err := errors.Join(f.grow(pageSize), f.file.Sync()); err != nil {
 			return err
 		}
@@ -91,7 +92,8 @@ func (w *writer) reserve(f *logFile, size int64) error {
 		if err != nil {
 			return err
 		}
-		f.size, f.suspect = left, false
+		f.size = left
+		f.suspect = false
 	}
 	return f.grow(size)
 }
@@ -117,7 +119,8 @@ type growthError struct{ error }
 func (e growthError) Unwrap() error { return e.error }
 
 func (w *writer) write(h header, offset int64, frame []byte) error {
-	f, end := &w.files[h.generation%2], offset+int64(len(frame))
+	f := &w.files[h.generation%2]
+	end := offset + int64(len(frame))
 	if err := w.reserve(f, firstFrame+end); err != nil {
 		return growthError{err}
 	}
@@ -131,7 +134,8 @@ func (w *writer) write(h header, offset int64, frame []byte) error {
 		return err
 	}
 
-	w.header, w.length = h, end
+	w.header = h
+	w.length = end
 	header{h.id, h.generation, end}.seal(w.endMark[:])
 	w.other().file.WriteAt(w.endMark[:], 0) // an outdated or missing mark only detects less damage
 	return nil
@@ -143,5 +147,6 @@ func (w *writer) close() {
 			f.file.Close() // each commit was synced
 		}
 	}
-	w.files, w.ready = [2]logFile{}, false
+	w.files = [2]logFile{}
+	w.ready = false
 }
