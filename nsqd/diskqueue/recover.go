@@ -13,6 +13,14 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
+// Open rebuilds a queue from the meta file and the segments. They can disagree: the meta file is usually behind the
+// segments after a crash, and either can be missing or damaged. Scanning all segments would always give the right
+// depth, but would make the start of a large queue slow. Open therefore follows these rules:
+//
+//   - It relies on the meta file only as far as the sizes of the segments confirm it, and scans everything else.
+//   - Without a valid read position, it reads every segment that it finds. That repeats messages, but loses none.
+//   - It removes only the segments before a valid read position, and an incomplete frame at the end of a segment.
+
 // maxMeta bounds the meta file: five numbers of at most 20 digits.
 const maxMeta = 256
 
@@ -37,6 +45,27 @@ func (s state) String() string {
 	return fmt.Sprintf("%d\n%d,%d\n%d,%d\n", s.depth, s.released.segment, s.released.offset, s.tail.segment, s.tail.offset)
 }
 
+// truncated reports whether seg is shorter than the positions require. seg must be one of the segments from the
+// released position to the tail.
+func (s state) truncated(seg *segment) bool {
+	if seg.number == s.released.segment && seg.size < s.released.offset {
+		return true
+	}
+	if seg.number == s.tail.segment {
+		return seg.size < s.tail.offset
+	}
+	return seg.size == 0 // a segment before the tail was created for at least one message
+}
+
+// firstUnused returns the lowest segment number to which the positions prove no write.
+func (s state) firstUnused() int64 {
+	if s.tail.offset > 0 {
+		return s.tail.segment + 1
+	}
+	return s.tail.segment
+}
+
+// parseState parses a meta file. In a valid state, the released position is never after the tail.
 func parseState(text []byte) (s state, err error) {
 	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if len(lines) != 3 {
@@ -67,7 +96,7 @@ func parseState(text []byte) (s state, err error) {
 }
 
 func (p position) before(o position) bool {
-	return p.segment < o.segment || p.segment == o.segment && p.offset < o.offset
+	return p.segment < o.segment || (p.segment == o.segment && p.offset < o.offset)
 }
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
@@ -79,6 +108,8 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	if err != nil {
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
 	}
+
+	// Positions or gaps that have changed during the write need another one.
 	q.mu.Lock()
 	q.moved = q.stateLocked() != s ||
 		slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
@@ -86,6 +117,8 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	return nil
 }
 
+// replaceMeta atomically gives the meta file the content text. Without a log, a power failure can bring back the
+// previous content until the directory is synced. That only repeats messages; see also syncBeforeRemoval.
 func (q *Queue) replaceMeta(text []byte, u datadir.Urgency) error {
 	if journal := q.dir.journal(); journal != nil {
 		return journal.Replace(q.dir.path(q.meta()), text, u)
@@ -112,7 +145,7 @@ func (q *Queue) forgetMeta() {
 		return
 	}
 	if err == nil {
-		// If a power failure brought back the old positions, the gap after them would hide later segments.
+		// If a power failure brought back the old positions, the missing numbers after them would hide later segments.
 		err = errors.Join(f.Truncate(0), f.Sync())
 		f.Close()
 	}
@@ -121,118 +154,175 @@ func (q *Queue) forgetMeta() {
 	}
 }
 
-// recover rebuilds the queue's state from its files. It trusts the meta file only as far as the
-// segments confirm it, because that file may be outdated or missing.
-func (q *Queue) recover() error {
-	var meta state
-	sound := false // the meta file exists and is valid
+// A storedMeta is the meta file as Open has found it. A missing or empty file is neither valid nor corrupt.
+type storedMeta struct {
+	state   // zero unless valid
+	valid   bool
+	corrupt bool
+}
+
+// readMeta reads the meta file. It reports a corrupt file, but returns no error for it, because the segments can
+// be read without it.
+func (q *Queue) readMeta() (storedMeta, error) {
 	text, err := q.dir.Read(q.meta(), maxMeta)
-	switch {
-	case err == nil:
-		q.begun = true
-		if len(text) == 0 {
-			break // never written
-		}
-		q.hasMeta = true
-		if meta, err = parseState(text); err != nil {
-			q.report(&Damage{File: q.meta(), To: int64(len(text)), Reason: err.Error() + "; all segments are read from the beginning"})
-			q.unsettled = true
-			meta = state{}
-			break
-		}
-		sound = true
-	case !errors.Is(err, fs.ErrNotExist):
-		return err
+	if errors.Is(err, fs.ErrNotExist) {
+		return storedMeta{}, nil
+	}
+	if err != nil {
+		return storedMeta{}, err
 	}
 
-	complete, err := q.find(meta, sound)
+	q.begun = true
+	if len(text) == 0 { // see create and forgetMeta
+		return storedMeta{}, nil
+	}
+	q.hasMeta = true
+	s, err := parseState(text)
+	if err != nil {
+		q.report(&Damage{File: q.meta(), To: int64(len(text)), Reason: err.Error() + "; all segments are read from the beginning"})
+		q.unsettled = true
+		return storedMeta{corrupt: true}, nil
+	}
+	return storedMeta{state: s, valid: true}, nil
+}
+
+// recover rebuilds the queue's state from its files, by the rules at the top of this file. The queue is not in use
+// yet, so recover needs no lock.
+func (q *Queue) recover() error {
+	meta, err := q.readMeta()
+	if err != nil {
+		return err
+	}
+	complete, err := q.find(meta)
 	if err != nil {
 		return err
 	}
 	if err := q.findChecksums(meta.tail); err != nil {
 		return err
 	}
+
+	// Only valid positions can prove that data is missing.
 	var missing []*Damage
-	if sound && !complete && !q.forgotten(meta) {
-		missing = q.missing(meta)
+	if meta.valid && !complete && !q.forgotten(meta.state) {
+		missing = q.missing(meta.state)
 	}
-	q.head = meta.released
-	q.next = max(meta.tail.segment, meta.released.segment)
-	if n := len(q.segments); n > 0 {
-		q.next = max(q.next, q.segments[n-1].number+1)
-	} else {
-		q.next, q.head = q.nextOf(meta), position{}
-		q.head.segment = q.next
-		q.moved = q.hasMeta && (!sound || meta != q.stateLocked())
-		q.reportMissing(missing, meta.depth)
-		if sound && complete {
-			q.removeStale(meta.released.segment)
-		}
-		return nil
+	if len(q.segments) > 0 {
+		return q.recoverSegments(meta, complete, missing)
 	}
+
+	// Nothing is left to read, so any recorded messages are lost.
+	q.next = meta.firstUnused()
+	q.head = position{segment: q.next}
+	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked()) // a new queue writes no file
+	q.reportMissing(missing, meta.depth)
+	if complete {
+		q.removeStale(meta.released.segment)
+	}
+	return nil
+}
+
+// recoverSegments completes recover for a queue that has segments. complete is the result of find, and missing
+// lists the data that the meta file refers to but the segments lack.
+func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damage) error {
+	first, last := q.segments[0], q.segments[len(q.segments)-1]
+	q.next = max(meta.tail.segment, last.number+1)
 
 	// An fsync of the earlier process may have failed. On ext4, later writes to the same block would then be lost
 	// although their own fsync succeeds. A new segment also keeps messages with and without checksums apart.
 	q.sealed = true
 
-	first := q.segments[0]
+	q.head = meta.released
 	switch {
 	case first.number != q.head.segment:
+		// The segment of the read position does not exist, so reading starts with the next one that does.
 		q.head = position{segment: first.number}
 	case q.head.offset > first.size:
 		// The file was truncated below the read position, so nothing in it is left to read.
 		q.head.offset = first.size
 	}
 
-	// Do not scan the part that the meta file covers, because it may be very large.
-	from := q.head
-	trusted := sound && complete && meta.depth >= 0 && meta.released == q.head
-	if trusted {
-		from = meta.tail
-		q.depth = meta.depth
-	}
-	lost := meta.depth
-	newer := unrecorded{from: meta.tail, unsynced: !q.o.Restored && (sound || len(text) == 0)}
-	for _, s := range q.segments {
-		known := trusted && (s.number < from.segment || s.number == from.segment && from.offset > 0)
-		if known {
-			s.left = unknown
-		}
-		if s.number < from.segment {
-			continue
-		}
-		offset := int64(0)
-		if s.number == from.segment {
-			offset = from.offset
-		}
-		n, err := q.survey(s, offset, newer)
-		if err != nil {
-			return err
-		}
-		q.depth += n
-		switch {
-		case len(missing) == 0 || s.number > meta.tail.segment:
-		case s.number == meta.tail.segment && s.size > meta.tail.offset:
-			// Messages after the recorded write position are not included in the recorded depth.
-			before, err := q.count(s, q.offsetIn(s), meta.tail.offset)
-			if err != nil {
-				return err
-			}
-			lost -= before
-		default:
-			lost -= n
-		}
-		if !known {
-			s.left = n
-		}
+	// The recorded depth counts the messages between the recorded positions. It applies only if all their data
+	// is present, and if reading starts at the recorded position.
+	trusted := complete && meta.depth >= 0 && meta.released == q.head
+	lost, err := q.countMessages(meta, trusted, len(missing) > 0)
+	if err != nil {
+		return err
 	}
 	q.advanceLocked()
-	q.moved = !sound || q.stateLocked() != meta
+	q.moved = !meta.valid || q.stateLocked() != meta.state
 	q.reportMissing(missing, lost)
-	if trusted || sound && first.number <= meta.tail.segment { // a segment confirms the read position
+
+	// Only the meta file states that the earlier segments are consumed, so the other files must confirm its positions
+	// before those segments are deleted.
+	hasRecordedSegment := meta.valid && first.number <= meta.tail.segment
+	if trusted || hasRecordedSegment {
 		q.removeStale(meta.released.segment)
 	}
 	return nil
+}
+
+// countMessages sets the depth and the message count of each segment, and surveys the data that it scans. If the
+// recorded depth is trusted, it scans only the data after the recorded tail, because the rest may be very large.
+// Otherwise it scans from the head.
+//
+// lost is the recorded depth less the recorded messages that were found. It is valid only with countLost, which
+// excludes trusted.
+func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost int64, err error) {
+	scanFrom := q.head
+	if trusted {
+		scanFrom = meta.tail
+		q.depth = meta.depth
+	}
+	lost = meta.depth
+
+	// A gap after the recorded tail can be a torn write, unless a log has removed those. A corrupt meta file does
+	// not tell which data was synced, so every gap then counts as corruption.
+	newer := unrecorded{from: meta.tail, unsynced: !q.o.Restored && !meta.corrupt}
+
+	for _, s := range q.segments {
+		// The meta file has only the total of the messages that are not scanned, and no count for each segment.
+		hasUnscanned := trusted && position{segment: s.number}.before(scanFrom)
+		if hasUnscanned {
+			s.left = unknown
+		}
+		if s.number < scanFrom.segment {
+			continue
+		}
+
+		offset := int64(0)
+		if s.number == scanFrom.segment {
+			offset = scanFrom.offset
+		}
+		n, err := q.survey(s, offset, newer)
+		if err != nil {
+			return 0, err
+		}
+		q.depth += n
+		if !hasUnscanned {
+			s.left = n
+		}
+
+		if countLost {
+			recorded, err := q.countRecorded(s, n, meta.tail)
+			if err != nil {
+				return 0, err
+			}
+			lost -= recorded
+		}
+	}
+	return lost, nil
+}
+
+// countRecorded returns how many of the n unread messages of s precede the recorded tail. The recorded depth
+// includes only those.
+func (q *Queue) countRecorded(s *segment, n int64, tail position) (int64, error) {
+	switch {
+	case s.number > tail.segment:
+		return 0, nil
+	case s.number == tail.segment && s.size > tail.offset:
+		return q.count(s, q.offsetIn(s), tail.offset)
+	}
+	return n, nil
 }
 
 // forgotten reports whether meta comes from a log that has missed a forgetMeta, because its commits were failing.
@@ -251,7 +341,9 @@ func (q *Queue) offsetIn(s *segment) int64 {
 	return 0
 }
 
-// missing returns the data that meta refers to but the segments lack.
+// missing returns the data that meta refers to but q.segments lack, in order: one Damage for each run of missing
+// files, and one for each file that is too short. It uses only the sizes of the files, so a segment in the middle
+// that was truncated but is not empty goes unnoticed until Next reads it; see settleDepthLocked.
 func (q *Queue) missing(meta state) (all []*Damage) {
 	if meta.released == meta.tail {
 		return nil // there was nothing to read
@@ -268,6 +360,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 		return 0
 	}
+	// gone records that the segments from first to last do not exist.
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from {
@@ -279,9 +372,9 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		all = append(all, d)
 	}
 
-	next := from
+	next := from // the number that the next segment should have
 	for _, s := range q.segments {
-		if s.number > to {
+		if s.number > to { // it is newer than the meta file, which requires nothing of it
 			break
 		}
 		if s.number > next {
@@ -294,11 +387,12 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 				File: q.file(s.number), From: s.size, To: end,
 				Reason: "the file is shorter than the queue's metadata records",
 			})
-		case s.size == 0 && s.number < to:
+		case s.size == 0 && s.number < to: // its size is not recorded, but it was created for a message
 			all = append(all, &Damage{File: q.file(s.number), Reason: emptied})
 		}
 	}
 
+	// The loop has found the missing files before an existing one. Those at the end remain.
 	if meta.tail.offset == 0 {
 		to-- // the last segment may not have been created yet
 	}
@@ -308,6 +402,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 	return all
 }
 
+// emptied is the Damage.Reason for an empty segment before the tail.
 const emptied = "the file is empty"
 
 // reportMissing reports the results of missing together with lost, the number of lost messages,
@@ -322,8 +417,8 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 	for _, d := range missing {
 		switch {
 		case lost < 0 && d.Reason == emptied:
-			continue
-		case lost < 0:
+			continue // a failed Put can leave an empty segment, so only a count could prove a loss
+		case lost < 0: // the report has no number
 		case len(missing) == 1:
 			d.Reason += fmt.Sprintf(", %d messages are missing", lost)
 		default:
@@ -343,100 +438,114 @@ func (q *Queue) settleAfterOpen() {
 	}
 }
 
-// nextOf returns the number for the first segment of a queue that currently has none.
-func (q *Queue) nextOf(meta state) int64 {
-	n := max(meta.tail.segment, meta.released.segment)
-	if meta.tail.offset > 0 || n == meta.released.segment && meta.released.offset > 0 {
-		n++ // that number was already used
+// find fills in q.segments with the existing segments from the released position on, in order. complete reports that
+// meta is valid, and that no segment it refers to is missing or truncated.
+//
+// find looks the segments up by name where it can, because listing the directory is slow; see maxProbe.
+func (q *Queue) find(meta storedMeta) (complete bool, err error) {
+	if meta.valid && meta.tail.segment-meta.released.segment <= maxProbe {
+		if complete, err = q.probeRecorded(meta.state); err != nil {
+			return false, err
+		}
 	}
-	return n
+
+	switch {
+	case complete:
+		// A crash can leave segments that are newer than the meta file.
+		return true, q.probeFrom(meta.tail.segment+1, q.o.Listed)
+	case q.begun:
+		// A meta file exists, but is unusable, disagrees with the files or refers to too many of them. Only a
+		// listing finds all segments, whatever their numbers are.
+		return q.findListed(meta)
+	default:
+		// Without a meta file, the queue is normally new, which must not cost a listing. Its first segment
+		// would have the number 0.
+		return false, q.probeFrom(0, nil)
+	}
 }
 
-// find fills in q.segments. complete is false if a segment that meta refers to is missing or
-// truncated.
-func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
-	add := func(number int64) (found bool, err error) {
-		size, err := q.dir.Size(q.file(number))
-		if errors.Is(err, fs.ErrNotExist) {
+// probeRecorded adds the segments from the released position to the tail, and reports whether all are present and
+// long enough. It stops at the first one that is not.
+func (q *Queue) probeRecorded(meta state) (complete bool, err error) {
+	for n := meta.released.segment; n <= meta.tail.segment; n++ {
+		s, err := q.addSegment(n)
+		switch {
+		case err != nil:
+			return false, err
+		case s == nil:
+			notCreatedYet := n == meta.tail.segment && meta.tail.offset == 0
+			return notCreatedYet, nil
+		case meta.truncated(s):
 			return false, nil
 		}
-		if err != nil {
-			return false, err
-		}
-		q.segments = append(q.segments, &segment{number: number, size: size})
-		return true, nil
 	}
+	return true, nil
+}
 
-	from, to := meta.released.segment, meta.tail.segment
-	complete = sound
-	if to-from > maxProbe || to < from {
-		complete = false
-	}
-	for n := from; complete && n <= to; n++ {
-		found, err := add(n)
-		if err != nil {
-			return false, err
-		}
-		// The last segment may not have been created yet.
-		complete = found || n == to && meta.tail.offset == 0
-		if found {
-			size := q.segments[len(q.segments)-1].size
-			if n == from && size < meta.released.offset || n == to && size < meta.tail.offset || n < to && size == 0 {
-				complete = false
-				break
-			}
-		}
-	}
-	if !complete && q.begun {
-		// The files do not match the meta file, so list the whole directory.
-		q.segments = nil
-		numbers, err := q.list()
-		if err != nil {
-			return false, err
-		}
-		known := int64(0) // segments that match the meta file
-		for _, n := range numbers {
-			if n < from {
-				continue
-			}
-			found, err := add(n)
-			if err != nil {
-				return false, err
-			}
-			if found && n <= to {
-				size := q.segments[len(q.segments)-1].size
-				if (n > from || size >= meta.released.offset) && (n < to && size > 0 || n == to && size >= meta.tail.offset) {
-					known++
-				}
-			}
-		}
-		return sound && to >= from && known == to-from+1, nil
-	}
-	// Look for segments that are newer than the meta file, or for all segments if there is no meta
-	// file. Two consecutive missing numbers end the search, unless the caller has listed a later one.
-	n := to + 1
-	if !sound {
-		n = 0
-	}
-	listed := slices.Sorted(slices.Values(q.o.Listed))
-	for missing := 0; ; n++ {
-		if missing >= 2 {
+// probeFrom adds the segments with the numbers from first on. One missing file does not hide the later ones. Two
+// consecutive missing files end the search, unless listed has a later number; see Options.Listed.
+func (q *Queue) probeFrom(first int64, listed []int64) error {
+	listed = slices.Sorted(slices.Values(listed))
+	misses := 0
+	for n := first; ; n++ {
+		if misses >= 2 {
 			i, _ := slices.BinarySearch(listed, n)
-			if !sound || i == len(listed) {
-				break
+			if i == len(listed) {
+				return nil
 			}
 			n = listed[i]
 		}
-		found, err := add(n)
+
+		s, err := q.addSegment(n)
+		switch {
+		case err != nil:
+			return err
+		case s == nil:
+			misses++
+		default:
+			misses = 0
+		}
+	}
+}
+
+// findListed is find with a listing of the directory. It replaces q.segments.
+func (q *Queue) findListed(meta storedMeta) (complete bool, err error) {
+	q.segments = nil
+	numbers, err := q.list()
+	if err != nil {
+		return false, err
+	}
+
+	from, to := meta.released.segment, meta.tail.segment
+	var intact int64 // of the segments that meta refers to
+	for _, n := range numbers {
+		if n < from { // it is consumed; see removeStale
+			continue
+		}
+		s, err := q.addSegment(n)
 		if err != nil {
 			return false, err
 		}
-		missing++
-		if found {
-			missing = 0
+		if s != nil && n <= to && !meta.truncated(s) {
+			intact++
 		}
 	}
-	return complete, nil
+	return meta.valid && intact == to-from+1, nil
+}
+
+// addSegment appends the segment with the number to q.segments, and returns it. It returns nil if the file does not
+// exist.
+func (q *Queue) addSegment(number int64) (*segment, error) {
+	size, err := q.dir.Size(q.file(number))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &segment{number: number, size: size}
+	q.segments = append(q.segments, s)
+	return s, nil
 }
 
 // list returns the sorted numbers of all the queue's segments in the directory.
@@ -456,7 +565,8 @@ func (q *Queue) list() ([]int64, error) {
 			continue
 		}
 		n, err := strconv.ParseInt(digits, 10, 64)
-		if err == nil && n >= 0 && n < 1<<60 && q.file(n) == name {
+		inRange := err == nil && n >= 0 && n < 1<<60
+		if inRange && q.file(n) == name { // ParseInt also accepts spellings that the queue never uses
 			numbers = append(numbers, n)
 		}
 	}
@@ -468,13 +578,14 @@ func (q *Queue) list() ([]int64, error) {
 // occurs between writing the positions and removing the segments, or before a failed removal is repeated.
 func (q *Queue) removeStale(first int64) {
 	numbers := slices.DeleteFunc(slices.Clone(q.o.Listed), func(n int64) bool { return n >= first })
+	// Without a list, the search goes back from the read position to the first missing file.
 	for n := first - 1; q.o.Listed == nil && n >= max(0, first-maxProbe); n-- {
 		if _, err := q.dir.Size(q.file(n)); err != nil {
 			break
 		}
 		numbers = append(numbers, n)
 	}
-	slices.Sort(numbers) // in this order, an interruption leaves no gap
+	slices.Sort(numbers) // the oldest is removed first, so that this search finds the rest after an interruption
 	stale := make([]*segment, len(numbers))
 	for i, n := range numbers {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", q.file(n))

@@ -176,7 +176,8 @@ func (w *window) confirms(offset, n int64) (bool, error) {
 // frame returns the length of the message whose frame starts at offset, and loads the frame into
 // the window. If the segment is corrupt there, ok is false and n is the value of the length field.
 //
-// If the frame is not followed by a valid frame, one of the two lengths is corrupt. This frame is
+// A corrupt length can still be in the allowed range, and would then swallow the following messages. frame therefore
+// also examines what follows. If that is no valid frame, one of the two lengths is corrupt. This frame is
 // considered the corrupt one if another valid frame starts inside it, unless the checksum file lists this one.
 func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	peek := w.peek()
@@ -187,14 +188,17 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	if !ok {
 		return n, false, nil
 	}
+
 	next := offset + prefix + n
-	if err := w.load(offset, next-offset+peek); err != nil {
+	if err := w.load(offset, next-offset+peek); err != nil { // with the next header, which confirms needs
 		return 0, false, err
 	}
 	if loaded := int64(binary.BigEndian.Uint32(w.bytes(offset, prefix))); loaded != n {
-		return loaded, false, nil // a log has zeroed a lost write between the two reads
+		// The second load has read the length again. Meanwhile, the redo log has zeroed a write that the disk lost.
+		return loaded, false, nil
 	}
-	if w.plausible == nil {
+
+	if w.plausible == nil { // a length alone cannot tell a frame from the bytes of a body
 		return n, true, nil
 	}
 	if confirmed, err := w.confirms(offset, n); confirmed || err != nil {
@@ -205,7 +209,7 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 			return n, false, nil
 		}
 	}
-	return n, true, nil
+	return n, true, nil // the corruption starts after this frame
 }
 
 // message returns the verified message whose frame starts at offset, and the offset of the next frame.
@@ -254,10 +258,11 @@ func (w *window) resume(offset int64) (int64, error) {
 }
 
 // torn reports whether the bytes from offset to the end of the segment look like a write that was
-// interrupted by a power failure: a partial frame, or zeros.
+// interrupted by a power failure: a partial frame, or zeros. Open truncates such bytes, so anything else must
+// count as corruption, which is preserved.
 func (w *window) torn(offset int64) (bool, error) {
 	rest := w.end - offset
-	if rest < prefix {
+	if rest < prefix { // the write ended within the length
 		return true, nil
 	}
 
@@ -265,10 +270,12 @@ func (w *window) torn(offset int64) (bool, error) {
 		return false, err
 	}
 	n := int64(int32(binary.BigEndian.Uint32(w.bytes(offset, prefix))))
-	if n >= int64(w.min) && n <= int64(w.max) && prefix+n > rest {
+	validLength := n >= int64(w.min) && n <= int64(w.max)
+	if validLength && prefix+n > rest { // the write ended within the message
 		return true, nil
 	}
 
+	// If the file's new size reached the disk but its data did not, all remaining bytes are zero.
 	for offset < w.end {
 		if err := w.load(offset, 1); err != nil {
 			return false, err
@@ -284,26 +291,26 @@ func (w *window) torn(offset int64) (bool, error) {
 	return true, nil
 }
 
-// count returns the number of frames that Next would return from offset on. sound is the start of
+// count returns the number of frames that Next would return from offset on. validEnd is the start of
 // any corruption that extends to the end of the segment, and otherwise the end of the segment.
 // damaged reports whether there is any corruption.
-func (w *window) count(offset int64) (frames, sound int64, damaged bool, err error) {
-	sound = offset
+func (w *window) count(offset int64) (frames, validEnd int64, damaged bool, err error) {
+	validEnd = offset
 	for offset < w.end {
 		n, ok, err := w.frame(offset)
 		if err != nil {
-			return frames, sound, damaged, err
+			return frames, validEnd, damaged, err
 		}
 		if !ok {
 			damaged = true
 			if offset, err = w.resume(offset); err != nil {
-				return frames, sound, damaged, err
+				return frames, validEnd, damaged, err
 			}
 			continue
 		}
 		frames++
 		offset += prefix + n
-		sound = offset
+		validEnd = offset
 	}
-	return frames, sound, damaged, nil
+	return frames, validEnd, damaged, nil
 }

@@ -24,13 +24,14 @@ func (u unrecorded) offsetIn(s *segment) int64 {
 	return 0
 }
 
-// survey counts the messages of s from offset on, truncates an incomplete message at its end, and determines the
-// causes of the gaps in its unrecorded part.
+// survey scans s from offset on for Open, and returns the number of messages there. It truncates an incomplete
+// message at the end, determines the causes of the gaps in the unrecorded part, and syncs the file. Any other
+// damage stays in the file, and Next skips and preserves it.
 func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
 	}
-	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
+	f, err := q.dir.Open(q.file(s.number), os.O_RDWR) // for the truncation and the fsync
 	if err != nil {
 		return 0, err
 	}
@@ -42,21 +43,26 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	defer reader.Close()
 
 	w := window{format: q.format, file: reader, end: s.size}
-	n, sound, damaged, err := w.count(offset)
+	n, validEnd, damaged, err := w.count(offset)
 	torn := false
-	if err == nil && sound < s.size {
-		torn, err = w.torn(sound)
+	if err == nil && validEnd < s.size {
+		torn, err = w.torn(validEnd)
 	}
 	if err != nil {
 		return 0, err
 	}
 
-	unsyncedEnd := u.unsynced && sound >= u.offsetIn(s)
+	// A crash explains a torn end only in the unrecorded part. That end then needs no further explanation.
+	unsyncedEnd := u.unsynced && validEnd >= u.offsetIn(s)
 	end := s.size
 	if torn && unsyncedEnd {
-		end = sound
+		end = validEnd
 	}
-	if damaged || u.unsynced && s.checksummed.Load() {
+
+	// A torn write can also leave a valid frame with a zeroed sector in its body. count does not notice that,
+	// but the checksums reveal it.
+	mayHaveTornBodies := u.unsynced && s.checksummed.Load()
+	if damaged || mayHaveTornBodies {
 		if err := q.explainGaps(s, span{u.offsetIn(s), end}, u.unsynced); err != nil {
 			return 0, err
 		}
@@ -64,16 +70,16 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 
 	if torn {
 		q.report(&Damage{
-			File: q.file(s.number), From: sound, To: s.size, Unsynced: unsyncedEnd,
+			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: unsyncedEnd,
 			Reason: "removed an incomplete message from the end of the file",
 		})
-		if err := f.Truncate(sound); err != nil { // this process still ignores the excess bytes
+		if err := f.Truncate(validEnd); err != nil { // this process still ignores the excess bytes
 			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 		}
-		s.size = sound
+		s.size = validEnd
 	}
 
-	if torn || !q.o.Restored {
+	if torn || !q.o.Restored { // a log's recovery has synced the file, but not this truncation
 		q.syncInherited(s, f)
 	}
 	return n, nil
@@ -92,8 +98,11 @@ func (q *Queue) syncInherited(s *segment, f file) {
 	}
 }
 
-// explainGaps examines the unrecorded part of s. With unsynced, it records the gaps that have a zeroed sector as
-// incomplete writes. It counts the messages of the other gaps, unless they still have a frame for Next to count.
+// explainGaps decides for each gap in part, the unrecorded part of s, whether a crash or corruption has caused it.
+// Only Open can do so, because the next write of the positions makes that part look like synced data.
+//
+// With unsynced, a crash may have left incomplete writes in part, and a gap with a zeroed sector is recorded as one.
+// The messages of the other gaps are lost to corruption, and are passed to Options.Skipped.
 func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 	f, err := q.openSegment(s)
 	if err != nil {
@@ -102,6 +111,7 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 	defer f.Close()
 
 	w := window{format: q.format, file: f, end: part.to}
+	// Each iteration moves at to the next frame, or to the next run of bytes without a valid frame.
 	for at := (span{part.from, part.from}); at.to < part.to; {
 		previous := at
 		at.from = at.to
@@ -122,10 +132,12 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 		case err != nil:
 			return err
 		case incomplete && unsynced:
-			q.loadGaps(s)
+			q.loadGaps(s) // the gap file is replaced as a whole, so its spans must be kept
 			s.gaps.unsynced.add(at.from, at.to)
 			s.gaps.changed = true
 		case !framed:
+			// The depth does not include these messages, so no reader would notice their loss. In contrast, Next
+			// counts a corrupt message that still has its frame.
 			q.countSkipped(max(1, entriesIn(f, at)))
 			q.unsettled = true
 		}
