@@ -90,7 +90,8 @@ func (q *Queue) applyBudgetLocked() {
 	if !exceeded || q.charged < share {
 		return
 	}
-	removable := q.trimLocked(share) && q.drainedLocked() || q.indexLocked(q.releasedLocked().segment) > 0
+	trimmed := q.trimLocked(share)
+	removable := (trimmed && q.drainedLocked()) || q.hasConsumedSegmentLocked()
 	if removable && !q.freeing {
 		q.freeing = true
 		q.armLocked(0)

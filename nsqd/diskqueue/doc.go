@@ -18,6 +18,20 @@
 // The caller defines the message format, locks the directory against other processes, and
 // decides when to stop writing to a full disk.
 //
+// # Terms
+//
+//   - A segment is one data file, and a frame is one message in it, with its length.
+//   - The tail is the write position, and the head is the position of Next.
+//   - A message is held from Next until Release; see Options.Hold. The released position is that of the oldest held
+//     message, or else the head. The messages before it are consumed, and the next Open starts reading there.
+//   - The positions are the content of the meta file: the released position, the tail and the depth between them.
+//   - A sealed segment accepts no more messages. A rolled segment has a successor or was sealed, but is still open
+//     because it awaits its fsync.
+//   - A round syncs the messages that were put since the previous round. It may also write the positions and remove
+//     consumed segments. Only one round runs at a time, in the goroutine that needs it.
+//   - A gap is a part of a segment that has no usable message. A torn write is one that a crash has left incomplete.
+//   - The log, or journal, is nsqd's optional redo log, which wraps the file system; see datadir.Journal.
+//
 // # Files
 //
 // The segments, <name>.diskqueue.%06d.dat, consist of frames: a big-endian int32 length
@@ -26,9 +40,20 @@
 // The meta file, <name>.diskqueue.meta.dat, has three lines: the depth,
 // the reader's segment and offset, and the writer's segment and offset.
 //
-// Messages are synced first, then the positions are written, and then consumed segments are
-// removed. The meta file is therefore never ahead of the segments. If it is behind, Open scans
-// the segments from the recorded write position.
+// # Order of writes
+//
+// No operation changes a segment and the meta file atomically, and a crash can occur between any two steps.
+// A round therefore orders its steps so that a crash can repeat messages, but cannot lose synced ones:
+//
+//  1. It syncs the messages, and the directory if a segment is new. Unless an fsync fails, the meta file is
+//     therefore never ahead of the segments. If it is behind, Open scans the segments from the recorded tail.
+//  2. It waits until the new holder of the consumed messages has made them durable (Options.LetGo). The next
+//     Open does not return the messages before the saved position, so that holder then has the only copy.
+//  3. It writes the gap files. Open recognizes a torn write only after the recorded tail, so it could not
+//     determine the cause of these gaps again.
+//  4. It replaces the meta file atomically.
+//  5. It syncs the directory, and then removes the consumed segments. Positions that still referred to a removed
+//     segment would make Open report its messages as lost. Open removes the segments that a crash leaves behind.
 //
 // On a full disk, the positions can be written only after consumed segments are removed. The
 // meta file is then truncated before the removal and rewritten after it. If Open finds it

@@ -1,9 +1,6 @@
 package diskqueue
 
-import (
-	"cmp"
-	"fmt"
-)
+import "fmt"
 
 // A failedSync records that the messages before a position may not have reached the disk. A later
 // fsync does not change that, because the kernel may have dropped their pages.
@@ -28,15 +25,12 @@ func (q *Queue) unsafeLocked() error {
 	if q.unsafe == nil {
 		return nil
 	}
-	if !q.unsafe.damaged && !q.releasedLocked().precedes(q.unsafe.end) {
+	// Once the affected messages were read intact and released, the disk need not have them.
+	if !q.unsafe.damaged && !q.releasedLocked().before(q.unsafe.end) {
 		q.unsafe = nil
 		return nil
 	}
 	return q.unsafe.err
-}
-
-func (p position) precedes(other position) bool {
-	return cmp.Or(cmp.Compare(p.segment, other.segment), cmp.Compare(p.offset, other.offset)) < 0
 }
 
 // Drained reports whether the queue has neither unread nor held messages.

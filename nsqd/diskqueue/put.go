@@ -101,7 +101,10 @@ func (q *Queue) checkLength(n int) error {
 	return nil
 }
 
+// put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. Only with
+// SyncEvery 1 does it promise durability, so only then does it return the error of an fsync. For records, see append.
 func (q *Queue) put(frames []byte, n int64, records []Record) error {
+	// Each rolled segment stays open until a round has synced it, so a writer must not outrun the rounds.
 	q.mu.Lock()
 	var behind *batch
 	if len(q.rolled) >= maxRolled {
@@ -113,23 +116,25 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 	}
 
 	batch, unsynced, err := q.append(frames, n, records)
-	if isFull(err) && q.GiveBack() {
+	if isFull(err) && q.GiveBack() { // the failed append was undone, so a second one adds no duplicates
 		batch, unsynced, err = q.append(frames, n, records)
 	}
 	if err != nil {
 		return fmt.Errorf("put to disk queue %s: %w", q.name, err)
 	}
-	every := q.o.SyncEvery
+
+	every := q.o.SyncEvery // if negative, no case applies
 	switch {
 	case every == 1:
 		err = q.wait(batch)
 	case every > 0 && unsynced >= 2*every:
-		// Wait for the sync, but do not fail this Put if it fails.
+		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
 		q.wait(batch) // the round reports the error
 	case every > 0:
 		// A few large messages can fill a segment. Its fsync then overlaps the next writes.
 		q.mu.Lock()
-		if unsynced >= every || len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment {
+		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
+		if unsynced >= every || filledLargeSegment {
 			q.armLocked(0)
 		}
 		q.mu.Unlock()
@@ -140,15 +145,18 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 // A piece is the part of a Put that is written to one segment.
 type piece struct {
 	segment    *segment
-	file       file
-	start, end int64
+	file       file  // nil if the Put has already synced and closed it
+	start, end int64 // offsets in the segment
 	messages   int64
-	created    bool
+	created    bool // the Put has created the segment, which is not in Queue.segments yet
 }
 
 // append writes frames and then makes them visible to readers, all or none. It returns the sync
 // batch that they belong to, and the number of messages in that batch. Unless records is nil, it has n
-// elements and receives the locations of the messages.
+// elements and receives the locations of the messages. n is at least 1.
+//
+// Readers and rounds see only the segments and sizes in q.segments, which change after the last write has
+// succeeded. No reader or position therefore refers to the frames of a failed append, and undo can remove them.
 func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsynced int64, err error) {
 	if q.o.Admit != nil {
 		size := int64(len(frames))
@@ -164,90 +172,129 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 	q.writing.Lock()
 	defer q.writing.Unlock()
 
-	q.mu.Lock()
-	if q.closed {
-		q.mu.Unlock()
-		return nil, 0, ErrClosed
+	tail, next, err := q.openTail()
+	if err != nil {
+		return nil, 0, err
 	}
-	if len(q.orphans) > 0 {
-		q.mu.Unlock()
-		q.removeOrphans()
-		q.mu.Lock()
-	}
-	var last piece // stays zero if a new segment is needed
-	if i := len(q.segments); i > 0 && !q.sealed {
-		s := q.segments[i-1]
-		last = piece{segment: s, file: q.out, start: s.size, end: s.size}
-	}
-	next := q.next
-	q.mu.Unlock()
-
-	if last.segment != nil && last.file == nil {
-		if last.file, err = q.reopen(last.segment); err != nil {
-			return nil, 0, err
-		}
-		if last.file == nil {
-			last = piece{}
-		}
-		q.mu.Lock()
-		q.out = last.file
-		q.sealed = last.file == nil
-		q.mu.Unlock()
-	}
-
-	var pieces []piece
-	all := frames
-	for len(frames) > 0 {
-		fits, messages := q.fit(frames, last.end)
-		if last.segment == nil || fits == 0 {
-			if len(pieces) > 0 && last.created {
-				// Sync and close a segment that this Put has both created and filled, although the
-				// lock is held. Otherwise a Put that spans many small segments would keep them all
-				// open.
-				if err = last.file.Sync(); err != nil {
-					break
-				}
-				q.syncChecksums(last.file)
-				last.file.Close()
-				pieces[len(pieces)-1].file = nil
-			}
-			last = piece{created: true}
-			err = q.retry(0, func() (err error) {
-				last.segment, last.file, err = q.create(next)
-				return err
-			})
-			if err != nil {
-				break
-			}
-			next = last.segment.number + 1
-			fits, messages = q.fit(frames, 0)
-		}
-		last.start = last.end
-		last.end = last.end + fits
-		last.messages = messages
-		pieces = append(pieces, last)
-		if err = q.writeFrames(last.file, frames[:fits], last.start); err != nil {
-			break
-		}
-		if records != nil {
-			locateFrames(records[:messages], frames, Position{last.segment.number, last.start})
-			records = records[messages:]
-		}
-		frames = frames[fits:]
-	}
+	pieces, err := q.writePieces(tail, next, frames, records)
 	if err != nil {
 		q.undo(pieces)
 		return nil, 0, err
 	}
-	if last.created {
+	if last := pieces[len(pieces)-1]; last.created {
+		next = last.segment.number + 1
 		q.announce(last.segment.number, next)
 	}
 
+	// One critical section adds the messages to the queue and to the batch. A round that saves a tail after
+	// them has therefore synced them, or follows the round that has.
 	q.mu.Lock()
-	q.rememberLocked(all, pieces)
+	q.rememberLocked(frames, pieces)
+	q.addPiecesLocked(pieces)
+	q.next = max(q.next, next)
+	q.depth += n
+	q.unsynced += n
+	q.failed = nil
+	q.changedLocked()
+	b, unsynced = q.batch, q.unsynced
+	q.mu.Unlock()
+	return b, unsynced, nil
+}
+
+// openTail prepares an append. It returns an empty piece at the end of the last segment, with an open file, or the
+// zero piece if a new segment is needed. next is the number for a new segment. q.writing is held.
+func (q *Queue) openTail() (tail piece, next int64, err error) {
+	q.mu.Lock()
+	if q.closed {
+		q.mu.Unlock()
+		return piece{}, 0, ErrClosed
+	}
+	if len(q.orphans) > 0 { // this append may need the number of a segment that a failed Put has left
+		q.mu.Unlock()
+		q.removeOrphans()
+		q.mu.Lock()
+	}
+	if i := len(q.segments); i > 0 && !q.sealed {
+		s := q.segments[i-1]
+		tail = piece{segment: s, file: q.out, start: s.size, end: s.size}
+	}
+	next = q.next
+	q.mu.Unlock()
+	if tail.segment == nil || tail.file != nil {
+		return tail, next, nil
+	}
+
+	// The file was closed while the queue was idle.
+	if tail.file, err = q.reopen(tail.segment); err != nil {
+		return piece{}, 0, err
+	}
+	unusable := tail.file == nil
+	q.mu.Lock()
+	q.out = tail.file
+	q.sealed = unusable
+	q.mu.Unlock()
+	if unusable {
+		return piece{}, next, nil
+	}
+	return tail, next, nil
+}
+
+// writePieces writes frames after p, the result of openTail, and creates segments from the number next on as they
+// are needed. It returns one piece for each segment that it has used. After an error, they include the piece whose
+// write has failed, and the caller must undo them. For records, see append. q.writing is held.
+func (q *Queue) writePieces(p piece, next int64, frames []byte, records []Record) (pieces []piece, err error) {
+	for len(frames) > 0 {
+		fits, messages := q.fit(frames, p.end)
+		if p.segment == nil || fits == 0 {
+			if p.created {
+				// Sync and close a segment that this Put has both created and filled, although the
+				// lock is held. Otherwise a Put that spans many small segments would keep them all
+				// open.
+				if err := p.file.Sync(); err != nil {
+					return pieces, err
+				}
+				q.syncChecksums(p.file)
+				p.file.Close()
+				pieces[len(pieces)-1].file = nil
+			}
+			if p, err = q.createPiece(next); err != nil {
+				return pieces, err
+			}
+			next = p.segment.number + 1
+			fits, messages = q.fit(frames, 0)
+		}
+
+		p.start = p.end
+		p.end += fits
+		p.messages = messages
+		pieces = append(pieces, p) // before the write, because a failed write can leave bytes to undo
+		if err := q.writeFrames(p.file, frames[:fits], p.start); err != nil {
+			return pieces, err
+		}
+		if records != nil {
+			locateFrames(records[:messages], frames, Position{p.segment.number, p.start})
+			records = records[messages:]
+		}
+		frames = frames[fits:]
+	}
+	return pieces, nil
+}
+
+// createPiece returns an empty piece in a new segment. For the number, see create.
+func (q *Queue) createPiece(number int64) (piece, error) {
+	p := piece{created: true}
+	err := q.retry(0, func() (err error) {
+		p.segment, p.file, err = q.create(number)
+		return err
+	})
+	return p, err
+}
+
+// addPiecesLocked makes the written pieces a part of their segments. q.writing is held.
+func (q *Queue) addPiecesLocked(pieces []piece) {
 	for _, p := range pieces {
 		if p.created {
-			if q.out != nil {
+			if q.out != nil { // the next round syncs and closes the previous segment
 				q.rolled = append(q.rolled, q.out)
 			}
 			q.out = p.file
@@ -260,14 +307,6 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 			p.segment.left += p.messages
 		}
 	}
-	q.next = max(q.next, next)
-	q.depth += n
-	q.unsynced += n
-	q.failed = nil
-	q.changedLocked()
-	b, unsynced = q.batch, q.unsynced
-	q.mu.Unlock()
-	return b, unsynced, nil
 }
 
 // locateFrames fills records with the locations of the first frames, which were written at the position.
@@ -275,7 +314,7 @@ func locateFrames(records []Record, frames []byte, at Position) {
 	for i := range records {
 		length := int(binary.BigEndian.Uint32(frames))
 		records[i] = Record{at, length}
-		at.Offset = at.Offset + int64(prefix+length)
+		at.Offset += int64(prefix + length)
 		frames = frames[prefix+length:]
 	}
 }
@@ -404,7 +443,9 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 // undo restores the files to their state before the pieces were written. A segment that cannot be
 // truncated is sealed, and its excess bytes are never read.
 func (q *Queue) undo(pieces []piece) {
-	for _, p := range slices.Backward(pieces) { // in this order, an interruption leaves no gap
+	// The newest segment is removed first. After an interruption, the remaining numbers are then consecutive,
+	// which Open needs to find the segments.
+	for _, p := range slices.Backward(pieces) {
 		if p.created {
 			if p.file != nil {
 				p.file.Truncate(0) // in case it cannot be removed
@@ -428,8 +469,9 @@ func (q *Queue) undo(pieces []piece) {
 	}
 }
 
-// removeOrphans repeats the removals that undo could not do. A segment that a later one follows waits
-// until the earlier ones are consumed, because a gap can hide that one from Open. q.writing is held.
+// removeOrphans repeats the removals that undo could not do. An orphan that a later segment follows is bypassed
+// instead: it stays until the earlier segments are consumed, because missing numbers can hide the later segment
+// from Open. q.writing is held.
 func (q *Queue) removeOrphans() {
 	q.mu.Lock()
 	var orphans []*segment

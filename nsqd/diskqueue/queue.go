@@ -206,7 +206,7 @@ type Queue struct {
 	unsettled bool // Open has reported damage that the next Open would find again
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
-	// not held during an fsync, except in one case described in append.
+	// not held during an fsync, except in one case described in writePieces.
 	writing   iolock.Mutex
 	begun     bool     // a meta file exists, possibly an empty one
 	announced []func() // the results of Options.Announce
@@ -226,8 +226,8 @@ type Queue struct {
 	segments []*segment // in order; those before the released position await removal
 	next     int64      // number of the next segment to create
 	head     position   // read position of Next
-	held     []held
-	holding  int64 // messages in held
+	held     []held     // in order; see Options.Hold
+	holding  int64      // messages in held
 	depth    int64
 	losses   []loss  // in order; included in depth
 	skipped  bool    // corruption was reported that may have made the depth wrong
@@ -257,16 +257,16 @@ type Queue struct {
 	keeping  bool     // Options.MayLetGo has refused; owned by the round in progress
 
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
-	orphans   []*segment // the same for the segments of failed puts; changed only under writing
+	orphans   []*segment // segments of failed puts whose removal has failed; changed only under writing
 	removing  bool       // one of these lists was not empty after the last round
 	bypassed  []*segment // orphans that a later segment follows
 
 	timer    *time.Timer // nil until first armed
 	armed    bool        // the timer is pending or tick is running; counted in background
 	again    bool        // tick must run again immediately
-	activity int64
-	seen     int64     // value of activity at the last check by tick
-	settled  time.Time // when tick last wrote the positions
+	activity int64       // increases with each change, so that tick can recognize an idle queue
+	seen     int64       // value of activity at the last check by tick
+	settled  time.Time   // when tick last wrote the positions
 	closed   bool
 	observer Observer // may be nil
 
@@ -351,11 +351,15 @@ func (q *Queue) Delete() error {
 	return q.drop(true)
 }
 
-// drop removes every segment. If meta is true, it also removes the meta file; otherwise it rewrites
-// it.
-func (q *Queue) drop(meta bool) error {
+// drop removes every segment. With deleting, it also removes the meta file; otherwise it rewrites it. It runs
+// as a round and holds both I/O locks, so that nothing uses the files meanwhile.
+//
+// The meta file stops referring to the segments before any of them is removed. After a crash, Open therefore does
+// not report the dropped messages as lost.
+func (q *Queue) drop(deleting bool) error {
 	q.mu.Lock()
 	round := q.beginUnlocking()
+	// A failed fsync no longer matters, because its messages are dropped.
 	q.unsafe = nil
 	q.rewrites.failed = nil
 	q.mu.Unlock()
@@ -363,7 +367,7 @@ func (q *Queue) drop(meta bool) error {
 	q.reading.Lock()
 
 	q.mu.Lock()
-	used := q.next > 0 // an earlier Empty may have removed its segments
+	hadSegments := q.next > 0 // also if an earlier Empty has removed them
 	segments, state := q.clearAndUnlock()
 	q.window = window{format: q.format}
 
@@ -371,10 +375,10 @@ func (q *Queue) drop(meta bool) error {
 	// full disk that can fail, and is retried after the removal has freed space.
 	var errs []error
 	written := false
-	if !meta {
+	if !deleting {
 		written = q.writeMeta(state, datadir.Now) == nil
 	}
-	if !written && len(segments) > 0 {
+	if !written && len(segments) > 0 { // the old positions must not outlive their segments
 		q.forgetMeta()
 	}
 	q.syncBeforeRemoval(segments)
@@ -384,13 +388,15 @@ func (q *Queue) drop(meta bool) error {
 			q.unremoved = append(q.unremoved, s)
 		}
 	}
-	if meta {
+
+	if deleting {
+		// The meta file is removed last, because Open lists the remaining segments only while it exists.
 		errs = append(errs, q.dir.Remove(q.meta()))
+		if hadSegments { // nothing would remove files that a power failure brings back
+			errs = append(errs, q.dir.Sync())
+		}
 	} else if !written {
 		errs = append(errs, q.writeMeta(state, datadir.Now))
-	}
-	if meta && used { // nothing would remove files that a power failure brings back
-		errs = append(errs, q.dir.Sync())
 	}
 
 	q.reading.Unlock()
@@ -485,14 +491,16 @@ func (q *Queue) indexLocked(number int64) int {
 // advanceLocked moves the head from the end of a segment to the start of the next one, if it
 // exists. The meta file thus never holds a position at the end of a segment that has a successor,
 // which go-diskqueue would treat as corruption.
+//
+// It also corrects the depth, because the end of a segment reveals how many messages that segment really had.
 func (q *Queue) advanceLocked() {
 	for {
 		i := q.indexLocked(q.head.segment)
-		if i == len(q.segments) {
+		if i == len(q.segments) { // the queue has no segments
 			return
 		}
 		s := q.segments[i]
-		if s.number > q.head.segment {
+		if s.number > q.head.segment { // the head's segment does not exist
 			q.head = position{segment: s.number}
 			q.moved = true
 		}
@@ -500,21 +508,25 @@ func (q *Queue) advanceLocked() {
 			return
 		}
 
+		// The head is at the end of s.
+		isLast := i+1 == len(q.segments)
 		if s.left > 0 {
-			// These messages were lost to corruption.
+			// Next has not found these messages, so they were lost to corruption.
 			q.countSkipped(s.left)
 			q.depth -= s.left
 			s.left = 0
 			q.moved = true
 		}
 		if s.left == unknown {
+			// Only the total of the segments without a count is known, so a loss shows only after the last of them.
 			s.left = 0
-			if i+1 == len(q.segments) || q.segments[i+1].left != unknown {
+			if isLast || q.segments[i+1].left != unknown {
 				q.settleDepthLocked(s, q.segments[i+1:])
 			}
 		}
 
-		if i+1 == len(q.segments) {
+		if isLast {
+			// The head stays at the tail, where the next Put may append. Nothing is unread, whatever was counted.
 			if q.depth != 0 {
 				q.depth = 0
 				q.moved = true
@@ -536,7 +548,7 @@ func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 	}
 	missing := q.depth - depth
 	q.countSkipped(missing)
-	if missing > 0 && !q.skipped {
+	if missing > 0 && !q.skipped { // otherwise an earlier report explains the loss
 		q.missed = &Damage{
 			File:   q.file(last.number),
 			Reason: fmt.Sprintf("%d messages are missing from the segments up to and including this one", missing),
@@ -576,6 +588,11 @@ func (q *Queue) releasedLocked() position {
 		return q.held[0].at
 	}
 	return q.head
+}
+
+// hasConsumedSegmentLocked reports whether a whole segment precedes the released position, and so awaits its removal.
+func (q *Queue) hasConsumedSegmentLocked() bool {
+	return q.indexLocked(q.releasedLocked().segment) > 0
 }
 
 // report logs corruption or a background failure and passes it to Options.Failed.

@@ -5,7 +5,7 @@ import "fmt"
 // rewrites tracks the puts that repeat held messages. If their fsync fails, the earlier records are the only
 // durable ones. The zero value is empty.
 type rewrites struct {
-	active int
+	active int         // calls of BeginRewrite that have not ended
 	end    position    // the tail after the last one
 	synced position    // the tail at the start of the last finished round
 	failed *failedSync // nil unless a failed fsync may have covered one
@@ -32,11 +32,14 @@ func (q *Queue) checkRewrites(s state, errSync error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.rewrites
-	if errSync != nil && (r.active > 0 || r.synced.precedes(r.end)) {
+	coversRewrite := r.active > 0 || r.synced.before(r.end)
+	if errSync != nil && coversRewrite {
 		r.failed = &failedSync{err: errSync, end: q.tailLocked()}
 	}
 	r.synced = s.tail
-	if r.failed == nil || !s.released.precedes(r.failed.end) {
+
+	// The earlier records are needed until the doubtful new ones are released too.
+	if r.failed == nil || !s.released.before(r.failed.end) {
 		r.failed = nil
 		return nil
 	}

@@ -33,7 +33,7 @@ func (q *Queue) Sync() error {
 	q.mu.Lock()
 	b := q.batch
 	b.checksums = q.o.SkipTorn
-	if q.unsynced == 0 {
+	if q.unsynced == 0 { // the last Put belongs to the round in progress, or to one that has ended
 		b = q.running
 		if b == nil {
 			err := q.failed
@@ -92,6 +92,7 @@ func (q *Queue) beginUnlocking() *batch {
 	return q.running
 }
 
+// endLocked ends the round of b with the result of its fsync, and wakes the waiters.
 func (q *Queue) endLocked(b *batch, err error) {
 	b.err = cmp.Or(err, b.err) // see abandon
 	q.running = nil
@@ -109,77 +110,59 @@ func (q *Queue) flush(shut bool) error {
 	return q.roundAndUnlock(q.beginUnlocking(), true, shut)
 }
 
-// roundAndUnlock syncs the messages of batch b. With positions, it also writes the meta file and removes the
-// released segments. With shut, it closes the files unless a Put has happened in the meantime. It
-// is called with mu held, and releases it.
+// roundAndUnlock runs the round of batch b, which the caller has begun, and syncs its messages. With positions, it
+// also writes the meta file and removes the released segments. With shut, it closes the files unless a Put has
+// happened in the meantime. It is called with mu held, and releases it.
+//
+// The package comment gives the reasons for the order of the steps. The waiters of b receive only the error of the
+// fsync, because their messages are durable without the positions.
 func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
-	rolled := q.rolled
-	out := q.out
-	created := q.created
+	// Puts and releases continue during the round. The state to save is captured together with the files to sync,
+	// so that it covers no message that this round or an earlier one has not tried to sync.
+	files := syncSet{rolled: q.rolled, out: q.out, created: q.created, checksums: positions || b.checksums}
 	q.rolled = nil
 	q.created = false
 	q.advanceLocked()
 	state := q.stateLocked()
 	moved := q.moved
 	full := q.full
-	orphans := len(q.orphans) > 0
-	checksums := positions || b.checksums
-	if positions {
+	hasOrphans := len(q.orphans) > 0
+	if positions { // only such a round frees space
 		q.full = false
 	}
-	urgency := datadir.Now // the meta file itself must be current before a segment is removed
-	if b.periodic && !full && !q.freeing && q.indexLocked(state.released.segment) == 0 {
+
+	// With a log, periodic positions may wait for another commit, and reach the meta file itself later. That file
+	// must be current before a segment is removed.
+	urgency := datadir.Now
+	needsSpace := full || q.freeing
+	if b.periodic && !needsSpace && !q.hasConsumedSegmentLocked() {
 		urgency = datadir.Soon
 	}
 	q.mu.Unlock()
 
+	// A log need not sync the last segment soon if its reader keeps up, which means that it has released everything,
+	// or more than the queue had at the previous round. The exception is a file that is closed with messages left,
+	// because the log would have to read it back later; see datadir.Journal.SyncLater.
 	drained := state.released == state.tail
 	keepsUp := drained || (!shut && q.lastTail.before(state.released))
 	q.lastTail = state.tail
+	files.early = !keepsUp
 
-	// Sync the messages before writing the positions that refer to them.
-	journal := q.dir.journal()
-	var errs []error
-	for _, f := range rolled {
-		errs = append(errs, q.syncSegment(f, true))
-		if journal == nil {
-			q.syncChecksums(f)
-		}
-		q.restoreUnlinked(f)
-		f.Close()
-	}
-	if out != nil {
-		q.restoreUnlinked(out)
-		if err := q.syncSegment(out, !keepsUp); err != nil {
-			errs = append(errs, err)
-			q.abandon(out, err)
-		} else if checksums && journal == nil && !q.syncChecksums(out) {
-			q.sealFile(out)
-		}
-	}
-	if created && journal == nil {
-		if err := q.dir.Sync(); err != nil {
-			errs = append(errs, err)
-			q.mu.Lock()
-			q.created = true
-			q.mu.Unlock()
-		}
-	}
-	err := errors.Join(errs...)
-	if err != nil {
-		err = fmt.Errorf("sync disk queue %s: %w", q.name, err)
-		q.report(err)
-	}
-	if orphans {
+	errSync := q.syncMessages(files)
+	if hasOrphans {
 		q.writing.Lock()
 		q.removeOrphans()
 		q.writing.Unlock()
 	}
-	errRewrites := q.checkRewrites(state, err)
+	errRewrites := q.checkRewrites(state, errSync) // in every round, because it records the result of the fsync
+
 	var errMeta error
 	if positions {
-		// The first failure was reported.
+		// Repeat the failed removals. Their first failure was reported.
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
+
+		// Saving the released position gives up the consumed messages. That must wait while their new records
+		// may be lost, whether those are in this queue or with another holder.
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
@@ -190,17 +173,74 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		}
 	}
 	if shut {
-		q.shut(drained && positions && errMeta == nil)
+		savedAsDrained := drained && positions && errMeta == nil
+		q.shut(savedAsDrained)
 	}
 
 	q.mu.Lock()
 	q.removing = len(q.unremoved)+len(q.orphans) > 0
-	if earlier := q.unsafeLocked(); err != nil {
-		q.unsafe = &failedSync{err: err, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
+	earlier := q.unsafeLocked() // also forgets a failure whose messages are consumed
+	if errSync != nil {
+		// The failure extends to the current tail, because puts may have reached the same file during the round.
+		q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
 	}
-	q.endLocked(b, err)
+	q.endLocked(b, errSync)
 	q.mu.Unlock()
-	return errors.Join(err, errMeta)
+	return errors.Join(errSync, errMeta)
+}
+
+// A syncSet describes what one round must sync.
+type syncSet struct {
+	rolled    []file // the earlier segments, which the round also closes
+	out       file   // the last segment; nil if it is closed
+	created   bool   // a segment is new, so its directory entry is not durable yet
+	checksums bool   // the checksum file of out must be synced too
+	early     bool   // a log should not leave the fsync of out to its checkpoint; see syncSegment
+}
+
+// syncMessages makes the messages in the files durable, and reports and returns any failure. It continues after a
+// failure, because no later round syncs the rolled segments. It is called in a round.
+//
+// With a log, the commit in syncSegment also covers the checksum files and the directory.
+func (q *Queue) syncMessages(files syncSet) error {
+	logged := q.dir.journal() != nil
+	var errs []error
+	for _, f := range files.rolled {
+		errs = append(errs, q.syncSegment(f, true))
+		if !logged {
+			q.syncChecksums(f)
+		}
+		q.restoreUnlinked(f) // before Close, because the descriptor has the only copy of a deleted file
+		f.Close()
+	}
+
+	// A file must not be extended after a failed fsync. That also applies to the checksum file, although its
+	// failure endangers no message.
+	if out := files.out; out != nil {
+		q.restoreUnlinked(out)
+		if err := q.syncSegment(out, files.early); err != nil {
+			errs = append(errs, err)
+			q.abandon(out, err)
+		} else if files.checksums && !logged && !q.syncChecksums(out) {
+			q.sealFile(out)
+		}
+	}
+
+	if files.created && !logged {
+		if err := q.dir.Sync(); err != nil {
+			errs = append(errs, err)
+			q.mu.Lock()
+			q.created = true // the next round tries again
+			q.mu.Unlock()
+		}
+	}
+
+	err := errors.Join(errs...)
+	if err != nil {
+		err = fmt.Errorf("sync disk queue %s: %w", q.name, err)
+		q.report(err)
+	}
+	return err
 }
 
 // syncSegment makes the messages in f durable. A log commits them with their checksums, and syncs the files at
@@ -219,7 +259,8 @@ func (q *Queue) syncSegment(f file, early bool) error {
 }
 
 // settle writes the positions s if they have moved, and removes the segments before them. If the
-// disk is full, it also removes the last segments of a drained queue.
+// disk is full, it also removes the last segments of a drained queue. It is called in a round, once the consumed
+// messages may be given up.
 func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	var err error
 	if moved {
@@ -230,7 +271,8 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	removes := q.indexLocked(s.released.segment) > 0
 	q.mu.Unlock()
 	if removes {
-		// On a full disk, the removal frees the space needed for the meta file.
+		// The segments are removed even if the positions could not be written, because on a full disk only that
+		// frees the space for them. The meta file is emptied first, so that it never refers to a removed segment.
 		if err != nil {
 			q.forgetMeta()
 		}
@@ -263,7 +305,7 @@ func isFull(err error) bool {
 func (q *Queue) GiveBack() bool {
 	q.Trim()
 	q.mu.Lock()
-	if !q.drainedLocked() && q.indexLocked(q.releasedLocked().segment) == 0 {
+	if !q.drainedLocked() && !q.hasConsumedSegmentLocked() {
 		q.mu.Unlock()
 		return false
 	}
@@ -292,6 +334,8 @@ func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 	if full {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	}
+
+	// The order is that of settle: the meta file must not refer to a removed segment.
 	err := q.writeMeta(s, datadir.Now)
 	if err != nil {
 		q.forgetMeta()
@@ -380,7 +424,7 @@ func (q *Queue) shut(consumed bool) {
 	q.writing.Lock()
 	q.mu.Lock()
 	var files []file
-	if q.unsynced == 0 {
+	if q.unsynced == 0 { // otherwise the next round needs the files for its fsync
 		files = q.openLocked()
 	}
 	q.mu.Unlock()
@@ -410,7 +454,7 @@ func (q *Queue) changedLocked() {
 // armLocked schedules tick to run after d, unless it is already scheduled to run sooner.
 func (q *Queue) armLocked(d time.Duration) {
 	switch {
-	case q.closed:
+	case q.closed: // Close runs the last round itself
 	case !q.armed:
 		q.armed = true
 		q.background.Add(1)
@@ -419,7 +463,7 @@ func (q *Queue) armLocked(d time.Duration) {
 		} else {
 			q.timer.Reset(d)
 		}
-	case d > 0:
+	case d > 0: // d is at most SyncTimeout, within which tick runs or rearms itself
 	case q.timer.Stop():
 		q.timer.Reset(0)
 	default:
@@ -427,37 +471,42 @@ func (q *Queue) armLocked(d time.Duration) {
 	}
 }
 
-// tick is the timer's callback. It syncs changes and closes the files of an idle queue, and
-// reschedules itself while either remains to be done. When SyncEvery triggers it before SyncTimeout
-// has passed, it syncs only the messages, because writing the positions would double the cost. The
-// exception is when a segment was created or can be removed.
+// tick is the timer's callback. It runs one round, and rearms the timer until the queue is idle and has no failed
+// work to repeat. The round of an idle queue also closes the files.
+//
+// When SyncEvery triggers tick before SyncTimeout has passed, it syncs only the messages, because writing the
+// positions would double the cost. The exception is when a segment was created or can be removed.
 func (q *Queue) tick() {
 	q.mu.Lock()
-	next := q.o.SyncTimeout - time.Since(q.settled)
-	rests := false
-	if next <= 0 && q.mostlyReleasedLocked(minTrim) {
+	delay := q.o.SyncTimeout - time.Since(q.settled) // until the positions are due
+	due := delay <= 0
+	if due && q.mostlyReleasedLocked(minTrim) {
+		// Sealing the segment before the round makes this fsync its last one. sealReleased needs q.writing,
+		// which must be acquired before mu.
 		q.mu.Unlock()
 		q.sealReleased()
 		q.mu.Lock()
 	}
+
+	// The positions are written early after a new segment, because upstream nsqd appends at the recorded write
+	// position after a crash. They are also written early to free space, because only then are segments removed.
 	freeing := q.freeing
-	// Write the positions after a change of segments: following a crash, upstream nsqd appends at
-	// the recorded write position.
-	segments := q.created || q.full || freeing || q.indexLocked(q.releasedLocked().segment) > 0
-	positions := next <= 0 || segments
+	freesSpace := q.full || freeing || q.hasConsumedSegmentLocked()
+	positions := due || q.created || freesSpace
+	idle := false // nothing has changed since the positions were last written
 	if positions {
-		next = q.o.SyncTimeout
-		rests = q.activity == q.seen && q.unsynced == 0
+		delay = q.o.SyncTimeout
+		idle = q.activity == q.seen && q.unsynced == 0
 		q.settled = time.Now()
 		q.seen = q.activity
 		q.forgetRecentLocked() // a stalled reader must not keep the shared memory
 	}
-	if rests {
+	if idle {
 		// Removing the last segment blocks Put, so a busy queue waits until it has a later one.
 		q.trimLocked(minTrim)
 	}
-	q.again = false
-	err := q.observedRoundAndUnlock(positions, rests)
+	q.again = false // this round serves the earlier requests
+	err := q.observedRoundAndUnlock(positions, idle)
 
 	q.mu.Lock()
 	if freeing && err == nil { // a failed round is repeated only after SyncTimeout
@@ -465,12 +514,14 @@ func (q *Queue) tick() {
 	}
 	q.applyBudgetLocked()
 	q.armed = false
-	defer q.background.Done()
+	defer q.background.Done() // after the timer is rearmed, which adds to the counter
+	hasFailedWork := err != nil || q.removing
+	changedMeanwhile := q.activity != q.seen // such a change found the timer armed, and relies on this call
 	switch {
 	case q.again:
 		q.armLocked(0)
-	case !rests || err != nil || q.removing, q.activity != q.seen: // a change during the round found the timer armed
-		q.armLocked(next)
+	case !idle || hasFailedWork || changedMeanwhile:
+		q.armLocked(delay)
 	}
 	q.mu.Unlock()
 }
