@@ -14,13 +14,14 @@ import (
 
 func (q *Queue) badFile(number int64) string { return q.file(number) + ".bad" }
 
-// preserve links s to its .bad name. If that fails, s is renamed later instead of being removed. first states
-// that no corruption of s was recorded before.
+// preserve links s to its .bad name, so that its corrupt data outlives the segment. If that fails, s is renamed
+// later instead of being removed. first states that no corruption of s was recorded before.
 func (q *Queue) preserve(s *segment, first bool) {
 	name, bad := q.file(s.number), q.badFile(s.number)
 	err := q.dir.Link(name, bad)
-	linked := errors.Is(err, fs.ErrExist) && q.dir.Same(name, bad)
-	if errors.Is(err, fs.ErrExist) && !linked {
+	exists := errors.Is(err, fs.ErrExist)
+	alreadyLinked := exists && q.dir.Same(name, bad)
+	if exists && !alreadyLinked {
 		if err = q.dir.Remove(bad); err == nil { // left by an earlier queue with this name
 			err = q.dir.Link(name, bad)
 		}
@@ -31,9 +32,14 @@ func (q *Queue) preserve(s *segment, first bool) {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	s.keep = err != nil && !linked
-	if released := q.releasedLocked(); linked && first && released.segment == s.number && released.offset > 0 {
-		s.gaps.corrupt.add(0, released.offset) // an earlier process has skipped an unknown part of it
+	s.keep = err != nil && !alreadyLinked
+
+	// A link without recorded corruption means that an earlier process has skipped an unknown part of s. No reader
+	// returns to the released bytes, so all of them count as corrupt. Otherwise reduceBadFile could drop that part.
+	hasUnrecordedGap := alreadyLinked && first
+	released := q.releasedLocked()
+	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {
+		s.gaps.corrupt.add(0, released.offset)
 		s.gaps.changed = true
 	}
 }
@@ -48,9 +54,9 @@ func (q *Queue) removeSegmentFile(s *segment) error {
 
 	var err error
 	switch {
-	case q.dir.Same(bad, name):
+	case q.dir.Same(bad, name): // the link keeps the content
 		err = q.dir.Remove(name)
-	case rename:
+	case rename: // preserve could not create the link
 		err = q.dir.Rename(name, bad)
 	default:
 		return q.dir.Remove(name)
@@ -72,7 +78,7 @@ func (q *Queue) reduceBadFile(s *segment) error {
 	q.loadGaps(s)
 	q.mu.Lock()
 	corrupt := slices.Clone(s.gaps.corrupt)
-	inUse := len(s.extents) > 0
+	inUse := len(s.extents) > 0 // a snapshot still reads the file, so it must not change in place
 	q.mu.Unlock()
 	if len(corrupt) == 0 {
 		return nil

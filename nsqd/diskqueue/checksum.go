@@ -148,7 +148,8 @@ func (r *entryReader) firstValid(from, to int64) (entry, int64, error) {
 // search returns the index after the last valid entry of a frame before offset. frameSize estimates the
 // size of the frames in bytes. Estimates alternate with bisection, so that similar frames need few reads.
 func (r *entryReader) search(offset, frameSize int64) (int64, error) {
-	low, high, estimate := int64(0), offset/(prefix+headerSize)+1, offset/frameSize
+	low, high := int64(0), offset/(prefix+headerSize)+1 // no frame is smaller than its prefix and header
+	estimate := offset / frameSize
 	for step := 0; low < high; step++ {
 		probe := low + (high-low)/2
 		if step%3 != 2 && low <= estimate && estimate < high {
@@ -173,15 +174,19 @@ func (r *entryReader) search(offset, frameSize int64) (int64, error) {
 	return low, nil
 }
 
-// find returns the entry of the frame at offset, which has size bytes, or nil. Every Put of the frames
-// before end has returned.
+// find returns the valid entry of the frame at offset, which has size bytes, or nil if there is none. Every Put of
+// the frames before end must have returned. If the frame follows that of the previous call, find continues at
+// the cursor, and otherwise it searches the file.
 func (r *entryReader) find(offset, size, end int64) (entry, error) {
 	consecutive := offset == r.expected
 	if offset >= r.limit {
+		// The buffer was read before this frame's Put had returned, so it may have incomplete or undone entries.
 		r.buf = r.buf[:0]
 		r.limit = end
 		consecutive = consecutive && !r.missed
 	}
+
+	// These values remain after an error, so that the next call searches.
 	r.expected = -1
 	r.missed = true
 
@@ -198,7 +203,9 @@ func (r *entryReader) find(offset, size, end int64) (entry, error) {
 		case err != nil:
 			return nil, err
 		case e != nil && (!e.valid() || e.offset() < offset):
+			// The entry is damaged or belongs to an earlier frame. The wanted one may still follow.
 		case e == nil || e.offset() > offset:
+			// The entries are in order, so this frame has none. The cursor stays for the next frame.
 			r.expected = offset + size
 			return nil, nil
 		default:

@@ -22,8 +22,12 @@ const (
 
 // distrusts reports whether Distrust applies to the unverified message whose frame starts at offset in s.
 func (q *Queue) distrusts(s *segment, offset int64, message []byte) bool {
-	replaceable := q.replaceable.Load()
-	selected := replaceable != nil && (!q.o.Logged || hasZeroedSector(message, offset+prefix)) && (*replaceable)(message)
+	selected := false
+	if replaceable := q.replaceable.Load(); replaceable != nil {
+		mayBeTorn := !q.o.Logged || hasZeroedSector(message, offset+prefix) // see Options.Logged
+		selected = mayBeTorn && (*replaceable)(message)
+	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if selected {

@@ -172,7 +172,7 @@ func TestChecksumsDetectCorruptionOnEveryReadPath(t *testing.T) {
 					q.Release(int64(len(left)))
 				}
 				// Reread reports a corrected header again.
-				if n := len(damages(&r)); n != len(r.all()) || n == 0 || n > 1 && tt.lost != nil {
+				if n := len(damages(&r)); n != len(r.all()) || n == 0 || (n > 1 && tt.lost != nil) {
 					t.Errorf("reported %v, want the damage once", r.all())
 				}
 				if _, err := os.Stat(filepath.Join(dir, segmentName(0)+".bad")); err != nil || !q.Drained() {
@@ -334,7 +334,7 @@ func TestSkipTornSkipsOnlyUnverifiedMessagesWithAZeroedSector(t *testing.T) {
 		must(t, os.Truncate(filepath.Join(dir, checksumName(0)), entrySize))
 		edit(t, dir, segmentName(0), func(b []byte) []byte { clear(b[5*sectorSize:][:sectorSize]); return b })
 		got, _ := readSnapshot(t, mustOpen(t, dir, o).Snapshot())
-		if len(got) != left || skip && !slices.Equal(got, without(all, 2)) {
+		if len(got) != left || (skip && !slices.Equal(got, without(all, 2))) {
 			t.Errorf("with SkipTorn %t, %d messages were read, want %d without the torn one", skip, len(got), left)
 		}
 	}
@@ -584,7 +584,7 @@ func TestEntryReaderFindsEveryValidEntry(t *testing.T) {
 	}
 	offsets = append(offsets, int64(len(frames)))
 	content := appendEntries(nil, frames, 0)
-	invalid := func(i int) bool { return i%11 == 0 || i >= 1000 && i < 1700 || i >= 2990 }
+	invalid := func(i int) bool { return i%11 == 0 || (i >= 1000 && i < 1700) || i >= 2990 }
 	for i := range 3000 {
 		if invalid(i) {
 			content[i*entrySize+r.IntN(entrySize)]++
@@ -596,7 +596,7 @@ func TestEntryReaderFindsEveryValidEntry(t *testing.T) {
 			i = r.IntN(3000)
 		}
 		e, err := reader.find(offsets[i], offsets[i+1]-offsets[i], int64(len(frames)))
-		if err != nil || (e == nil) != invalid(i) || e != nil && e.offset() != offsets[i] {
+		if err != nil || (e == nil) != invalid(i) || (e != nil && e.offset() != offsets[i]) {
 			t.Fatalf("frame %d: found %x, %v", i, e, err)
 		}
 	}

@@ -83,7 +83,10 @@ func verify(f io.ReaderAt, message []byte, offset, end int64) (*mismatch, error)
 	return m, err
 }
 
-// compare is verify without a change of the queue's size.
+// compare is verify without recording a loss. It implements the table in the package comment.
+//
+// An entry can be stale: a program without checksums may have written another message at its offset. A difference
+// therefore proves corruption only if the ID or the content shows that the entry describes this message.
 func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, error) {
 	size := int64(prefix + len(message))
 	e, err := r.entries.find(offset, size, end)
@@ -100,6 +103,7 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 	case sameContent && bytes.Equal(e.attemptsAndID(), message[attemptsAt:headerSize]):
 		return nil, nil
 	case sameContent:
+		// Only the attempts or the ID differ, and the entry has a copy of both.
 		m := &mismatch{
 			reason: "the message header was corrected from the checksum file",
 			next:   offset + size, header: slices.Clone(e.attemptsAndID()),
@@ -107,12 +111,14 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 		if sameID {
 			return m, nil
 		}
-		// The messages of one MPUB share their timestamp and may have equal bodies. Another program may
-		// have written them again at other offsets.
+		// Equal content does not prove that the ID is corrupt. The messages of one MPUB share their timestamp and
+		// may have equal bodies, and another program may have written them again at other offsets. The adjacent
+		// entries are then stale too.
 		if stale, err := r.staleNeighbour(end); !stale || err != nil {
 			return m, err
 		}
 	case sameID:
+		// The frame's length may be the corrupt part, so the entry determines where the next frame starts.
 		return &mismatch{reason: "a message does not match its checksum", next: min(offset+prefix+e.length(), end)}, nil
 	}
 	return r.unverified(message, offset), nil // the entry belongs to a message that was overwritten
@@ -147,7 +153,7 @@ func (r *checksumReader) unverified(message []byte, offset int64) *mismatch {
 	switch {
 	case r.q.distrusts(r.segment, offset, message):
 		return &mismatch{reason: reasonReplaceable, next: next}
-	case !hasZeroedSector(message, offset+prefix):
+	case !hasZeroedSector(message, offset+prefix): // nothing suggests a torn write
 	case r.q.o.SkipTorn:
 		return &mismatch{reason: reasonTorn, next: next}
 	case r.q.o.MaybeTorn != nil:

@@ -27,8 +27,11 @@ func eachPath(f file, visit func(path string)) {
 	}
 }
 
-// withChecksums prepares f, the open file of s, for appending. It removes the entries after the end of
-// s, which a crash or an earlier segment with that number has left. After an error, f is still open.
+// withChecksums prepares f, the open file of s, for appending. With Options.Checksums, it returns a *checksumWriter,
+// and otherwise f. After an error, f is still open.
+//
+// It removes the entries after the end of s, which a crash or an earlier segment with that number has left. New
+// entries would otherwise follow them, and readers rely on the order of the offsets.
 func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 	if !q.o.Checksums {
 		return f, nil
@@ -38,13 +41,14 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		return f, err
 	}
 
-	var keep int64
+	var keep int64 // bytes of the checksum file; an empty segment keeps none
 	size, err := sizeOf(checksums)
 	if err == nil && size > 0 && s.size > 0 {
 		r := entryReader{q: q, file: checksums}
-		keep, err = r.search(s.size, max(1, s.size/(size/entrySize+1)))
+		averageFrame := max(1, s.size/(size/entrySize+1))
+		keep, err = r.search(s.size, averageFrame)
 		keep *= entrySize
-		if r.file == nil {
+		if r.file == nil { // a bad sector made the file read as empty, so keep would drop valid entries
 			err = syscall.EIO
 		}
 	}
@@ -67,7 +71,7 @@ func (q *Queue) writeFrames(f file, frames []byte, offset int64) error {
 		pooled := buffers.Get().(*[]byte)
 		entries := appendEntries((*pooled)[:0], frames, offset)
 		w.previous = w.size
-		w.size = w.size + int64(len(entries))
+		w.size += int64(len(entries))
 		err := q.writeAt(w.checksums, entries, w.previous)
 		if cap(entries) <= maxPooled {
 			*pooled = entries
@@ -118,7 +122,7 @@ func (q *Queue) removeChecksums(s *segment) error {
 // A power failure can lose the checksum file of a new segment. Such a segment gets an empty one, so
 // that its messages count as unverified, also after another restart. Options.Unchecked prevents that.
 func (q *Queue) findChecksums(recorded position) error {
-	if q.o.MinMessage < headerSize {
+	if q.o.MinMessage < headerSize { // the messages need not have the header that an entry describes
 		return nil
 	}
 	for i, s := range q.segments {
@@ -132,16 +136,21 @@ func (q *Queue) findChecksums(recorded position) error {
 			continue
 		}
 
-		// Of the new segments, only the last ones can be unsynced.
-		if q.o.Checksums && !(position{segment: s.number}).before(recorded) && len(q.segments)-i <= maxRolled+1 {
-			if q.o.Unchecked {
-				q.unchecked = true
-				continue
-			}
-			s.checksummed.Store(true)
-			if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil { // otherwise only this process knows
-				f.Close()
-			}
+		// A power failure can have lost the file only if the segment was not synced. Such a segment is newer than
+		// the meta file, and is the last one or one of the rolled ones before it. Any other segment counts as
+		// written without checksums.
+		isNew := !position{segment: s.number}.before(recorded)
+		mayBeUnsynced := isNew && len(q.segments)-i <= maxRolled+1
+		if !q.o.Checksums || !mayBeUnsynced {
+			continue
+		}
+		if q.o.Unchecked {
+			q.unchecked = true // see RecordUnchecked
+			continue
+		}
+		s.checksummed.Store(true)
+		if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil { // otherwise only this process knows
+			f.Close()
 		}
 	}
 	return nil

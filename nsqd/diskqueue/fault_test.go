@@ -371,7 +371,7 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 				defer q.Close()
 				d.set("remove", nil)
 				time.Sleep(time.Minute)
-				if left, err := q.list(); err != nil || len(left) > 0 && left[0] < 3 {
+				if left, err := q.list(); err != nil || (len(left) > 0 && left[0] < 3) {
 					t.Errorf("the segments are %v, %v; want at most the last one", left, err)
 				}
 			})

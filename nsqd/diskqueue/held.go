@@ -137,7 +137,8 @@ type rereader struct {
 	end    int64 // size of the segment
 }
 
-// read returns the message at the record, or nil if it is lost. reason describes any damage.
+// read returns the message at the record, or nil if it is lost. reason describes any damage, and accompanies a
+// message whose header was corrected. An error proves no loss, so the caller may try again.
 func (r *rereader) read(record Record) (message []byte, reason string, err error) {
 	if r.file == nil || r.number != record.Segment {
 		r.close()
@@ -145,11 +146,12 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 		r.file, r.end, err = r.q.openNumber(record.Segment)
 	}
 
+	// The switch below handles the errors of the open and of the read alike.
 	frame := make([]byte, prefix+record.Length)
 	if err == nil {
 		var got int
 		if got, err = r.file.ReadAt(frame, record.Offset); got == len(frame) {
-			err = nil
+			err = nil // ReadAt may return io.EOF with the last bytes of a file
 		}
 	}
 	switch {
@@ -159,6 +161,7 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 		return nil, "", err
 	}
 
+	// The record has the length that the frame had when it was located, so another length means corruption.
 	if n, ok := r.q.format.length(frame); !ok || n != int64(record.Length) {
 		found := binary.BigEndian.Uint32(frame)
 		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", found, record.Length), nil
@@ -170,7 +173,7 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 		return nil, "", err
 	case m == nil:
 		return frame[prefix:], "", nil
-	case m.repair(frame[prefix:]):
+	case m.repair(frame[prefix:]): // only the header was damaged
 		return frame[prefix:], m.reason, nil
 	}
 	return nil, m.reason, nil

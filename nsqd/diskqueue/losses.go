@@ -29,7 +29,7 @@ func (q *Queue) noteLoss(s *segment, start, end int64) {
 		if previous := &q.losses[i-1]; previous.at.segment == at.segment && previous.end >= at.offset {
 			if previous.end == at.offset {
 				previous.end = end
-				previous.messages = previous.messages + 1
+				previous.messages++
 			}
 			return
 		}
@@ -43,8 +43,8 @@ func (q *Queue) lostLocked() (messages, bytes int64) {
 		q.losses = q.losses[1:]
 	}
 	for _, l := range q.losses {
-		messages = messages + l.messages
-		bytes = bytes + l.end - l.at.offset
+		messages += l.messages
+		bytes += l.end - l.at.offset
 	}
 	return messages, bytes
 }

@@ -43,6 +43,17 @@ func (q *Queue) NextIf(maxMessages, maxBytes int, admit func(length int64) bool)
 	}
 }
 
+// take is one attempt of NextIf. q.reading is held, so no other goroutine consumes messages meanwhile. take returns
+// the damage that it has found, also with an error, and the caller reports it after releasing q.reading.
+//
+// The head moves only past messages that take returns, and past data that it records as damage. An error that may
+// be transient leaves the head at the unread data. Each iteration either returns or handles one of these cases:
+//
+//	the file is truncated or missing   the segment shrinks to the bytes that remain
+//	a read fails at a bad sector       after maxStrikes attempts, the rest of the segment is skipped
+//	no valid frame starts at the head  the bytes before the next valid frame are skipped
+//	a message fails its verification   it is skipped, with the adjacent ones that fail for the same reason
+//	only a message's header is wrong   the header is corrected, and the message is returned
 func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (messages [][]byte, damage []error, err error) {
 	for {
 		q.mu.Lock()
@@ -53,77 +64,63 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		q.advanceLocked()
 		damage = q.appendMissedLocked(damage)
 		head, tail := q.head, q.tailLocked()
-		var s *segment
-		if head != tail {
-			messages = q.takeRecentLocked(maxMessages, maxBytes)
-			if messages != nil {
-				damage = q.appendMissedLocked(damage)
-				q.mu.Unlock()
-				if q.inNumber != head.segment { // it may be removed before the next read of a file
-					q.closeReader()
-				}
-				return messages, damage, nil
-			}
-			s = q.segments[q.indexLocked(head.segment)]
-			q.window.end = s.size
-			q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
-		}
-		q.mu.Unlock()
-
-		if s == nil {
-			// The reader has caught up with the writer. Close an old segment, because it may be
-			// removed before the next read.
+		if head == tail {
+			q.mu.Unlock()
+			// The reader has caught up with the writer. An earlier segment may be removed before the next read,
+			// and an open descriptor would keep its disk space.
 			if q.in != nil && q.inNumber != tail.segment {
 				q.closeReader()
 			}
 			return nil, damage, nil
 		}
-		reason, err := q.locate(s, head.offset, admit)
-		var short *shortError
-		switch {
-		case errors.As(err, &short):
-			damage = append(damage, q.shrink(s, short.end))
-			if err := q.recount(s); err != nil {
-				return nil, damage, err
+
+		// A reader that keeps up receives the messages from memory.
+		messages = q.takeRecentLocked(maxMessages, maxBytes)
+		if messages != nil {
+			damage = q.appendMissedLocked(damage)
+			q.mu.Unlock()
+			if q.inNumber != head.segment { // that segment may be removed before the next read of a file
+				q.closeReader()
 			}
-			continue
-		case err != nil:
-			if reason, err = q.strike(head, err); err != nil {
-				return nil, damage, err
+			return messages, damage, nil
+		}
+
+		// The size covers only completed puts, so the window never returns the bytes of a Put that may still fail.
+		s := q.segments[q.indexLocked(head.segment)]
+		q.window.end = s.size
+		q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
+		q.mu.Unlock()
+
+		invalid, err := q.locate(s, head.offset, admit)
+		if err != nil || invalid != "" {
+			var found error
+			if err != nil {
+				found, err = q.skipUnreadable(s, head, err)
+			} else {
+				found, err = q.skipInvalid(s, head, invalid)
 			}
-			damage = append(damage, q.skip(s, head.offset, q.window.end, 0, reason))
-			continue
-		case reason != "":
-			to, err := q.window.resume(head.offset)
-			if errors.As(err, &short) {
-				damage = append(damage, q.shrink(s, short.end))
-				continue
+			if found != nil {
+				damage = append(damage, found)
 			}
 			if err != nil {
-				if reason, err = q.strike(head, err); err != nil {
-					return nil, damage, err
-				}
-				to = q.window.end
-			}
-			damage = append(damage, q.skip(s, head.offset, to, 0, reason))
-			if err := q.recount(s); err != nil {
 				return nil, damage, err
 			}
 			continue
 		}
 
+		// The frame is valid and in the window, but its content may differ from the checksum file.
 		length, _ := q.window.begins(head.offset)
-		m, err := q.window.verify(head.offset, length)
+		mismatch, err := q.window.verify(head.offset, length)
 		if err != nil {
 			return nil, damage, err
 		}
-		if !m.repair(q.window.bytes(head.offset+prefix, length)) {
-			to, lost := q.window.endOfLoss(m)
-			damage = append(damage, q.skip(s, head.offset, to, lost, m.reason))
+		if !mismatch.repair(q.window.bytes(head.offset+prefix, length)) {
+			to, lost := q.window.endOfLoss(mismatch)
+			damage = append(damage, q.skip(s, head.offset, to, lost, mismatch.reason))
 			continue
 		}
-		if m != nil {
-			damage = append(damage, q.noteGap(s, span{head.offset, head.offset + prefix + headerSize}, 0, m.reason))
+		if mismatch != nil { // only the copy in memory is corrected, so the file is still damaged
+			damage = append(damage, q.noteGap(s, span{head.offset, head.offset + prefix + headerSize}, 0, mismatch.reason))
 		}
 
 		to := q.gather(head.offset, maxMessages, maxBytes)
@@ -135,6 +132,41 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		q.mu.Unlock()
 		return messages, damage, nil
 	}
+}
+
+// skipUnreadable handles cause, the error of locate at the head. Only a truncated file or a persistent bad sector
+// proves that data is lost. skipUnreadable returns any other error as err, and then changes no position. damage
+// is the loss to report, or nil. q.reading is held.
+func (q *Queue) skipUnreadable(s *segment, head position, cause error) (damage, err error) {
+	if short, ok := errors.AsType[*shortError](cause); ok {
+		damage = q.shrink(s, short.end)
+		return damage, q.recount(s)
+	}
+
+	reason, err := q.strike(head, cause)
+	if err != nil {
+		return nil, err
+	}
+	return q.skip(s, head.offset, q.window.end, 0, reason), nil
+}
+
+// skipInvalid moves the head from an invalid frame to the next valid one, or to the end of s. reason describes the
+// invalid frame. The results are those of skipUnreadable. q.reading is held.
+func (q *Queue) skipInvalid(s *segment, head position, reason string) (damage, err error) {
+	to, err := q.window.resume(head.offset)
+	if short, ok := errors.AsType[*shortError](err); ok {
+		// The file is also truncated. The head stays, so that take searches the bytes that remain.
+		return q.shrink(s, short.end), nil
+	}
+	if err != nil {
+		if reason, err = q.strike(head, err); err != nil {
+			return nil, err
+		}
+		to = q.window.end // the search cannot pass a bad sector
+	}
+
+	damage = q.skip(s, head.offset, to, 0, reason)
+	return damage, q.recount(s)
 }
 
 // appendMessages appends the messages in frames, which have the given lengths.
@@ -181,6 +213,8 @@ func (q *Queue) uncountLocked(s *segment, n int64) {
 	q.depth -= n
 }
 
+// appendMissedLocked moves the damage that advanceLocked may have found to the list. advanceLocked cannot report
+// it, because mu is held.
 func (q *Queue) appendMissedLocked(damage []error) []error {
 	if q.missed != nil {
 		damage = append(damage, q.missed)
@@ -189,11 +223,13 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 	return damage
 }
 
-// locate moves the window to offset in s. It returns a non-empty reason if the segment is corrupt
-// there.
+// locate opens s if necessary, and loads the frame at offset into the window. It returns a non-empty reason if no
+// valid frame starts there. For a missing file, it returns an *unlinkedError while a round may still restore the
+// file, and afterwards a *shortError, as for a file that was truncated to nothing. q.reading is held.
 func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
+		// This check precedes the open, because another reader may restore the file directly after a failed open.
 		restorable := q.mayRestore(s)
 		f, err := q.openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -210,7 +246,7 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		q.window.buf = nil
 	}
 
-	if admit != nil {
+	if admit != nil { // before the frame is loaded, because a large message needs the memory that admit grants
 		if err := q.window.ask(offset, admit); err != nil {
 			return "", err
 		}
@@ -233,6 +269,9 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 // gather stores in q.lengths the lengths of the messages from offset on that are completely in the
 // window, within the given limits. The first message must be in the window and verified. It returns
 // the offset after the last message.
+//
+// gather never moves the window, which still holds the gathered messages. It stops before any frame that is
+// damaged or cannot be verified. The next take finds that frame at the head, and handles it.
 func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 	w := &q.window
 	q.lengths = q.lengths[:0]
@@ -242,11 +281,16 @@ func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 		q.lengths = append(q.lengths, int32(n))
 		bytes += n
 		offset += prefix + n
+
+		// The remaining steps decide whether the following frame is included too.
 		if len(q.lengths) >= maxMessages || offset == w.end || !w.has(offset, w.peek()) {
 			return offset
 		}
 		n, ok := w.begins(offset)
-		if !ok || bytes+n > int64(maxBytes) || !w.has(offset, prefix+n+w.peek()) {
+		if !ok || bytes+n > int64(maxBytes) {
+			return offset
+		}
+		if !w.has(offset, prefix+n+w.peek()) { // w.frame also needs the next header, and would move the window for it
 			return offset
 		}
 		if _, ok, err := w.frame(offset); !ok || err != nil {
@@ -289,10 +333,9 @@ func (q *Queue) shrink(s *segment, end int64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := &Damage{File: q.file(s.number), From: end, To: s.size, Reason: "the file was truncated or deleted"}
-	end = max(end, q.head.offset)
-	s.size = end
+	s.size = max(end, q.head.offset) // the head must stay within its segment
 	q.skipped = true
-	q.sealLocked(s)
+	q.sealLocked(s) // the file no longer ends at the writer's offset
 	return d
 }
 
@@ -322,7 +365,7 @@ func (q *Queue) recount(s *segment) error {
 		s        *segment
 		from, to int64
 	}
-	var parts []part
+	var parts []part // the unread parts of the segments without a count
 	for _, s := range q.segments[q.indexLocked(q.head.segment):] {
 		if s.left == unknown {
 			p := part{s: s, to: s.size}
@@ -339,7 +382,7 @@ func (q *Queue) recount(s *segment) error {
 		n, err := q.count(p.s, p.from, p.to)
 		q.mu.Lock()
 		if err != nil {
-			for _, p := range parts[i:] {
+			for _, p := range parts[i:] { // these were not counted, so their 0 is wrong
 				p.s.left = unknown
 			}
 			q.mu.Unlock()
@@ -348,6 +391,8 @@ func (q *Queue) recount(s *segment) error {
 		p.s.left += n
 		q.mu.Unlock()
 	}
+
+	// Every segment now has a count, so their sum is the depth. The difference was lost.
 	q.mu.Lock()
 	expected := q.depth
 	q.depth = 0
@@ -372,7 +417,7 @@ func (q *Queue) count(s *segment, from, to int64) (int64, error) {
 	w := window{format: q.format, file: f, end: to}
 	n, _, _, err := w.count(from)
 	var short *shortError
-	if errors.As(err, &short) {
+	if errors.As(err, &short) { // the file is truncated, and Next will read the part that remains
 		w.end = min(short.end, to)
 		w.buf = nil
 		if w.end > from {
@@ -403,7 +448,7 @@ func (q *Queue) Release(n int64) {
 			first.at.offset += prefix + int64(length)
 		}
 		first.lengths = first.lengths[n:]
-		first.number = first.number + n
+		first.number += n
 		q.holding -= n
 		n = 0
 	}

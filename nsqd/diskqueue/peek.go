@@ -70,7 +70,8 @@ func (q *Queue) coversUnread(record Record) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := q.indexLocked(record.Segment)
-	if q.closed || i == len(q.segments) || q.segments[i].number != record.Segment || q.checkLength(record.Length) != nil {
+	hasSegment := i < len(q.segments) && q.segments[i].number == record.Segment
+	if q.closed || !hasSegment || q.checkLength(record.Length) != nil {
 		return false
 	}
 	return !position{record.Segment, record.Offset}.before(q.head) &&
@@ -125,7 +126,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 			return true, damaged, nil
 		}
 		offset = next
-		w.ahead = 0
+		w.ahead = 0 // the caller wants more, so later reads fill the whole window
 	}
 	return false, damaged, nil
 }

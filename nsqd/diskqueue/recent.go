@@ -34,7 +34,9 @@ func (q *Queue) rememberLocked(frames []byte, pieces []piece) {
 	if !r.following {
 		return
 	}
-	if q.o.Budget.recent.Add(cost) > maxRecent || len(pieces) > 1 || len(frames) > windowSize {
+	overBudget := q.o.Budget.recent.Add(cost) > maxRecent
+	if overBudget || len(pieces) > 1 || len(frames) > windowSize {
+		// The copies must be consecutive, so none is made until the reader reaches the tail again.
 		q.o.Budget.recent.Add(-cost)
 		r.following = false
 		return
@@ -50,39 +52,43 @@ func (q *Queue) forgetRecentLocked() {
 	q.recent = recent{}
 }
 
-// takeRecentLocked is take for messages that have a copy. It returns nil if the one at the head has none. q.reading
-// is held.
+// takeRecentLocked is take for the messages that have a copy in q.recent, with the limits of Next. It consumes them,
+// and returns their memory to the budget. If the message at the head has no copy, the reader has fallen behind:
+// takeRecentLocked then drops all copies and returns nil. q.reading is held.
 func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) {
 	r := &q.recent
 	at := q.head
 	q.lengths = q.lengths[:0]
+	// at stays in one segment, as consumeLocked requires. A put to the next segment therefore ends the loop.
 	for len(r.puts) > 0 && r.puts[0].at == at {
 		p := &r.puts[0]
-		end := 0
+		end := 0 // of the frames that are taken from p
 		for end < len(p.frames) {
 			n := int(binary.BigEndian.Uint32(p.frames[end:]))
-			if len(q.lengths) > 0 && (len(q.lengths) >= maxMessages || n > maxBytes) {
+			exceedsLimit := len(q.lengths) >= maxMessages || n > maxBytes
+			if exceedsLimit && len(q.lengths) > 0 { // Next returns at least one message
 				break
 			}
 			q.lengths = append(q.lengths, int32(n))
-			end = end + prefix + n
-			maxBytes = maxBytes - n
+			end += prefix + n
+			maxBytes -= n
 		}
 
 		at.offset += int64(end)
 		taken := p.frames[:end]
-		if end < len(p.frames) || p.split { // a few messages must not retain a large buffer
+		partial := end < len(p.frames)
+		if partial || p.split { // a few messages must not retain a large buffer
 			taken = slices.Clone(taken)
 		}
 		messages = appendMessages(messages, taken, q.lengths[len(messages):])
 
-		if end < len(p.frames) {
+		if partial { // a limit is reached, and the rest of p stays for the next call
 			q.o.Budget.recent.Add(-int64(end))
 			*p = recentPut{at, p.frames[end:], p.split || end > 0}
 			break
 		}
 		q.o.Budget.recent.Add(-int64(end + recentOverhead))
-		*p = recentPut{}
+		*p = recentPut{} // the array of r.puts must not retain the frames
 		r.puts = r.puts[1:]
 	}
 

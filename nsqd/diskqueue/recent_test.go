@@ -31,7 +31,7 @@ func TestReaderThatKeepsUpReadsNoFile(t *testing.T) {
 	for i := range 10 {
 		q.Put([]byte("one"), []byte("two"))
 		operations = 0
-		if got, err := q.Next(10, 100); len(got) != 2 || i > 0 && operations > 0 {
+		if got, err := q.Next(10, 100); len(got) != 2 || (i > 0 && operations > 0) {
 			t.Fatalf("read %d returned %q, %v after %d disk operations", i, got, err, operations)
 		}
 	}
@@ -59,7 +59,7 @@ func TestCopiesOfRecentPutsKeepOrderAndLimits(t *testing.T) {
 		}
 		messages, size := 1+rng.IntN(5), rng.IntN(300)
 		got, err := q.Next(messages, size)
-		if err != nil || len(got) > messages || len(got) > 1 && len(bytes.Join(got, nil)) > size || (len(got) == 0) != (len(want) == 0) {
+		if err != nil || len(got) > messages || (len(got) > 1 && len(bytes.Join(got, nil)) > size) || (len(got) == 0) != (len(want) == 0) {
 			t.Fatalf("step %d: Next(%d, %d) = %v, %v", i, messages, size, got, err)
 		}
 		for _, m := range got {

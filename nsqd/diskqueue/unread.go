@@ -175,11 +175,13 @@ func (s *Snapshot) open(e *extent) (f file, err error) {
 func (s *Snapshot) release(e *extent) (file, error) {
 	s.q.mu.Lock()
 	defer s.q.mu.Unlock()
-	held := slices.Contains(e.segment.extents, e)
+	attached := slices.Contains(e.segment.extents, e)
 	e.segment.extents = slices.DeleteFunc(e.segment.extents, func(other *extent) bool { return other == e })
 	f, err := e.file, e.err
 	e.file = nil
-	if held && f == nil && err == nil && (len(s.q.segments) == 0 || s.q.segments[0].number > e.segment.number) {
+	retained := f != nil || err != nil
+	removed := len(s.q.segments) == 0 || s.q.segments[0].number > e.segment.number
+	if attached && removed && !retained {
 		err = errDropped
 	}
 	return f, err
@@ -215,7 +217,7 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 		damaged = damaged || !ok
 		if ok {
 			frames = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...)
-			n = n + 1
+			n++
 		}
 		offset = next
 
