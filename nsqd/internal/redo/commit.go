@@ -67,6 +67,7 @@ func (l *Log) await(change uint64, u datadir.Urgency) error {
 	return l.awaitUnlocking(change)
 }
 
+// lingerUnlocking waits until the round of another caller has committed a change, but at most for Config.Linger.
 func (l *Log) lingerUnlocking(change uint64) {
 	timeout := time.NewTimer(l.config.Linger)
 	defer timeout.Stop()
@@ -92,7 +93,8 @@ type round struct {
 	err  error
 }
 
-// awaitUnlocking returns when a change is committed, or a round that covers it has failed.
+// awaitUnlocking returns when a change is committed, or a round that covers it has failed. If no round is in
+// progress, the caller runs one for all waiters.
 func (l *Log) awaitUnlocking(change uint64) error {
 	for l.committed < change {
 		r := l.running
@@ -106,13 +108,14 @@ func (l *Log) awaitUnlocking(change uint64) error {
 		default:
 			r = l.runRoundUnlocking()
 		}
-		if r.upTo >= change {
+		if r.upTo >= change { // otherwise that round took its batch before the change, which needs the next one
 			return r.err
 		}
 	}
 	return nil
 }
 
+// runRoundUnlocking runs a round and wakes its waiters. No other round may be in progress.
 func (l *Log) runRoundUnlocking() *round {
 	r := &round{done: make(chan struct{})}
 	l.running = r
@@ -132,6 +135,7 @@ func (l *Log) runRoundUnlocking() *round {
 		l.committed = r.upTo
 		l.preserved = slices.DeleteFunc(l.preserved, func(w preservedWrite) bool { return w.change <= r.upTo })
 	} else {
+		// The batch's records are gone, so only an fsync of all files can still make its changes durable.
 		r.err = fmt.Errorf("commit the redo log: %w", err)
 		l.requireFullLocked()
 	}
@@ -145,29 +149,36 @@ func (l *Log) runRoundUnlocking() *round {
 	return r
 }
 
-// commitUnlocking commits the pending batch.
+// commitUnlocking takes the pending batch, sets r.upTo to its last change, and writes it to the log as one frame.
+// The fsync of that frame is the commit. Recovery then relies on the frame, so prepare first makes everything
+// durable that the frame refers to or overwrites.
+//
+// The frame is completed under mu, so it describes all files at one moment. The I/O runs without mu, while writers
+// fill the next batch.
 func (l *Log) commitUnlocking(r *round) error {
 	b := l.pending
-	before := l.committed
-	table := l.tableBytes + l.smallBytes
+	lastCommitted := l.committed
+	table := l.tableBytes + l.smallBytes // bounds the bytes of the table
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
 
-	// The size is taken before the fsync of the file, so it never includes a byte that is not durable.
+	// A direct write is committed as the new size of its file. The size is taken before the fsync of the file, so it
+	// never includes a byte that is not durable.
 	for _, e := range b.direct {
 		e.direct = false
-		if !e.ended {
+		if !e.ended { // a size after the end record would make recovery change the file again
 			b.frame = appendRecord(b.frame, kindSize, e.name, e.size-e.partial)
 		}
 	}
 
-	// A full round syncs all files, so it needs no data. A generation starts with all sizes, because it outlives
-	// the records of its predecessor.
+	// A full round syncs all files, so it needs no data. It begins a generation, because recovery must not apply the
+	// earlier frames. A generation starts with the table, because it outlives the records of its predecessor.
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}
-	begins := b.full || l.writer.length+int64(len(b.frame)) > l.config.Size+table
+	exceedsSize := l.writer.length+int64(len(b.frame)) > l.config.Size+table
+	begins := b.full || exceedsSize
 	if begins {
 		for _, s := range l.small {
 			b.frame = s.appendRecordLocked(b.frame)
@@ -176,7 +187,7 @@ func (l *Log) commitUnlocking(r *round) error {
 			b.frame = appendRecord(b.frame, kindSize, e.name, e.size-e.partial)
 		}
 	}
-	l.spare = b.frame
+	l.spare = b.frame // only the next round reuses it
 	l.mu.Unlock()
 	defer l.mu.Lock()
 
@@ -184,22 +195,25 @@ func (l *Log) commitUnlocking(r *round) error {
 		return err
 	}
 
+	// The other file keeps space for a table, so that a full round can commit even on a full disk. This commit may
+	// not need that space, so an error is left to the write that does.
 	w := &l.writer
-	w.reserve(w.other(), firstFrame+headerSize+table) // for a full round on a full disk, which reports a failure
+	w.reserve(w.other(), firstFrame+headerSize+table)
 	if begins {
-		l.begunAt = before
+		l.begunAt = lastCommitted // the next checkpoint must sync the changes up to this one
 		return w.begin(b.frame, !b.full)
 	}
 	if err := w.append(b.frame); err != nil {
 		return err
 	}
-	l.advanceCheckpoint(float64(w.length-table) / float64(l.config.Size))
+	filled := float64(w.length-table) / float64(l.config.Size)
+	l.advanceCheckpoint(filled)
 	return nil
 }
 
 // prepare syncs everything that must be durable before the frame of b, which may begin a generation.
 func (l *Log) prepare(b batch, begins bool) error {
-	if !l.writer.ready {
+	if !l.writer.ready { // the claim comes first, because a start must know that it has to recover a commit
 		if err := l.config.Claim(); err != nil {
 			return err
 		}
@@ -212,7 +226,7 @@ func (l *Log) prepare(b batch, begins bool) error {
 	switch {
 	case b.full:
 		return l.syncAll()
-	case begins:
+	case begins: // the new generation overwrites the previous one, whose writes must be durable in their files
 		err = l.completeCheckpoint()
 	}
 	if err == nil && len(b.direct) > 0 {
@@ -221,7 +235,8 @@ func (l *Log) prepare(b batch, begins bool) error {
 	if err != nil {
 		return err
 	}
-	return l.syncDir() // last, because a removed file is not synced
+	// The directory comes last. syncFile skips a file that was removed meanwhile, so that removal must be durable.
+	return l.syncDir()
 }
 
 // syncAll makes all files durable without the log.
@@ -236,9 +251,8 @@ func (l *Log) syncAll() error {
 	return l.syncDir()
 }
 
-// Close syncs all files, and closes the log and Config.Work.
-// No write may be in progress or follow. If it returns nil, the
-// directory needs no recovery.
+// Close syncs all files, and closes the log and Config.Work. No write may be in progress or follow. If it returns
+// nil, the directory needs no recovery.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	l.closed = true

@@ -4,6 +4,9 @@
 // commit appends the records of all writers to the log, and syncs only the log. A checkpoint syncs the files, so
 // that their records can be overwritten. The package does not interpret the content of the files.
 //
+// With --sync-every=1, a publish must be durable in the files of all its channels. An fsync of each file would make
+// the cost grow with the number of queues. The section "Redo log" of nsqd/DESIGN.md gives the trade-offs.
+//
 // Small files that are replaced as a whole, such as read positions, share the same commits; see small.go.
 //
 // # Terms

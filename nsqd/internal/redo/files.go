@@ -118,7 +118,9 @@ func (l *Log) endUnlinked(e *entry) {
 	}
 }
 
-// detach ensures that recovery neither changes the named file nor needs to.
+// detach ensures that recovery neither changes the named file nor needs to. It precedes a rename to that name,
+// because recovery would apply the old file's records to the new one. The file is synced before its entry ends,
+// because the rename may still fail or be undone by a crash.
 func (l *Log) detach(name string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

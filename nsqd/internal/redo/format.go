@@ -47,7 +47,10 @@ func (h header) seal(frame []byte) {
 
 // parseHeader returns the unverified header at the start of b.
 func parseHeader(b []byte) (h header, ok bool) {
-	if len(b) < headerSize || !bytes.HasPrefix(b, []byte(magic)) || b[len(magic)] < 1 || b[len(magic)] > Format {
+	if len(b) < headerSize || !bytes.HasPrefix(b, []byte(magic)) {
+		return header{}, false
+	}
+	if format := b[len(magic)]; format < 1 || format > Format {
 		return header{}, false
 	}
 	return header{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), int64(binary.BigEndian.Uint64(b[24:]))}, true

@@ -106,9 +106,9 @@ type batch struct {
 }
 
 // hasSpace reports whether a record may be added. Otherwise the round must sync all files.
-func (p *batch) hasSpace() bool {
-	if len(p.frame) > 2*maxFrame {
-		p.full = true
+func (b *batch) hasSpace() bool {
+	if len(b.frame) > 2*maxFrame {
+		b.full = true
 		return false
 	}
 	return true
@@ -215,7 +215,7 @@ func (l *Log) acquire(path string) (*entry, error) {
 			return nil, err
 		}
 	}
-	e := l.entries[name]
+	e := l.entries[name] // another caller may have added it during Stat
 	if e == nil {
 		e = &entry{name: name, syncedSize: size, inherited: size > 0}
 		l.addLocked(e, size)
@@ -224,12 +224,14 @@ func (l *Log) acquire(path string) (*entry, error) {
 	return e, nil
 }
 
+// addLocked starts to track a file that has the given size.
 func (l *Log) addLocked(e *entry, size int64) {
 	l.entries[e.name] = e
 	l.tableBytes += sizeRecordBytes(e.name)
 	l.resizeLocked(e, size)
 }
 
+// release undoes one acquire.
 func (l *Log) release(e *entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -237,6 +239,7 @@ func (l *Log) release(e *entry) {
 	l.endUnusedLocked(e)
 }
 
+// endUnusedLocked ends e if its file is unused and synced. Until its fsync, recovery needs the file's records.
 func (l *Log) endUnusedLocked(e *entry) {
 	if e.references == 0 && e.unsynced == 0 {
 		l.endLocked(e)
@@ -265,8 +268,8 @@ func (l *Log) resizeLocked(e *entry, size int64) {
 
 // recordLocked adds a record without data, and returns the number of that change.
 func (l *Log) recordLocked(e *entry, k kind, numbers ...int64) uint64 {
-	if p := &l.pending; p.hasSpace() {
-		p.frame = appendRecord(p.frame, k, e.name, numbers...)
+	if b := &l.pending; b.hasSpace() {
+		b.frame = appendRecord(b.frame, k, e.name, numbers...)
 	}
 	l.changes++
 	e.last = l.changes
@@ -286,15 +289,16 @@ func (e *entry) dirtyLocked() {
 	}
 }
 
-// recordWrite records that b was written at the offset, which becomes the end of the file.
+// recordWrite records that b was written at the offset, which becomes the end of the file. The next round makes
+// the write durable: either its bytes are in the frame, or the write is direct and the round syncs the file.
 func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 	var sum uint32
-	if len(b) < largeWrite {
+	if len(b) < largeWrite { // before the lock, which all writers share
 		sum = checksum(b)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e.ended {
+	if e.ended { // a record would apply to any later file with this name
 		return
 	}
 	l.changes++
@@ -307,30 +311,34 @@ func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
 	}
 	l.noteUncommittedLocked(e, b, offset)
 	e.dirtyLocked()
-	p := &l.pending
+
+	// A record cannot serve a part of a combined write (see Combine), or a write that follows inherited bytes, which
+	// the log lacks. For a large write, the fsync is cheaper.
+	needsFsync := e.combineTo > 0 || e.inherited || len(b) >= largeWrite
+	pending := &l.pending
 	switch {
-	case e.direct:
-	case e.combineTo > 0 || e.inherited || len(b) >= largeWrite || !p.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
+	case e.direct: // the round syncs the file anyway
+	case needsFsync || !pending.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
 		e.direct = true
-		p.direct = append(p.direct, e)
+		pending.direct = append(pending.direct, e)
 	default:
-		return
+		return // add has counted the bytes
 	}
-	p.bytes += len(b)
+	pending.bytes += len(b)
 }
 
-// add records a write whose checksum is sum, unless the frame would exceed limit bytes. Equal writes, such as
-// those of a topic's channels, share their data.
-func (p *batch) add(name string, b []byte, offset int64, sum uint32, limit int) bool {
-	at, found := p.bodies[sum]
+// add records a write whose checksum is sum, and returns false instead if the frame would exceed limit bytes. Equal
+// writes, such as those of a topic's channels, share their data.
+func (b *batch) add(name string, data []byte, offset int64, sum uint32, limit int) bool {
+	at, found := b.bodies[sum]
 	switch {
-	case found && len(p.frame) <= limit && bytes.HasPrefix(p.frame[at:], b):
-		p.frame = appendRecord(p.frame, kindSame, name, offset, int64(len(b)), int64(at))
-	case len(p.frame)+len(b) <= limit:
-		p.frame = appendRecord(p.frame, kindData, name, offset, int64(len(b)))
-		p.bodies[sum] = len(p.frame)
-		p.frame = append(p.frame, b...)
-		p.bytes += len(b)
+	case found && len(b.frame) <= limit && bytes.HasPrefix(b.frame[at:], data): // equal checksums do not prove equal data
+		b.frame = appendRecord(b.frame, kindSame, name, offset, int64(len(data)), int64(at))
+	case len(b.frame)+len(data) <= limit:
+		b.frame = appendRecord(b.frame, kindData, name, offset, int64(len(data)))
+		b.bodies[sum] = len(b.frame)
+		b.frame = append(b.frame, data...)
+		b.bytes += len(data)
 	default:
 		return false
 	}

@@ -90,11 +90,14 @@ type generation struct {
 	rest   []byte // of the file
 }
 
+// parseGeneration returns the generation in b, the content of a log file. It ends at the first frame that is not
+// intact or belongs to another generation. The files are reused, so frames of an older generation can follow.
 func parseGeneration(b []byte) generation {
 	g := generation{rest: b[min(len(b), firstFrame):]}
 	for {
 		h, frame := parseFrame(g.rest)
-		if frame == nil || g.length > 0 && (h.id != g.last.id || h.generation != g.last.generation) {
+		sameGeneration := h.id == g.last.id && h.generation == g.last.generation
+		if frame == nil || (g.length > 0 && !sameGeneration) {
 			return g
 		}
 		g.last = h
@@ -138,7 +141,11 @@ func readPlan(fsys datadir.FS, dir string) (plan, error) {
 	return parsePlan(stored)
 }
 
-// parsePlan is readPlan for the contents of the two files.
+// parsePlan is readPlan for the contents of the two files. It replays the records of the newer generation, after
+// those of the older one if recovery still needs them.
+//
+// Recovery cuts each file to its size in the plan, so a plan that lacks a completed commit would destroy
+// acknowledged writes. parsePlan returns ErrDamaged if there is any evidence of such a commit.
 func parsePlan(stored [2][]byte) (plan, error) {
 	older, newer := parseGeneration(stored[0]), parseGeneration(stored[1])
 	if older.last.generation > newer.last.generation {
@@ -149,27 +156,36 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	p := plan{last: newer.last, files: make(map[string]*content), small: make(map[string][]byte)}
 	switch {
 	case slices.ContainsFunc(stored[:], newer.endsBefore):
+		// An end mark is written only after its commit. This case comes first, because it also applies if no
+		// frame is readable.
 		return plan{}, fmt.Errorf("%w: its last commits are missing", ErrDamaged)
 	case newer.length == 0:
+		// No commit has completed, so the files need not even exist.
 		return p, nil
 	case len(stored[0]) == 0 || len(stored[1]) == 0:
+		// Both files are durable before the first commit, and the lost one may have had the newest generation.
 		return plan{}, fmt.Errorf("%w: one of its two files is missing or empty", ErrDamaged)
 	case older.length > 0 && older.last.id != p.last.id:
 		return plan{}, fmt.Errorf("%w: its two files belong to different logs", ErrDamaged)
 	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
+		// A frame is written only after its predecessor is durable, so the unreadable frame before it was no torn
+		// write. In the other file, that frame is the first one of a later generation.
 		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, fileNames[p.last.generation%2])
 	}
 
+	// The newer generation records the length of its predecessor, or 0 if a full round has made that unnecessary.
+	// If the predecessor is shorter, the next generation had begun to overwrite it. That happens only after its
+	// checkpoint, so its writes are durable in their files.
 	frames := newer.frames
-	// An incomplete generation was being overwritten, which follows its checkpoint.
-	if older.last.generation+1 == p.last.generation && older.length == p.last.previous {
+	isPredecessor := older.last.generation+1 == p.last.generation
+	if isPredecessor && older.length == p.last.previous {
 		frames = append(older.frames, frames...)
 	}
 
 	for _, frame := range frames {
 		for d := (decoder{frame: frame, rest: frame[headerSize:]}); len(d.rest) > 0; {
 			r, ok := d.next()
-			if !ok {
+			if !ok { // the frame's checksum is correct, so this is no torn write
 				return plan{}, fmt.Errorf("%w: it has an invalid record", ErrDamaged)
 			}
 			p.add(r)
@@ -178,6 +194,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	return p, nil
 }
 
+// add applies a record. The records must be added in the order of the log.
 func (p *plan) add(r record) {
 	switch r.kind {
 	case kindEnd:
@@ -194,7 +211,7 @@ func (p *plan) add(r record) {
 		c = new(content)
 		p.files[r.name] = c
 	}
-	c.resize(r.offset)
+	c.resize(r.offset) // a write is an append, so its offset was the size of the file
 	if len(r.data) > 0 {
 		c.extents = append(c.extents, extent{r.offset, r.data})
 		c.size += int64(len(r.data))

@@ -80,6 +80,9 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 		if !isFull(err) {
 			return err
 		}
+
+		// A full disk must not prevent the start, because only consumers can free space. The file stays
+		// incomplete, but must still lose its uncommitted bytes.
 		mu.Lock()
 		r.incomplete[name] = c
 		r.err = err
@@ -95,6 +98,9 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 	return r, fsys.SyncDir(dir) // the files that a killed process has removed must not return
 }
 
+// restore durably gives the file at path its committed content c. It cuts off the uncommitted bytes, and writes
+// all logged bytes again, because the page cache cannot show whether they have reached the disk. A missing file
+// stays missing. A creation is durable before any commit of data, so the file either had no such commit or was removed.
 func restore(fsys datadir.FS, path string, c *content) error {
 	info, err := fsys.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -58,7 +58,7 @@ func (r *rig) must(err error) {
 func pathOf(name string) string { return filepath.Join(simdisk.Root, name) }
 
 func isCovered(name string) bool {
-	return strings.HasSuffix(name, ".crc") || strings.HasSuffix(name, ".dat") && !strings.HasSuffix(name, ".meta.dat")
+	return strings.HasSuffix(name, ".crc") || (strings.HasSuffix(name, ".dat") && !strings.HasSuffix(name, ".meta.dat"))
 }
 
 func (r *rig) boot() {

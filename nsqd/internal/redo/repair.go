@@ -35,10 +35,13 @@ func discard(fsys datadir.FS, dir string, f datadir.File, offset int64) (size in
 // repair writes the unsynced bytes of the files with a failed fsync again. It is called in a round.
 func (l *Log) repair() error {
 	failed := l.selectEntries(func(e *entry) bool { return e.failed })
+
+	// The stored log has the committed bytes. It is not needed for an incomplete file, whose bytes are in memory.
 	var p plan
 	if slices.ContainsFunc(failed, func(e *entry) bool { return e.missing.Load() == nil }) {
 		var err error
-		if p, err = readPlan(l.FS, l.config.Dir); err != nil && !errors.Is(err, ErrDamaged) { // without the log, the page cache has the only copy
+		p, err = readPlan(l.FS, l.config.Dir)
+		if err != nil && !errors.Is(err, ErrDamaged) { // with a damaged log, the repair uses the page cache's copy
 			return err
 		}
 	}
@@ -52,7 +55,8 @@ func (l *Log) repair() error {
 	return nil
 }
 
-// rewrite moves the unsynced bytes of one file to new blocks. logged has its committed writes, and may be nil.
+// rewrite moves the unsynced bytes of one file to new blocks: it assembles them in memory, truncates the file and
+// writes them again. logged has the file's committed writes, and may be nil. The caller must sync the file.
 func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 	e.syncing.Lock() // an fsync in progress would not cover the new blocks
 	defer e.syncing.Unlock()
@@ -68,16 +72,19 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 		return nil
 	}
 
-	// The uncommitted writes are not in the log, but the next commit includes them in the size.
-	// The blocks of the committed ones may be unreadable.
+	// The uncommitted writes are not in the log, but the next commit includes them in the size, so they are read
+	// from the file. The committed ones are not read if the log has them all, because their blocks may be unreadable.
 	tail := make([]byte, to-from)
-	unlogged := from
+	unlogged := from // the offset from which the file is read
 	if logged != nil && logged.loggedFrom() <= from {
 		unlogged = min(max(from, logged.size), to)
 	}
 	if _, err := f.ReadAt(tail[unlogged-from:], unlogged); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+
+	// The copies in the log and in memory replace what the file has returned. A page that still differs from its
+	// checksum has no copy, and is lost.
 	logged.copyTo(tail, from)
 	l.preservedContent(e).copyTo(tail, from)
 	e.missing.Load().copyTo(tail, from)
@@ -95,7 +102,7 @@ func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 		return err
 	}
 	e.missing.Store(nil)
-	e.unwatched = e.handle == nil
+	e.unwatched = e.handle == nil // f is closed before the fsync; see retain.go
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -156,12 +156,15 @@ func (l *Log) bypassSmall(path string) {
 		}
 		s.writing.Unlock()
 	}
-	l.awaitUnlocking(l.lastRetired) // see above for a failure
+	l.awaitUnlocking(l.lastRetired) // also for a file that a checkpoint has retired, whose end may not be committed
 }
 
-// mayRetireLocked reports whether a file is removed or has long been unchanged.
+// mayRetireLocked reports whether the last change of a file is committed, and either removed it or is old.
 func (l *Log) mayRetireLocked(s *smallFile) bool {
-	return !s.ended && s.last <= l.committed && (s.content == nil || time.Since(s.changed) >= retireAfter)
+	if s.ended || s.last > l.committed {
+		return false
+	}
+	return s.content == nil || time.Since(s.changed) >= retireAfter
 }
 
 // retirableSmall returns the files for which one checkpoint calls retireSmall.

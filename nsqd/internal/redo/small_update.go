@@ -18,7 +18,9 @@ func (l *Log) update(s *smallFile, write func(path string, content []byte) error
 	defer s.writing.Unlock()
 	l.mu.Lock()
 	content, last := s.content, s.last
-	needed := !l.closed && !s.ended && s.written < last && last <= l.committed
+	managed := !l.closed && !s.ended // otherwise the file is stored, and may have been changed without the log
+	outdated := s.written < last
+	needed := managed && outdated && last <= l.committed // a crash may tear only a file whose content the log has
 	l.mu.Unlock()
 	if !needed {
 		return false, nil
@@ -63,7 +65,12 @@ func (l *Log) updateInPlace(path string, content []byte) error {
 		return removeIfExists(l.FS, path)
 	}
 	info, err := l.FS.Stat(path)
-	if err != nil || len(content) > alwaysSmall || (info.Size() != int64(len(content)) && info.Size() != 0) {
+	if err != nil {
+		return errNotInPlace
+	}
+	withinSector := len(content) <= alwaysSmall
+	sameSizeOrEmpty := info.Size() == int64(len(content)) || info.Size() == 0
+	if !withinSector || !sameSizeOrEmpty {
 		return errNotInPlace
 	}
 	return overwrite(l.FS, path, content)

@@ -52,6 +52,7 @@ func readVerified(f io.ReaderAt, b []byte, offset int64, pages []pageSum) (n int
 			continue
 		}
 
+		// b has only a part of this page, and the checksum covers all of it. The verified bytes replace that part.
 		whole, ok := p.read(f, buffer[:])
 		if !ok {
 			return n, false, err
@@ -78,9 +79,12 @@ func (s *pageSums) add(f io.ReaderAt, b []byte, offset int64) {
 	s.appendLocked(b, offset)
 }
 
+// appendLocked adds the checksums of b, which was written at the offset. It extends the last pageSum where it can.
 func (s *pageSums) appendLocked(b []byte, offset int64) {
 	for len(b) > 0 {
-		if len(s.pages) == 0 || offset%pageSize == 0 || offset == s.cut || s.pages[len(s.pages)-1].end() != offset {
+		adjacent := len(s.pages) > 0 && s.pages[len(s.pages)-1].end() == offset
+		atBoundary := offset%pageSize == 0 || offset == s.cut
+		if !adjacent || atBoundary {
 			s.pages = append(s.pages, pageSum{offset: offset})
 		}
 		p := &s.pages[len(s.pages)-1]
@@ -165,7 +169,7 @@ func (s *pageSums) read(f io.ReaderAt, b []byte, offset int64) (n int, ok bool, 
 		if ok {
 			return n, true, err
 		}
-		if _, current := s.within(0, 0); current == version {
+		if _, current := s.within(0, 0); current == version { // otherwise a truncation or a repair may explain the mismatch
 			return n, false, err
 		}
 	}

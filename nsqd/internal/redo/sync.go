@@ -102,7 +102,9 @@ func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
 	return use(f)
 }
 
-// syncHandle is syncFile with e.syncing held.
+// syncHandle is syncFile for the open file f, with e.syncing held. After a success, the log may overwrite its records
+// of the synced bytes. syncHandle therefore advances e.syncedSize only if nothing suggests a lost write, and otherwise
+// schedules a repair. Writers continue during the fsync.
 func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	// No append may come between the flush and recording the range that this fsync covers.
 	e.writing.Lock()
@@ -112,19 +114,20 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	e.writing.Unlock()
 	defer l.mu.Unlock()
 	switch {
-	case e.ended, e.unsynced == 0 && !e.inherited:
+	case e.ended: // the file is synced or removed
 		return nil
-	case e.failed:
+	case e.unsynced == 0 && !e.inherited: // neither this process nor an earlier one has left unsynced bytes
+		return nil
+	case e.failed: // another fsync would succeed without writing the lost pages
 		return *l.failure.Load()
 	}
 
 	upTo := l.changes
-	from := e.syncedSize
-	to := e.size
-	e.syncingSize = e.size
+	from, to := e.syncedSize, e.size
+	e.syncingSize = e.size // a truncation during the fsync lowers it
 	l.mu.Unlock()
 	err := f.Sync()
-	if err == nil && e.unwatched {
+	if err == nil && e.unwatched { // this descriptor may have missed a failed writeback; see retain.go
 		err = e.verifyOnDisk(f, from, to)
 	}
 	l.mu.Lock()
@@ -136,13 +139,12 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 		return err
 	}
 
-	// The fsync may have missed a change that overlapped it.
 	e.unsynced = 0
 	e.inherited = false
 	e.syncedSize = e.syncingSize
 	e.unwatched = false
-	e.sums.forget(e.syncedSize)
-	if e.last > upTo {
+	e.sums.forget(e.syncedSize) // reads of synced bytes need no verification
+	if e.last > upTo {          // the fsync may have missed a change that overlapped it
 		e.unsynced = upTo + 1
 	}
 	l.endUnusedLocked(e)

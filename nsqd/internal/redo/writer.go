@@ -37,7 +37,7 @@ func (f *logFile) grow(size int64) error {
 		f.size += int64(n)
 		if err != nil && f.size < size {
 			return err
-		} else if err != nil {
+		} else if err != nil { // only the growth beyond the need has failed
 			break
 		}
 	}
@@ -98,6 +98,7 @@ func (w *writer) reserve(f *logFile, size int64) error {
 	return f.grow(size)
 }
 
+// other returns the file of the previous generation, which the next one overwrites.
 func (w *writer) other() *logFile { return &w.files[(w.header.generation+1)%2] }
 
 // append durably adds a frame to the current generation. After an error, only begin may follow.
@@ -118,6 +119,8 @@ type growthError struct{ error }
 
 func (e growthError) Unwrap() error { return e.error }
 
+// write durably stores a frame at the offset within the generation h. The writer's state and the end mark change only
+// after the fsync, so that neither refers to a commit that a crash can undo.
 func (w *writer) write(h header, offset int64, frame []byte) error {
 	f := &w.files[h.generation%2]
 	end := offset + int64(len(frame))

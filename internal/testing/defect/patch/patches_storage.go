@@ -13,8 +13,8 @@ var storagePatches = []patch{
 	after("nsqd/internal/redo", `func (s *smallFile) appendRecordLocked(frame []byte) []byte {`,
 		`omits := func(d defect.Defect, pattern string) bool { ok, _ := filepath.Match(pattern, s.name); return ok && defect.On(d) }
 		if omits(defect.UnloggedPositions, "*.meta.dat") || omits(defect.UnloggedReadMark, "*.read.dat") || omits(defect.UnloggedState, "*.state.dat") { return frame }`),
-	before("nsqd/internal/redo", `at, found := p.bodies[sum]`,
-		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { p.frame = appendRecord(p.frame, kindSize, name, offset+int64(len(b))); return true }`),
+	before("nsqd/internal/redo", `at, found := b.bodies[sum]`,
+		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { b.frame = appendRecord(b.frame, kindSize, name, offset+int64(len(data))); return true }`),
 
 	after("nsqd/internal/redo", `func (s *pageSums) appendLocked(b []byte, offset int64) {`,
 		`if defect.On(defect.UnverifiedPages) { return }`),
