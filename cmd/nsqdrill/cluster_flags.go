@@ -82,8 +82,8 @@ func (cf *clusterFlags) flags(cmd *cobra.Command) {
 			"faults require --exec-begin, --exec-end and --yes-break-it")
 	f.Var((*command.List)(&cf.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
 	f.StringArrayVar(&cf.begin, "exec-begin", nil,
-		"KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, "+
-			"such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd'; "+
+		"KIND=COMMAND: shell command that injects a fault of this kind, or of several comma-separated kinds, into the running cluster, "+
+			"such as 'stop=ssh {node-host} sudo systemctl stop {node-daemon}'; "+
 			"the kind custom defines the drill custom, on any cluster (repeatable)")
 	f.StringArrayVar(&cf.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	cf.shows.Register(f)
@@ -208,11 +208,13 @@ func (cf *clusterFlags) openRunning(ctx context.Context, dir string) (env.Env, e
 func commands(flag string, words []string) (map[env.Kind]string, error) {
 	out := make(map[env.Kind]string, len(words))
 	for _, w := range words {
-		kind, command, ok := strings.Cut(w, "=")
+		kinds, command, ok := strings.Cut(w, "=")
 		if !ok || command == "" {
 			return nil, fmt.Errorf("%s=%s: must have the form KIND=COMMAND, where KIND is a fault kind such as kill", flag, w)
 		}
-		out[env.Kind(kind)] = command
+		for kind := range strings.SplitSeq(kinds, ",") {
+			out[env.Kind(kind)] = command
+		}
 	}
 	return out, nil
 }

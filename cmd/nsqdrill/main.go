@@ -17,8 +17,9 @@
 //	3    inconclusive: a drill was not completed, a fault had no effect, there was too
 //	     little evidence, a checker timed out, or the run itself failed
 //	4    no drill was run: invalid usage, or the cluster did not become ready
-//	130  interrupted by SIGINT or SIGTERM: faults are undone, and the report covers the
-//	     run so far; a second signal makes nsqdrill exit immediately
+//	130  interrupted by SIGINT, SIGTERM or SIGHUP: faults are undone, and the report covers
+//	     the run so far; a second SIGINT or SIGTERM makes nsqdrill exit immediately, unless
+//	     it is cleaning up a running cluster
 package main
 
 import (
@@ -28,7 +29,7 @@ import (
 	"nsqraft/internal/cli/command"
 )
 
-func main() { command.Main(run) }
+func main() { command.Main(run, hangUp()...) }
 
 const (
 	exitSetUp       = 4

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"nsqraft/cmd/nsqdrill/drill"
+	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/internal/admin/format"
@@ -236,10 +237,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	opts.Header = p.header(t, dir)
 	opts.Runnable = runnable
 
-	run, err := drill.Run(ctx, e, opts)
-	if closed := e.Close(); closed != nil {
-		err = errors.Join(err, fmt.Errorf("%w: %w", drill.ErrLeft, closed))
-	}
+	run, err := runAndClose(ctx, e, opts)
 	if run == nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
@@ -254,6 +252,19 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	}
 	fmt.Fprintln(p.stderr, "checking the recorded history")
 	return checkRun(ctx, run, dir, limits, err), nil
+}
+
+// runAndClose runs the drills and closes e. A second signal does not end the cleanup of a cluster that is
+// in use, whose steps all have timeouts.
+func runAndClose(ctx context.Context, e env.Env, opts drill.Options) (*history.Run, error) {
+	if opts.GoesOn && !opts.Watch {
+		defer catchRepeatedSignals()()
+	}
+	run, err := drill.Run(ctx, e, opts)
+	if closed := e.Close(); closed != nil {
+		err = errors.Join(err, fmt.Errorf("%w: %w", drill.ErrLeft, closed))
+	}
+	return run, err
 }
 
 // interruptedCheckLimit limits the linearizability searches of an interrupted run.

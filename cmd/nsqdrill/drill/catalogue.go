@@ -27,6 +27,9 @@ type Drill struct {
 	local    bool // requires a localCluster
 	backsOff bool // may make the members extend their Raft timeouts
 	script   func(inj *injector)
+
+	// kills has what the drill kills. The default is one member if Needs has env.Kill.
+	kills []damage
 }
 
 // Fault durations. An upstream nsqd checks its connections only every 15 s, but failover
@@ -96,13 +99,13 @@ var Catalogue = []*Drill{
 		script:  noQuorum},
 	{Name: "one-survivor", Needs: kinds(env.Kill), Stock: true, NSQD: true,
 		Explain: "kill -9 all members but one; its lookups reflect a new topic and a new, moved or killed nsqd within 2 s",
-		script:  oneSurvivor(env.Kill, false)},
+		script:  oneSurvivor(env.Kill, false), kills: []damage{killsQuorum, killsNSQD}},
 	{Name: "one-survivor-partitioned", Needs: kinds(env.Isolate, env.Kill), Stock: true, NSQD: true,
 		Explain: "partition all members from each other; a member's lookups reflect a new topic and a new, moved or killed nsqd within 2 s",
-		script:  oneSurvivor(env.Isolate, false)},
+		script:  oneSurvivor(env.Isolate, false), kills: []damage{killsNSQD}},
 	{Name: "one-survivor-restart", Needs: kinds(env.Kill), Stock: true, NSQD: true,
 		Explain: "kill -9 all members and restart one; it serves stale data within 12 s, and then reflects each change within 2 s",
-		script:  oneSurvivor(env.Kill, true)},
+		script:  oneSurvivor(env.Kill, true), kills: []damage{killsAllMembers, killsNSQD}},
 	{Name: "flapping-follower", Needs: kinds(env.Isolate),
 		Explain: "disconnect and reconnect a follower's link at intervals of 500 ms",
 		script:  func(inj *injector) { inj.flap(inj.follower()) }},
@@ -136,18 +139,18 @@ var Catalogue = []*Drill{
 		script:  rolling(env.Stop)},
 	{Name: "kill-all", Needs: kinds(env.Kill), Stock: true,
 		Explain: "kill -9 all members at once and restart them; no acknowledged write is lost",
-		script:  onAll(env.Fault{Kind: env.Kill}, down)},
+		script:  onAll(env.Fault{Kind: env.Kill}, down), kills: []damage{killsAllMembers}},
 	{Name: "cold-start", Needs: kinds(env.Kill),
 		Explain: "kill -9 all members and restart them one at a time; " +
 			"the first returns 503 or marks its responses as stale, and writes resume with the second",
-		script: coldStart},
+		script: coldStart, kills: []damage{killsAllMembers}},
 	{Name: "wiped-node", Needs: kinds(env.Wipe), Stock: true,
 		Explain: "restart a follower with its old name and an empty disk; it does not vote until it has caught up",
 		script:  onFollower(env.Fault{Kind: env.Wipe}, time.Second)},
 	{Name: "wiped-majority", Needs: kinds(env.Kill, env.Wipe, env.Isolate),
 		Explain: "kill the leader and wipe one follower's disk while the other follower lags; " +
 			"both must wait for the old leader, which has the latest writes",
-		script: wipedMajority},
+		script: wipedMajority, kills: []damage{killsQuorum}},
 	{Name: "replace-all", Needs: kinds(env.Replace),
 		Explain: "wipe the members' disks one at a time, each as soon as nsqctl cluster wait succeeds; the cluster never loses its quorum",
 		script:  replaceAll},
@@ -157,14 +160,14 @@ var Catalogue = []*Drill{
 	{Name: "old-copies", Needs: kinds(env.Copy, env.Restore),
 		Explain: "restore all data directories from copies made at different times, and start the newest last; " +
 			"the members do not diverge, but one may refuse to run",
-		script: oldCopies},
+		script: oldCopies, kills: []damage{killsAllMembers}},
 	{Name: "lost-majority", Needs: kinds(env.Recover),
 		Explain: "wipe the disks of the leader and a follower; " +
 			"nsqctl cluster recover forces a new cluster on the last member, and the others join it",
-		script: lostMajority},
+		script: lostMajority, kills: []damage{killsQuorum}},
 	{Name: "rebuilt", Needs: kinds(env.Rebuild),
 		Explain: "wipe the disks of all members; they form a new cluster, and the registry is restored from a backup",
-		script:  onAll(env.Fault{Kind: env.Rebuild}, 0)},
+		script:  onAll(env.Fault{Kind: env.Rebuild}, 0), kills: []damage{killsAllMembers}},
 	{Name: "rolling-upgrade", Needs: kinds(env.Upgrade),
 		Explain: "upgrade the members from an older version, one at a time; no request to the other members fails",
 		script:  rolling(env.Upgrade)},
@@ -202,7 +205,7 @@ var Catalogue = []*Drill{
 		script:  onFollower(env.Fault{Kind: env.DiskHang}, long)},
 	{Name: "power-cut", Needs: kinds(env.PowerCut),
 		Explain: "kill all members and discard the unsynced data on their disks; no acknowledged write is lost",
-		script:  onAll(env.Fault{Kind: env.PowerCut}, down)},
+		script:  onAll(env.Fault{Kind: env.PowerCut}, down), kills: []damage{killsAllMembers}},
 	{Name: "clock-jump", Needs: kinds(env.ClockJump),
 		Explain: "set the leader's wall clock one hour ahead; no session or tombstone expires early",
 		script:  onLeader(env.Fault{Kind: env.ClockJump, Amount: time.Hour}, long)},
@@ -229,8 +232,8 @@ var Catalogue = []*Drill{
 			"and keep listing it while that member returns",
 		script: singleAddress},
 	{Name: "nsqd-crash", Needs: kinds(env.Kill), Stock: true, NSQD: true,
-		Explain: "kill -9 an nsqd; all members immediately stop listing it, and the report shows how many messages it may have lost",
-		script:  onNSQD(env.Fault{Kind: env.Kill}, brief)},
+		Explain: "kill -9 an nsqd that has a backlog; all members immediately stop listing it, and it loses only what its settings permit",
+		script:  nsqdCrash, kills: []damage{killsNSQD}},
 	{Name: "nsqd-stop", Needs: kinds(env.Stop), Stock: true, NSQD: true,
 		Explain: "stop an nsqd with SIGTERM; it loses no message",
 		script:  onNSQD(env.Fault{Kind: env.Stop}, brief)},
@@ -239,7 +242,7 @@ var Catalogue = []*Drill{
 		script:  frozenNSQD},
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
-		script:  interruptedDrain},
+		script:  interruptedDrain, kills: []damage{killsNSQD}},
 	{Name: "poison-message", Stock: true, NSQD: true,
 		Explain: "a consumer with RDY 1 always requeues one message; the backlog in memory and on disk is still delivered",
 		script:  poisonMessage},
@@ -269,7 +272,7 @@ var Catalogue = []*Drill{
 		script:  rollingNSQDs},
 	{Name: "soup", Needs: soupFaults,
 		Explain: "inject random faults into two members at once; the cluster recovers after both faults end",
-		script:  soup},
+		script:  soup, kills: []damage{killsQuorum}},
 	{Name: "reconnect-storm", Stock: true, Clients: stormClients,
 		Explain: "connect 5,000 simulated nsqds, about 1,000 at a time, then disconnect them all at once; no nsqd times out",
 		script:  reconnect},
@@ -349,6 +352,12 @@ func onAll(f env.Fault, d time.Duration) func(*injector) {
 
 func onNSQD(f env.Fault, d time.Duration) func(*injector) {
 	return func(inj *injector) { inj.injectFor(f, d, inj.nsqd()) }
+}
+
+func nsqdCrash(inj *injector) {
+	x := inj.beginOnBacklog(env.Fault{Kind: env.Kill}, inj.nsqd())
+	inj.hold(brief)
+	inj.endAll(x)
 }
 
 // eachOf injects a fault of kind k into each named node in turn, pausing after each.

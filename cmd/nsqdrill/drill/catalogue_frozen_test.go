@@ -52,7 +52,7 @@ func TestFrozenNSQDMustBeListedLastByEveryMember(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := &orderedCluster{fakeCluster: newFakeCluster(), after: tt.after}
 			c.onBegin = func(env.Fault) { c.changes = map[string]time.Time{"n3": time.Now().Add(tt.delay)} }
-			recorded, err := run(t.Context(), c, Options{Drills: []string{"nsqd-pause"}, Dir: t.TempDir()}, c, func(r *history.Recorder) load {
+			recorded, err := run(t.Context(), c, c.wired(Options{Drills: []string{"nsqd-pause"}, Dir: t.TempDir()}), c, func(r *history.Recorder) load {
 				c.rec = r
 				return c
 			})

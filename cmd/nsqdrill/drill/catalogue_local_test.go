@@ -57,7 +57,7 @@ func (l *fakeLocal) AwaitProducers(ctx context.Context, _, _ string, want func([
 
 func (l *fakeLocal) runDrill(t *testing.T, name string) *history.Run {
 	t.Helper()
-	got, err := run(t.Context(), l, Options{Drills: []string{name}, Dir: t.TempDir()}, l, func(r *history.Recorder) load {
+	got, err := run(t.Context(), l, l.wired(Options{Drills: []string{name}, Dir: t.TempDir()}), l, func(r *history.Recorder) load {
 		l.rec = r
 		return l
 	})

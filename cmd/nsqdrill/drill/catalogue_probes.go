@@ -116,7 +116,7 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 		leaveOldAddress()
 		defer p.newProducer("moved nsqd listed at its new address only", moving)()
 
-		dead := inj.begin(env.Fault{Kind: env.Kill}, nsqd)
+		dead := inj.beginOnBacklog(env.Fault{Kind: env.Kill}, nsqd)
 		p.await("killed nsqd dropped", dead.record.Begin, discoverWithin, known, noProducer)
 		inj.end(dead)
 		inj.hold(down)

@@ -31,6 +31,8 @@ func (m *fakeCluster) DeletePending(_ context.Context, _, _ string, heal func() 
 
 func (m *fakeCluster) StartTime(context.Context, string) (int64, error) { return 1, nil }
 
+func (m *fakeCluster) DataID(context.Context, string) (string, error) { return "id", nil }
+
 func (m *fakeCluster) Poison(context.Context, string) (history.Probe, error) {
 	return history.Probe{Delivery: true}, nil
 }

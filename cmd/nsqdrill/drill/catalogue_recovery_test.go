@@ -39,7 +39,7 @@ func TestSlowCatchUpChecksRecoveryAfterTheFault(t *testing.T) {
 		for role, want := range map[string]history.Status{"follower": history.Holds, "nonvoter": history.Missed} {
 			synctest.Test(t, func(t *testing.T) {
 				s := slowCluster{newFakeCluster(), role}
-				got, err := run(t.Context(), s, Options{Drills: []string{drill}, Dir: t.TempDir()}, s, func(r *history.Recorder) load {
+				got, err := run(t.Context(), s, s.wired(Options{Drills: []string{drill}, Dir: t.TempDir()}), s, func(r *history.Recorder) load {
 					s.rec = r
 					return s
 				})

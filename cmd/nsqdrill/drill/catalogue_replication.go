@@ -20,7 +20,7 @@ const failoverCheckInterval = time.Second
 func onOwner(hit func(inj *injector, owner string)) func(*injector) {
 	return func(inj *injector) {
 		defer inj.load.Slow()()
-		inj.hold(down)
+		inj.hold(backlogBuilds)
 		hit(inj, inj.nsqd())
 	}
 }

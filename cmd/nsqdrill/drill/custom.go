@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -61,35 +62,54 @@ func (inj *injector) customTargets() (targets []string) {
 	return slices.Compact(targets)
 }
 
-// customFault injects the user's fault, and records which nsqds were not restarted by it. Those must
-// lose no message.
+// customFault injects the user's fault. It records which nsqds kept running and which lost their data
+// directory, because that decides which messages they may lose.
 func customFault(inj *injector) {
-	before := inj.nsqdStartTimes()
-	x := inj.begin(env.Fault{Kind: env.Custom}, inj.customTargets()...)
+	before := inj.nsqdLives()
+	x := inj.beginOnBacklog(env.Fault{Kind: env.Custom}, inj.customTargets()...)
 	over := time.Now().Add(inj.custom.Duration)
 	inj.awaitNewLeader(x, min(inj.custom.Duration, electionTimeout))
 	inj.hold(time.Until(over))
 	inj.end(x)
-	for nsqd, started := range inj.nsqdStartTimes() {
-		if started != 0 && started == before[nsqd] {
+
+	after := inj.nsqdLives()
+	for _, nsqd := range slices.Sorted(maps.Keys(after)) {
+		switch was, is := before[nsqd], after[nsqd]; {
+		case is.started != 0 && is.started == was.started:
 			x.record.KeptRunning = append(x.record.KeptRunning, nsqd)
+		case is.dataID != was.dataID:
+			x.record.LostData = append(x.record.LostData, nsqd)
 		}
 	}
-	slices.Sort(x.record.KeptRunning)
+	if !inj.stopped() {
+		inj.rec.Fault(x.record)
+	}
 	inj.awaitRecovery()
 }
 
-// nsqdStartTimes waits until every nsqd responds, and returns their start times by name.
-func (inj *injector) nsqdStartTimes() map[string]int64 {
-	times := make(map[string]int64)
+// An nsqdLife identifies the process and the data directory of an nsqd.
+type nsqdLife struct {
+	started int64
+	dataID  string // "" if the nsqd reports none
+}
+
+// nsqdLives waits until every nsqd responds, and returns their lives by name.
+func (inj *injector) nsqdLives() map[string]nsqdLife {
+	lives := make(map[string]nsqdLife)
 	for _, nsqd := range names(inj.env.NSQDs()) {
 		inj.do(func(ctx context.Context) (err error) {
-			await(ctx, recoveryTimeout, func(context.Context) bool {
-				times[nsqd], err = inj.load.StartTime(ctx, nsqd)
+			var life nsqdLife
+			if await(ctx, recoveryTimeout, func(context.Context) bool {
+				life.started, err = inj.load.StartTime(ctx, nsqd)
+				if err == nil {
+					life.dataID, err = inj.load.DataID(ctx, nsqd)
+				}
 				return err == nil
-			})
+			}) {
+				lives[nsqd] = life
+			}
 			return err
 		})
 	}
-	return times
+	return lives
 }

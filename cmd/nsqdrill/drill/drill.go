@@ -40,9 +40,6 @@ const (
 	lastReadsWithin = 30 * time.Second
 	// cleanWithin is the timeout for undoing faults after an interrupt.
 	cleanWithin = 30 * time.Second
-	// removeWithin is the timeout for deleting the workload's topics. A one-hour run creates
-	// several thousand.
-	removeWithin = 2 * time.Minute
 )
 
 // Options configure a run.
@@ -66,7 +63,10 @@ type Options struct {
 	Runnable func() int      // samples the number of runnable threads on the machine; may be nil
 	Header   history.Header  // fields set by the caller: command, versions, machine
 
-	checkNSQDs func(context.Context, env.Env) error // the preflight check of the nsqds; set by Run
+	// Set by Run.
+	checkNSQDs     func(context.Context, env.Env) error // the preflight check of the workload's clients
+	readDurability func(context.Context, env.Env) (map[string]history.Durability, error)
+	exemption      exemption
 }
 
 // ErrLeft reports that the run could not undo a fault or remove something that it created.
@@ -92,7 +92,10 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 		TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
 	o.Header.Versions = withVersions(ctx, o.Header.Versions, e, client)
+	o.Load.Tag = workload.NewTag()
 	o.checkNSQDs = workload.Preflight
+	o.readDurability = workload.ReadDurability
+	o.exemption = workload.NewExemption(e, o.Load.Tag)
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
 
@@ -143,6 +146,7 @@ type load interface {
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	StartTime(ctx context.Context, nsqd string) (int64, error)
+	DataID(ctx context.Context, nsqd string) (string, error)
 	Reconnect()
 	Complete(context.Context) bool
 	LastReads(context.Context) error
@@ -187,11 +191,27 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			}
 		}
 	}
+	if _, local := e.(localCluster); !local && !o.Watch {
+		h.noteNSQDs(ctx)
+	}
 	if !await(ctx, timelimit.Of(ctx, readyWithin), h.healthy) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+		if pending := h.pendingReplication(ctx); pending != "" {
+			return nil, fmt.Errorf("%s after %s; no fault was injected", pending, readyWithin)
+		}
 		return nil, fmt.Errorf("the cluster did not become healthy within %s; no fault was injected", readyWithin)
+	}
+	o.Header.Durability, err = o.readDurability(ctx, e)
+	if err != nil && !o.Watch { // an observer needs no access to the nsqds
+		return nil, fmt.Errorf("%w; no fault was injected", err)
+	}
+	if o.GoesOn && !o.Watch {
+		defer func() { err = errors.Join(err, removeExemption(ctx, o.exemption)) }()
+		if err := o.exemption.Set(ctx); err != nil {
+			return nil, fmt.Errorf("exempt the workload from the cluster's policies: %w; no fault was injected", err)
+		}
 	}
 
 	rec, err := history.NewRecorder(o.Dir)
@@ -200,7 +220,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	}
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
-	announce(ctx, o, p, h, scr)
+	announce(ctx, o, p, available(breakable, o), h, scr)
 	inj := &injector{
 		env: breakable, health: h, rec: rec, screen: scr, load: load, custom: o.Custom,
 		ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd),
@@ -224,16 +244,14 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		last, cancel := context.WithTimeout(ctx, lastReadsWithin)
 		defer cancel()
 		err := load.LastReads(last)
-		if err != nil {
-			head.Backlog = load.Backlog(ctx)
-		}
+		head.Backlog = load.Backlog(ctx)
 		return err
 	})
 	stopContention()
 	head.Runnable, head.Ran, head.Starts = meanRunnable(), inj.ran, inj.starts
 
 	if o.GoesOn && !o.Watch {
-		runErr = errors.Join(runErr, remove(ctx, load, scr))
+		runErr = errors.Join(runErr, inj.cleanUp(ctx))
 	}
 
 	if runErr != nil {
@@ -253,40 +271,16 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	return run, errors.Join(runErr, err)
 }
 
-// announce prints the skipped drills, a warning about the custom fault, and any topics left by earlier runs.
-func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
-	for _, name := range Skipped(p.skipped) {
-		scr.step("", "skipping "+name+": "+p.skipped[name])
-	}
-	if o.Custom != nil {
-		if warning := o.Custom.NetworkWarning(h.env); warning != "" {
-			scr.say("warning: %s", warning)
-		}
-	}
-	if o.Watch {
-		scr.say("observing the cluster for %s without injecting faults, registering or publishing", watchFor)
-	}
-	if o.GoesOn {
-		if left := h.leftTopics(ctx); len(left) > 0 {
-			scr.say("found %d topics left by a killed nsqdrill run, such as %s; they will not be deleted", len(left), left[0])
-		}
-	}
-}
-
-// remove deletes the topics of a stopped workload, even if ctx is canceled.
-func remove(ctx context.Context, load load, scr *screen) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeWithin)
-	defer cancel()
-	scr.say("deleting the workload's topics")
-	if err := load.Remove(ctx); err != nil {
-		return fmt.Errorf("%w: delete the workload's topics: %w", ErrLeft, err)
-	}
-	return nil
-}
-
 // A localCluster is an environment whose daemons and links belong to nsqdrill, such as env.Processes.
 type localCluster interface {
 	BytesSent(from, to string) uint64
+}
+
+// available returns the drills that o selects and that can run in e, if the user consents to faults.
+func available(e env.Env, o Options) []*Drill {
+	drills, _ := chosen(o) // newPlan has returned the error
+	o.Watch = false
+	return slices.DeleteFunc(drills, func(d *Drill) bool { return missing(e, d, o) != "" })
 }
 
 // missing returns the reason why d is skipped in e with options o, or "" if it can run.

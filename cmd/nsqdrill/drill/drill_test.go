@@ -39,6 +39,8 @@ type fakeCluster struct {
 	older          string // a member that does not report simulated nsqds
 	simulated      int    // number of nsqds that another drill simulates
 	onBegin        func(env.Fault)
+	durability     map[string]history.Durability
+	exemption      fakeExemption
 
 	reconnected time.Time // when all nsqds are listed again
 
@@ -233,12 +235,35 @@ func (m *fakeCluster) Progress() workload.Progress {
 	return workload.Progress{LookupsPerSecond: 12, RegisterP99: 1500 * time.Microsecond, Sessions: 60}
 }
 
+// A fakeExemption records whether the cluster has the workload's policy.
+type fakeExemption struct {
+	err          error // returned by Set, which still stores the policy
+	set, removed bool
+}
+
+func (x *fakeExemption) Set(context.Context) error {
+	x.set = true
+	return x.err
+}
+
+func (x *fakeExemption) Remove(ctx context.Context) error {
+	x.removed = ctx.Err() == nil
+	return ctx.Err()
+}
+
+// wired returns o with the fields that Run sets.
+func (m *fakeCluster) wired(o Options) Options {
+	o.checkNSQDs = func(context.Context, env.Env) error { return m.nsqdErr }
+	o.readDurability = func(context.Context, env.Env) (map[string]history.Durability, error) { return m.durability, nil }
+	o.exemption = &m.exemption
+	return o
+}
+
 // drill runs drills on m. Call it in a synctest bubble.
 func (m *fakeCluster) drill(ctx context.Context, t *testing.T, o Options) (*history.Run, error) {
 	t.Helper()
 	o.Dir = t.TempDir()
-	o.checkNSQDs = func(context.Context, env.Env) error { return m.nsqdErr }
-	return run(ctx, m, o, m, func(r *history.Recorder) load {
+	return run(ctx, m, m.wired(o), m, func(r *history.Recorder) load {
 		m.rec = r
 		return m
 	})
@@ -279,8 +304,8 @@ func TestRunRecordsFaults(t *testing.T) {
 		if len(run.Faults) != 4 || len(m.broken) > 0 || m.removed {
 			t.Fatalf("%d faults, still active %v, topics removed %v; want 4, none, false", len(run.Faults), m.broken, m.removed)
 		}
-		if s := run.Header.Starts; len(s) != 4 || s[1] != (history.Start{Drill: "nsqd-crash", At: run.Faults[1].Begin}) {
-			t.Errorf("drill starts %+v, want 4, with nsqd-crash at its fault", s)
+		if s := run.Header.Starts; len(s) != 4 || s[1] != (history.Start{Drill: "nsqd-crash", At: run.Faults[1].Begin - backlogBuilds}) {
+			t.Errorf("drill starts %+v, want 4, with nsqd-crash before its backlog builds", s)
 		}
 		f := run.Faults[0]
 		if f.OldLeader != "n1" || f.NewLeader != "n2" || !f.Verified || f.End-f.Begin < brief || f.Healed < f.End {
@@ -546,7 +571,7 @@ func TestInterruptedRunWritesCompleteFile(t *testing.T) {
 		m.onBegin = func(env.Fault) { interrupt() }
 		defer interrupt()
 		dir := t.TempDir()
-		run, _ := run(ctx, m, Options{Drills: []string{"leader-kill"}, Dir: dir}, m, func(r *history.Recorder) load { m.rec = r; return m })
+		run, _ := run(ctx, m, m.wired(Options{Drills: []string{"leader-kill"}, Dir: dir}), m, func(r *history.Recorder) load { m.rec = r; return m })
 		again, err := history.ReadDir(dir)
 		if err != nil || len(again.Ops) != len(run.Ops) || !again.Header.Interrupted {
 			entries, _ := os.ReadDir(dir)

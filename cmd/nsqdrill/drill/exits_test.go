@@ -38,7 +38,7 @@ func TestUnexpectedExitsAreRecorded(t *testing.T) {
 				w.ended = append(w.ended, env.Exit{At: time.Now(), Name: "nsqd1", How: "exit status 2", LogEnd: strings.Repeat("x", maxLogEnd) + "\npanic: no"})
 			}
 		}
-		run, err := run(context.Background(), w, Options{Drills: []string{"leader-kill"}, Seed: 1, Dir: t.TempDir()}, m, func(r *history.Recorder) load {
+		run, err := run(context.Background(), w, m.wired(Options{Drills: []string{"leader-kill"}, Seed: 1, Dir: t.TempDir()}), m, func(r *history.Recorder) load {
 			m.rec = r
 			return m
 		})

@@ -26,7 +26,8 @@ type health struct {
 	nodes asker
 	stock bool
 
-	copies bool // the nsqds replicate their messages
+	copies    bool           // nsqdrill has started the nsqds with message replication
+	baselines []nsqdBaseline // set by noteNSQDs
 }
 
 // An asker is the subset of clusterinfo.Client that drills use.
@@ -137,6 +138,15 @@ func (h *health) healthy(ctx context.Context) bool {
 	if h.stock {
 		return h.answering(ctx)
 	}
+	if !h.membersHealthy(ctx) {
+		return false
+	}
+	respond, pending := h.nsqdsRecovered(ctx)
+	return respond && pending == "" && (!h.copies || h.replicasInSync(ctx, ""))
+}
+
+// membersHealthy is like healthy, but ignores the nsqds.
+func (h *health) membersHealthy(ctx context.Context) bool {
 	leader, committed := "", uint64(0)
 	for _, c := range h.ask(ctx) {
 		switch {
@@ -147,7 +157,7 @@ func (h *health) healthy(ctx context.Context) bool {
 		}
 		leader, committed = c.Leader, max(committed, c.CommitIndex)
 	}
-	return h.awaitApplied(ctx, committed) && (!h.copies || h.replicasInSync(ctx, ""))
+	return h.awaitApplied(ctx, committed)
 }
 
 // awaitApplied reports whether all members apply the entry at index within statusTimeout. A member

@@ -23,6 +23,8 @@ const (
 	// reconnectInterval is the time between two attempts of a simulated nsqd to reconnect after a
 	// rollback.
 	reconnectInterval = time.Second
+	// backlogBuilds is how long the consumers are slow before an nsqd is killed.
+	backlogBuilds = 2 * time.Second
 )
 
 // errNoLeader is returned when a script targets the leader and the cluster has none.
@@ -48,6 +50,8 @@ type injector struct {
 	id    int           // ID of the most recent fault
 	open  []*injectedFault
 	done  []*injectedFault // ended, but the cluster has not recovered yet
+
+	undoFailed bool // the last attempt to undo all faults failed
 
 	ran    map[string]int  // how often each drill was started
 	starts []history.Start // in order
@@ -142,7 +146,7 @@ func (inj *injector) begin(f env.Fault, targets ...string) *injectedFault {
 		}
 	}
 	x.pids = inj.pids(f.Targets)
-	x.record.Held, x.record.Note = inj.memoryBacklog(f)
+	x.record.Held, x.record.Note = inj.backlogs(f)
 
 	x.record.Begin = inj.rec.Now()
 	inj.rec.Fault(x.record)
@@ -159,9 +163,20 @@ func (inj *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	return x
 }
 
-// memoryBacklog returns the in-memory message counts of the nsqds among f's targets, if f may destroy
+// beginOnBacklog is like begin, but first lets a backlog build on the nsqds if one of them is a target.
+// A loss could otherwise show only in the few messages that are in transit.
+func (inj *injector) beginOnBacklog(f env.Fault, targets ...string) *injectedFault {
+	isTarget := func(nsqd string) bool { return slices.Contains(targets, nsqd) }
+	if slices.ContainsFunc(names(inj.env.NSQDs()), isTarget) {
+		defer inj.load.Slow()()
+		inj.hold(backlogBuilds)
+	}
+	return inj.begin(f, targets...)
+}
+
+// backlogs returns the message counts of the nsqds among f's targets, if f may destroy
 // their memory. If an nsqd does not respond, its counts are omitted and why gives the reason.
-func (inj *injector) memoryBacklog(f env.Fault) (all []history.Held, why string) {
+func (inj *injector) backlogs(f env.Fault) (all []history.Held, why string) {
 	if f.Kind != env.Kill && f.Kind != env.Wipe && f.Kind != env.PowerCut && f.Kind != env.Custom {
 		return nil, ""
 	}
@@ -170,7 +185,7 @@ func (inj *injector) memoryBacklog(f env.Fault) (all []history.Held, why string)
 		if slices.Contains(nsqds, target) {
 			held, err := inj.load.Held(inj.ctx, target)
 			if err != nil {
-				why = fmt.Sprintf("could not count the messages in the memory of %s: %v", target, err)
+				why = fmt.Sprintf("could not count the messages of %s: %v", target, err)
 			}
 			all = append(all, held...)
 		}
@@ -313,6 +328,14 @@ func (inj *injector) awaitRecovery() {
 	if inj.stopped() {
 		return
 	}
+	if !ok {
+		// The applications' backlog and the failover settings decide how long replication takes, so
+		// this is no violation. The faults heal if a later wait succeeds.
+		if pending := inj.health.pendingReplication(inj.ctx); pending != "" {
+			inj.err = fmt.Errorf("%s %s after the last fault ended", pending, recoveryTimeout)
+			return
+		}
+	}
 	now := inj.rec.Now()
 	for _, x := range inj.done {
 		if ok {
@@ -361,6 +384,7 @@ func (inj *injector) injectFor(f env.Fault, d time.Duration, targets ...string) 
 func (inj *injector) undo(ctx context.Context) error {
 	now := inj.rec.Now()
 	err := inj.env.Heal(ctx)
+	inj.undoFailed = err != nil
 	for _, x := range inj.open {
 		x.record.End, x.record.Ended = now, inj.ended(x)
 		inj.rec.Fault(x.record)

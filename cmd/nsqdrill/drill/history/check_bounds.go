@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/admin/format"
@@ -181,10 +182,13 @@ func (e *evidence) sampled(ep *episode) bool {
 	return slices.ContainsFunc(e.run.Samples, func(s Sample) bool { return s.Answered && ep.begin <= s.At && s.At <= ep.over })
 }
 
-// numbered formats a count with its noun: "1 time", "2 times".
+// numbered formats a count with its noun: "1 time", "2 times", "2 deliveries".
 func numbered(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
+	}
+	if stem, ok := strings.CutSuffix(what, "ry"); ok {
+		what = stem + "rie"
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }

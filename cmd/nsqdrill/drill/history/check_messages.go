@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"nsqraft/internal/admin/format"
 )
 
 // A channelAt identifies a channel of a topic on one nsqd. life is the number of times that the
@@ -29,7 +27,7 @@ type messages struct {
 func checkMessages(e *evidence) []*finding {
 	delivered := newFinding("messages/delivered", true,
 		"Every acknowledged message is delivered at least once to each channel. "+
-			"Without message replication, a killed nsqd may lose the messages in its memory, and no more.")
+			"A killed nsqd may lose only the messages that its settings do not protect.")
 	known := newFinding("messages/nothing-from-nowhere", true, "Every delivered message was published, and its body is unchanged.")
 	twice := newFinding("messages/duplicates", false, "Duplicate deliveries are counted but allowed, because NSQ delivers at least once.")
 
@@ -37,6 +35,7 @@ func checkMessages(e *evidence) []*finding {
 	acknowledged := m.read(e)
 	m.fromNowhere(e, known)
 	m.lost(e, delivered)
+	delivered.NoBacklog = e.withoutBacklog()
 
 	stays := newFinding("messages/finished-stay-finished", true,
 		"A message that was finished at least 2 s before a graceful stop of its nsqd is not delivered again after the restart.")
@@ -132,82 +131,6 @@ func (m *messages) fromNowhere(e *evidence, f *finding) {
 	f.setEvidence("%d deliveries", f.seen)
 }
 
-// losesMemory contains the fault kinds that make an nsqd lose the messages in its memory.
-var losesMemory = map[string]bool{"kill": true, "power_cut": true, "wipe": true}
-
-// inTransit is how long an acknowledged message may be missing from an nsqd's statistics while
-// it moves from the topic's queue to the channels' queues.
-const inTransit = 250 * time.Millisecond
-
-// unreportedBacklogWindow applies if an nsqd did not report its in-memory backlog before it was killed. Messages
-// acknowledged within this time before the kill may be lost. Older messages have reached a
-// consumer or are queued, and the number of queued messages is unknown.
-const unreportedBacklogWindow = time.Second
-
-// losses attributes missing deliveries to faults that lost the memory of an nsqd.
-type losses struct {
-	left   map[*Held]int // the part of each reported backlog that is not yet attributed
-	stated map[string]int
-	open   map[string]int // undecidable losses, by fault before which the nsqd reported no backlog
-}
-
-// excuses reports whether a fault can explain that the message published by op never reached c,
-// and counts the loss. The publish must have started before the nsqd was killed.
-//
-// Losses are limited to the backlog that the nsqd reported, plus messages acknowledged shortly
-// before that report or after it. Without a report, messages acknowledged shortly before the
-// kill may be lost, and any other loss is counted as undecidable.
-func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
-	open := ""
-	for i := range e.run.Faults {
-		f := &e.run.Faults[i]
-		if !f.mayLoseMemory(op.Node, op.Call) {
-			continue
-		}
-
-		name := fmt.Sprintf("%s in fault %d", op.Node, f.ID)
-		held, told := f.held(c)
-		switch {
-		case held != nil && op.Return < held.At-inTransit:
-			if _, known := l.left[held]; !known {
-				l.left[held] = held.Messages
-			}
-			if l.left[held] == 0 {
-				continue
-			}
-			l.left[held]--
-		case held == nil && told:
-			continue // the nsqd did not have the channel
-		case held == nil && op.Return < f.Begin-unreportedBacklogWindow:
-			open = name
-			continue
-		}
-		l.stated[name]++
-		return true
-	}
-
-	if open != "" {
-		l.open[open]++
-	}
-	return open != ""
-}
-
-// held returns the in-memory backlog that f's target reported for c, or nil. told is false if
-// the nsqd reported nothing for any channel.
-func (f *Fault) held(c channelAt) (held *Held, told bool) {
-	for i := range f.Held {
-		h := &f.Held[i]
-		if h.Node != c.node {
-			continue
-		}
-		told = true
-		if h.Topic == c.topic && h.Channel == c.channel {
-			return h, true
-		}
-	}
-	return nil, told
-}
-
 // lost finds acknowledged messages that a channel never received. It processes the newest
 // messages first, because the fewest faults can explain their loss.
 func (m *messages) lost(e *evidence, f *finding) {
@@ -220,7 +143,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 		slices.SortFunc(all, func(a, b channelAt) int { return strings.Compare(a.channel, b.channel) })
 	}
 
-	taken := &losses{left: make(map[*Held]int), stated: make(map[string]int), open: make(map[string]int)}
+	destroyed := newLosses()
 	nobody := make(map[channelAt]int)
 	backlog := newFinalBacklog(e.run.Header.Backlog)
 	var missing []string
@@ -240,10 +163,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 			if m.received[[2]string{c.topic + "/" + c.channel, op.Message}] > 0 {
 				continue
 			}
-			if !e.run.Header.Copies && taken.excuses(e, op, c) { // with replication, no loss is tolerated
-				continue
-			}
-			if backlog.excuses(c) {
+			if destroyed.excuses(e, op, c) || backlog.excuses(c) {
 				continue
 			}
 			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s",
@@ -258,27 +178,11 @@ func (m *messages) lost(e *evidence, f *finding) {
 	for _, m := range slices.Backward(missing) {
 		f.violate("lost: %s", m)
 	}
-	for name, n := range taken.open {
-		f.markInconclusive("%s may have been in the memory of %s, "+
-			"which did not report its in-memory backlog before the fault", numbered(n, "missing delivery"), name)
-	}
 
-	stated := taken.stated
 	f.setEvidence("%d deliveries were expected", f.seen)
 	f.Observed = fmt.Sprintf("%d lost", f.violations)
+	destroyed.report(f)
 	backlog.report(f)
-	if len(stated) > 0 {
-		var names []string
-		total := 0
-		for name, n := range stated {
-			names = append(names, fmt.Sprintf("%d on %s", n, name))
-			total += n
-		}
-		slices.Sort(names)
-		f.Stated = total
-		f.Observed += fmt.Sprintf("; %d tolerated %s from the memory of a killed nsqd (%s)",
-			total, format.Verb(total, "loss", "losses"), strings.Join(names, ", "))
-	}
 	for key, n := range nobody {
 		f.markInconclusive("%s of topic %s at %s had no known channel", numbered(n, "message"), key.topic, key.node)
 	}

@@ -64,7 +64,7 @@ func (e *evidence) storms() intervals {
 // possible replica.
 func (e *evidence) publishExempt(op *Op) bool {
 	needed := []string{op.Node}
-	if e.run.Header.Copies {
+	if h := &e.run.Header; h.Copies || h.Durability[op.Node].Replicated {
 		needed = e.run.Header.NSQDs
 	}
 	return slices.ContainsFunc(needed, func(nsqd string) bool { return e.hit[nsqd].overlap(op.Call-reconnected, op.Return) })

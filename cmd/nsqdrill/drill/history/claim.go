@@ -34,6 +34,12 @@ type Claim struct {
 	// Inconclusive for another reason.
 	Starved []string `json:"starved,omitempty"`
 
+	// Losses divides Stated by cause.
+	Losses []Loss `json:"losses,omitempty"`
+
+	// NoBacklog lists the drills that may have killed an nsqd, but tested no queued messages there.
+	NoBacklog []string `json:"no_backlog,omitempty"`
+
 	// Unlisted is the number of further violations that Violations omits.
 	Unlisted int `json:"-"`
 }

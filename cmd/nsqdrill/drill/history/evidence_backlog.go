@@ -12,7 +12,7 @@ type Backlog struct {
 	Topic    string `json:"topic,omitempty"`
 	Channel  string `json:"ch,omitempty"`
 	Messages int    `json:"count,omitempty"`
-	// Error is the reason why the nsqd's backlog is unknown. If it is set, only Node is valid.
+	// Error is the reason why the nsqd's backlog is unknown, such as an unfinished failover. If it is set, only Node is valid.
 	Error string `json:"e,omitempty"`
 }
 

@@ -139,22 +139,27 @@ type Fault struct {
 	// Unfinished is the size in bytes of the incomplete snapshot that a member without enough
 	// disk space still had just before the fault ended.
 	Unfinished int64 `json:"unfinished,omitempty"`
-	// Held is the in-memory backlog of an nsqd just before a fault that loses its memory.
+	// Held is the backlog of an nsqd just before a fault that loses its memory.
 	Held []Held `json:"held,omitempty"`
 	// KeptRunning names the nsqds that are known not to have restarted during a custom fault.
 	KeptRunning []string `json:"kept_running,omitempty"`
+	// LostData names the nsqds that are known to have another data directory after a custom fault.
+	LostData []string `json:"lost_data,omitempty"`
 	// Probes are the measurements that the drill made during the fault.
 	Probes []Probe `json:"probes,omitempty"`
 }
 
-// Held is the number of messages that an nsqd reported in memory for a channel. It includes the
-// queued, in-flight and deferred messages of the channel and of its topic.
+// Held is the backlog that an nsqd reported for a channel. It includes the messages of the channel's topic.
 type Held struct {
 	At       time.Duration `json:"t"` // when the nsqd was queried
 	Node     string        `json:"n"`
 	Topic    string        `json:"topic"`
 	Channel  string        `json:"ch"`
-	Messages int           `json:"count"`
+	Messages int           `json:"count"` // queued in memory, in flight or deferred
+
+	OnDisk int  `json:"on_disk,omitempty"` // the other messages
+	Queued int  `json:"queued,omitempty"`  // the messages that wait for a consumer, in memory or on disk
+	InSync bool `json:"in_sync,omitempty"` // a replica had all messages
 }
 
 // Targets returns the names in Target.
@@ -252,7 +257,11 @@ type Header struct {
 	// after a replica has stored it.
 	Copies bool `json:"copies,omitempty"`
 
-	// Backlog is what the nsqds still had to deliver. It is recorded only if the final reads failed.
+	// Durability has the guarantee that each nsqd was configured for, by name. It is nil in older
+	// histories, in which every guarantee is unknown.
+	Durability map[string]Durability `json:"durability,omitzero"`
+
+	// Backlog is what the nsqds still had to deliver after the final reads.
 	Backlog []Backlog `json:"backlog,omitempty"`
 
 	// Watched reports that the environment detects unexpected process exits. Exits lists them.

@@ -238,7 +238,7 @@ func cards(j *JSON, noLeader []window) []card {
 			case history.Holds:
 				if c.Stated > 0 {
 					card.Value, card.Class = count(c.Stated), "warn"
-					card.Note = fmt.Sprintf("tolerated: deliveries from the memory of a killed nsqd; %s messages acknowledged", count(n))
+					card.Note = fmt.Sprintf("tolerated: %s; %s messages acknowledged", toleratedLosses(c), count(n))
 				}
 			case history.Violated:
 				card.Value, card.Class = count(len(c.Violations)), "bad"

@@ -177,6 +177,7 @@ func factParts(r *Report, j *JSON) (what string, seen []string) {
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
+	seen = append(seen, noBacklogPhrase(r)...)
 	seen = append(seen, duplicatesPhrase(r)...)
 
 	what = fmt.Sprintf("%s injected faults %s in %s",
@@ -290,7 +291,7 @@ func acknowledged(j *JSON, kind history.Kind) (n int) {
 // nil otherwise.
 func duplicatesPhrase(r *Report) []string {
 	i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == "messages/duplicates" && c.Observed != "" })
-	if i < 0 || !r.Run.Header.Copies {
+	if i < 0 || !r.Run.Header.Replicates() {
 		return nil
 	}
 	return []string{formatMeasurement(r.Claims[i].Observed) + " of the deliveries"}
@@ -303,12 +304,38 @@ func lost(r *Report, id string, n int, things string) []string {
 		switch {
 		case c.ID != id || n == 0:
 		case c.Status == history.Holds && c.Stated > 0:
-			return []string{fmt.Sprintf("none of %s %s was lost, except from the memory of a killed nsqd (%s)",
-				count(n), things, plural(c.Stated, "delivery", "deliveries"))}
+			return []string{fmt.Sprintf("none of %s %s was lost, except %s", count(n), things, toleratedLosses(c))}
 		case c.Status == history.Holds:
 			return []string{fmt.Sprintf("none of %s %s was lost", count(n), things)}
+		case c.Status == history.Violated && id == "messages/delivered":
+			missing := len(c.Violations) + c.Unlisted + c.Stated
+			return []string{fmt.Sprintf("some of %s %s were lost (%s)", count(n), things, plural(missing, "delivery", "deliveries"))}
 		case c.Status == history.Violated:
 			return []string{fmt.Sprintf("some of %s %s were lost", count(n), things)}
+		}
+	}
+	return nil
+}
+
+// toleratedLosses names the cause and the number of each loss that c tolerates.
+func toleratedLosses(c history.Claim) string {
+	losses := c.Losses
+	if len(losses) == 0 { // older checkers tolerated only this cause
+		losses = []history.Loss{{From: history.LostMemory, Deliveries: c.Stated}}
+	}
+	var phrases []string
+	for _, l := range losses {
+		phrases = append(phrases, fmt.Sprintf("from %s (%s)", oneLine(l.From), plural(l.Deliveries, "delivery", "deliveries")))
+	}
+	return strings.Join(phrases, " and ")
+}
+
+// noBacklogPhrase returns a phrase about the drills that tested no queued messages on a killed nsqd, or nil
+// if there are none.
+func noBacklogPhrase(r *Report) []string {
+	for _, c := range r.Claims {
+		if len(c.NoBacklog) > 0 {
+			return []string{"no backlog on a killed nsqd was tested in " + oneLine(strings.Join(c.NoBacklog, ", "))}
 		}
 	}
 	return nil

@@ -130,6 +130,10 @@ func TestVerdictSentence(t *testing.T) {
 	published := leaderKill(1)
 	published.Ops = append(published.Ops, history.Op{Kind: history.Publish, Client: 3, Node: "nsqd1", Call: ms, Return: 2 * ms, Outcome: history.Done, Topic: "m", Message: "a-1"})
 	stated := history.Claim{ID: "messages/delivered", Title: "Every acknowledged message is delivered.", Status: history.Holds, Stated: 1}
+	onDisk := stated
+	onDisk.Losses, onDisk.NoBacklog = []history.Loss{{From: "the destroyed disk of an nsqd", Deliveries: 148}}, []string{"custom"}
+	missing := stated
+	missing.Status, missing.Stated, missing.Violations, missing.Unlisted = history.Violated, 0, make([]string, 20), 1200
 	copied := leaderKill(1)
 	copied.Header.Copies = true
 	again := history.Claim{ID: "messages/duplicates", Title: "Duplicates are counted.", Status: history.Holds, Observed: "2 duplicates, 0.5000 %"}
@@ -144,6 +148,10 @@ func TestVerdictSentence(t *testing.T) {
 			"Safety is violated: of 1 tested invariants, 1 does not hold: “No acknowledged registration is lost”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged registrations were lost."},
 		{"permitted losses", Report{Run: published, Claims: []history.Claim{stated}},
 			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the memory of a killed nsqd (1 delivery)."},
+		{"losses from a disk", Report{Run: published, Claims: []history.Claim{onDisk}},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the destroyed disk of an nsqd (148 deliveries); no backlog on a killed nsqd was tested in custom."},
+		{"forbidden losses", Report{Run: published, Claims: []history.Claim{missing}},
+			"Availability is violated: of 1 tested invariants, 1 does not hold: “Every acknowledged message is delivered”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged messages were lost (1,220 deliveries)."},
 		{"with replication", Report{Run: copied, Claims: []history.Claim{again}},
 			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; 2 duplicates, 0.5000 % of the deliveries."},
 		{"no faults", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Missed)}},

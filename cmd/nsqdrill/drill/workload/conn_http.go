@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -22,7 +23,12 @@ const (
 	// maxBody is the maximum response size in bytes. It fits thousands of producers, or an
 	// nsqd's statistics.
 	maxBody = 4 << 20
+	// maxListing is the maximum size in bytes of a response that lists all topics or policies of a cluster.
+	maxListing = 256 << 20
 )
+
+// errNotFound is returned by getJSON for the status 404.
+var errNotFound = errors.New("status 404")
 
 // An api is an HTTP client for one daemon.
 type api struct {
@@ -54,6 +60,25 @@ func (a *api) close() { a.client.CloseIdleConnections() }
 
 // do sends a request for a path such as "/lookup?topic=a", with requestTimeout as the timeout.
 func (a *api) do(ctx context.Context, method, path, body string) (*httpclient.Response, error) {
+	return a.doUpTo(ctx, method, path, body, maxBody)
+}
+
+// getJSON decodes the response to a GET request, of up to limit bytes. Any status but 200 is an error.
+func (a *api) getJSON(ctx context.Context, path string, limit int64, into any) error {
+	r, err := a.doUpTo(ctx, http.MethodGet, path, "", limit)
+	switch {
+	case err != nil:
+		return err
+	case r.Status == http.StatusNotFound:
+		return errNotFound
+	case r.Status != http.StatusOK:
+		return fmt.Errorf("status %d: %.200s", r.Status, r.Body)
+	}
+	return json.Unmarshal(r.Body, into)
+}
+
+// doUpTo is like do, for a response of up to limit bytes.
+func (a *api) doUpTo(ctx context.Context, method, path, body string, limit int64) (*httpclient.Response, error) {
 	ctx, cancel := timelimit.Context(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, a.node.URL()+path, strings.NewReader(body))
@@ -62,7 +87,7 @@ func (a *api) do(ctx context.Context, method, path, body string) (*httpclient.Re
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	a.node.Shown.Authorize(req)
-	r, err := httpclient.Fetch(a.client.Do, req, maxBody)
+	r, err := httpclient.Fetch(a.client.Do, req, limit)
 	if r == nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {
 			err = e.Err // without the method and the URL, which the caller knows
@@ -70,7 +95,7 @@ func (a *api) do(ctx context.Context, method, path, body string) (*httpclient.Re
 		return nil, err
 	}
 	if err == nil && r.Truncated {
-		err = fmt.Errorf("the response exceeds %d bytes", maxBody)
+		err = fmt.Errorf("the response exceeds %d bytes", limit)
 	}
 	return r, err
 }

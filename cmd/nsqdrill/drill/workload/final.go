@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
@@ -45,61 +47,6 @@ func (w *Workload) LastReads(ctx context.Context) error {
 	both.Go(func() { errs[1] = w.drain(ctx) })
 	both.Wait()
 	return errors.Join(errs[:]...)
-}
-
-// Remove deletes all topics that the workload created from the registry and from each nsqd.
-// Call it after Run has ended, on a cluster that stays running. The error gives the number of
-// remaining topics and the first failure.
-func (w *Workload) Remove(ctx context.Context) error {
-	left := 0
-	var first error
-	note := func(err error) {
-		if err == nil {
-			return
-		}
-		left++
-		if first == nil {
-			first = err
-		}
-	}
-
-	topics := w.names.all()
-	if w.opts.Mutators > 0 {
-		topics = append(topics, w.names.timedWrites())
-	}
-	if w.opts.Messages > 0 && len(w.nsqds) > 0 {
-		messages := w.names.messages()
-		topics = append(topics, messages)
-		for _, n := range w.nsqds {
-			note(remove(ctx, []*daemon{n}, messages)) // 404 if the nsqd never had the topic
-		}
-	}
-
-	for _, topic := range topics {
-		note(remove(ctx, w.nodes, topic))
-	}
-	w.closeIdle()
-
-	if left > 0 {
-		return fmt.Errorf("%d of %d topics could not be deleted; first error: %w", left, len(topics), first)
-	}
-	return nil
-}
-
-// remove deletes topic through the first of daemons that accepts the request.
-func remove(ctx context.Context, daemons []*daemon, topic string) error {
-	var errs []error
-	for _, d := range daemons {
-		r, err := d.api.do(ctx, http.MethodPost, "/topic/delete?topic="+url.QueryEscape(topic), "")
-		if err == nil && r.Status != http.StatusOK && r.Status != http.StatusNotFound {
-			err = fmt.Errorf("status %d", r.Status)
-		}
-		if err == nil {
-			return nil
-		}
-		errs = append(errs, fmt.Errorf("delete topic %s at %s: %w", topic, d.Name, err))
-	}
-	return errors.Join(errs...)
 }
 
 // A finalLookup is one of the final lookups.
@@ -172,6 +119,16 @@ func (w *Workload) drain(ctx context.Context) error {
 	defer cancel()
 	errs := make([]error, len(w.nsqds))
 	var all sync.WaitGroup
+	unnamed := w.unnamedHolders(ctx)
+	defer closeIdle(unnamed)
+	for _, n := range unnamed {
+		all.Go(func() {
+			// This host may be unable to reach the nsqd. Backlog reports that, and what remains there.
+			if _, err := w.backlog(ctx, n); err == nil {
+				w.awaitEmpty(ctx, n)
+			}
+		})
+	}
 	for i, n := range w.nsqds {
 		all.Go(func() {
 			if err := w.awaitEmpty(ctx, n); err != nil {
@@ -212,14 +169,20 @@ func (w *Workload) backlog(ctx context.Context, n *daemon) (int, error) {
 	return left, err
 }
 
-// Backlog returns what each nsqd still has to deliver on each channel of the message topic. An
-// nsqd whose statistics cannot be read has one entry, with the error.
+// Backlog returns what each nsqd still has to deliver on each channel of the message topic. It
+// includes the replicas that the environment does not name. An nsqd whose statistics cannot be read,
+// or whose copies wait for a failover, has an entry with that error.
 func (w *Workload) Backlog(ctx context.Context) (all []history.Backlog) {
 	if w.opts.Messages == 0 {
 		return nil
 	}
-	for _, n := range w.nsqds {
+	unnamed := w.unnamedHolders(ctx)
+	defer closeIdle(unnamed)
+	for _, n := range slices.Concat(w.nsqds, unnamed) {
 		topics, err := statsOf(ctx, n, w.names.messages())
+		if err == nil {
+			err = w.awaitedFailover(ctx, n)
+		}
 		if err != nil {
 			all = append(all, history.Backlog{Node: n.Name, Error: err.Error()})
 		}
@@ -233,19 +196,21 @@ func (w *Workload) Backlog(ctx context.Context) (all []history.Backlog) {
 	return all
 }
 
-// Held returns the number of messages that an nsqd reports in memory for each channel of the
-// message topic. A message that is moving from the topic to its channels is not counted.
+// Held returns the backlog that an nsqd reports for each channel of the message topic. A message that
+// is moving from the topic to its channels is not counted.
 func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, err error) {
 	at := w.rec.Now()
 	n, err := w.nsqd(nsqd)
 	if err != nil {
 		return nil, err
 	}
-	topics, err := statsOf(ctx, n, w.names.messages())
-	for _, t := range topics {
+	stats, err := queueStatsOf(ctx, n, w.names.messages())
+	w.noteReplica(stats.Copies.Keeper)
+	for _, t := range stats.Topics {
 		for _, c := range t.Channels {
+			queued, onDisk := t.Depth+c.Depth, t.OnDisk+c.OnDisk
 			all = append(all, history.Held{At: at, Node: nsqd, Topic: t.Name, Channel: c.Name,
-				Messages: t.Depth - t.OnDisk + c.Depth - c.OnDisk + c.InFlight + c.Deferred})
+				Messages: queued - onDisk + c.InFlight + c.Deferred, OnDisk: onDisk, Queued: queued, InSync: stats.Copies.Complete})
 		}
 	}
 	return all, err
@@ -285,20 +250,23 @@ type topicStats struct {
 	} `json:"channels"`
 }
 
+// queueStats holds the used fields of nsqd's /stats.
+type queueStats struct {
+	Topics []topicStats      `json:"topics"`
+	Copies cluster.OwnCopies `json:"copies"` // zero without replication
+}
+
 // statsOf returns an nsqd's statistics of topic, or none if it does not have the topic.
 func statsOf(ctx context.Context, n *daemon, topic string) ([]topicStats, error) {
-	r, err := n.api.do(ctx, http.MethodGet, "/stats?format=json&include_clients=false&topic="+url.QueryEscape(topic), "")
-	if err != nil {
-		return nil, err
+	stats, err := queueStatsOf(ctx, n, topic)
+	return stats.Topics, err
+}
+
+// queueStatsOf is like statsOf, and also returns the state of the nsqd's replication.
+func queueStatsOf(ctx context.Context, n *daemon, topic string) (queueStats, error) {
+	var stats queueStats
+	if err := n.api.getJSON(ctx, "/stats?format=json&include_clients=false&topic="+url.QueryEscape(topic), maxBody, &stats); err != nil {
+		return queueStats{}, fmt.Errorf("/stats: %w", err)
 	}
-	var stats struct {
-		Topics []topicStats `json:"topics"`
-	}
-	if r.Status != http.StatusOK {
-		return nil, fmt.Errorf("/stats: status %d: %.200s", r.Status, r.Body)
-	}
-	if err := json.Unmarshal(r.Body, &stats); err != nil {
-		return nil, fmt.Errorf("/stats: %w", err)
-	}
-	return stats.Topics, nil
+	return stats, nil
 }

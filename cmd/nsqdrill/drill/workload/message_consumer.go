@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -81,8 +82,16 @@ func (w *Workload) find(ctx context.Context, n *daemon) []string {
 // An addressMap maps the addresses that nsqds advertise to addresses reachable from this machine.
 // They differ for nsqds in containers.
 type addressMap struct {
-	mu sync.Mutex
-	to map[string]string // reachable TCP address by advertised address
+	mu    sync.Mutex
+	to    map[string]string // reachable TCP address by advertised address
+	named []string          // the advertised TCP and HTTP addresses of the environment's nsqds
+}
+
+// isNamed reports whether one of the environment's nsqds advertises the TCP or HTTP address addr.
+func (r *addressMap) isNamed(addr string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Contains(r.named, addr)
 }
 
 // at translates advertised addresses to reachable ones. Unknown addresses are unchanged.
@@ -112,7 +121,9 @@ func (r *addressMap) learn(ctx context.Context, n *daemon) error {
 	if r.to == nil {
 		r.to = make(map[string]string)
 	}
-	r.to[net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.TCPPort))] = n.TCP
+	tcp := net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.TCPPort))
+	r.to[tcp] = n.TCP
+	r.named = append(r.named, tcp, net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.HTTPPort)))
 	return nil
 }
 

@@ -99,6 +99,7 @@ func (w *Workload) makeChannels(n *daemon) bool {
 
 // makeChannel creates a channel and its topic, and reports whether both are confirmed.
 func (w *Workload) makeChannel(n *daemon, op history.Op) bool {
+	w.names.useOnNSQD(op.Topic)
 	r, err := n.api.do(w.run, http.MethodPost, "/topic/create?topic="+url.QueryEscape(op.Topic), "")
 	if err != nil || r.Status != http.StatusOK {
 		return false

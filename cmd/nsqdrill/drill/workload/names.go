@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -36,11 +38,34 @@ type names struct {
 
 	mu     sync.Mutex
 	used   map[string]bool
+	real   []string // topics that may be on a real nsqd
 	stable []string // topics of the long-lived nsqds
 }
 
+// NewTag returns a random value for Options.Tag.
+func NewTag() string { return Prefix + strconv.FormatUint(rand.Uint64N(1<<25), 36) + "-" }
+
 func newNames(now func() time.Duration, tag string) *names {
-	return &names{now: now, tag: Prefix + tag + "-", used: make(map[string]bool)}
+	return &names{now: now, tag: tag, used: make(map[string]bool)}
+}
+
+// owns reports whether a topic or a host name belongs to the workload.
+func (n *names) owns(name string) bool { return strings.HasPrefix(name, n.tag) }
+
+// useOnNSQD records that topic may be on a real nsqd. Call it before the request that creates the topic.
+func (n *names) useOnNSQD(topic string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Contains(n.real, topic) {
+		n.real = append(n.real, topic)
+	}
+}
+
+// onNSQDs returns the topics that may be on a real nsqd.
+func (n *names) onNSQDs() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.real)
 }
 
 // use records that topic may be in the registry, and returns it.
@@ -95,8 +120,10 @@ func (n *names) stay(i int) string {
 	return topic
 }
 
-// messages returns the topic to which messages are published.
-func (n *names) messages() string { return n.tag + "messages" }
+// messageTopic follows the tag in the name of the topic to which messages are published.
+const messageTopic = "messages"
+
+func (n *names) messages() string { return n.tag + messageTopic }
 
 // timedWrites returns the topic that the writers create. No client looks it up.
 func (n *names) timedWrites() string { return n.tag + "writes" }

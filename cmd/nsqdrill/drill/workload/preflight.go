@@ -12,6 +12,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/ctxtime"
 )
@@ -23,15 +24,22 @@ const preflightWithin = 20 * time.Second
 const (
 	fixHTTP = "check the address; if the nsqd uses TLS or --auth-file, " +
 		"give its https:// address, --tls-root-ca-file, and --tls-cert and --tls-key with the role operator"
+	fixRegistration = "make the member's TCP port reachable from this host; if the member uses TLS or --auth-file, " +
+		"give its https:// address, and credentials with the role operator"
 	fixTCP = "make that address reachable from this host; if the nsqd uses TLS, give --tls-root-ca-file, --tls-cert and --tls-key"
 )
 
-// Preflight returns an error, which names the fix, unless the workload can read /stats, publish
-// and consume on every nsqd of e. It uses a temporary topic, and deletes it even if ctx is canceled.
+// Preflight returns an error, which names the fix, unless a simulated nsqd can register with every member
+// of e, and the workload can read /stats, publish and consume on every nsqd. It uses a temporary topic, and deletes it even if ctx is canceled.
 func Preflight(ctx context.Context, e env.Env) error {
 	w := newWorkload(e, noRecorder{}, Options{})
 	defer w.closeIdle()
 	var errs []error
+	for _, n := range w.nodes {
+		if err := w.checkRegistration(ctx, n); err != nil {
+			errs = append(errs, fmt.Errorf("%s: register a simulated nsqd at %s: %w; %s", n.Name, n.TCP, err, fixRegistration))
+		}
+	}
 	for _, n := range w.nsqds {
 		if err := w.preflight(ctx, n); err != nil {
 			errs = append(errs, fmt.Errorf("%s at %s: %w; to test without this nsqd, omit its --nsqd-http-address", n.Name, n.HTTP, err))
@@ -44,6 +52,16 @@ func Preflight(ctx context.Context, e env.Env) error {
 type noRecorder struct{ recorder }
 
 func (noRecorder) Now() time.Duration { return 0 }
+
+// checkRegistration connects a simulated nsqd to member, and disconnects it.
+func (w *Workload) checkRegistration(ctx context.Context, member *daemon) error {
+	s := &session{w: w, node: member, ours: true, timeout: timelimit.Of(ctx, ourTimeout)}
+	err := s.dial(ctx, new(history.Op), w.names.tag+member.Name)
+	if s.conn != nil {
+		s.conn.Close()
+	}
+	return err
+}
 
 func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 	ctx, cancel := timelimit.Context(ctx, preflightWithin)
@@ -100,7 +118,10 @@ func (w *Workload) roundTrip(ctx context.Context, n *daemon) error {
 		err = q.send(nsq.Ready(publishers))
 	}
 	for i := 0; i < publishers && err == nil; i++ {
-		_, err = q.nextMessage()
+		var m *nsq.Message
+		if m, err = q.nextMessage(); err == nil {
+			err = q.send(nsq.Finish(m.ID)) // a policy could move an unfinished message to a dead-letter topic
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("consume at %s: %w; %s", n.TCP, err, fixTCP)

@@ -81,6 +81,7 @@ func (w *Workload) nsqd(name string) (*daemon, error) {
 // the change.
 func (w *Workload) change(ctx context.Context, client int, d *daemon, kind history.Kind, topic string) error {
 	path := map[history.Kind]string{history.CreateTopic: "/topic/create", history.DeleteTopic: "/topic/delete"}[kind]
+	w.names.useOnNSQD(topic)
 	op := w.post(ctx, d, path, history.Op{Kind: kind, Client: client, Topic: topic}, "")
 	if op.Outcome != history.Done || op.Status != http.StatusOK {
 		return fmt.Errorf("%s %s at %s: status %d %s", kind, topic, d.Name, op.Status, op.Error)

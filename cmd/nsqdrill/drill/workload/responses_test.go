@@ -109,7 +109,7 @@ func TestMessageBodiesRevealCorruption(t *testing.T) {
 // All names are valid. The topics of an earlier generation are used only for lookups.
 func TestTopicNamesAreValidAndRotate(t *testing.T) {
 	var now time.Duration
-	n := newNames(func() time.Duration { return now }, "zzzzz")
+	n := newNames(func() time.Duration { return now }, Prefix+"zzzzz-")
 	rng := seeded.Rand(t, 1, 1)
 	first := make(map[string]time.Duration)
 	for ; now < time.Minute; now += 10 * time.Millisecond {

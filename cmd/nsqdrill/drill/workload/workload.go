@@ -1,12 +1,12 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +34,9 @@ type Options struct {
 	Grace time.Duration
 	// Tombstone is the members' --tombstone-lifetime, or 0 if unknown.
 	Tombstone time.Duration
+
+	// Tag is the prefix of all names, from NewTag. The default is a new one.
+	Tag string
 }
 
 func (o Options) withDefaults() Options {
@@ -89,6 +92,7 @@ type Workload struct {
 	guests   atomic.Int64       // current number of unique producers
 	lodgers  lingeringProducers // unique producers that stay connected
 	reach    addressMap
+	unnamed  unnamedNSQDs
 	vanished atomic.Int64
 	storms   atomic.Int64
 	slow     atomic.Bool  // set by Slow
@@ -121,17 +125,20 @@ func New(e env.Env, r *history.Recorder, opts Options) *Workload { return newWor
 
 func newWorkload(e env.Env, r recorder, opts Options) *Workload {
 	w := &Workload{opts: opts.withDefaults(), rec: r, started: make(chan struct{})}
-	w.names = newNames(r.Now, strconv.FormatUint(rand.Uint64N(1<<25), 36))
+	w.names = newNames(r.Now, cmp.Or(opts.Tag, NewTag()))
 	for range w.opts.Sessions {
 		w.reconnect = append(w.reconnect, make(chan struct{}, 1))
 	}
-	for _, n := range e.Nodes() {
-		w.nodes = append(w.nodes, &daemon{n, newAPI(n)})
-	}
-	for _, n := range e.NSQDs() {
-		w.nsqds = append(w.nsqds, &daemon{n, newAPI(n)})
-	}
+	w.nodes = daemonsOf(e.Nodes())
+	w.nsqds = daemonsOf(e.NSQDs())
 	return w
+}
+
+func daemonsOf(nodes []env.Node) (all []*daemon) {
+	for _, n := range nodes {
+		all = append(all, &daemon{n, newAPI(n)})
+	}
+	return all
 }
 
 // rng returns the random source of one client. Each client must have a unique pair of kind and
@@ -181,8 +188,10 @@ func (w *Workload) Run(ctx context.Context) error {
 }
 
 // closeIdle closes the idle HTTP connections to all daemons.
-func (w *Workload) closeIdle() {
-	for _, d := range slices.Concat(w.nodes, w.nsqds) {
+func (w *Workload) closeIdle() { closeIdle(slices.Concat(w.nodes, w.nsqds)) }
+
+func closeIdle(daemons []*daemon) {
+	for _, d := range daemons {
 		d.api.close()
 	}
 }

@@ -1,0 +1,121 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/admin/format"
+)
+
+// announce prints the skipped drills and a warning about the custom fault. For a cluster in use, it also
+// prints what the drills destroy, and any topics left by earlier runs. planned are the drills that run,
+// or that would run with consent.
+func announce(ctx context.Context, o Options, p *plan, planned []*Drill, h *health, scr *screen) {
+	for _, name := range Skipped(p.skipped) {
+		scr.step("", "skipping "+name+": "+p.skipped[name])
+	}
+	if o.Custom != nil {
+		if warning := o.Custom.NetworkWarning(h.env); warning != "" {
+			scr.say("warning: %s", warning)
+		}
+	}
+	if o.GoesOn {
+		for _, line := range dangers(o, planned, names(h.env.NSQDs())) {
+			scr.say("%s", line)
+		}
+		if left := h.leftTopics(ctx); len(left) > 0 {
+			scr.say("found %d topics left by a killed nsqdrill run, such as %s; they will not be deleted", len(left), left[0])
+		}
+	}
+	if o.Watch {
+		scr.say("observing the cluster for %s without injecting faults, registering or publishing", watchFor)
+	}
+}
+
+// A damage is something that a drill destroys. It completes the phrase "this run will".
+type damage string
+
+const (
+	killsMember     damage = "kill one member"
+	killsQuorum     damage = "kill a quorum of the members"
+	killsAllMembers damage = "kill all members at once"
+	killsNSQD       damage = "kill an nsqd"
+	destroysData    damage = "destroy data on the members' disks"
+)
+
+// dataKinds are the fault kinds that destroy data on their targets' disks.
+var dataKinds = kinds(env.Wipe, env.Replace, env.Remove, env.Restore, env.Recover, env.Rebuild, env.TornLog, env.FlipBit, env.PowerCut)
+
+// damages returns what d destroys on a cluster that is in use.
+func (d *Drill) damages() []damage {
+	all := slices.Clone(d.kills)
+	if len(all) == 0 && slices.Contains(d.Needs, env.Kill) {
+		all = append(all, killsMember)
+	}
+	if slices.ContainsFunc(d.Needs, func(k env.Kind) bool { return slices.Contains(dataKinds, k) }) {
+		all = append(all, destroysData)
+	}
+	return all
+}
+
+// dangers returns the lines that tell the user what drills destroy, and which messages of the
+// applications on nsqds are at risk.
+func dangers(o Options, drills []*Drill, nsqds []string) (lines []string) {
+	if len(drills) == 0 {
+		return nil
+	}
+	subject := "this run will"
+	if o.Watch {
+		subject = "with --yes-break-it, this run would"
+	}
+
+	by := make(map[damage][]string)
+	for _, d := range drills {
+		for _, what := range d.damages() {
+			if !slices.Contains(by[what], d.Name) {
+				by[what] = append(by[what], d.Name)
+			}
+		}
+	}
+	for _, what := range []damage{killsMember, killsQuorum, killsAllMembers, killsNSQD, destroysData} {
+		if len(by[what]) > 0 {
+			lines = append(lines, fmt.Sprintf("%s %s: %s", subject, what, strings.Join(by[what], ", ")))
+		}
+	}
+
+	switch {
+	case o.Custom != nil:
+		lines = append(lines, fmt.Sprintf("%s run your commands on: %s", subject, strings.Join(o.Custom.Targets, ", ")))
+	case len(by[killsNSQD]) == 0:
+		return append(lines, "no drill of this run kills an nsqd, so no application's messages are at risk")
+	}
+
+	byRisk := make(map[string][]string)
+	for _, nsqd := range nsqds {
+		risk := riskOf(o.Header.Durability[nsqd])
+		byRisk[risk] = append(byRisk[risk], nsqd)
+	}
+	for _, risk := range slices.Sorted(maps.Keys(byRisk)) {
+		lines = append(lines, format.FullList(byRisk[risk])+": "+risk)
+	}
+	return lines
+}
+
+// riskOf states what the kill of an nsqd with the guarantee d does to the applications' messages.
+func riskOf(d history.Durability) string {
+	const ephemeral = ", so only those of ephemeral topics and channels are at risk in a kill"
+	switch {
+	case !d.Known:
+		return "the settings are unknown, so the applications' messages in memory may be at risk"
+	case !d.Written:
+		return "the applications' messages in memory are at risk, because a kill destroys them; --mem-queue-size=0 prevents that"
+	case d.Synced && d.ReplicaRequired:
+		return "messages are synced and replicated" + ephemeral
+	}
+	return "messages are written to disk" + ephemeral
+}

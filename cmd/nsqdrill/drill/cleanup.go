@@ -1,0 +1,63 @@
+package drill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
+)
+
+const (
+	// settleWithin is how long the cleanup waits for the cluster to recover before it deletes anything.
+	settleWithin = 30 * time.Second
+	// removeWithin is the timeout for deleting the workload's topics. A one-hour run creates
+	// several thousand.
+	removeWithin = 2 * time.Minute
+)
+
+// An exemption is the subset of workload.Exemption that drills use.
+type exemption interface {
+	Set(context.Context) error
+	Remove(context.Context) error
+}
+
+// removeExemption deletes the workload's policy, even if ctx is canceled.
+func removeExemption(ctx context.Context, x exemption) error {
+	ctx, cancel := timelimit.Context(context.WithoutCancel(ctx), removeWithin)
+	defer cancel()
+	if err := x.Remove(ctx); err != nil {
+		return fmt.Errorf("%w: delete the workload's policy: %w", ErrLeft, err)
+	}
+	return nil
+}
+
+// cleanUp deletes the topics of a stopped workload from a cluster that stays running, even if ctx is
+// canceled.
+func (inj *injector) cleanUp(ctx context.Context) error {
+	ctx = context.WithoutCancel(ctx)
+	inj.screen.say("deleting the workload's topics")
+
+	var errs []error
+	if inj.undoFailed { // a daemon that is still down would keep its topics
+		limited, cancel := timelimit.Context(ctx, cleanWithin)
+		errs = append(errs, inj.env.Heal(limited))
+		cancel()
+	}
+
+	// An interrupted run has not waited for the recovery. The deletions report a daemon that stays down.
+	await(ctx, settleWithin, func(ctx context.Context) bool {
+		return inj.health.healthy(ctx) && inj.health.noSimulatedNSQDs(ctx)
+	})
+
+	ctx, cancel := timelimit.Context(ctx, removeWithin)
+	defer cancel()
+	if err := inj.load.Remove(ctx); err != nil {
+		errs = append(errs, fmt.Errorf("delete the workload's topics: %w", err))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w: %w", ErrLeft, err)
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+package drill
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/api/cluster"
+)
+
+func TestLiveRunCleansUpHoweverItEnds(t *testing.T) {
+	failure := errors.New("failure")
+	tests := []struct {
+		name                 string
+		prepare              func(m *fakeCluster, interrupt func())
+		hasPolicy, hasTopics bool // the run creates them
+	}{
+		{"success", func(*fakeCluster, func()) {}, true, true},
+		{"interrupt", func(m *fakeCluster, interrupt func()) { m.onBegin = func(env.Fault) { interrupt() } }, true, true},
+		{"failed fault command", func(m *fakeCluster, _ func()) { m.fails = env.Kill }, true, true},
+		{"failed undo", func(m *fakeCluster, _ func()) { m.fails, m.healErr = env.Kill, failure }, true, true},
+		{"no recovery", func(m *fakeCluster, _ func()) { m.unhealthyAfter = env.Kill }, true, true},
+		{"failed workload", func(m *fakeCluster, _ func()) { m.loadErr = failure }, true, true},
+		{"failed exemption", func(m *fakeCluster, _ func()) { m.exemption.err = failure }, true, false},
+		{"failed preflight", func(m *fakeCluster, _ func()) { m.nsqdErr = failure }, false, false},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, interrupt := context.WithCancel(t.Context())
+				defer interrupt()
+				m := newFakeCluster()
+				tt.prepare(m, interrupt)
+				_, err := m.drill(ctx, t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
+				if x := m.exemption; x.set != tt.hasPolicy || x.removed != tt.hasPolicy || m.removed != tt.hasTopics {
+					t.Errorf("the policy is %+v, and topics removed is %v; the run returned %v", x, m.removed, err)
+				}
+			})
+		})
+	}
+}
+
+func TestLiveRunAnnouncesWhatItDestroys(t *testing.T) {
+	synced := history.Durability{Known: true, Written: true, Synced: true, Replicated: true, ReplicaRequired: true}
+	tests := []struct {
+		o    Options
+		want []string
+	}{
+		{Options{Profile: "smoke"}, []string{
+			"this run will kill one member: leader-kill, deleted-topics\n",
+			"this run will kill all members at once: kill-all\n",
+			"this run will kill an nsqd: nsqd-crash\n",
+			"nsqd1: the applications' messages in memory are at risk",
+			"nsqd2: messages are synced and replicated",
+		}},
+		{Options{Drills: []string{"kill-all"}, Watch: true}, []string{
+			"with --yes-break-it, this run would kill all members at once: kill-all\n",
+			"no application's messages are at risk",
+		}},
+	}
+	for _, tt := range tests {
+		synctest.Test(t, func(t *testing.T) {
+			m := newFakeCluster()
+			m.unavailable = map[env.Kind]string{env.Rebuild: "no command"}
+			m.durability = map[string]history.Durability{"nsqd1": {Known: true}, "nsqd2": synced}
+			var out bytes.Buffer
+			tt.o.GoesOn, tt.o.Screen = true, &out
+			m.must(t, tt.o)
+			beforeFaults, _, _ := strings.Cut(out.String(), "leader-kill: kill -9")
+			for _, want := range tt.want {
+				if !strings.Contains(beforeFaults, want) {
+					t.Errorf("the output lacks %q:\n%s", want, beforeFaults)
+				}
+			}
+		})
+	}
+}
+
+// A replicatingCluster has nsqds whose failover lasts for a while after each fault. One of their copies was
+// orphaned before the run.
+type replicatingCluster struct {
+	*fakeCluster
+	finished time.Time
+}
+
+func (r *replicatingCluster) Copies(context.Context, string) (*cluster.Copies, error) {
+	return &cluster.Copies{
+		Own:  &cluster.OwnCopies{Keeper: "replica", Complete: true},
+		Kept: []cluster.Kept{{ID: "orphan"}, {ID: "primary", Connected: !time.Now().Before(r.finished)}},
+	}, nil
+}
+
+func TestLiveRunWaitsForAFailover(t *testing.T) {
+	for failover, want := range map[time.Duration]history.Status{
+		recoveryTimeout / 2: history.Holds, 3 * recoveryTimeout / 2: history.Holds, time.Hour: history.Inconclusive,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &replicatingCluster{fakeCluster: newFakeCluster()}
+			r.onBegin = func(env.Fault) { r.finished = time.Now().Add(failover) }
+			o := r.wired(Options{Drills: []string{"nsqd-crash"}, GoesOn: true, Dir: t.TempDir()})
+			got, err := run(t.Context(), r, o, r, func(rec *history.Recorder) load {
+				r.rec = rec
+				return r
+			})
+			if got == nil {
+				t.Fatal(err)
+			}
+			if c := claimOf(t, got, "faults/healed"); c.Status != want {
+				t.Errorf("after a failover of %s: got %+v, want %s", failover, c, want)
+			}
+			if f := got.Faults[0]; f.Healed != 0 && f.Healed-f.Begin < failover {
+				t.Errorf("the fault %+v healed before its failover of %s", f, failover)
+			}
+		})
+	}
+}

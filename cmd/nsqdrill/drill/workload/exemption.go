@@ -1,0 +1,117 @@
+package workload
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/internal/timelimit"
+	"nsqraft/internal/api/policy"
+)
+
+// enforcedWithin is the timeout for the nsqds to receive a policy. An nsqd that polls needs up to 15 s.
+const enforcedWithin = 20 * time.Second
+
+// An Exemption is a policy that excludes the topics of a workload from the policies of the applications.
+// Those would expire, drop or reject the workload's messages, or move them to the applications'
+// dead-letter topics.
+type Exemption struct {
+	members []*daemon
+	nsqds   []*daemon
+	tag     string
+	sent    bool // the registry may have the policy
+}
+
+// NewExemption returns the exemption of the workload that has Options.Tag set to tag. It does not change
+// the cluster.
+func NewExemption(e env.Env, tag string) *Exemption {
+	return &Exemption{members: daemonsOf(e.Nodes()), nsqds: daemonsOf(e.NSQDs()), tag: tag}
+}
+
+// Pattern returns the topic pattern of the policy.
+func (x *Exemption) Pattern() string { return x.tag + "*" }
+
+// Set stores the policy, and waits until the nsqds enforce it. It changes nothing if no policy of the
+// registry applies to the workload. Call Remove even if Set fails.
+func (x *Exemption) Set(ctx context.Context) error {
+	defer closeIdle(slices.Concat(x.members, x.nsqds))
+	stored, err := policiesOf(ctx, x.members[0], "?consistent=true")
+	if err != nil || !x.affectedBy(stored) {
+		return err
+	}
+	for _, n := range x.nsqds {
+		enforced, err := policiesOf(ctx, n, "")
+		if err != nil {
+			return err
+		}
+		// Any change in the registry would replace the policies that only this nsqd still has.
+		if enforced.Changed > stored.Changed {
+			return fmt.Errorf("%s has newer policies than the registry; fix the problem that nsqctl status reports", n.Name)
+		}
+	}
+
+	body, err := json.Marshal(policy.Policy{Selector: policy.Selector{Topic: x.Pattern()}, Exempt: true})
+	if err != nil {
+		return err
+	}
+	x.sent = true
+	if err := postOK(ctx, x.members[0], "/policy/set?user=nsqdrill", string(body)); err != nil {
+		return fmt.Errorf("set the policy %s at %s: %w", x.Pattern(), x.members[0].Name, err)
+	}
+	return x.awaitEnforced(ctx)
+}
+
+func (x *Exemption) awaitEnforced(ctx context.Context) error {
+	for _, n := range x.nsqds {
+		err := retry(ctx, timelimit.Of(ctx, enforcedWithin), func() error {
+			enforced, err := policiesOf(ctx, n, "")
+			if err == nil && x.affectedBy(enforced) {
+				return fmt.Errorf("%s did not receive the policy %s within %s", n.Name, x.Pattern(), enforcedWithin)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// affectedBy reports whether a policy of d limits a queue of the workload.
+func (x *Exemption) affectedBy(d policy.Document) bool {
+	set := policy.StoredSet(d.Policies)
+	return slices.ContainsFunc([]string{"", ownChannel, gonsqChannel}, func(channel string) bool {
+		p := set.Resolve(x.tag+messageTopic, channel)
+		return p != nil && !p.Exempt
+	})
+}
+
+// Remove deletes the policy if Set may have stored it. Delete the workload's topics first.
+func (x *Exemption) Remove(ctx context.Context) error {
+	if !x.sent {
+		return nil
+	}
+	defer closeIdle(x.members)
+	err := retry(ctx, timelimit.Of(ctx, removeRetries), func() error {
+		return postDeletion(ctx, x.members, "/policy/delete?user=nsqdrill&topic="+url.QueryEscape(x.Pattern()))
+	})
+	if err != nil {
+		return fmt.Errorf("%w; to delete the policy, run: nsqctl policy rm '%s'", err, x.Pattern())
+	}
+	return nil
+}
+
+// policiesOf returns the policies of a member or an nsqd. A daemon without the feature has none.
+func policiesOf(ctx context.Context, d *daemon, query string) (policy.Document, error) {
+	var document policy.Document
+	err := d.api.getJSON(ctx, "/policies"+query, maxListing, &document)
+	if err != nil && !errors.Is(err, errNotFound) {
+		return document, fmt.Errorf("read the policies of %s: %w", d.Name, err)
+	}
+	return document, nil
+}
