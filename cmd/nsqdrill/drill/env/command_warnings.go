@@ -30,7 +30,7 @@ func PlaceholderWarnings(kind Kind, command string) (warnings []string) {
 			continue
 		}
 		warning := word + " is not a placeholder, and reaches the shell unchanged; "
-		near := slices.IndexFunc(known, func(p string) bool { return resembles(word, p) })
+		near := nearestPlaceholder(word, known)
 		switch {
 		case near >= 0:
 			warnings = append(warnings, warning+"did you mean "+known[near]+"?")
@@ -41,11 +41,18 @@ func PlaceholderWarnings(kind Kind, command string) (warnings []string) {
 	return warnings
 }
 
-// resembles reports whether word is placeholder with a typing error or another ending.
-func resembles(word, placeholder string) bool {
+// nearestPlaceholder returns the index of the placeholder in known that word resembles most, or -1.
+func nearestPlaceholder(word string, known []string) int {
 	word = strings.ToLower(word)
-	stem := placeholder[:strings.IndexAny(placeholder, "-}")]
-	return suggest.Typo(word, placeholder) || strings.HasPrefix(word, stem)
+	misspelt := func(p string) bool { return suggest.Typo(word, p) }
+	lacksPrefix := func(p string) bool { return strings.HasSuffix(p, "-"+word[1:]) }
+	hasOtherEnding := func(p string) bool { return strings.HasPrefix(word, p[:strings.IndexAny(p, "-}")]) }
+	for _, resembles := range []func(string) bool{misspelt, lacksPrefix, hasOtherEnding} {
+		if i := slices.IndexFunc(known, resembles); i >= 0 {
+			return i
+		}
+	}
+	return -1
 }
 
 // NetworkWarning returns a warning if the begin command is likely to change the network of this

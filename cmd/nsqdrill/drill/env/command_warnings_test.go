@@ -14,7 +14,12 @@ func TestLikelyMisspeltPlaceholdersGetAWarning(t *testing.T) {
 		{Custom, `ls "{data_dir}"`, "did you mean {data-path}?"},
 		{Custom, "kill {PID}", "did you mean {pid}?"},
 		{Kill, "ssh {ndoe} true", "did you mean {node}?"},
-		{Kill, "kill {pid}", "the placeholders are {node}, {http}, {tcp}, {other}"},
+		{Kill, "ssh {host} true", "did you mean {node-host}?"},
+		{Kill, "ssh {node_host} true", "did you mean {node-host}?"},
+		{Kill, "echo {fault_ms}", "did you mean {fault-ms}?"},
+		{Kill, "echo {nodes}", "did you mean {node}?"},
+		{Kill, "kill {pid}", "the placeholders are {node}, {http}, {tcp}, {other}, " +
+			"{node-host}, {node-daemon}, {other-host}, {fault-kind}, {fault-percent}, {fault-ms}"},
 		{Custom, "echo {node} {pid} {data-path}", ""},
 		{Custom, "echo ${data} %{http_code} {} {a,b} | awk '{print}'", ""},
 	} {

@@ -116,7 +116,8 @@ func (e *CustomEnv) commandsFor(target string) (Commands, error) {
 		}
 		local = append(local, dataPlaceholder, quote(dir))
 	}
-	return Commands{fill(e.commands.Begin, n, "", local...), fill(e.commands.End, n, "", local...)}, nil
+	s := subject{fault: Fault{Kind: Custom}, node: n, daemon: daemonOf(e, target)}
+	return Commands{s.fill(e.commands.Begin, local...), s.fill(e.commands.End, local...)}, nil
 }
 
 // dataPath returns the absolute path of target's data directory, or an error if it has none.

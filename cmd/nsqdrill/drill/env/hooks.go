@@ -2,12 +2,12 @@ package env
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -27,9 +27,8 @@ type HooksOptions struct {
 	// Shown holds the credentials for all nodes. The token is sent only to nsqlookupds.
 	Shown credentials.Credentials
 	// Begin and End are the shell commands that inject and undo each kind of fault. A kind
-	// needs both. In a command, {node} is the node's name, {http} its HTTP address and {tcp}
-	// its TCP address. For Cut and OneWay, {other} is the name of the node that stops
-	// receiving. The values are shell-quoted, so placeholders must not be inside quotes.
+	// needs both. "Placeholders in fault commands" in docs/operations/fault-injection.md lists
+	// the placeholders. Their values are shell-quoted, so they must not be inside quotes.
 	Begin, End map[Kind]string
 	// Dir is an existing directory for the script that undoes faults if this process is
 	// killed.
@@ -38,9 +37,6 @@ type HooksOptions struct {
 
 // commandWithin is the timeout of one fault command.
 const commandWithin = time.Minute
-
-// placeholders lists the placeholders that a command may contain.
-var placeholders = []string{"{node}", "{http}", "{tcp}", "{other}"}
 
 // Hooks is an Env for a running cluster that nsqdrill does not manage. Without commands it can
 // only be observed.
@@ -82,13 +78,11 @@ func (e *Hooks) find(ctx context.Context) error {
 	}
 
 	for i, addr := range o.Lookupds {
-		name, err := nameOf(ctx, Node{HTTP: addr, Shown: o.Shown})
+		self, err := describeMember(ctx, Node{HTTP: addr, Shown: o.Shown})
 		if err != nil {
 			return err
 		}
-		if name == "" {
-			name = fmt.Sprintf("n%d", i+1)
-		}
+		name := cmp.Or(self.ID, fmt.Sprintf("n%d", i+1))
 		if !safeName.MatchString(name) {
 			return fmt.Errorf("%s reports the node ID %q, which is unsafe in a shell command: "+
 				"an ID must start with a letter or digit and contain only letters, digits, '.', '-' and '_'", addr, name)
@@ -96,6 +90,7 @@ func (e *Hooks) find(ctx context.Context) error {
 		if err := e.add(&e.nodes, name, addr, o.Shown); err != nil {
 			return err
 		}
+		e.nodes[i] = locateMember(e.nodes[i], self)
 	}
 
 	for i, addr := range o.NSQDs {
@@ -138,21 +133,6 @@ func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentia
 // safeName matches names that a command cannot mistake for an option.
 var safeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// nameOf returns an nsqlookupd's node ID, or "" for upstream NSQ.
-func nameOf(ctx context.Context, n Node) (string, error) {
-	var answer struct {
-		Node string `json:"node_id"`
-	}
-	status, err := askJSON(ctx, n, "/cluster", &answer)
-	if err != nil {
-		return "", fmt.Errorf("get the node ID of %s: %w", n.HTTP, err)
-	}
-	if status != http.StatusOK {
-		return "", nil
-	}
-	return answer.Node, nil
-}
-
 func namesOf(nodes []Node) []string {
 	var names []string
 	for _, n := range nodes {
@@ -184,35 +164,19 @@ func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	if why := e.Missing(f.Kind); why != "" {
 		return false, fmt.Errorf("%s: %s", f, why)
 	}
-	targets, other := f.Targets, ""
+	targets, other := f.Targets, Node{}
 	if f.directed() {
-		targets, other = f.Targets[:1], f.Targets[1]
+		targets, other = f.Targets[:1], e.node(f.Targets[1])
 	}
 	u, verified, err := each(ctx, targets, func(target string) (undo, bool, error) {
-		n := e.node(target)
-		end, err := beginByCommand(ctx, e.guard, fill(e.opts.Begin[f.Kind], n, other), fill(e.opts.End[f.Kind], n, other))
+		s := subject{fault: f, node: e.node(target), daemon: daemonOf(e, target), other: other}
+		end, err := beginByCommand(ctx, e.guard, s.fill(e.opts.Begin[f.Kind]), s.fill(e.opts.End[f.Kind]))
 		if err != nil {
 			return end, false, err
 		}
-		return end, e.seen(ctx, f.Kind, n), nil
+		return end, e.seen(ctx, f, s.node), nil
 	})
 	return e.breakages.begun(f, u, verified, err)
-}
-
-// seen reports whether a client can observe the effect of a fault of kind k on n. It returns
-// false for most kinds, which have no client-visible check.
-func (e *Hooks) seen(ctx context.Context, k Kind, n Node) bool {
-	switch k {
-	case Kill, Stop, Wipe, PowerCut:
-		return ping(ctx, n) != nil
-	case Pause, Unreach:
-		return fallsSilent(ctx, n)
-	case Isolate:
-		return losesLeader(ctx, n)
-	case Inbound, OneWay, BlackHole:
-		return reportsBrokenLink(ctx, e.nodes, n.Name)
-	}
-	return false
 }
 
 func (e *Hooks) node(name string) Node {
@@ -256,54 +220,6 @@ func runCommand(ctx context.Context, filled string) error {
 		return fmt.Errorf("%s: %w: %s", filled, err, out[:min(len(out), 500)])
 	}
 	return nil
-}
-
-// fill replaces the placeholders in command with shell-quoted values. more has further pairs of a
-// placeholder and its replacement.
-func fill(command string, n Node, other string, more ...string) string {
-	pairs := []string{"{node}", quote(n.Name), "{http}", quote(n.HTTP), "{tcp}", quote(n.TCP), "{other}", quote(other)}
-	return strings.NewReplacer(append(pairs, more...)...).Replace(command)
-}
-
-// quote returns s as a single-quoted shell word.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-
-// checkCommand rejects an empty command, an unclosed quote, and a placeholder inside quotes,
-// which quoting cannot make safe. more are placeholders besides the common ones.
-func checkCommand(command string, more ...string) error {
-	if strings.TrimSpace(command) == "" {
-		return errors.New("the command is empty")
-	}
-	for i := range command {
-		for _, p := range slices.Concat(placeholders, more) {
-			if strings.HasPrefix(command[i:], p) && endsInQuotes(command[:i]) {
-				return fmt.Errorf("%s must not be inside quotes, because nsqdrill quotes its value", p)
-			}
-		}
-	}
-	if endsInQuotes(command) {
-		return errors.New("a quote is not closed")
-	}
-	return nil
-}
-
-// endsInQuotes reports whether a quote is open at the end of a shell command.
-func endsInQuotes(command string) bool {
-	var open rune // the quote that is open
-	escaped := false
-	for _, c := range command {
-		switch {
-		case escaped:
-			escaped = false
-		case c == '\\' && open != '\'':
-			escaped = true
-		case c == open:
-			open = 0
-		case open == 0 && (c == '\'' || c == '"'):
-			open = c
-		}
-	}
-	return open != 0
 }
 
 // End implements Env. It runs the undo command for each target.

@@ -1,12 +1,19 @@
 package env
 
 import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -75,6 +82,101 @@ func TestHealRetriesFailedEndCommand(t *testing.T) {
 	must(t, e.Close())
 }
 
+// fakeNode returns the address of a daemon that answers each request with the JSON that body returns for that address.
+func fakeNode(t *testing.T, body func(address string) string) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, body(r.Host)) }))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func fixed(body string) func(string) string { return func(string) string { return body } }
+
+func TestCommandsReceiveTheHostAndDaemonOfTheirTarget(t *testing.T) {
+	dir := t.TempDir()
+	command := "echo ${host}{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms} >>" + quote(dir+"/log")
+	e, err := OpenHooks(waitContext(t), HooksOptions{
+		Dir:      dir,
+		Lookupds: []string{fakeNode(t, fixed(`{"node_id":"nsqd9"}`))},
+		NSQDs:    []string{fakeNode(t, fixed(`{}`))},
+		Begin:    map[Kind]string{Reorder: command, Drain: command}, End: map[Kind]string{Reorder: "true", Drain: "true"},
+	})
+	must(t, err)
+	for _, f := range []Fault{
+		{Kind: Reorder, Targets: []string{"nsqd9"}, Percent: 25},
+		{Kind: Drain, Targets: []string{"nsqd1"}, Amount: time.Second},
+	} {
+		_, err := e.Begin(waitContext(t), f)
+		must(t, err)
+	}
+	must(t, e.Close())
+	const want = "reorder nsqlookupd 127.0.0.1  25 0\ndrain nsqd 127.0.0.1  0 1000\n"
+	if got, err := os.ReadFile(dir + "/log"); string(got) != want {
+		t.Errorf("the commands wrote %q, %v; want %q", got, err, want)
+	}
+
+	s := subject{node: Node{HTTP: "https://[fd00::1]:4161/"}, other: Node{HTTP: "nsq2.example.com:4161"}}
+	if got, want := s.fill("{node-host} {other-host}"), "'fd00::1' 'nsq2.example.com'"; got != want {
+		t.Errorf("the hosts are %s, want %s", got, want)
+	}
+}
+
+func TestMemberReportsItsTCPPortUnlessItIsForwarded(t *testing.T) {
+	for _, tt := range []struct{ name, given, reportedHTTP, reportedTCP, want string }{
+		{"adjacent ports", "a:4161", "b:4161", "b:4160", "a:4160"},
+		{"other ports", "https://a:8080", "b:8080", "b:9000", "a:9000"},
+		{"IPv6", "[::1]:8080", "[::2]:8080", "[::2]:9000", "[::1]:9000"},
+		{"forwarded ports", "a:14161", "b:4161", "b:4160", "a:14160"},
+		{"upstream NSQ", "a:4161", "", "", "a:4160"},
+	} {
+		e := new(Hooks)
+		must(t, e.add(&e.nodes, "n1", tt.given, credentials.Credentials{}))
+		if got := locateMember(e.nodes[0], cluster.Member{HTTPAddress: tt.reportedHTTP, TCPAddress: tt.reportedTCP}).TCP; got != tt.want {
+			t.Errorf("%s: the TCP address is %s, want %s", tt.name, got, tt.want)
+		}
+	}
+
+	member := fakeNode(t, func(address string) string {
+		return `{"node_id":"b","members":[{"id":"a"},{"id":"b","http_address":"` + address + `","tcp_address":"b:7"}]}`
+	})
+	e, err := OpenHooks(waitContext(t), HooksOptions{Dir: t.TempDir(), Lookupds: []string{member}})
+	must(t, err)
+	if got := e.Nodes()[0].TCP; got != "127.0.0.1:7" {
+		t.Errorf("the TCP address is %s, want 127.0.0.1:7", got)
+	}
+	must(t, e.Close())
+}
+
+// A command that succeeds is not enough: a daemon must report the fault's effect.
+func TestHooksVerifyAFaultByItsEffect(t *testing.T) {
+	const healthy = `{"leader":"n2","members":[{"last_contact_ms":30}]}`
+	for _, tt := range []struct {
+		kind     Kind
+		affected string
+	}{
+		{Split, `{"leader":""}`},
+		{Deaf, `{"leader":""}`},
+		{Mute, `{"leader":""}`},
+		{Cut, `{"leader":"n2","members":[{"broken_links":[{"from":"n1","to":"n2"}]}]}`},
+		{Loss, `{"leader":"n2","members":[{"last_contact_ms":230}]}`},
+	} {
+		t.Run(string(tt.kind), func(t *testing.T) {
+			t.Parallel()
+			seen := func(ctx context.Context, body string) bool {
+				n := Node{Name: "n1", HTTP: fakeNode(t, fixed(body))}
+				return (&Hooks{nodes: []Node{n}}).seen(ctx, Fault{Kind: tt.kind}, n)
+			}
+			if !seen(waitContext(t), tt.affected) {
+				t.Errorf("the fault is not verified by %s", tt.affected)
+			}
+			briefly, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			if seen(briefly, healthy) {
+				t.Error("the fault is verified on a healthy daemon")
+			}
+		})
+	}
+}
+
 func TestSafeName(t *testing.T) {
 	for name, ok := range map[string]bool{"n1": true, "a.b-c_D9": true, "": false, "-oProxyCommand=x": false, "n 1": false, "n1;": false, ".n": false} {
 		if safeName.MatchString(name) != ok {
@@ -100,8 +202,8 @@ func TestOpenHooksRejectsInvalidOptions(t *testing.T) {
 
 // Each placeholder expands to one shell word, whatever its value contains.
 func TestPlaceholdersAreQuoted(t *testing.T) {
-	n := Node{Name: `n1'; rm -rf "$HOME" #`, HTTP: "h:1", TCP: "h:2"}
-	if got, want := fill("echo {node} {http} {tcp} {other}", n, "n2"), `echo 'n1'\''; rm -rf "$HOME" #' 'h:1' 'h:2' 'n2'`; got != want {
+	s := subject{node: Node{Name: `n1'; rm -rf "$HOME" #`, HTTP: "h:1", TCP: "h:2"}, other: Node{Name: "n2"}}
+	if got, want := s.fill("echo {node} {http} {tcp} {other}"), `echo 'n1'\''; rm -rf "$HOME" #' 'h:1' 'h:2' 'n2'`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 	for command, ok := range map[string]bool{
