@@ -97,11 +97,12 @@ install -m 755 deploy/production/*.sh "$root/share/nsqraft/production/"
     mkdir -p "$root/share/nsqraft/$(dirname "$file")"
     install -m 644 "deploy/$file" "$root/share/nsqraft/$file"
 done
+install -m 755 deploy/ansible/drill.sh "$root/share/nsqraft/ansible/"
 
 # The manual and the files that it links to keep their relative paths, so that the links work.
 sources=$(awk -v RS='(' -F ')' '$1 ~ /^\.\.\/\.\.\/.*\.go$/ { print substr($1, 7) }' docs/*/*.md)
 for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
-    docs/README.md docs/*/* */DESIGN.md $sources deploy/watching/* deploy/haproxy/* deploy/production/* deploy/ansible/inventory.yml deploy/helm/values.yaml; do
+    docs/README.md docs/*/* */DESIGN.md $sources deploy/watching/* deploy/haproxy/* deploy/production/* deploy/ansible/inventory.yml deploy/ansible/drill.sh deploy/helm/values.yaml; do
     mkdir -p "$doc/$(dirname "$file")"
     install -m 644 "$file" "$doc/$file"
 done

@@ -22,6 +22,7 @@ check_tree() {
     grep -q '^github.com/hashicorp/raft/LICENSE$' "$doc/THIRD_PARTY_NOTICES" || die "$1 lacks the third-party licences"
     [[ -s $doc/examples/haproxy.cfg && -s $doc/examples/haproxy-tls.cfg ]] || die "$1 lacks the HAProxy configurations"
     diff -r deploy/ansible "$1/share/nsqraft/ansible" || die "$1 lacks the playbook"
+    [[ -x $1/share/nsqraft/ansible/drill.sh ]] || die "drill.sh in $1 is not executable"
     (cd "$(mktemp -d -p "$work")" && PATH=$1/bin:$PATH "$1/share/nsqraft/production/configure.sh" nsq{1,2,3}.example.com >/dev/null) ||
         die "the production setup of $1 does not run"
     for page in "$doc"/*.md "$doc"/*/*.md "$doc"/docs/*/*.md; do

@@ -260,12 +260,12 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 		}
 	}
 
-	// The flags of docs/operations/fault-injection.md for ssh and systemd.
-	flags := blocks(t, "docs/operations/fault-injection.md")[5]
-	out := r.drill("PATH=$PWD:$PWD/bin:$PATH; nsqdrill run leader-kill leader-stop leader-isolated --yes-break-it --nsqd-http-address=10.0.0.4:4151 " +
-		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 \\\n" +
-		strings.Join(flags, "\n"))
-	if !strings.Contains(out, "3 drills injected faults 3 times") {
+	// The example in the help of --exec-begin must stop the daemon that each drill names.
+	example := regexp.MustCompile(`'stop=ssh [^']*'`).FindString(strings.Join(strings.Fields(r.run("bin/nsqdrill run --help")), " "))
+	out := r.drill("PATH=$PWD:$PWD/bin:$PATH; nsqdrill run leader-stop nsqd-stop --yes-break-it --nsqd-http-address=10.0.0.4:4151 " +
+		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 " +
+		"--exec-begin=" + example + " --exec-end=" + strings.Replace(example, "systemctl stop", "systemctl start", 1))
+	if !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
@@ -320,15 +320,15 @@ func TestDocsOnTLS(t *testing.T) {
 			return nil
 		})
 	}
-	drillPage := blocks(t, "docs/operations/fault-injection.md")
-	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(drillPage[6], "\n")+" \\\n"+strings.Join(drillPage[5], "\n")+"\n")
+	secured := blocks(t, "docs/operations/fault-injection.md")[6]
+	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(secured, "\n")+"\n")
 	if out := r.drill("unshare --mount bash drill.sh"); !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
 // TestDocsOnDrills runs the drills of docs/operations/fault-injection.md. It then drills a second cluster as
-// "Live cluster drills" describes, using that section's start script.
+// "Fault commands" describes, using that section's start script. Package playbook runs drill.sh.
 func TestDocsOnDrills(t *testing.T) {
 	r := newSandbox(t)
 	page := blocks(t, "docs/operations/fault-injection.md")
@@ -340,7 +340,7 @@ func TestDocsOnDrills(t *testing.T) {
 	if !strings.Contains(custom, "custom, 1 time") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", custom)
 	}
-	r.write("run/start", strings.Join(page[4], "\n")+"\n")
+	r.write("run/start", strings.Join(page[5], "\n")+"\n")
 	for i := 1; i <= 3; i++ {
 		r.write(fmt.Sprintf("run/n%d.command", i), fmt.Sprintf("nsqlookupd --node-id=n%d --data-path=run/n%[1]d --broadcast-address=127.0.0.1 "+
 			"--tcp-address=127.0.0.1:14%d60 --http-address=127.0.0.1:14%[2]d61 --raft-address=127.0.0.1:14%[2]d62 "+
@@ -354,7 +354,7 @@ func TestDocsOnDrills(t *testing.T) {
 	r.write("drill.sh", "chmod +x run/start; mkdir run/nsqd1 run/nsqd2\n"+
 		"for name in n1 n2 n3 nsqd1 nsqd2; do run/start $name; done\n"+
 		"nsqctl --lookupd-http-address=127.0.0.1:14161 cluster wait\n"+
-		strings.Join(page[3], "\n")+"\n")
+		strings.Join(page[4], "\n")+"\n")
 	// The PID namespace ends all processes that the script starts.
 	out := r.drill("unshare --pid --fork --kill-child --mount-proc bash drill.sh")
 	if !strings.Contains(out, "2 drills injected faults 2 times") {
@@ -503,7 +503,7 @@ const hosts = `127.0.0.1 localhost
 `
 
 // These scripts replace the programs that the pages assume. ssh runs a command on a simulated host,
-// and systemctl controls that host's only program.
+// and systemctl controls that host's only program. It refuses the name of another program.
 const (
 	ssh = `#!/bin/sh
 host=$1 && shift
@@ -511,10 +511,10 @@ dir=$(cd "$(dirname "$0")" && pwd)
 exec nsenter --target "$(pgrep --parent "$(cat "$dir/$host.pid")")" --net --mount --pid sh -c "cd '$dir'; PATH='$dir':$PATH; $*"
 `
 	systemctl = `#!/bin/sh
+[ $# = 1 ] || grep -Eq "(^| )$2 " /var/lib/program || { echo "this host does not run $2" >&2; exit 5; }
 case $1 in
 start) sh -c 'echo $$ >/var/lib/program.pid && exec sh /var/lib/program' >>/proc/1/fd/1 2>&1 </dev/null & ;;
 stop) kill "$(cat /var/lib/program.pid)" && while kill -0 "$(cat /var/lib/program.pid)" 2>/dev/null; do sleep 0.01; done ;;
-kill) kill "$2" "$3" "$(cat /var/lib/program.pid)" ;;
 esac
 `
 	sudo = `#!/bin/sh
