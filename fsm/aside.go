@@ -222,9 +222,9 @@ func (r *Registry) restoreAside(s *session) *session {
 	}
 	s = r.mutableSession(s.id)
 	r.facts -= s.aside.facts(s.id)
-	back := s.aside
+	withdrawn := s.aside
 	s.aside = aside{}
-	back.names.Scan(func(topic string, names []string) bool {
+	withdrawn.names.Scan(func(topic string, names []string) bool {
 		lostChannels := ephemeral(topic) && r.lifeCycleSince == 0 // the topic may have taken them along
 		if _, known := r.topics.Get(topic); !known && !ephemeral(topic) {
 			return true

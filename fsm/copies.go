@@ -78,19 +78,19 @@ func copyRecords(v *View) (records []*fsmpb.SnapshotCopy) {
 	return records
 }
 
-func (b *restorer) addCopies(records []*fsmpb.SnapshotCopy) error {
+func (r *restorer) addCopies(records []*fsmpb.SnapshotCopy) error {
 	last := ""
 	for _, rec := range records {
 		c := Copy{rec.GetIndex(), rec.GetCopy()}
 		if err := checkCopy(c.Copy); err != nil {
 			return err
 		}
-		if c.Owner <= last || c.Index == 0 || c.Index > b.index {
+		if c.Owner <= last || c.Index == 0 || c.Index > r.index {
 			return fmt.Errorf("replica assignment of %q at index %d is out of order or has an invalid index", c.Owner, c.Index)
 		}
 		last = c.Owner
-		b.copies.Load(last, c)
-		b.facts += c.fact()
+		r.copies.Load(last, c)
+		r.facts += c.fact()
 	}
 	return nil
 }

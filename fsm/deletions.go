@@ -73,10 +73,10 @@ func (r *Registry) deleteChannel(b *fsmpb.Batch, topic, name string) Result {
 	if !remembered || containsSorted(d.nodes, b.GetWriter()) {
 		return ResultNotFound
 	}
-	told := *d
-	told.nodes = insertSorted(d.nodes, b.GetWriter())
+	updated := *d
+	updated.nodes = insertSorted(d.nodes, b.GetWriter())
 	r.forgetDeletion(topic, name)
-	r.setDeletion(&told)
+	r.setDeletion(&updated)
 	return ResultOK
 }
 

@@ -36,16 +36,16 @@ func (r *Registry) recordExit(instance string) Result {
 	return ResultOK
 }
 
-func (b *restorer) addExits(exits []string) error {
-	if len(exits) > maxExits || len(exits) > 0 && b.version < 10 {
+func (r *restorer) addExits(exits []string) error {
+	if len(exits) > maxExits || len(exits) > 0 && r.version < 10 {
 		return errors.New("more exits than the snapshot's version allows")
 	}
 	for _, instance := range exits {
 		if !validInstance(instance) {
 			return errors.New("an exit has an empty or too long instance")
 		}
-		b.facts += exitFact(instance)
+		r.facts += exitFact(instance)
 	}
-	b.exits = exits
+	r.exits = exits
 	return nil
 }

@@ -246,7 +246,7 @@ func usageRecords(t *Topic) (records []*fsmpb.SnapshotUsage) {
 }
 
 // addUsages restores the usages of the channels of t.
-func (b *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
+func (r *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 	for i, rec := range topic.GetUsages() {
 		if int64(rec.GetChannel()) >= int64(len(topic.Channels)) || i > 0 && rec.GetChannel() <= topic.Usages[i-1].GetChannel() {
 			return errors.New("the usage of a channel is out of range or out of order")
@@ -257,16 +257,16 @@ func (b *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 		c, _ := t.channels.Get(topic.Channels[rec.GetChannel()])
 		n := queue{t.name, c.name}
 		c.usage = &usage{released: rec.GetReleased(), abandonedBy: rec.GetAbandonedBy()}
-		b.needsAbandonment = b.needsAbandonment || c.usage.abandoned()
+		r.needsAbandonment = r.needsAbandonment || c.usage.abandoned()
 		for j, nsqd := range rec.GetAbsent() {
 			h := absentHolder{nsqd, rec.AbsentSince[j]}
 			c.usage.absent = append(c.usage.absent, h)
-			b.absent.Set(absentKey(nsqd, n), n)
-			b.facts += h.fact(n)
+			r.absent.Set(absentKey(nsqd, n), n)
+			r.facts += h.fact(n)
 		}
 		t.channels.Set(restored, c.name, c)
-		b.facts += c.usage.fact(n)
-		b.needsLifeCycle = true
+		r.facts += c.usage.fact(n)
+		r.needsLifeCycle = true
 	}
 	return nil
 }

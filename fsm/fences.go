@@ -150,7 +150,7 @@ func deletedRecords(v *View) (records []*fsmpb.SnapshotDeletedName) {
 	return records
 }
 
-func (b *restorer) addDeletedNames(records []*fsmpb.SnapshotDeletedName) error {
+func (r *restorer) addDeletedNames(records []*fsmpb.SnapshotDeletedName) error {
 	if len(records) > maxDeleted {
 		return fmt.Errorf("%d deleted names, more than %d", len(records), maxDeleted)
 	}
@@ -158,11 +158,11 @@ func (b *restorer) addDeletedNames(records []*fsmpb.SnapshotDeletedName) error {
 	for _, rec := range records {
 		key := pairKey(rec.GetTopic(), rec.GetChannel())
 		position := timeKey(int64(rec.GetIndex()), key)
-		if position <= last || rec.GetIndex() == 0 || rec.Index > b.index || b.deleted.byName.Contains(key) {
+		if position <= last || rec.GetIndex() == 0 || rec.Index > r.index || r.deleted.byName.Contains(key) {
 			return errors.New("a deleted name is repeated, is out of order or has an invalid index")
 		}
 		last = position
-		b.addDeleted(restored, queue{rec.GetTopic(), rec.GetChannel()}, rec.Index)
+		r.addDeleted(restored, queue{rec.GetTopic(), rec.GetChannel()}, rec.Index)
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	r.absent = cloneMap(v.absent)
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
-	for _, l := range v.Lives() {
-		r.setOrphaned(r.incarnation(l.Node, l.Epoch), l.Node != node || l.Epoch != epoch)
+	for _, life := range v.Lives() {
+		r.setOrphaned(r.incarnation(life.Node, life.Epoch), life.Node != node || life.Epoch != epoch)
 	}
 	if r.incarnation(node, epoch) == nil {
 		r.beginIncarnation(node, epoch)

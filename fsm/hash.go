@@ -178,12 +178,12 @@ func (d *deletion) fact() uint64 {
 	return xxhash.Sum64(b)
 }
 
-func (l *incarnation) fact() uint64 {
+func (inc *incarnation) fact() uint64 {
 	b := append(make([]byte, 0, factSize), 'l')
-	b = appendUint(appendString(b, l.node), l.epoch)
-	b = appendBool(b, l.orphaned)
-	b = appendUint(appendUint(b, l.sequence), l.applied)
-	for _, r := range l.results {
+	b = appendUint(appendString(b, inc.node), inc.epoch)
+	b = appendBool(b, inc.orphaned)
+	b = appendUint(appendUint(b, inc.sequence), inc.applied)
+	for _, r := range inc.results {
 		b = append(b, byte(r))
 	}
 	return xxhash.Sum64(b)

@@ -160,17 +160,17 @@ func checkIdleMutation(m *fsmpb.Mutation) error {
 	return nil
 }
 
-func (b *restorer) addIdleCheck(c *fsmpb.IdleCheck) error {
+func (r *restorer) addIdleCheck(c *fsmpb.IdleCheck) error {
 	if c == nil {
 		return nil
 	}
-	if b.version < 9 || c.Index == 0 || c.Index > b.index {
-		return fmt.Errorf("idle check %d is invalid in a snapshot of version %d at index %d", c.Index, b.version, b.index)
+	if r.version < 9 || c.Index == 0 || c.Index > r.index {
+		return fmt.Errorf("idle check %d is invalid in a snapshot of version %d at index %d", c.Index, r.version, r.index)
 	}
 	if len(c.Channels) > MaxIdleChannels || len(c.Answered) > maxIdleAnswers || !ascending(c.Answered) {
 		return errors.New("the idle check is too large, or its answers are out of order")
 	}
-	b.idleCheck = c
-	b.facts += idleCheckFact(c)
+	r.idleCheck = c
+	r.facts += idleCheckFact(c)
 	return nil
 }

@@ -130,15 +130,15 @@ func checkIncidents(all []*fsmpb.Incident) error {
 	return nil
 }
 
-func (b *restorer) addIncidents(rec *fsmpb.SnapshotTrailer) error {
+func (r *restorer) addIncidents(rec *fsmpb.SnapshotTrailer) error {
 	if n := len(rec.GetIncidents()); n > maxIncidents {
 		return fmt.Errorf("%d incidents, more than %d", n, maxIncidents)
 	}
 	if err := checkIncidents(rec.GetIncidents()); err != nil {
 		return err
 	}
-	b.replaceIncidents(rec.GetIncidents())
-	b.importedThrough = rec.GetImportedThrough()
-	b.facts += importFact(b.importedThrough)
+	r.replaceIncidents(rec.GetIncidents())
+	r.importedThrough = rec.GetImportedThrough()
+	r.facts += importFact(r.importedThrough)
 	return nil
 }

@@ -138,26 +138,26 @@ func noteRecords(notes []Note) []*fsmpb.SnapshotNote {
 }
 
 // addNotes fills the journal and the notices.
-func (b *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
-	if b.journal, err = b.notesOf(rec.GetJournal(), entryNote, maxJournalEntries, MaxEntry); err != nil {
+func (r *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
+	if r.journal, err = r.notesOf(rec.GetJournal(), entryNote, maxJournalEntries, MaxEntry); err != nil {
 		return fmt.Errorf("audit log: %w", err)
 	}
-	for _, n := range b.journal {
-		b.journalBytes += n.size()
+	for _, n := range r.journal {
+		r.journalBytes += n.size()
 	}
-	if b.journalBytes > maxJournalBytes {
-		return fmt.Errorf("audit log: %d bytes, more than %d", b.journalBytes, maxJournalBytes)
+	if r.journalBytes > maxJournalBytes {
+		return fmt.Errorf("audit log: %d bytes, more than %d", r.journalBytes, maxJournalBytes)
 	}
-	if b.notices, err = b.notesOf(rec.GetNotices(), noticeNote, maxNotices, MaxNotice); err != nil {
+	if r.notices, err = r.notesOf(rec.GetNotices(), noticeNote, maxNotices, MaxNotice); err != nil {
 		return fmt.Errorf("silences: %w", err)
 	}
-	b.noticesChanged = b.index
+	r.noticesChanged = r.index
 	return nil
 }
 
-func (b *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longest int) ([]Note, error) {
-	if len(records) > most || len(records) > 0 && b.version < 3 {
-		return nil, fmt.Errorf("too many notes (%d) for a snapshot of version %d", len(records), b.version)
+func (r *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longest int) ([]Note, error) {
+	if len(records) > most || len(records) > 0 && r.version < 3 {
+		return nil, fmt.Errorf("too many notes (%d) for a snapshot of version %d", len(records), r.version)
 	}
 	var notes []Note
 	known := make(map[string]bool, len(records))
@@ -167,12 +167,12 @@ func (b *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longe
 		if err := checkNote(n.ID, n.Text, longest); err != nil {
 			return nil, err
 		}
-		if known[n.ID] || len(n.Text) == 0 || n.Index < last || n.Index > b.index {
+		if known[n.ID] || len(n.Text) == 0 || n.Index < last || n.Index > r.index {
 			return nil, fmt.Errorf("note %q at index %d is duplicated, empty, out of order or newer than the snapshot", n.ID, n.Index)
 		}
 		known[n.ID], last = true, n.Index
 		notes = append(notes, n)
-		b.facts += n.fact(kind)
+		r.facts += n.fact(kind)
 	}
 	return notes, nil
 }

@@ -104,36 +104,36 @@ func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
 	}
 }
 
-func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
+func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	if rec == nil {
-		if b.needsLifeCycle {
+		if r.needsLifeCycle {
 			return errors.New("a topic has life cycle state, but the life cycle is not enabled")
 		}
-		b.deleted.unrecorded = b.index
+		r.deleted.unrecorded = r.index
 		return nil
 	}
-	if rec.GetSince() == 0 || rec.Since > b.index || rec.GetEvicted() > b.index {
+	if rec.GetSince() == 0 || rec.Since > r.index || rec.GetEvicted() > r.index {
 		return errors.New("the life cycle has an invalid index")
 	}
-	b.lifeCycleSince, b.deleted.unrecorded, b.deleted.evicted = rec.Since, rec.Since, rec.Evicted
-	b.facts += b.lifeCycleFact()
-	b.abandonment = rec.Abandonment
+	r.lifeCycleSince, r.deleted.unrecorded, r.deleted.evicted = rec.Since, rec.Since, rec.Evicted
+	r.facts += r.lifeCycleFact()
+	r.abandonment = rec.Abandonment
 	switch {
-	case b.abandonment && (b.version < 10 || b.absent.Len() > 0), !b.abandonment && b.needsAbandonment:
+	case r.abandonment && (r.version < 10 || r.absent.Len() > 0), !r.abandonment && r.needsAbandonment:
 		return errors.New("the expiry rule does not match the channels or the snapshot's version")
-	case b.abandonment:
-		b.facts += abandonmentFact()
+	case r.abandonment:
+		r.facts += abandonmentFact()
 	}
-	return b.addDeletedNames(rec.GetDeleted())
+	return r.addDeletedNames(rec.GetDeleted())
 }
 
 // addDormant marks the restored topic t as dormant.
-func (b *restorer) addDormant(t *Topic) error {
+func (r *restorer) addDormant(t *Topic) error {
 	if !ephemeral(t.name) || t.listings.Len() > 0 || t.channels.Len() == 0 {
 		return errors.New("dormant, but durable, registered or without channels")
 	}
-	t.dormant, b.needsLifeCycle = true, true
-	b.facts += dormantFact(t.name)
-	b.counts.Topics--
+	t.dormant, r.needsLifeCycle = true, true
+	r.facts += dormantFact(t.name)
+	r.counts.Topics--
 	return nil
 }

@@ -37,21 +37,21 @@ type incarnation struct {
 }
 
 // outcome returns the Outcome of the writer's last batch.
-func (l *incarnation) outcome() Outcome {
+func (inc *incarnation) outcome() Outcome {
 	return Outcome{
 		Status:   StatusApplied,
-		Index:    l.applied,
-		Results:  l.results,
-		Epoch:    l.epoch,
-		Sequence: l.sequence,
+		Index:    inc.applied,
+		Results:  inc.results,
+		Epoch:    inc.epoch,
+		Sequence: inc.sequence,
 	}
 }
 
 // incarnation returns the incarnation of that epoch, or nil.
 func (n *node) incarnation(epoch uint64) *incarnation {
-	for _, l := range n.incarnations {
-		if l.epoch == epoch {
-			return l
+	for _, inc := range n.incarnations {
+		if inc.epoch == epoch {
+			return inc
 		}
 	}
 	return nil
@@ -95,15 +95,15 @@ func (r *Registry) mutableNode(id string) *node {
 
 // mutableIncarnation returns an owned copy of the incarnation, which must exist.
 func (r *Registry) mutableIncarnation(id string, epoch uint64) *incarnation {
-	if l := r.incarnation(id, epoch); l.owner == r.index {
-		return l
+	if inc := r.incarnation(id, epoch); inc.owner == r.index {
+		return inc
 	}
 	n := r.mutableNode(id)
-	i := slices.IndexFunc(n.incarnations, func(l *incarnation) bool { return l.epoch == epoch })
-	l := *n.incarnations[i]
-	l.owner = r.index
-	n.incarnations[i] = &l
-	return &l
+	i := slices.IndexFunc(n.incarnations, func(inc *incarnation) bool { return inc.epoch == epoch })
+	inc := *n.incarnations[i]
+	inc.owner = r.index
+	n.incarnations[i] = &inc
+	return &inc
 }
 
 // beginIncarnation adds an incarnation to a node. epoch must be greater than the node's earlier
@@ -117,12 +117,12 @@ func (r *Registry) beginIncarnation(id string, epoch uint64) {
 		n = &node{owner: r.index, id: id}
 		r.nodes.Set(id, n)
 	}
-	for _, l := range n.incarnations {
-		r.setOrphaned(l, true)
+	for _, inc := range n.incarnations {
+		r.setOrphaned(inc, true)
 	}
-	l := &incarnation{owner: r.index, node: id, epoch: epoch}
-	r.facts += l.fact()
-	n.incarnations = append(n.incarnations, l)
+	inc := &incarnation{owner: r.index, node: id, epoch: epoch}
+	r.facts += inc.fact()
+	n.incarnations = append(n.incarnations, inc)
 	r.dropEmptyIncarnations(n)
 }
 
@@ -130,68 +130,68 @@ func (r *Registry) beginIncarnation(id string, epoch uint64) {
 // must be owned.
 func (r *Registry) dropEmptyIncarnations(n *node) {
 	newest := n.newest()
-	n.incarnations = slices.DeleteFunc(n.incarnations, func(l *incarnation) bool {
-		spent := l != newest && l.sessions.Len() == 0
-		if spent {
-			r.facts -= l.fact()
+	n.incarnations = slices.DeleteFunc(n.incarnations, func(inc *incarnation) bool {
+		obsolete := inc != newest && inc.sessions.Len() == 0
+		if obsolete {
+			r.facts -= inc.fact()
 		}
-		return spent
+		return obsolete
 	})
 }
 
-func (r *Registry) setOrphaned(l *incarnation, orphaned bool) {
-	if l.orphaned == orphaned {
+func (r *Registry) setOrphaned(inc *incarnation, orphaned bool) {
+	if inc.orphaned == orphaned {
 		return
 	}
-	l = r.mutableIncarnation(l.node, l.epoch)
-	r.facts -= l.fact()
-	l.orphaned, l.orphanedAt = orphaned, 0
+	inc = r.mutableIncarnation(inc.node, inc.epoch)
+	r.facts -= inc.fact()
+	inc.orphaned, inc.orphanedAt = orphaned, 0
 	if orphaned {
-		l.orphanedAt = r.index
+		inc.orphanedAt = r.index
 	}
-	r.facts += l.fact()
+	r.facts += inc.fact()
 }
 
 // orphanNode marks an incarnation as orphaned. It returns ResultStale unless the incarnation exists
 // and m is either a decision of the leader in the current term or comes from that incarnation
 // itself.
 func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
-	ownWord := m.GetTerm() == 0 && b.GetWriter() == m.GetNode() && b.GetEpoch() == m.GetEpoch()
-	if m.GetTerm() != r.term && !ownWord {
+	selfOrphaning := m.GetTerm() == 0 && b.GetWriter() == m.GetNode() && b.GetEpoch() == m.GetEpoch()
+	if m.GetTerm() != r.term && !selfOrphaning {
 		return ResultStale
 	}
-	l := r.incarnation(m.GetNode(), m.GetEpoch())
-	if l == nil {
+	inc := r.incarnation(m.GetNode(), m.GetEpoch())
+	if inc == nil {
 		return ResultStale
 	}
-	r.setOrphaned(l, true)
+	r.setOrphaned(inc, true)
 	return ResultOK
 }
 
 // reclaimNode reverses orphanNode. Only the newest incarnation can be reclaimed, because the process
 // of an older incarnation no longer exists.
 func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
-	l := r.newestIncarnation(m.GetNode())
-	if m.GetTerm() != r.term || l == nil || l.epoch != m.GetEpoch() {
+	inc := r.newestIncarnation(m.GetNode())
+	if m.GetTerm() != r.term || inc == nil || inc.epoch != m.GetEpoch() {
 		return ResultStale
 	}
-	r.setOrphaned(l, false)
+	r.setOrphaned(inc, false)
 	return ResultOK
 }
 
 // endNode ends the sessions of an orphaned incarnation in serial order, up to the limit. It returns
 // ResultStale if the incarnation was reclaimed after the decision, or if the term has changed.
 func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
-	l := r.incarnation(m.GetNode(), m.GetEpoch())
-	if m.GetTerm() != r.term || l == nil || !l.orphaned {
+	inc := r.incarnation(m.GetNode(), m.GetEpoch())
+	if m.GetTerm() != r.term || inc == nil || !inc.orphaned {
 		return ResultStale
 	}
-	limit := l.sessions.Len()
+	limit := inc.sessions.Len()
 	if m.GetLimit() != 0 {
 		limit = min(limit, int(m.GetLimit()))
 	}
 	ending := make([]*session, 0, limit)
-	l.sessions.Scan(func(_ uint64, s *session) bool {
+	inc.sessions.Scan(func(_ uint64, s *session) bool {
 		if len(ending) == limit {
 			return false
 		}

@@ -64,11 +64,11 @@ func pausedRecords(v *View) (records []*fsmpb.SnapshotPaused) {
 	return records
 }
 
-func (b *restorer) addPaused(records []*fsmpb.SnapshotPaused) error {
+func (r *restorer) addPaused(records []*fsmpb.SnapshotPaused) error {
 	last := ""
 	for _, rec := range records {
 		topic, name := rec.GetTopic(), rec.GetChannel()
-		t, known := b.topics.Get(topic)
+		t, known := r.topics.Get(topic)
 		if known && name != "" {
 			_, known = t.channels.Get(name)
 		}
@@ -77,8 +77,8 @@ func (b *restorer) addPaused(records []*fsmpb.SnapshotPaused) error {
 		} else {
 			last = key
 		}
-		b.paused.Insert(last)
-		b.facts += pausedFact(topic, name)
+		r.paused.Insert(last)
+		r.facts += pausedFact(topic, name)
 	}
 	return nil
 }

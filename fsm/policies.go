@@ -102,12 +102,12 @@ func checkPolicy(p *fsmpb.Policy) error {
 	return nil
 }
 
-func (b *restorer) addPolicies(rec *fsmpb.SnapshotPolicies) error {
+func (r *restorer) addPolicies(rec *fsmpb.SnapshotPolicies) error {
 	if rec == nil {
 		return nil
 	}
-	if b.version < 7 || rec.Revision == 0 || rec.Revision > b.index {
-		return fmt.Errorf("policy revision %d is invalid in a snapshot of version %d at index %d", rec.Revision, b.version, b.index)
+	if r.version < 7 || rec.Revision == 0 || rec.Revision > r.index {
+		return fmt.Errorf("policy revision %d is invalid in a snapshot of version %d at index %d", rec.Revision, r.version, r.index)
 	}
 	for i, p := range rec.Policies {
 		if err := checkPolicy(p); err != nil {
@@ -116,9 +116,9 @@ func (b *restorer) addPolicies(rec *fsmpb.SnapshotPolicies) error {
 		if i > 0 && comparePolicies(rec.Policies[i-1], p) >= 0 {
 			return fmt.Errorf("policy of topic %q and channel %q is out of order", p.Topic, p.Channel)
 		}
-		b.facts += policyFact(p)
+		r.facts += policyFact(p)
 	}
-	b.policies = rec
-	b.facts += policyRevisionFact(rec)
+	r.policies = rec
+	r.facts += policyRevisionFact(rec)
 	return nil
 }

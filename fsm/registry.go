@@ -202,41 +202,41 @@ func (r *Registry) applyOnce(b *fsmpb.Batch) Outcome {
 	if b.GetWriter() == "" {
 		return Outcome{Status: StatusApplied, Index: r.index, Results: r.mutate(b)}
 	}
-	l := r.newestIncarnation(b.Writer)
-	if l == nil || b.Epoch > l.epoch {
+	inc := r.newestIncarnation(b.Writer)
+	if inc == nil || b.Epoch > inc.epoch {
 		if b.Sequence != 1 {
-			return rejectedOutcome(StatusGap, l)
+			return rejectedOutcome(StatusGap, inc)
 		}
 		r.beginIncarnation(b.Writer, b.Epoch)
 		return r.applyNext(b)
 	}
 	switch {
-	case b.Epoch < l.epoch:
-		return rejectedOutcome(StatusFenced, l)
-	case b.Sequence == l.sequence:
-		return l.outcome()
-	case b.Sequence == l.sequence+1:
+	case b.Epoch < inc.epoch:
+		return rejectedOutcome(StatusFenced, inc)
+	case b.Sequence == inc.sequence:
+		return inc.outcome()
+	case b.Sequence == inc.sequence+1:
 		return r.applyNext(b)
 	}
-	return rejectedOutcome(StatusGap, l)
+	return rejectedOutcome(StatusGap, inc)
 }
 
 // applyNext applies the next batch of a writer's newest incarnation and records its outcome.
 func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	results := r.mutate(b)
-	l := r.mutableIncarnation(b.Writer, b.Epoch)
-	r.facts -= l.fact()
-	l.sequence, l.results, l.applied = b.Sequence, results, r.index
-	r.facts += l.fact()
-	return l.outcome()
+	inc := r.mutableIncarnation(b.Writer, b.Epoch)
+	r.facts -= inc.fact()
+	inc.sequence, inc.results, inc.applied = b.Sequence, results, r.index
+	r.facts += inc.fact()
+	return inc.outcome()
 }
 
-// rejectedOutcome returns the Outcome of a rejected batch. l is the writer's newest incarnation, or
+// rejectedOutcome returns the Outcome of a rejected batch. inc is the writer's newest incarnation, or
 // nil.
-func rejectedOutcome(s Status, l *incarnation) Outcome {
+func rejectedOutcome(s Status, inc *incarnation) Outcome {
 	out := Outcome{Status: s}
-	if l != nil {
-		out.Epoch, out.Sequence = l.epoch, l.sequence
+	if inc != nil {
+		out.Epoch, out.Sequence = inc.epoch, inc.sequence
 	}
 	return out
 }

@@ -61,15 +61,15 @@ func checkReplicaSet(primary string, s *fsmpb.ReplicaSet) error {
 	return nil
 }
 
-func (b *restorer) addReplicaSet(s *fsmpb.ReplicaSet) error {
+func (r *restorer) addReplicaSet(s *fsmpb.ReplicaSet) error {
 	primary := s.GetPrimary().GetId()
 	if err := checkReplicaSet(primary, s); err != nil {
 		return err
 	}
-	if last, _, _ := b.replicaSets.Max(); primary <= last {
+	if last, _, _ := r.replicaSets.Max(); primary <= last {
 		return fmt.Errorf("replica set of primary %q is out of order", primary)
 	}
-	b.replicaSets.Load(primary, s)
-	b.facts += replicaSetFact(s)
+	r.replicaSets.Load(primary, s)
+	r.facts += replicaSetFact(s)
 	return nil
 }

@@ -52,16 +52,16 @@ type restoredSession struct {
 
 // readState reads the records after the header.
 func readState(sr *snapshotReader, header *fsmpb.SnapshotHeader) (*state, error) {
-	b := &restorer{state: emptyState(), version: header.GetVersion(), opened: make(map[*producer][]restoredSession)}
-	b.index, b.term = header.GetIndex(), header.GetTerm()
-	b.topicsChanged, b.nodesChanged = b.index, b.index
+	r := &restorer{state: emptyState(), version: header.GetVersion(), opened: make(map[*producer][]restoredSession)}
+	r.index, r.term = header.GetIndex(), header.GetTerm()
+	r.topicsChanged, r.nodesChanged = r.index, r.index
 	for {
 		before := sr.position
 		rec, err := sr.next()
 		if err != nil {
 			return nil, before.wrapError(err)
 		}
-		if err := b.add(rec, before.records); err != nil {
+		if err := r.add(rec, before.records); err != nil {
 			return nil, before.wrapError(fmt.Errorf("%w: %w", ErrCorruptSnapshot, err))
 		}
 		if rec.GetTrailer() != nil {
@@ -71,7 +71,7 @@ func readState(sr *snapshotReader, header *fsmpb.SnapshotHeader) (*state, error)
 	if err := sr.end(); err != nil {
 		return nil, sr.wrapError(err)
 	}
-	return &b.state, nil
+	return &r.state, nil
 }
 
 // The kinds of records, in their order.
@@ -85,70 +85,70 @@ const (
 )
 
 // add applies one record. count is the number of records before it.
-func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
+func (r *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	switch k := rec.GetKind().(type) {
 	case *fsmpb.SnapshotRecord_Node:
-		if err := b.beginKind(incarnationKind); err != nil {
+		if err := r.beginKind(incarnationKind); err != nil {
 			return err
 		}
-		return b.addIncarnation(k.Node)
+		return r.addIncarnation(k.Node)
 	case *fsmpb.SnapshotRecord_Session:
-		if err := b.beginKind(sessionKind); err != nil {
+		if err := r.beginKind(sessionKind); err != nil {
 			return err
 		}
-		return b.addSession(k.Session)
+		return r.addSession(k.Session)
 	case *fsmpb.SnapshotRecord_Topic:
-		if err := b.beginKind(topicKind); err != nil {
+		if err := r.beginKind(topicKind); err != nil {
 			return err
 		}
-		if err := b.addTopic(k.Topic); err != nil {
+		if err := r.addTopic(k.Topic); err != nil {
 			return fmt.Errorf("topic %q: %w", k.Topic.GetName(), err)
 		}
 		return nil
 	case *fsmpb.SnapshotRecord_Deletion:
-		if err := b.beginKind(deletionKind); err != nil {
+		if err := r.beginKind(deletionKind); err != nil {
 			return err
 		}
-		return b.addDeletion(k.Deletion)
+		return r.addDeletion(k.Deletion)
 	case *fsmpb.SnapshotRecord_ReplicaSet:
-		if err := b.beginKind(replicaSetKind); err != nil {
+		if err := r.beginKind(replicaSetKind); err != nil {
 			return err
 		}
-		return b.addReplicaSet(k.ReplicaSet)
+		return r.addReplicaSet(k.ReplicaSet)
 	case *fsmpb.SnapshotRecord_Trailer:
-		if err := b.beginKind(trailerKind); err != nil {
+		if err := r.beginKind(trailerKind); err != nil {
 			return err
 		}
-		return b.finish(k.Trailer, count)
+		return r.finish(k.Trailer, count)
 	}
 	return fmt.Errorf("unexpected record type %T", rec.GetKind())
 }
 
 // beginKind checks that a record of this kind may come next, and completes the sessions after the
 // last session record.
-func (b *restorer) beginKind(kind int) error {
-	if kind < b.kind {
-		return fmt.Errorf("a record of kind %d after one of kind %d", kind, b.kind)
+func (r *restorer) beginKind(kind int) error {
+	if kind < r.kind {
+		return fmt.Errorf("a record of kind %d after one of kind %d", kind, r.kind)
 	}
-	if b.kind <= sessionKind && kind > sessionKind {
-		if err := b.finishSessions(); err != nil {
+	if r.kind <= sessionKind && kind > sessionKind {
+		if err := r.finishSessions(); err != nil {
 			return err
 		}
 	}
-	b.kind = kind
+	r.kind = kind
 	return nil
 }
 
-func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
+func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	id := rec.GetId()
 	if id == "" {
 		return fmt.Errorf("node record has no ID")
 	}
-	if last := b.lastIncarnation; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
+	if last := r.lastIncarnation; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
 		return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
 	}
 
-	l := &incarnation{
+	inc := &incarnation{
 		node:       id,
 		epoch:      rec.GetEpoch(),
 		orphaned:   rec.GetOrphaned(),
@@ -158,50 +158,50 @@ func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		applied:    rec.GetIndex(),
 	}
 	for i, code := range rec.GetResults() {
-		l.results[i] = Result(code)
-		if l.results[i] < ResultOK || l.results[i] > ResultStale {
+		inc.results[i] = Result(code)
+		if inc.results[i] < ResultOK || inc.results[i] > ResultStale {
 			return fmt.Errorf("node %q has invalid result code %d", id, code)
 		}
 	}
-	if l.applied > b.index {
-		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, l.applied, b.index)
+	if inc.applied > r.index {
+		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, inc.applied, r.index)
 	}
-	if l.orphanedAt > b.index || l.orphanedAt > 0 && !l.orphaned {
+	if inc.orphanedAt > r.index || inc.orphanedAt > 0 && !inc.orphaned {
 		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)",
-			id, l.orphanedAt, b.index, l.orphaned)
+			id, inc.orphanedAt, r.index, inc.orphaned)
 	}
 
-	n, known := b.nodes.Get(id)
+	n, known := r.nodes.Get(id)
 	if !known {
 		n = &node{id: id}
-		b.nodes.Load(id, n)
+		r.nodes.Load(id, n)
 	}
-	l.node = n.id
-	n.incarnations = append(n.incarnations, l)
-	b.lastIncarnation = l
-	b.facts += l.fact()
+	inc.node = n.id
+	n.incarnations = append(n.incarnations, inc)
+	r.lastIncarnation = inc
+	r.facts += inc.fact()
 	return nil
 }
 
-func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
-	l := b.incarnation(rec.GetNode(), rec.GetEpoch())
-	if l == nil {
+func (r *restorer) addSession(rec *fsmpb.SnapshotSession) error {
+	inc := r.incarnation(rec.GetNode(), rec.GetEpoch())
+	if inc == nil {
 		return fmt.Errorf("a session refers to unknown epoch %d of node %q", rec.GetEpoch(), rec.GetNode())
 	}
-	id := &SessionID{l.node, l.epoch, rec.GetSession()}
-	if n := len(b.sessions); n > 0 && b.sessions[n-1].id.compare(*id) >= 0 {
-		return fmt.Errorf("session %v comes after %v", id, b.sessions[n-1].id)
+	id := &SessionID{inc.node, inc.epoch, rec.GetSession()}
+	if n := len(r.sessions); n > 0 && r.sessions[n-1].id.compare(*id) >= 0 {
+		return fmt.Errorf("session %v comes after %v", id, r.sessions[n-1].id)
 	}
 	if rec.GetProducer() == nil {
 		return fmt.Errorf("session %v has no producer", id)
 	}
 
 	name := ProducerID(rec.GetProducer())
-	p, known := b.producers.Get(name)
+	p, known := r.producers.Get(name)
 	if !known {
 		p = &producer{id: name}
-		b.producers.Set(name, p)
-		b.counts.Producers++
+		r.producers.Set(name, p)
+		r.counts.Producers++
 	}
 
 	s := &session{
@@ -214,27 +214,27 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	if err := s.aside.restore(rec.GetAside()); err != nil {
 		return fmt.Errorf("session %v: %w", id, err)
 	}
-	b.facts += s.aside.facts(id)
+	r.facts += s.aside.facts(id)
 
-	l.sessions.Set(restored, id.Serial, s)
+	inc.sessions.Set(restored, id.Serial, s)
 	if !s.inactive {
 		p.active++
 	}
 	placed := restoredSession{s, p, rec.GetPlace()}
-	b.sessions = append(b.sessions, placed)
-	b.opened[p] = append(b.opened[p], placed)
-	b.counts.Sessions++
-	b.facts += s.fact()
+	r.sessions = append(r.sessions, placed)
+	r.opened[p] = append(r.opened[p], placed)
+	r.counts.Sessions++
+	r.facts += s.fact()
 	return nil
 }
 
 // finishSessions orders each producer's sessions and checks the invariants that involve all
 // sessions.
-func (b *restorer) finishSessions() error {
-	for p, sessions := range b.opened {
+func (r *restorer) finishSessions() error {
+	for p, sessions := range r.opened {
 		for i := range sessions[1:] {
 			// The records were sorted by node, then epoch.
-			if a, c := sessions[i].id, sessions[i+1].id; b.version == 1 && sameIncarnation(a, c) {
+			if a, c := sessions[i].id, sessions[i+1].id; r.version == 1 && sameIncarnation(a, c) {
 				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, c)
 			}
 		}
@@ -246,13 +246,13 @@ func (b *restorer) finishSessions() error {
 			p.sessions = append(p.sessions, s.id)
 			p.info = s.info
 		}
-		b.facts += p.fact()
+		r.facts += p.fact()
 	}
 	var err error
-	b.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.incarnations {
-			if l != n.newest() && (!l.orphaned || l.sessions.Len() == 0) {
-				err = fmt.Errorf("epoch %d of node %q is superseded, but is not orphaned or has no sessions", l.epoch, l.node)
+	r.nodes.Scan(func(_ string, n *node) bool {
+		for _, inc := range n.incarnations {
+			if inc != n.newest() && (!inc.orphaned || inc.sessions.Len() == 0) {
+				err = fmt.Errorf("epoch %d of node %q is superseded, but is not orphaned or has no sessions", inc.epoch, inc.node)
 			}
 		}
 		return err == nil
@@ -263,9 +263,9 @@ func (b *restorer) finishSessions() error {
 // restored is the owner of the objects that a snapshot creates. No batch has this index.
 const restored = 0
 
-func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
-	if b.topics.Len() > 0 && rec.GetName() <= b.lastName {
-		return fmt.Errorf("out of order after topic %q", b.lastName)
+func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
+	if r.topics.Len() > 0 && rec.GetName() <= r.lastName {
+		return fmt.Errorf("out of order after topic %q", r.lastName)
 	}
 	if !ascending(rec.GetChannels()) || len(rec.Channels) > 0 && rec.Channels[0] == "" {
 		return fmt.Errorf("channels are not in order")
@@ -274,16 +274,16 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		return fmt.Errorf("the declarations do not match the channels")
 	}
 
-	b.lastName = rec.GetName()
-	t := newTopic(rec.GetName(), b.index)
-	if err := b.addHoldings(t, rec); err != nil {
+	r.lastName = rec.GetName()
+	t := newTopic(rec.GetName(), r.index)
+	if err := r.addHoldings(t, rec); err != nil {
 		return err
 	}
-	if err := b.addUsages(t, rec); err != nil {
+	if err := r.addUsages(t, rec); err != nil {
 		return err
 	}
 	if rec.GetDormant() {
-		if err := b.addDormant(t); err != nil {
+		if err := r.addDormant(t); err != nil {
 			return err
 		}
 	}
@@ -296,36 +296,36 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		if i > 0 && producer <= rec.Tombstones[i-1].GetProducer() {
 			return fmt.Errorf("tombstones are not in order")
 		}
-		p, _ := b.producers.Get(producer)
+		p, _ := r.producers.Get(producer)
 		p.tombstones++
 		t.tombstones.Set(restored, p.id, tomb.GetTime())
-		b.facts += tombstoneFact(t.name, p.id, tomb.GetTime())
+		r.facts += tombstoneFact(t.name, p.id, tomb.GetTime())
 	}
 	if t.tombstones.Len() > 0 {
-		b.tombstoned.Load(t.name)
+		r.tombstoned.Load(t.name)
 	}
 
-	b.topics.Set(restored, t.name, t)
-	b.facts += topicFact(t.name)
-	b.counts.Topics++
-	b.counts.Channels += t.channels.Len()
-	b.counts.Tombstones += t.tombstones.Len()
+	r.topics.Set(restored, t.name, t)
+	r.facts += topicFact(t.name)
+	r.counts.Topics++
+	r.counts.Channels += t.channels.Len()
+	r.counts.Tombstones += t.tombstones.Len()
 	return nil
 }
 
 // addHoldings fills the channels and listings of t.
-func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
+func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 	holders := make([]int, len(rec.GetChannels()))
 	for i, held := range rec.GetHoldings() {
-		place := held.GetSession()
-		if i > 0 && place <= rec.Holdings[i-1].GetSession() {
+		position := held.GetSession()
+		if i > 0 && position <= rec.Holdings[i-1].GetSession() {
 			return fmt.Errorf("registrations are not in order")
 		}
-		if int64(place) >= int64(len(b.sessions)) {
-			return fmt.Errorf("a registration refers to session %d, but there are only %d sessions", place, len(b.sessions))
+		if int64(position) >= int64(len(r.sessions)) {
+			return fmt.Errorf("a registration refers to session %d, but there are only %d sessions", position, len(r.sessions))
 		}
 
-		s := b.sessions[place]
+		s := r.sessions[position]
 		h := holding{session: s.id, inactive: s.inactive}
 		if n := len(held.GetChannels()); n > 0 {
 			h.channels = make([]string, n)
@@ -336,7 +336,7 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 			}
 			h.channels[j] = rec.Channels[at]
 			holders[at]++
-			b.facts += registrationFact(t.name, h.channels[j], s.id)
+			r.facts += registrationFact(t.name, h.channels[j], s.id)
 		}
 
 		l, listed := t.listings.Get(s.producer)
@@ -346,8 +346,8 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		}
 		l.holdings = append(l.holdings, h)
 		s.topics.Set(restored, t.name, struct{}{})
-		b.facts += registrationFact(t.name, "", s.id)
-		b.counts.Registrations += 1 + len(h.channels)
+		r.facts += registrationFact(t.name, "", s.id)
+		r.counts.Registrations += 1 + len(h.channels)
 	}
 
 	// The channels come last, because an ephemeral channel stores the number of its holders.
@@ -360,18 +360,18 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 			c.holders = holders[i]
 		}
 		t.channels.Set(restored, name, c)
-		b.facts += channelFact(t.name, name)
+		r.facts += channelFact(t.name, name)
 	}
 	return nil
 }
 
-func (b *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
+func (r *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 	pair := pairKey(rec.GetTopic(), rec.GetChannel())
-	if pair <= b.lastPair {
+	if pair <= r.lastPair {
 		return fmt.Errorf("the deletion of %q of topic %q is out of order", rec.GetChannel(), rec.GetTopic())
 	}
-	b.lastPair = pair
-	if t, known := b.topics.Get(rec.GetTopic()); known {
+	r.lastPair = pair
+	if t, known := r.topics.Get(rec.GetTopic()); known {
 		if _, known := t.channels.Get(rec.GetChannel()); known {
 			return fmt.Errorf("channel %q of topic %q is recorded as both existing and deleted", rec.GetChannel(), rec.GetTopic())
 		}
@@ -380,63 +380,63 @@ func (b *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 		return fmt.Errorf("the nodes that deleted %q of topic %q are not in order", rec.GetChannel(), rec.GetTopic())
 	}
 	d := &deletion{rec.GetTopic(), rec.GetChannel(), rec.GetTime(), rec.GetNodes()}
-	b.deletions.byName.Load(pair, d)
-	b.deletions.byTime.Insert(timeKey(d.time, pair))
-	b.facts += d.fact()
+	r.deletions.byName.Load(pair, d)
+	r.deletions.byTime.Insert(timeKey(d.time, pair))
+	r.facts += d.fact()
 	return nil
 }
 
 // finish restores the state stored in the trailer, and verifies the record count and the hash.
-func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
+func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
 	}
 
-	if err := b.addNotes(rec); err != nil {
+	if err := r.addNotes(rec); err != nil {
 		return err
 	}
-	if err := b.addStates(rec.GetStates()); err != nil {
+	if err := r.addStates(rec.GetStates()); err != nil {
 		return err
 	}
-	if err := b.addPaused(rec.GetPaused()); err != nil {
+	if err := r.addPaused(rec.GetPaused()); err != nil {
 		return err
 	}
-	if err := b.addCopies(rec.GetCopies()); err != nil {
+	if err := r.addCopies(rec.GetCopies()); err != nil {
 		return err
 	}
-	if err := b.addIncidents(rec); err != nil {
+	if err := r.addIncidents(rec); err != nil {
 		return err
 	}
-	if err := b.addPolicies(rec.GetPolicies()); err != nil {
+	if err := r.addPolicies(rec.GetPolicies()); err != nil {
 		return err
 	}
-	if err := b.addIdleCheck(rec.GetIdleCheck()); err != nil {
+	if err := r.addIdleCheck(rec.GetIdleCheck()); err != nil {
 		return err
 	}
-	if err := b.addExits(rec.GetExits()); err != nil {
+	if err := r.addExits(rec.GetExits()); err != nil {
 		return err
 	}
-	if err := b.addLifeCycle(rec.GetLifeCycle()); err != nil {
+	if err := r.addLifeCycle(rec.GetLifeCycle()); err != nil {
 		return err
 	}
 
-	// Each step has added to b.facts, so the hash can be compared only now.
-	if hash := mix(b.facts); rec.GetHash() != hash {
+	// Each step has added to r.facts, so the hash can be compared only now.
+	if hash := mix(r.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
-	b.strays = straysOf(rec.GetStrays())
+	r.strays = straysOf(rec.GetStrays())
 	return nil
 }
 
-func (b *restorer) addStates(records []*fsmpb.SnapshotState) error {
+func (r *restorer) addStates(records []*fsmpb.SnapshotState) error {
 	for i, rec := range records {
-		p, known := b.producers.Get(rec.GetProducer())
+		p, known := r.producers.Get(rec.GetProducer())
 		if !known || rec.GetState() == "" || len(rec.State) > MaxState || i > 0 && rec.Producer <= records[i-1].GetProducer() {
 			return fmt.Errorf("invalid state record %q for producer %q", rec.GetState(), rec.GetProducer())
 		}
-		b.facts -= p.fact()
+		r.facts -= p.fact()
 		p.state = rec.State
-		b.facts += p.fact()
+		r.facts += p.fact()
 	}
 	return nil
 }

@@ -92,11 +92,11 @@ type producer struct {
 }
 
 func (s *state) session(id SessionID) *session {
-	l := s.incarnation(id.Node, id.Epoch)
-	if l == nil {
+	inc := s.incarnation(id.Node, id.Epoch)
+	if inc == nil {
 		return nil
 	}
-	found, _ := l.sessions.Get(id.Serial)
+	found, _ := inc.sessions.Get(id.Serial)
 	return found
 }
 
@@ -107,15 +107,15 @@ func (r *Registry) batchSession(b *fsmpb.Batch, serial uint64) *session {
 
 // mutableSession returns an owned copy of the session, which must exist.
 func (r *Registry) mutableSession(id *SessionID) *session {
-	l := r.mutableIncarnation(id.Node, id.Epoch)
-	s, _ := l.sessions.Get(id.Serial)
+	inc := r.mutableIncarnation(id.Node, id.Epoch)
+	s, _ := inc.sessions.Get(id.Serial)
 	if s.owner == r.index {
 		return s
 	}
 	c := *s
 	c.owner = r.index
 	c.aside = s.aside.clone()
-	l.sessions.Set(r.index, id.Serial, &c)
+	inc.sessions.Set(r.index, id.Serial, &c)
 	return &c
 }
 
@@ -206,8 +206,8 @@ func (r *Registry) dropSession(id *SessionID) {
 	}
 
 	n := r.mutableNode(id.Node)
-	l := r.mutableIncarnation(id.Node, id.Epoch)
-	s, _ = l.sessions.Delete(r.index, id.Serial)
+	inc := r.mutableIncarnation(id.Node, id.Epoch)
+	s, _ = inc.sessions.Delete(r.index, id.Serial)
 	r.counts.Sessions--
 	r.facts -= s.fact() + s.aside.facts(s.id)
 	r.dropEmptyIncarnations(n)

@@ -59,9 +59,9 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	}}})
 
 	// A topic refers to sessions by their position, so the sessions come first.
-	places := sw.writeIncarnations(v)
+	positions := sw.writeIncarnations(v)
 	v.topics.Scan(func(_ string, t *Topic) bool {
-		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Topic{Topic: topicRecord(t, places)}})
+		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Topic{Topic: topicRecord(t, positions)}})
 		return sw.err == nil
 	})
 	v.deletions.byName.Scan(func(_ string, d *deletion) bool {
@@ -211,30 +211,30 @@ func (sw *snapshotWriter) flush() error {
 // writeIncarnations writes the incarnations of all nodes and then their sessions. It returns the
 // position of each session in the snapshot.
 func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
-	places := make(map[*SessionID]uint32, v.counts.Sessions)
+	positions := make(map[*SessionID]uint32, v.counts.Sessions)
 	v.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.incarnations {
-			results := make([]byte, len(l.results))
-			for i, r := range l.results {
+		for _, inc := range n.incarnations {
+			results := make([]byte, len(inc.results))
+			for i, r := range inc.results {
 				results[i] = byte(r)
 			}
 			sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
-				Id:         l.node,
-				Epoch:      l.epoch,
-				Orphaned:   l.orphaned,
-				OrphanedAt: l.orphanedAt,
-				Sequence:   l.sequence,
+				Id:         inc.node,
+				Epoch:      inc.epoch,
+				Orphaned:   inc.orphaned,
+				OrphanedAt: inc.orphanedAt,
+				Sequence:   inc.sequence,
 				Results:    results,
-				Index:      l.applied,
+				Index:      inc.applied,
 			}}})
 		}
 		return sw.err == nil
 	})
 
 	v.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.incarnations {
-			l.sessions.Scan(func(_ uint64, s *session) bool {
-				places[s.id] = uint32(len(places))
+		for _, inc := range n.incarnations {
+			inc.sessions.Scan(func(_ uint64, s *session) bool {
+				positions[s.id] = uint32(len(positions))
 				p, _ := v.producers.Get(s.producer)
 				sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Session{Session: &fsmpb.SnapshotSession{
 					Node:     s.id.Node,
@@ -251,10 +251,10 @@ func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 		}
 		return sw.err == nil
 	})
-	return places
+	return positions
 }
 
-func topicRecord(t *Topic, places map[*SessionID]uint32) *fsmpb.SnapshotTopic {
+func topicRecord(t *Topic, positions map[*SessionID]uint32) *fsmpb.SnapshotTopic {
 	rec := &fsmpb.SnapshotTopic{Name: t.name, Channels: t.channels.Keys(), Usages: usageRecords(t), Dormant: t.dormant}
 	for i, name := range rec.Channels {
 		if index := t.Declared(name); index > 0 {
@@ -271,7 +271,7 @@ func topicRecord(t *Topic, places map[*SessionID]uint32) *fsmpb.SnapshotTopic {
 				at, _ := slices.BinarySearch(rec.Channels, name)
 				held[i] = uint32(at)
 			}
-			rec.Holdings = append(rec.Holdings, &fsmpb.SnapshotHolding{Session: places[h.session], Channels: held})
+			rec.Holdings = append(rec.Holdings, &fsmpb.SnapshotHolding{Session: positions[h.session], Channels: held})
 		}
 		return true
 	})

@@ -340,34 +340,34 @@ type Session struct {
 
 // Session returns the session of that id, or nil if there is none.
 func (v *View) Session(id SessionID) *Session {
-	l := v.incarnation(id.Node, id.Epoch)
-	if l == nil {
+	inc := v.incarnation(id.Node, id.Epoch)
+	if inc == nil {
 		return nil
 	}
-	s, ok := l.sessions.Get(id.Serial)
+	s, ok := inc.sessions.Get(id.Serial)
 	if !ok {
 		return nil
 	}
-	return l.view(s)
+	return inc.view(s)
 }
 
 // Sessions yields the sessions of one incarnation of a node, by serial.
 func (v *View) Sessions(node string, epoch uint64) iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
-		if l := v.incarnation(node, epoch); l != nil {
-			l.sessions.Scan(func(_ uint64, s *session) bool { return yield(l.view(s)) })
+		if inc := v.incarnation(node, epoch); inc != nil {
+			inc.sessions.Scan(func(_ uint64, s *session) bool { return yield(inc.view(s)) })
 		}
 	}
 }
 
-func (l *incarnation) view(s *session) *Session {
+func (inc *incarnation) view(s *session) *Session {
 	return &Session{
 		ID:       *s.id,
 		Producer: s.producer,
 		Info:     s.info,
 		Inactive: s.inactive,
 		Replayed: s.replayed,
-		Orphaned: l.orphaned,
+		Orphaned: inc.orphaned,
 		Topics:   s.topics.Len(),
 		Aside:    s.aside.len(),
 	}
@@ -392,8 +392,8 @@ func (v *View) Lives() []Life {
 	var lives []Life
 	v.nodes.Scan(func(_ string, n *node) bool {
 		lives = slices.Grow(lives, len(n.incarnations))
-		for _, l := range n.incarnations {
-			lives = append(lives, Life{l.node, l.epoch, l.orphaned, l.orphanedAt, l.sessions.Len(), l.sequence})
+		for _, inc := range n.incarnations {
+			lives = append(lives, Life{inc.node, inc.epoch, inc.orphaned, inc.orphanedAt, inc.sessions.Len(), inc.sequence})
 		}
 		return true
 	})
