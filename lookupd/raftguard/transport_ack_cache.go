@@ -33,21 +33,21 @@ func requestKeyOf(req *raft.AppendEntriesRequest) requestKey {
 }
 
 // lookup returns the peer's response to an identical request that was sent within ackCacheTTL.
-func (t *ackCache) lookup(id raft.ServerID, req *raft.AppendEntriesRequest) (raft.AppendEntriesResponse, bool) {
+func (c *ackCache) lookup(id raft.ServerID, req *raft.AppendEntriesRequest) (raft.AppendEntriesResponse, bool) {
 	if isHeartbeat(req) || len(req.Entries) > 0 {
 		return raft.AppendEntriesResponse{}, false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last, ok := t.peers[id]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last, ok := c.peers[id]
 	return last.resp, ok && last.key == requestKeyOf(req) && time.Since(last.sent) < ackCacheTTL
 }
 
-func (t *ackCache) record(id raft.ServerID, req *raft.AppendEntriesRequest, sent time.Time, resp *raft.AppendEntriesResponse) {
+func (c *ackCache) record(id raft.ServerID, req *raft.AppendEntriesRequest, sent time.Time, resp *raft.AppendEntriesResponse) {
 	if isHeartbeat(req) || len(req.Entries) > 0 || !resp.Success || resp.Term != req.Term {
 		return
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.peers[id] = cachedAck{requestKeyOf(req), sent, *resp}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.peers[id] = cachedAck{requestKeyOf(req), sent, *resp}
 }

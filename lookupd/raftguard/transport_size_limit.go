@@ -48,13 +48,13 @@ func (t *Transport) NoteDisk(id raft.ServerID, write time.Duration) {
 
 // limit truncates req to the peer's size limit. Raft sends the remaining entries next. slowDisk
 // reports that the peer's write latency is too close to the RPC timeout.
-func (p *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (slowDisk bool) {
+func (l *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (slowDisk bool) {
 	if len(req.Entries) == 0 {
 		return false
 	}
-	p.mu.Lock()
-	peer := p.peers[id]
-	p.mu.Unlock()
+	l.mu.Lock()
+	peer := l.peers[id]
+	l.mu.Unlock()
 	size := 0
 	for i, entry := range req.Entries {
 		size += len(entry.Data)
@@ -67,25 +67,25 @@ func (p *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (s
 }
 
 // adapt adapts the peer's size limit to the duration or failure of a request.
-func (p *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, took time.Duration, err error) {
+func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, took time.Duration, err error) {
 	size := 0
 	for _, entry := range req.Entries {
 		size += len(entry.Data)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	peer := p.peers[id]
-	passing := took - peer.roundTrip - peer.writeLatency // the part that depends on the size
-	switch most := max(peer.maxBytes, minRequestBytes); {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	peer := l.peers[id]
+	transfer := took - peer.roundTrip - peer.writeLatency // the part that depends on the size
+	switch limit := max(peer.maxBytes, minRequestBytes); {
 	case size == 0 && err != nil:
 	case size == 0 && (peer.roundTrip == 0 || took < peer.roundTrip):
 		peer.roundTrip = took
 	case size == 0: // probably delayed by other requests
 		peer.roundTrip += (took - peer.roundTrip) / 16
-	case err != nil || passing > slowTransfer:
-		peer.maxBytes = max(most/2, minRequestBytes)
-	case size > most/2 && 2*passing < fastTransfer:
-		peer.maxBytes = min(2*most, maxRequestBytes)
+	case err != nil || transfer > slowTransfer:
+		peer.maxBytes = max(limit/2, minRequestBytes)
+	case size > limit/2 && 2*transfer < fastTransfer:
+		peer.maxBytes = min(2*limit, maxRequestBytes)
 	}
-	p.peers[id] = peer
+	l.peers[id] = peer
 }
