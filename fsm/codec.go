@@ -97,6 +97,12 @@ func check(b *fsmpb.Batch) error {
 	return nil
 }
 
+// checkMutation validates m, one mutation of b. The error is ErrUnknownKind for a mutation of a later
+// version, and otherwise wraps ErrMalformed.
+//
+// It checks what Apply and Restore take for granted: required fields, and the limits of values that the
+// registry stores. It does not depend on the registry's state, so the proposer and all replicas reach the
+// same verdict. A kind without a case has no such requirement.
 func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	// Reject unknown fields even next to a known kind: a later version might apply the unknown
 	// kind instead.
@@ -104,6 +110,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		return ErrUnknownKind
 	}
 
+	// A session is identified by the batch's writer and epoch, so every mutation of a session needs a writer.
 	needsWriter := false
 	switch k := m.GetKind().(type) {
 	case nil:
@@ -120,7 +127,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		needsWriter = true
 	case *fsmpb.Mutation_SetAside, *fsmpb.Mutation_Withdraw,
 		*fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_EndSession,
-		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive, *fsmpb.Mutation_DeleteChannel:
+		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive:
 		needsWriter = true
 	case *fsmpb.Mutation_SetState:
 		if len(k.SetState.GetState()) > MaxState {
@@ -128,7 +135,9 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
-		needsWriter = k.OrphanNode.GetTerm() == 0
+		needsWriter = k.OrphanNode.GetTerm() == 0 // with term 0, the writer orphans its own incarnation
+	case *fsmpb.Mutation_DeleteChannel:
+		needsWriter = true // the registry records which members have asked; see deletions.go
 
 	case *fsmpb.Mutation_Record:
 		if len(k.Record.GetEntry()) == 0 {
@@ -142,7 +151,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	case *fsmpb.Mutation_SetReplicaSet:
-		if next := k.SetReplicaSet.GetNext(); next != nil {
+		if next := k.SetReplicaSet.GetNext(); next != nil { // nil removes the record
 			if err := checkReplicaSet(k.SetReplicaSet.Primary, next); err != nil {
 				return fmt.Errorf("%w: %w", ErrMalformed, err)
 			}
@@ -163,7 +172,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		if !validInstance(k.RecordExit.GetInstance()) {
 			return fmt.Errorf("%w: an exit has an empty or too long instance", ErrMalformed)
 		}
-	case *fsmpb.Mutation_Acknowledge:
+	case *fsmpb.Mutation_Acknowledge: // unlike an entry, a notice may be empty, which removes it
 		if err := checkNote(k.Acknowledge.GetProblem(), k.Acknowledge.GetNotice(), MaxNotice); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}

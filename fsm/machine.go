@@ -35,11 +35,16 @@ type Hooks struct {
 	Applied func(index uint64)
 }
 
-// A Machine runs a Registry as the state machine of hashicorp/raft, which calls
-// all of its methods on one goroutine.
+// A Machine runs a Registry as the state machine of hashicorp/raft, which calls all of its methods on one
+// goroutine.
 //
-// The Machine skips entries at or below the registry's index. A member may restore a snapshot
-// and replay its log before it starts Raft, which then repeats both steps.
+// A member may restore a snapshot and replay its log before it starts Raft, which then repeats those steps.
+// The Machine keeps two invariants in spite of that:
+//
+//   - The registry's index never decreases, so reads never go back in time. The Machine skips each entry
+//     and each snapshot that the registry already includes.
+//   - Every later entry is applied. If that is impossible, the member stops, because it would diverge from
+//     the others if it skipped the entry.
 type Machine struct {
 	registry *Registry
 	hooks    Hooks
@@ -51,11 +56,15 @@ func NewMachine(r *Registry, hooks Hooks) *Machine {
 	return &Machine{registry: r, hooks: hooks}
 }
 
-// Apply implements raft.FSM. It returns an Outcome, whose Status is zero for a skipped entry.
+// Apply implements raft.FSM. It applies the batch of a committed entry, publishes a new View and calls the
+// hooks. It returns an Outcome, whose Status is zero if the registry already includes the entry. It panics
+// if the entry is corrupt or needs a later version; see Hooks.Fatal.
 func (m *Machine) Apply(entry *raft.Log) any {
 	if entry.Index <= m.registry.index {
 		return Outcome{Index: entry.Index}
 	}
+
+	// The entry is checked completely before the first change, because Registry.Apply cannot undo one.
 	if m.hooks.Verify != nil {
 		if err := m.hooks.Verify(entry); err != nil {
 			m.fatal(entry, err)
@@ -65,19 +74,22 @@ func (m *Machine) Apply(entry *raft.Log) any {
 	if err != nil {
 		m.fatal(entry, err)
 	}
+
 	out := m.registry.Apply(entry.Index, entry.Term, b)
 	m.tombstoned(b)
 	m.applied()
 	return out
 }
 
+// tombstoned calls the Tombstoned hook, if there is one and b has a Tombstone mutation.
 func (m *Machine) tombstoned(b *fsmpb.Batch) {
-	sets := func(m *fsmpb.Mutation) bool { return m.GetTombstone() != nil }
-	if m.hooks.Tombstoned != nil && slices.ContainsFunc(b.Mutations, sets) {
+	isTombstone := func(mutation *fsmpb.Mutation) bool { return mutation.GetTombstone() != nil }
+	if m.hooks.Tombstoned != nil && slices.ContainsFunc(b.Mutations, isTombstone) {
 		m.hooks.Tombstoned(b.Time)
 	}
 }
 
+// fatal reports that entry cannot be applied. It never returns.
 func (m *Machine) fatal(entry *raft.Log, err error) {
 	err = fmt.Errorf("apply entry %d of term %d: %w", entry.Index, entry.Term, err)
 	if m.hooks.Fatal != nil {
@@ -117,6 +129,7 @@ func (m *Machine) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
+	// A registry at index 0 has applied nothing, and accepts any snapshot.
 	if index := m.registry.index; index > 0 && header.GetIndex() <= index {
 		return nil
 	}

@@ -145,7 +145,8 @@ func (r *Registry) setOrphaned(inc *incarnation, orphaned bool) {
 	}
 	inc = r.mutableIncarnation(inc.node, inc.epoch)
 	r.facts -= inc.fact()
-	inc.orphaned, inc.orphanedAt = orphaned, 0
+	inc.orphaned = orphaned
+	inc.orphanedAt = 0
 	if orphaned {
 		inc.orphanedAt = r.index
 	}
@@ -200,7 +201,7 @@ func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
 	})
 	for _, s := range ending {
 		r.dropSession(s.id)
-		r.recordStray(s, b.GetTime())
+		r.recordStray(s, b.GetTime()) // after dropSession, because it looks for remaining sessions
 	}
 	return ResultOK
 }

@@ -34,6 +34,9 @@ type Registry struct {
 // or 0 if it was restored from a snapshot. An object is owned if that batch is the one being
 // applied, and only owned objects may be modified. All others are published and immutable. The
 // mutable... methods copy an object unless it is already owned.
+//
+// The field facts is the sum of the hashes of all elements of the state; see hash.go. Code that changes an
+// element subtracts its old hash and adds its new one, and keeps counts up to date in the same way.
 type state struct {
 	index, term uint64
 	now         int64 // the time of the latest batch; not in snapshots, and read only by that batch and by a Fork
@@ -181,7 +184,8 @@ func (r *Registry) Apply(index, term uint64, b *fsmpb.Batch) Outcome {
 	if index <= r.index {
 		panic(fmt.Sprintf("fsm: entry %d applied after entry %d", index, r.index))
 	}
-	r.index, r.term = index, term
+	r.index = index
+	r.term = term
 	out := r.applyOnce(b)
 	r.publish()
 	return out
@@ -193,27 +197,33 @@ func (r *Registry) Advance(index, term uint64) {
 	if index <= r.index {
 		return
 	}
-	r.index, r.term = index, term
+	r.index = index
+	r.term = term
 	r.publish()
 }
 
-// applyOnce applies b if it is the next batch of its writer.
+// applyOnce applies b if it is the next batch of its writer, the member that proposed it. A writer resends
+// a batch whose outcome it does not know, so the log can hold a batch twice. A writer has only one batch in
+// flight, so the outcome of its last batch is all that a duplicate can need.
 func (r *Registry) applyOnce(b *fsmpb.Batch) Outcome {
-	if b.GetWriter() == "" {
+	if b.GetWriter() == "" { // the batch has no sequence number, and no outcome is recorded
 		return Outcome{Status: StatusApplied, Index: r.index, Results: r.mutate(b)}
 	}
+
 	inc := r.newestIncarnation(b.Writer)
 	if inc == nil || b.Epoch > inc.epoch {
+		// The writer has begun a new epoch, whose batches are numbered from 1.
 		if b.Sequence != 1 {
 			return rejectedOutcome(StatusGap, inc)
 		}
 		r.beginIncarnation(b.Writer, b.Epoch)
 		return r.applyNext(b)
 	}
+
 	switch {
-	case b.Epoch < inc.epoch:
+	case b.Epoch < inc.epoch: // a later incarnation has replaced the sender
 		return rejectedOutcome(StatusFenced, inc)
-	case b.Sequence == inc.sequence:
+	case b.Sequence == inc.sequence: // a duplicate
 		return inc.outcome()
 	case b.Sequence == inc.sequence+1:
 		return r.applyNext(b)
@@ -226,7 +236,9 @@ func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	results := r.mutate(b)
 	inc := r.mutableIncarnation(b.Writer, b.Epoch)
 	r.facts -= inc.fact()
-	inc.sequence, inc.results, inc.applied = b.Sequence, results, r.index
+	inc.sequence = b.Sequence
+	inc.results = results
+	inc.applied = r.index
 	r.facts += inc.fact()
 	return inc.outcome()
 }
@@ -241,6 +253,8 @@ func rejectedOutcome(s Status, inc *incarnation) Outcome {
 	return out
 }
 
+// mutate applies the mutations of b in order, and returns their results. A rejected mutation does not
+// prevent the later ones, because a batch combines the commands of unrelated clients.
 func (r *Registry) mutate(b *fsmpb.Batch) []Result {
 	r.now = b.GetTime()
 	results := make([]Result, len(b.GetMutations()))
@@ -250,8 +264,13 @@ func (r *Registry) mutate(b *fsmpb.Batch) []Result {
 	return results
 }
 
+// mutateOne applies m, one mutation of b, by calling the method for its kind. command.proto documents the
+// kinds. b supplies the time, and the writer and epoch to which the session numbers in m refer.
+//
+// It panics at an unknown kind. Decode rejects those, and skipping one would make this replica diverge.
 func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	switch k := m.GetKind().(type) {
+	// Sessions and their registrations.
 	case *fsmpb.Mutation_OpenSession:
 		return r.openSession(b, k.OpenSession, false)
 	case *fsmpb.Mutation_OpenBeside:
@@ -275,6 +294,7 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_SetState:
 		return r.setState(b, k.SetState)
 
+	// Pauses, replication records, incidents and policies.
 	case *fsmpb.Mutation_SetPaused:
 		return r.setPaused(k.SetPaused)
 	case *fsmpb.Mutation_SetCopy:
@@ -288,13 +308,17 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_UpdatePolicies:
 		return r.updatePolicies(b, k.UpdatePolicies)
 
+	// Requests of operators for topics and channels.
 	case *fsmpb.Mutation_CreateTopic:
 		return r.declare(queue{topic: k.CreateTopic.GetTopic()}, k.CreateTopic.GetFence())
 	case *fsmpb.Mutation_DeleteTopic:
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
 		return r.declare(queue{k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()}, k.CreateChannel.GetFence())
+	case *fsmpb.Mutation_DeleteChannel:
+		return r.deleteChannel(b, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
 
+	// Idle channels.
 	case *fsmpb.Mutation_StartIdleCheck:
 		return r.startIdleCheck(k.StartIdleCheck)
 	case *fsmpb.Mutation_AnswerIdleCheck:
@@ -302,6 +326,7 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_FinishIdleCheck:
 		return r.finishIdleCheck(k.FinishIdleCheck)
 
+	// The life cycle of names, and the exits of nsqds.
 	case *fsmpb.Mutation_EnableLifeCycle:
 		return r.enableLifeCycle()
 	case *fsmpb.Mutation_EnableAbandonment:
@@ -313,13 +338,13 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_ExpireChannel:
 		return r.expireChannel(k.ExpireChannel)
 
-	case *fsmpb.Mutation_DeleteChannel:
-		return r.deleteChannel(b, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
+	// Tombstones.
 	case *fsmpb.Mutation_Tombstone:
 		return r.setTombstones(b, k.Tombstone)
 	case *fsmpb.Mutation_ClearTombstone:
 		return r.clearTombstone(k.ClearTombstone)
 
+	// Incarnations of members.
 	case *fsmpb.Mutation_OrphanNode:
 		return r.orphanNode(b, k.OrphanNode)
 	case *fsmpb.Mutation_ReclaimNode:
@@ -327,6 +352,7 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_EndNode:
 		return r.endNode(b, k.EndNode)
 
+	// The audit log and silences.
 	case *fsmpb.Mutation_Record:
 		return r.record(k.Record)
 	case *fsmpb.Mutation_Acknowledge:

@@ -74,8 +74,8 @@ type session struct {
 	id       *SessionID // shared with its holdings, so pointers can be compared
 	producer string     // its ProducerID
 	info     *fsmpb.Producer
-	inactive bool
-	replayed bool
+	inactive bool                   // silent for longer than the inactive producer timeout, or set aside
+	replayed bool                   // the nsqd has sent all registrations that it had when it connected
 	topics   tree[string, struct{}] // the topics in which it has a holding
 	aside    aside
 }
@@ -145,6 +145,7 @@ type openRequest interface {
 func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Result {
 	id := &SessionID{b.GetWriter(), b.GetEpoch(), m.GetSession()}
 	name := ProducerID(m.GetProducer())
+
 	if old := r.session(*id); old != nil {
 		r.dropSession(old.id)
 	}
@@ -156,13 +157,14 @@ func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Resul
 		}
 	}
 
+	// The nsqd has returned, so it is no longer reported as missing.
 	r.removeStray(m.GetProducer())
 	r.endAbsences(func(i *fsmpb.Incident) bool { return Concerns(i, m.GetProducer()) })
 
 	var p *producer
 	if _, known := r.producers.Get(name); known {
 		p = r.mutableProducer(name)
-		r.facts -= p.fact()
+		r.facts -= p.fact() // it is added again below, with the new session
 	} else {
 		p = &producer{owner: r.index, id: name}
 		r.producers.Set(name, p)
@@ -313,6 +315,8 @@ func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 		change = -1
 	}
 	r.addActive(r.mutableProducer(s.producer), change)
+
+	// Each holding has a copy of the flag. Lookups change only where the whole listing changes its state.
 	s.topics.Scan(func(topic string, _ struct{}) bool {
 		t := r.mutableTopic(topic)
 		l := r.mutableListing(t, s.producer)
@@ -370,11 +374,14 @@ func mergeSorted(a, b []string) []string {
 	for len(a) > 0 && len(b) > 0 {
 		switch {
 		case a[0] < b[0]:
-			union, a = append(union, a[0]), a[1:]
+			union = append(union, a[0])
+			a = a[1:]
 		case a[0] > b[0]:
-			union, b = append(union, b[0]), b[1:]
+			union = append(union, b[0])
+			b = b[1:]
 		default:
-			union, a, b = append(union, a[0]), a[1:], b[1:]
+			union = append(union, a[0])
+			a, b = a[1:], b[1:]
 		}
 	}
 	return append(append(union, a...), b...)

@@ -8,6 +8,23 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
+// This file records which sessions have registered which topics and channels.
+//
+// An nsqd has a session with each member, and registers the same names on all of them. A lookup must list
+// it once, and for as long as any of those sessions has the topic. A Topic therefore has one listing for
+// each producer, and a listing has one holding for each session that has registered the topic.
+//
+// Every mutation keeps these invariants:
+//
+//   - A session has a holding in a topic exactly if session.topics contains that topic.
+//   - Each channel of a holding is a channel of its topic.
+//   - Only a producer with a listing has a tombstone in a topic.
+//   - A durable name outlives its registrations. An ephemeral name is removed with its last registration.
+//   - A change to the result of Topic.Channels or Topic.Producers calls invalidateQueries.
+//
+// A published Topic is immutable, so a change first replaces it with an owned copy (see state). The earlier
+// pointer is then out of date. Methods that may make such a copy return the current version.
+
 // ephemeralSuffix marks topics and channels that are deleted with their last registration, as
 // in upstream NSQ.
 const ephemeralSuffix = "#ephemeral"
@@ -90,7 +107,8 @@ func newTopic(name string, changed uint64) *Topic {
 	return &Topic{name: name, changed: changed, cache: new(queryCache)}
 }
 
-// createTopic returns the topic, which it creates if necessary.
+// createTopic returns the current version of the topic, which need not be owned. It creates the topic if
+// necessary, and revives a dormant one with its channels.
 func (r *Registry) createTopic(name string) *Topic {
 	if t, known := r.topics.Get(name); known {
 		if t.dormant {
@@ -108,6 +126,7 @@ func (r *Registry) createTopic(name string) *Topic {
 	return t
 }
 
+// topicSetChanged invalidates the cached result of View.TopicNames and updates its change index.
 func (r *Registry) topicSetChanged() {
 	r.names = new(nameList)
 	r.topicsChanged = r.index
@@ -122,13 +141,14 @@ func (r *Registry) createChannel(t *Topic, name string) *Topic {
 	t = r.ownTopic(t)
 	c := channel{name: name}
 	if r.lifeCycleSince > 0 && !ephemeral(name) {
+		// The channel can expire unless it is declared later; see expiry.go.
 		c.usage = &usage{released: r.now}
 	}
 	t.channels.Set(r.index, name, c)
 	r.facts += channelFact(t.name, name) + c.usage.fact(queue{t.name, name})
 	r.counts.Channels++
 	r.invalidateQueries(t)
-	r.forgetDeletion(t.name, name)
+	r.forgetDeletion(t.name, name) // a channel is never both known and recently deleted
 	r.settingsChanged(t.name, name)
 	return t
 }
@@ -136,7 +156,7 @@ func (r *Registry) createChannel(t *Topic, name string) *Topic {
 // deleteTopic removes a topic and all its registrations. The sessions remain and may register
 // it again.
 func (r *Registry) deleteTopic(name string) Result {
-	r.recordDeleted(queue{topic: name})
+	r.recordDeleted(queue{topic: name}) // even for an unknown topic, whose REGISTER may still be pending
 	if _, known := r.topics.Get(name); !known {
 		return ResultOK
 	}
@@ -156,7 +176,7 @@ func (r *Registry) deleteTopic(name string) Result {
 
 // dropTopic removes a topic whose registrations have already been removed. t must be owned.
 func (r *Registry) dropTopic(t *Topic) {
-	r.setDormant(t, false)
+	r.setDormant(t, false) // so that the hash and the count below are those of an ordinary topic
 	r.forgetPaused(t.name, "")
 	t.channels.Scan(func(name string, c channel) bool {
 		r.forgetUsage(queue{t.name, name}, c.usage)
@@ -184,8 +204,11 @@ func (r *Registry) dropChannel(t *Topic, name string) {
 	r.invalidateQueries(t)
 }
 
-// register creates the topic and the channel if necessary, and adds them to the session's
-// holding.
+// register applies a REGISTER. It creates the topic and the channel if necessary, and adds them to the
+// session's holding. Each step skips what already exists, so a repeated command changes nothing.
+//
+// It returns ResultNoSession if the session has ended, and ResultStale if the command could undo a
+// deletion. In both cases the registry is unchanged.
 func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -194,11 +217,16 @@ func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	if r.fencedOut(m.GetTopic(), m.GetChannel(), m.GetFence()) {
 		return ResultStale
 	}
-	t := r.createChannel(r.createTopic(m.GetTopic()), m.GetChannel())
+
+	t := r.createTopic(m.GetTopic())
+	t = r.createChannel(t, m.GetChannel())
 	t = r.addHolding(t, s)
 	if m.GetChannel() != "" {
 		r.addHeldChannel(t, m.GetChannel(), s)
 	}
+
+	// A registration is never both held and set aside (see aside.go). Registering a channel also registers
+	// its topic, so both records are dropped.
 	if s.aside.len() > 0 {
 		r.dropAside(s.id, m.GetTopic(), "")
 		r.dropAside(s.id, m.GetTopic(), m.GetChannel())
@@ -217,18 +245,19 @@ func (r *Registry) addHolding(t *Topic, s *session) *Topic {
 
 	h := holding{session: s.id, inactive: s.inactive}
 	if listed {
-		before := l.active()
+		// Another session already lists the producer. Lookups change only if this one makes it active.
+		wasActive := l.active()
 		i, _ := slices.BinarySearchFunc(l.holdings, *s.id, func(h holding, id SessionID) int {
 			return h.session.compare(id)
 		})
 		l = &listing{owner: r.index, info: l.info, holdings: inserted(l.holdings, i, h)}
 		t.listings.Set(r.index, s.producer, l)
-		if l.active() != before {
+		if l.active() != wasActive {
 			r.invalidateQueries(t)
 		}
 	} else {
 		if !t.Registered() {
-			r.restartExpiry(t)
+			r.restartExpiry(t) // no consumer could subscribe while no nsqd had the topic
 		}
 		p, _ := r.producers.Get(s.producer)
 		t.listings.Set(r.index, p.id, &listing{owner: r.index, info: p.info, holdings: []holding{h}})
@@ -250,7 +279,7 @@ func (r *Registry) addHeldChannel(t *Topic, name string, s *session) *Topic {
 	t = r.ownTopic(t)
 	h := &r.mutableListing(t, s.producer).holdings[i]
 	c, _ := t.channels.Get(name)
-	if ephemeral(name) {
+	if ephemeral(name) { // retractChannel removes the channel with its last holder
 		c.holders++
 		t.channels.Set(r.index, c.name, c)
 	}
@@ -276,6 +305,8 @@ func (r *Registry) unregister(b *fsmpb.Batch, m *fsmpb.Unregister) Result {
 	}
 	r.dropAllAside(s.id, m.GetTopic(), m.GetChannel())
 	r.recordUnregister(s, m.GetTopic(), m.GetChannel())
+
+	// release changes the holdings, so the loop and reviewAbandonment use a copy of their earlier state.
 	holdings := r.holdingsOf(s.producer, m.GetTopic())
 	for _, h := range holdings {
 		if h.session == s.id || r.orphaned(h.session) {
@@ -332,11 +363,13 @@ func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 	r.retractHolding(t, l.holdings[i])
 
 	if len(l.holdings) == 1 {
+		// This was the producer's last holding, so it leaves the topic.
 		t.listings.Delete(r.index, producer)
 		r.dropTombstone(t, producer)
 		r.nodesChanged = r.index
 		r.invalidateQueries(t)
 	} else {
+		// The producer stays listed. Lookups change only if it has lost its last active holding.
 		rest := &listing{owner: r.index, info: l.info, holdings: removed(l.holdings, i)}
 		t.listings.Set(r.index, producer, rest)
 		if rest.active() != l.active() {
@@ -400,6 +433,7 @@ func nodeAddress(p *fsmpb.Producer) string {
 	return p.GetBroadcastAddress() + ":" + strconv.FormatUint(uint64(p.GetHttpPort()), 10)
 }
 
+// setTombstone sets or replaces the tombstone of a producer, which must have a listing in the topic.
 func (r *Registry) setTombstone(topic, producer string, time int64) {
 	t, _ := r.topics.Get(topic)
 	if before, set := t.tombstones.Get(producer); set && before == time {

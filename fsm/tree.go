@@ -76,7 +76,8 @@ func (t tree[K, V]) Keys() []K {
 // Set adds a key or replaces its value.
 func (t *tree[K, V]) Set(owner uint64, key K, value V) {
 	if t.root == nil {
-		t.root, t.size = &treeNode[K, V]{owner: owner, keys: []K{key}, values: []V{value}}, 1
+		t.root = &treeNode[K, V]{owner: owner, keys: []K{key}, values: []V{value}}
+		t.size = 1
 		return
 	}
 	var at int
@@ -101,7 +102,8 @@ func (t *tree[K, V]) set(n *treeNode[K, V], owner uint64, key K, value V) (*tree
 		if n.owner != owner {
 			return &treeNode[K, V]{owner: owner, keys: inserted(n.keys, i, key), values: inserted(n.values, i, value)}, i
 		}
-		n.keys, n.values = slices.Insert(n.keys, i, key), slices.Insert(n.values, i, value)
+		n.keys = slices.Insert(n.keys, i, key)
+		n.values = slices.Insert(n.values, i, value)
 		return n, i
 	}
 	i := n.after(key)
@@ -110,7 +112,8 @@ func (t *tree[K, V]) set(n *treeNode[K, V], owner uint64, key K, value V) (*tree
 	n.children[i] = child
 	if len(child.keys) == splitAt {
 		separator, right := child.split(at)
-		n.keys, n.children = inserted(n.keys, i, separator), inserted(n.children, i+1, right)
+		n.keys = inserted(n.keys, i, separator)
+		n.children = inserted(n.children, i+1, right)
 	}
 	return n, i
 }
@@ -187,12 +190,15 @@ func (n *treeNode[K, V]) split(changed int) (separator K, right *treeNode[K, V])
 	if changed == splitAt-1 {
 		i = splitAt * 3 / 4
 	}
-	separator, right = n.keys[i], &treeNode[K, V]{owner: n.owner}
+	separator = n.keys[i]
+	right = &treeNode[K, V]{owner: n.owner}
 	if n.children == nil {
-		right.keys, right.values = slices.Clone(n.keys[i:]), slices.Clone(n.values[i:])
+		right.keys = slices.Clone(n.keys[i:])
+		right.values = slices.Clone(n.values[i:])
 		n.values = slices.Clone(n.values[:i])
 	} else {
-		right.keys, right.children = slices.Clone(n.keys[i+1:]), slices.Clone(n.children[i+1:])
+		right.keys = slices.Clone(n.keys[i+1:]) // the separator of a branch moves up to its parent
+		right.children = slices.Clone(n.children[i+1:])
 		n.children = slices.Clone(n.children[:i+1])
 	}
 	n.keys = slices.Clone(n.keys[:i])

@@ -250,7 +250,8 @@ func (v *View) Outdated(id SessionID) bool {
 		if !v.orphaned(other) {
 			return false
 		}
-		s, missing := v.session(*other), false
+		s := v.session(*other)
+		missing := false
 		s.topics.Scan(func(topic string, _ struct{}) bool {
 			missing = !own.topics.Contains(topic)
 			return !missing
@@ -267,7 +268,9 @@ func (p *Producer) Namesakes() []*fsmpb.Producer {
 	for _, id := range p.producer.sessions {
 		s := p.view.session(*id)
 		known := slices.ContainsFunc(first, func(other *session) bool {
-			return SameProcess(other.info, s.info) || SameNsqd(other.info, s.info) && !sameIncarnation(other.id, s.id)
+			// An nsqd normally has one session with each member. Two in one incarnation therefore count as
+			// two nsqds, unless their instance IDs prove otherwise.
+			return SameProcess(other.info, s.info) || (SameNsqd(other.info, s.info) && !sameIncarnation(other.id, s.id))
 		})
 		if !known && !s.inactive && !p.view.orphaned(id) {
 			first = append(first, s)
