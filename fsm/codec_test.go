@@ -75,7 +75,7 @@ func TestDecodeAndEncodeRejectInvalidBatches(t *testing.T) {
 		{"long notice", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("p", []byte(long(MaxNotice+1)))}}, ErrMalformed, "1025 bytes, more than 1024"},
 	} {
 		_, err := Decode(marshal(t, tt.batch))
-		if !errors.Is(err, tt.err) || err != nil && !strings.Contains(err.Error(), tt.text) {
+		if !errors.Is(err, tt.err) || (err != nil && !strings.Contains(err.Error(), tt.text)) {
 			t.Errorf("%s: decode: error %v, want %v with %q", tt.name, err, tt.err, tt.text)
 		}
 		// Encode rejects every batch that Decode rejects.

@@ -62,7 +62,7 @@ func (w *model) mayExpire(ch *fsmpb.IdleCheck_Channel) bool {
 		known := slices.ContainsFunc(w.sessions, func(o modelSession) bool {
 			return ProducerID(o.info) == ProducerID(s.info) && (o.replayed || answered(o))
 		})
-		if !known || !answered(s) && slices.Contains(w.regs, modelReg{s.id, ch.Topic, ""}) {
+		if !known || (!answered(s) && slices.Contains(w.regs, modelReg{s.id, ch.Topic, ""})) {
 			return false
 		}
 	}

@@ -94,7 +94,7 @@ func (w *model) recordDisconnect(id SessionID) {
 	position := slices.IndexFunc(w.sessions, func(s modelSession) bool { return s.id == id })
 	superseded := slices.ContainsFunc(w.sessions[position+1:], func(s modelSession) bool {
 		return ProducerID(s.info) == w.producer(id) && modelIsNSQD(s.info, nsqd) && s.replayed && !w.orphaned(s.id) &&
-			(w.orphaned(id) || s.id.Node == id.Node && s.id.Epoch == id.Epoch)
+			(w.orphaned(id) || (s.id.Node == id.Node && s.id.Epoch == id.Epoch))
 	})
 	for _, r := range w.regs {
 		shared := func(o modelReg) bool {
@@ -195,7 +195,7 @@ func (w *model) unregisteredChannels() (all []UnregisteredChannel) {
 				c.Absent++
 			}
 		}
-		counts := !w.cycle.abandonment || w.cycle.abandoned[n] != "" && w.served(n.topic)
+		counts := !w.cycle.abandonment || (w.cycle.abandoned[n] != "" && w.served(n.topic))
 		if released, expires := w.cycle.released[n]; expires && counts && c.Absent == 0 && !c.Paused {
 			c.Unused = time.Unix(0, released)
 		}

@@ -192,7 +192,7 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		w.unregister(id, queue{k.Unregister.Topic, k.Unregister.Channel}, func(r modelReg) bool {
 			return r.topic == k.Unregister.Topic &&
 				(k.Unregister.Channel == "" || r.channel == k.Unregister.Channel) &&
-				(r.id == id || w.producer(r.id) == producer && w.orphaned(r.id))
+				(r.id == id || (w.producer(r.id) == producer && w.orphaned(r.id)))
 		})
 		w.dropAside(id, func(a [2]string) bool {
 			return a[0] == k.Unregister.Topic && (k.Unregister.Channel == "" || a[1] == k.Unregister.Channel)
@@ -261,7 +261,7 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 				}
 				w.know(a[0], "")
 				w.hold(modelReg{id, a[0], ""})
-				if slices.Contains(w.channels, a) || vanishes && w.cycle.since == 0 || strings.HasSuffix(a[1], "#ephemeral") {
+				if slices.Contains(w.channels, a) || (vanishes && w.cycle.since == 0) || strings.HasSuffix(a[1], "#ephemeral") {
 					w.know(a[0], a[1])
 					w.hold(modelReg{id, a[0], a[1]})
 				}
@@ -383,7 +383,7 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		o := k.OrphanNode
 		selfOrphaning := o.Term == 0 && o.Node == b.Writer && o.Epoch == b.Epoch
 		l := w.life(o.Node, o.Epoch)
-		if o.Term != w.term && !selfOrphaning || l == nil {
+		if (o.Term != w.term && !selfOrphaning) || l == nil {
 			return ResultStale
 		}
 		l.orphan(w.index)
@@ -454,7 +454,7 @@ func tooMany(notes []Note, most, mostBytes int) bool {
 
 func (w *model) found(p *fsmpb.Producer) {
 	same := func(id string, sameAddress bool) bool {
-		return id != "" && id == p.DataId || sameAddress && (id == "" || p.DataId == "")
+		return (id != "" && id == p.DataId) || (sameAddress && (id == "" || p.DataId == ""))
 	}
 	w.strays = slices.DeleteFunc(w.strays, func(s Stray) bool { return same(s.Producer.DataId, ProducerID(s.Producer) == ProducerID(p)) })
 	w.incidents = slices.DeleteFunc(w.incidents, func(i *fsmpb.Incident) bool {
@@ -482,7 +482,9 @@ func (w *model) updateIncidents(u *fsmpb.UpdateIncidents) Result {
 	for _, i := range u.Set {
 		at := find(i.Kind, i.DataId, i.Address)
 		registered := slices.ContainsFunc(w.sessions, func(s modelSession) bool { return i.DataId != "" && s.info.DataId == i.DataId })
-		if i.Kind == fsmpb.Incident_ABSENCE && (registered || slices.Contains(w.cycle.exits, i.Instance)) || at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance {
+		notAbsent := i.Kind == fsmpb.Incident_ABSENCE && (registered || slices.Contains(w.cycle.exits, i.Instance))
+		repeated := at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance
+		if notAbsent || repeated {
 			continue
 		}
 		for _, id := range []string{i.DataId, ""} {
@@ -506,14 +508,14 @@ func (w *model) withdraw(id SessionID, topic, channel string) {
 	var sharedAddress bool
 	for _, a := range w.sessions {
 		for _, b := range w.sessions {
-			sharedAddress = sharedAddress || a.id != b.id && a.id.Node == b.id.Node && a.id.Epoch == b.id.Epoch && !a.inactive && !b.inactive &&
-				ProducerID(a.info) == w.producer(id) && ProducerID(b.info) == w.producer(id)
+			sharedAddress = sharedAddress || (a.id != b.id && a.id.Node == b.id.Node && a.id.Epoch == b.id.Epoch && !a.inactive && !b.inactive &&
+				ProducerID(a.info) == w.producer(id) && ProducerID(b.info) == w.producer(id))
 		}
 	}
 	heard := slices.Contains(w.regs, modelReg{id, topic, channel}) && !sharedAddress
 	gone := func(r modelReg) bool {
 		return r.topic == topic && (channel == "" || r.channel == channel) && w.producer(r.id) == w.producer(id) &&
-			(r.id == id || w.orphaned(r.id) || heard && SameNsqd(w.session(r.id).info, w.session(id).info))
+			(r.id == id || w.orphaned(r.id) || (heard && SameNsqd(w.session(r.id).info, w.session(id).info)))
 	}
 	for _, r := range w.regs {
 		if s := w.session(r.id); r.id != id && gone(r) {

@@ -38,7 +38,7 @@ func TestEveryPolicyFieldHasACommandSetAndSnapshotVersion(t *testing.T) {
 		for row < len(formats) && formats[row].lastField < field.Number() {
 			row++
 		}
-		if row == len(formats) || row > 0 && (formats[row].set <= formats[row-1].set || formats[row].version <= formats[row-1].version) {
+		if row == len(formats) || (row > 0 && (formats[row].set <= formats[row-1].set || formats[row].version <= formats[row-1].version)) {
 			t.Errorf("%s needs a row with a new command set and a new snapshot version", field.Name())
 			continue
 		}
