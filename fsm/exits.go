@@ -21,6 +21,8 @@ func (s *state) exited(instance string) bool { return slices.Contains(s.exits, i
 
 func validInstance(instance string) bool { return instance != "" && len(instance) <= maxInstance }
 
+// recordExit records the BYE of an nsqd process, and removes a stray or an absence that was committed
+// first.
 func (r *Registry) recordExit(instance string) Result {
 	if r.exited(instance) {
 		return ResultOK
@@ -37,7 +39,7 @@ func (r *Registry) recordExit(instance string) Result {
 }
 
 func (r *restorer) addExits(exits []string) error {
-	if len(exits) > maxExits || len(exits) > 0 && r.version < 10 {
+	if len(exits) > maxExits || (len(exits) > 0 && r.version < 10) {
 		return errors.New("more exits than the snapshot's version allows")
 	}
 	for _, instance := range exits {

@@ -47,7 +47,8 @@ func (v *View) JournalChanged() uint64 {
 func (v *View) JournalFading() uint64 {
 	count, size := 0, 0
 	for _, n := range slices.Backward(v.journal) {
-		count, size = count+1, size+n.size()
+		count++
+		size += n.size()
 		if count > maxJournalEntries/2 || size > maxJournalBytes/2 {
 			return n.Index
 		}
@@ -118,13 +119,13 @@ func noteIndex(notes []Note, id string) int {
 
 func (n *Note) size() int { return len(n.ID) + len(n.Text) }
 
-// checkNote validates the length of id, and that text has at most longest bytes.
-func checkNote(id string, text []byte, longest int) error {
+// checkNote validates the length of id, and that text has at most maxText bytes.
+func checkNote(id string, text []byte, maxText int) error {
 	switch {
 	case id == "" || len(id) > MaxNoteID:
 		return fmt.Errorf("note ID has an invalid length (%d bytes)", len(id))
-	case len(text) > longest:
-		return fmt.Errorf("note %q has %d bytes, more than %d", id, len(text), longest)
+	case len(text) > maxText:
+		return fmt.Errorf("note %q has %d bytes, more than %d", id, len(text), maxText)
 	}
 	return nil
 }
@@ -155,22 +156,28 @@ func (r *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
 	return nil
 }
 
-func (r *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longest int) ([]Note, error) {
-	if len(records) > most || len(records) > 0 && r.version < 3 {
+// notesOf converts the records of the audit log or of the notices, and adds them to the hash as notes of
+// the given kind. It rejects a list that the registry cannot have written: there are at most maxCount
+// notes, oldest first, each with a unique ID and 1 to maxText bytes of text.
+func (r *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, maxCount, maxText int) ([]Note, error) {
+	// Snapshots have had notes since version 3.
+	if len(records) > maxCount || (len(records) > 0 && r.version < 3) {
 		return nil, fmt.Errorf("too many notes (%d) for a snapshot of version %d", len(records), r.version)
 	}
 	var notes []Note
-	known := make(map[string]bool, len(records))
+	seen := make(map[string]bool, len(records))
 	last := uint64(0)
 	for _, rec := range records {
 		n := Note{rec.GetIndex(), rec.GetId(), rec.GetText()}
-		if err := checkNote(n.ID, n.Text, longest); err != nil {
+		if err := checkNote(n.ID, n.Text, maxText); err != nil {
 			return nil, err
 		}
-		if known[n.ID] || len(n.Text) == 0 || n.Index < last || n.Index > r.index {
+		validIndex := last <= n.Index && n.Index <= r.index // one log entry can write several notes
+		if seen[n.ID] || len(n.Text) == 0 || !validIndex {
 			return nil, fmt.Errorf("note %q at index %d is duplicated, empty, out of order or newer than the snapshot", n.ID, n.Index)
 		}
-		known[n.ID], last = true, n.Index
+		seen[n.ID] = true
+		last = n.Index
 		notes = append(notes, n)
 		r.facts += n.fact(kind)
 	}

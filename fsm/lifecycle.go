@@ -28,7 +28,8 @@ func (v *View) NeedsLifeCycle(m *fsmpb.Mutation) bool {
 	switch k := m.GetKind().(type) {
 	case *fsmpb.Mutation_Register:
 		topic, channel := k.Register.GetTopic(), k.Register.GetChannel()
-		return channel != "" && !ephemeral(channel) && (ephemeral(topic) || !v.exists(topic, channel))
+		durableChannel := channel != "" && !ephemeral(channel)
+		return durableChannel && (ephemeral(topic) || !v.exists(topic, channel))
 	case *fsmpb.Mutation_CreateChannel:
 		topic, channel := k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()
 		return v.exists(topic, channel) && v.TopicOrDormant(topic).Declared(channel) == 0
@@ -104,24 +105,35 @@ func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
 	}
 }
 
+// addLifeCycle restores the state of the life cycle: when it was enabled, its expiry rule and the record of
+// deleted names. rec is nil if EnableLifeCycle was never applied. The topics must have been restored,
+// because addLifeCycle checks that their state is possible under that rule.
 func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	if rec == nil {
 		if r.needsLifeCycle {
 			return errors.New("a topic has life cycle state, but the life cycle is not enabled")
 		}
-		r.deleted.unrecorded = r.index
+		r.deleted.unrecorded = r.index // any entry of the snapshot may have deleted a name without a record
 		return nil
 	}
+
 	if rec.GetSince() == 0 || rec.Since > r.index || rec.GetEvicted() > r.index {
 		return errors.New("the life cycle has an invalid index")
 	}
-	r.lifeCycleSince, r.deleted.unrecorded, r.deleted.evicted = rec.Since, rec.Since, rec.Evicted
+	r.lifeCycleSince = rec.Since
+	r.deleted.unrecorded = rec.Since // all later deletions were recorded
+	r.deleted.evicted = rec.Evicted
 	r.facts += r.lifeCycleFact()
+
+	// The current expiry rule requires snapshot version 10, and has no absent holders. The legacy rule has no
+	// abandoned channels.
 	r.abandonment = rec.Abandonment
-	switch {
-	case r.abandonment && (r.version < 10 || r.absent.Len() > 0), !r.abandonment && r.needsAbandonment:
+	fitsCurrentRule := r.version >= 10 && r.absent.Len() == 0
+	fitsLegacyRule := !r.needsAbandonment
+	if (r.abandonment && !fitsCurrentRule) || (!r.abandonment && !fitsLegacyRule) {
 		return errors.New("the expiry rule does not match the channels or the snapshot's version")
-	case r.abandonment:
+	}
+	if r.abandonment {
 		r.facts += abandonmentFact()
 	}
 	return r.addDeletedNames(rec.GetDeleted())
@@ -132,7 +144,8 @@ func (r *restorer) addDormant(t *Topic) error {
 	if !ephemeral(t.name) || t.listings.Len() > 0 || t.channels.Len() == 0 {
 		return errors.New("dormant, but durable, registered or without channels")
 	}
-	t.dormant, r.needsLifeCycle = true, true
+	t.dormant = true
+	r.needsLifeCycle = true
 	r.facts += dormantFact(t.name)
 	r.counts.Topics--
 	return nil

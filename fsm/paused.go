@@ -72,12 +72,12 @@ func (r *restorer) addPaused(records []*fsmpb.SnapshotPaused) error {
 		if known && name != "" {
 			_, known = t.channels.Get(name)
 		}
-		if key := pairKey(topic, name); !known || key <= last {
+		key := pairKey(topic, name)
+		if !known || key <= last {
 			return errors.New("a paused topic or channel is unknown or out of order")
-		} else {
-			last = key
 		}
-		r.paused.Insert(last)
+		last = key
+		r.paused.Insert(key)
 		r.facts += pausedFact(topic, name)
 	}
 	return nil

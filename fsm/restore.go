@@ -29,14 +29,21 @@ func (r *Registry) restore(sr *snapshotReader, header *fsmpb.SnapshotHeader) err
 	return nil
 }
 
-// A restorer builds a state from the records of a snapshot. It checks that keys ascend, that
-// references resolve and that every invariant of the registry holds.
+// A restorer builds a state from the records of a snapshot, whose order snapshot.go describes.
+//
+// The code that applies mutations trusts the registry's invariants, and could panic or diverge on a state
+// that violates them. A restorer therefore checks that keys ascend, that references resolve and that those
+// invariants hold. Ascending keys also rule out duplicates.
+//
+// A snapshot omits what can be derived, such as producers, counts and session.topics. A restorer rebuilds
+// those, and adds the hash of each element to state.facts. finish compares the sum with the stored hash.
+// After an error, the incomplete state is discarded.
 type restorer struct {
 	state
-	version          uint32            // of the snapshot
-	kind             int               // kind of the last record; see incarnationKind
-	sessions         []restoredSession // in snapshot order
-	opened           map[*producer][]restoredSession
+	version          uint32                          // of the snapshot
+	kind             int                             // kind of the last record; see incarnationKind
+	sessions         []restoredSession               // in snapshot order
+	opened           map[*producer][]restoredSession // the same sessions, by producer
 	lastIncarnation  *incarnation
 	lastName         string // of the last topic
 	lastPair         string // pairKey of the last deletion
@@ -44,6 +51,7 @@ type restorer struct {
 	needsAbandonment bool   // a channel is abandoned
 }
 
+// A restoredSession is a session with the references that later records need.
 type restoredSession struct {
 	*session
 	of       *producer
@@ -53,8 +61,10 @@ type restoredSession struct {
 // readState reads the records after the header.
 func readState(sr *snapshotReader, header *fsmpb.SnapshotHeader) (*state, error) {
 	r := &restorer{state: emptyState(), version: header.GetVersion(), opened: make(map[*producer][]restoredSession)}
-	r.index, r.term = header.GetIndex(), header.GetTerm()
-	r.topicsChanged, r.nodesChanged = r.index, r.index
+	r.index = header.GetIndex()
+	r.term = header.GetTerm()
+	r.topicsChanged = r.index
+	r.nodesChanged = r.index
 	for {
 		before := sr.position
 		rec, err := sr.next()
@@ -84,7 +94,12 @@ const (
 	trailerKind
 )
 
-// add applies one record. count is the number of records before it.
+// add validates one record and adds its content to the state. count is the number of records before it,
+// which the trailer must confirm.
+//
+// A record refers only to records of earlier kinds: a session to its incarnation, and a topic to its
+// sessions. Each case therefore first enforces the order of the kinds. The header was read before, so a
+// second one is an error.
 func (r *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	switch k := rec.GetKind().(type) {
 	case *fsmpb.SnapshotRecord_Node:
@@ -139,13 +154,18 @@ func (r *restorer) beginKind(kind int) error {
 	return nil
 }
 
+// addIncarnation adds one incarnation of a member, without its sessions. The records must be sorted by node
+// and then by epoch, so that the last incarnation of each node is its newest.
 func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	id := rec.GetId()
 	if id == "" {
 		return fmt.Errorf("node record has no ID")
 	}
-	if last := r.lastIncarnation; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
-		return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
+	if last := r.lastIncarnation; last != nil {
+		inOrder := id > last.node || (id == last.node && rec.GetEpoch() > last.epoch)
+		if !inOrder {
+			return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
+		}
 	}
 
 	inc := &incarnation{
@@ -157,6 +177,8 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		results:    make([]Result, len(rec.GetResults())),
 		applied:    rec.GetIndex(),
 	}
+
+	// These are the results of the last batch, which a duplicate of that batch receives.
 	for i, code := range rec.GetResults() {
 		inc.results[i] = Result(code)
 		if inc.results[i] < ResultOK || inc.results[i] > ResultStale {
@@ -166,7 +188,8 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	if inc.applied > r.index {
 		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, inc.applied, r.index)
 	}
-	if inc.orphanedAt > r.index || inc.orphanedAt > 0 && !inc.orphaned {
+	// Only an orphaned incarnation has this index. It may lack it, because older versions did not store it.
+	if inc.orphanedAt > r.index || (inc.orphanedAt > 0 && !inc.orphaned) {
 		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)",
 			id, inc.orphanedAt, r.index, inc.orphaned)
 	}
@@ -176,13 +199,15 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		n = &node{id: id}
 		r.nodes.Load(id, n)
 	}
-	inc.node = n.id
+	inc.node = n.id // an equal string, whose memory the incarnations share
 	n.incarnations = append(n.incarnations, inc)
 	r.lastIncarnation = inc
 	r.facts += inc.fact()
 	return nil
 }
 
+// addSession adds one session to its incarnation, and creates its producer if necessary. finishSessions
+// completes the producers.
 func (r *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	inc := r.incarnation(rec.GetNode(), rec.GetEpoch())
 	if inc == nil {
@@ -228,26 +253,33 @@ func (r *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	return nil
 }
 
-// finishSessions orders each producer's sessions and checks the invariants that involve all
-// sessions.
+// finishSessions runs after the last session record. It gives each producer its sessions in the order in
+// which they were opened, and checks the invariants that involve several sessions.
+//
+// The producers are independent of each other, so the order of the map does not affect the restored state.
 func (r *restorer) finishSessions() error {
 	for p, sessions := range r.opened {
+		// Version 1 allows a producer only one session in each incarnation. The sessions are still sorted by
+		// node and epoch, so two of one incarnation would be adjacent.
 		for i := range sessions[1:] {
-			// The records were sorted by node, then epoch.
-			if a, c := sessions[i].id, sessions[i+1].id; r.version == 1 && sameIncarnation(a, c) {
-				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, c)
+			if a, b := sessions[i].id, sessions[i+1].id; r.version == 1 && sameIncarnation(a, b) {
+				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, b)
 			}
 		}
+
+		// The stored positions give the order of opening. They must count from 0 without a gap or a duplicate.
 		slices.SortFunc(sessions, func(a, b restoredSession) int { return cmp.Compare(a.position, b.position) })
 		for i, s := range sessions {
 			if s.position != uint32(i) {
 				return fmt.Errorf("session %v has position %d among its producer's sessions, expected %d", s.id, s.position, i)
 			}
 			p.sessions = append(p.sessions, s.id)
-			p.info = s.info
+			p.info = s.info // the session that was opened last describes the producer
 		}
 		r.facts += p.fact()
 	}
+
+	// An incarnation other than the newest is orphaned, and is kept only while it has sessions; see node.
 	var err error
 	r.nodes.Scan(func(_ string, n *node) bool {
 		for _, inc := range n.incarnations {
@@ -263,19 +295,26 @@ func (r *restorer) finishSessions() error {
 // restored is the owner of the objects that a snapshot creates. No batch has this index.
 const restored = 0
 
+// addTopic adds one topic with its channels, registrations, expiry state and tombstones. The topics must be
+// sorted by name, and all sessions must have been added.
 func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if r.topics.Len() > 0 && rec.GetName() <= r.lastName {
 		return fmt.Errorf("out of order after topic %q", r.lastName)
 	}
-	if !ascending(rec.GetChannels()) || len(rec.Channels) > 0 && rec.Channels[0] == "" {
+	// The empty name stands for the topic itself, so no channel has it. It would sort first.
+	if !ascending(rec.GetChannels()) || (len(rec.Channels) > 0 && rec.Channels[0] == "") {
 		return fmt.Errorf("channels are not in order")
 	}
+	// Declared has one index for each channel, which is 0 unless an operator has created the channel.
+	// topicRecord omits a list that has only zeros.
 	if n := len(rec.GetDeclared()); n > 0 && (n != len(rec.Channels) || slices.Max(rec.Declared) == 0) {
 		return fmt.Errorf("the declarations do not match the channels")
 	}
 
 	r.lastName = rec.GetName()
 	t := newTopic(rec.GetName(), r.index)
+
+	// addHoldings comes first, because the later steps refer to the channels and listings that it creates.
 	if err := r.addHoldings(t, rec); err != nil {
 		return err
 	}
@@ -288,6 +327,7 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		}
 	}
 
+	// A tombstone is removed with its producer's listing, so it cannot exist without one; see dropHolding.
 	for i, tomb := range rec.GetTombstones() {
 		producer := tomb.GetProducer()
 		if _, listed := t.listings.Get(producer); !listed {
@@ -302,7 +342,7 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		r.facts += tombstoneFact(t.name, p.id, tomb.GetTime())
 	}
 	if t.tombstones.Len() > 0 {
-		r.tombstoned.Load(t.name)
+		r.tombstoned.Load(t.name) // Load inserts a key, and is fast for ascending keys
 	}
 
 	r.topics.Set(restored, t.name, t)
@@ -313,9 +353,14 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	return nil
 }
 
-// addHoldings fills the channels and listings of t.
+// addHoldings fills the channels and listings of t, and adds t to the topics of each session that has
+// registered it.
+//
+// A holding refers to its session by the position in r.sessions, and to its channels by their positions in
+// rec.Channels. Both lists are sorted. Ascending positions therefore give the sorted slices that listing
+// and holding require.
 func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
-	holders := make([]int, len(rec.GetChannels()))
+	holders := make([]int, len(rec.GetChannels())) // the number of holdings that contain each channel
 	for i, held := range rec.GetHoldings() {
 		position := held.GetSession()
 		if i > 0 && position <= rec.Holdings[i-1].GetSession() {
@@ -331,7 +376,9 @@ func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 			h.channels = make([]string, n)
 		}
 		for j, at := range held.GetChannels() {
-			if int64(at) >= int64(len(holders)) || j > 0 && at <= held.Channels[j-1] {
+			inRange := int64(at) < int64(len(holders))
+			inOrder := j == 0 || at > held.Channels[j-1]
+			if !inRange || !inOrder {
 				return fmt.Errorf("session %v refers to channel %d of %d, which is out of range or out of order", s.id, at, len(holders))
 			}
 			h.channels[j] = rec.Channels[at]
@@ -339,6 +386,7 @@ func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 			r.facts += registrationFact(t.name, h.channels[j], s.id)
 		}
 
+		// The holdings of all sessions of one producer share a listing.
 		l, listed := t.listings.Get(s.producer)
 		if !listed {
 			l = &listing{info: s.of.info}
@@ -347,13 +395,13 @@ func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		l.holdings = append(l.holdings, h)
 		s.topics.Set(restored, t.name, struct{}{})
 		r.facts += registrationFact(t.name, "", s.id)
-		r.counts.Registrations += 1 + len(h.channels)
+		r.counts.Registrations += 1 + len(h.channels) // the topic and its channels
 	}
 
 	// The channels come last, because an ephemeral channel stores the number of its holders.
 	for i, name := range rec.GetChannels() {
 		c := channel{name: name}
-		if len(rec.Declared) > 0 {
+		if len(rec.Declared) > 0 { // the list is omitted if no channel is declared
 			c.declared = rec.Declared[i]
 		}
 		if ephemeral(name) {
@@ -386,7 +434,9 @@ func (r *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 	return nil
 }
 
-// finish restores the state stored in the trailer, and verifies the record count and the hash.
+// finish restores the parts of the state that the trailer holds, and verifies the snapshot as a whole. Each
+// frame has its own checksum, but only the number of records and the registry's hash reveal a frame that is
+// missing. count is the number of records before the trailer.
 func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
@@ -424,14 +474,17 @@ func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if hash := mix(r.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
-	r.strays = straysOf(rec.GetStrays())
+	r.strays = straysOf(rec.GetStrays()) // they are not part of the hash
 	return nil
 }
 
+// addStates restores the states that producers have reported. A producer with an empty state has no record.
 func (r *restorer) addStates(records []*fsmpb.SnapshotState) error {
 	for i, rec := range records {
 		p, known := r.producers.Get(rec.GetProducer())
-		if !known || rec.GetState() == "" || len(rec.State) > MaxState || i > 0 && rec.Producer <= records[i-1].GetProducer() {
+		validState := rec.GetState() != "" && len(rec.State) <= MaxState
+		inOrder := i == 0 || rec.GetProducer() > records[i-1].GetProducer()
+		if !known || !validState || !inOrder {
 			return fmt.Errorf("invalid state record %q for producer %q", rec.GetState(), rec.GetProducer())
 		}
 		r.facts -= p.fact()

@@ -112,6 +112,10 @@ func (v *View) snapshotVersion() uint32 {
 	return max(version, v.versionWithoutPolicies())
 }
 
+// versionWithoutPolicies returns the oldest format version that can hold the state of v other than its
+// policies, so that an older release can read the snapshot until a newer feature is used. Each version
+// includes the earlier ones, so the newest feature in use decides. View.snapshotVersion lists the features;
+// version 7 adds only policies.
 func (v *View) versionWithoutPolicies() uint32 {
 	if v.abandonment || len(v.exits) > 0 {
 		return 10
@@ -135,15 +139,16 @@ func (v *View) versionWithoutPolicies() uint32 {
 		return 3
 	}
 
+	// Version 1 has no set-aside registrations, and allows a producer only one session in each incarnation.
 	version := uint32(1)
 	v.producers.Scan(func(_ string, p *producer) bool {
 		for i, id := range p.sessions {
-			beside := slices.ContainsFunc(p.sessions[:i], func(other *SessionID) bool { return sameIncarnation(id, other) })
-			if beside || v.session(*id).aside.len() > 0 {
+			sharesIncarnation := slices.ContainsFunc(p.sessions[:i], func(other *SessionID) bool { return sameIncarnation(id, other) })
+			if sharesIncarnation || v.session(*id).aside.len() > 0 {
 				version = 2
 			}
 		}
-		return version == 1
+		return version == 1 // the first such session ends the scan
 	})
 	return version
 }
@@ -342,8 +347,11 @@ func truncated(err error) error {
 	return err
 }
 
-// next reads the next record.
+// next reads one frame, verifies its checksum and returns its record. The error wraps ErrCorruptSnapshot,
+// unless the underlying reader has failed. The end of the data is corruption too, because the caller stops
+// after the trailer.
 func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
+	// The checksum covers the bytes of the length, so they are collected in buf before they are decoded.
 	buf := sr.buf[:0]
 	for {
 		c, err := sr.r.ReadByte()
@@ -351,18 +359,19 @@ func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 			return nil, truncated(err)
 		}
 		buf = append(buf, c)
-		if c < 0x80 {
+		if c < 0x80 { // the last byte of a varint
 			break
 		}
 		if len(buf) == binary.MaxVarintLen64 {
 			return nil, fmt.Errorf("%w: record length is not a valid varint", ErrCorruptSnapshot)
 		}
 	}
-	size, head := binary.Uvarint(buf)
-	if head <= 0 || size > maxRecord {
+	size, lengthBytes := binary.Uvarint(buf)
+	if lengthBytes <= 0 || size > maxRecord { // the first case means that the length overflows
 		return nil, fmt.Errorf("%w: record length %d exceeds the limit of %d", ErrCorruptSnapshot, size, maxRecord)
 	}
 
+	// The length is not verified yet, so the buffer grows only as the data arrives.
 	for missing := int(size) + crc32.Size; missing > 0; {
 		n := min(missing, snapshotBuffer)
 		buf = slices.Grow(buf, n)
@@ -375,12 +384,13 @@ func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 	}
 	sr.buf = buf
 
-	body, sum := buf[:len(buf)-crc32.Size], binary.LittleEndian.Uint32(buf[len(buf)-crc32.Size:])
+	body := buf[:len(buf)-crc32.Size]
+	sum := binary.LittleEndian.Uint32(buf[len(body):])
 	if crc32.Checksum(body, castagnoli) != sum {
 		return nil, fmt.Errorf("%w: checksum does not match", ErrCorruptSnapshot)
 	}
 	rec := new(fsmpb.SnapshotRecord)
-	if err := proto.Unmarshal(body[head:], rec); err != nil {
+	if err := proto.Unmarshal(body[lengthBytes:], rec); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
 	}
 	sr.records++
