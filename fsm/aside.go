@@ -89,7 +89,8 @@ func (a aside) records() []*fsmpb.SnapshotAside {
 
 func (a *aside) restore(records []*fsmpb.SnapshotAside) error {
 	for i, rec := range records {
-		if len(rec.GetChannels()) == 0 || !ascending(rec.Channels) || i > 0 && rec.GetTopic() <= records[i-1].GetTopic() {
+		topicInOrder := i == 0 || rec.GetTopic() > records[i-1].GetTopic()
+		if len(rec.GetChannels()) == 0 || !ascending(rec.Channels) || !topicInOrder {
 			return errors.New("set-aside registrations are empty or not sorted")
 		}
 		a.set(rec.GetTopic(), rec.GetChannels())
@@ -117,12 +118,13 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	holdings := r.holdingsOf(s.producer, topic)
 	// A session that lacks the registration may have lost it when the topic was deleted.
 	// Another session may have registered it again since, and must keep it.
-	first := slices.ContainsFunc(holdings, func(h holding) bool { return h.session == s.id && h.has(name) })
+	held := slices.ContainsFunc(holdings, func(h holding) bool { return h.session == s.id && h.has(name) })
+	// If two nsqds share the ProducerID, a live session may belong to the other one.
 	shared := r.producerIDShared(s.producer)
 	for _, h := range holdings {
 		switch {
-		case h.session == s.id:
-		case r.orphaned(h.session), first && !shared && SameNsqd(s.info, r.session(*h.session).info):
+		case h.session == s.id: // this session has sent the UNREGISTER, so nothing is kept to restore
+		case r.orphaned(h.session), held && !shared && SameNsqd(s.info, r.session(*h.session).info):
 			r.recordAside(topic, name, h)
 		default:
 			continue
@@ -212,10 +214,12 @@ func (r *Registry) dropAllAside(id *SessionID, topic, name string) {
 	}
 }
 
-// restoreAside restores the set-aside registrations of s and returns the updated session. Durable
-// topics and channels that were deleted in the meantime stay deleted. Ephemeral ones are
-// recreated: they may have disappeared only because their last registration did, and this nsqd
-// still has them.
+// restoreAside registers the set-aside names of s again, because the session has proved to be alive without
+// unregistering them. It returns the updated session, which has no set-aside names.
+//
+// A durable name that no longer exists was removed on purpose, and is not recreated. An ephemeral name is
+// recreated: it may have disappeared only because its last registration was set aside, and this nsqd still
+// has it.
 func (r *Registry) restoreAside(s *session) *session {
 	if s.aside.len() == 0 {
 		return s
@@ -225,13 +229,19 @@ func (r *Registry) restoreAside(s *session) *session {
 	withdrawn := s.aside
 	s.aside = aside{}
 	withdrawn.names.Scan(func(topic string, names []string) bool {
-		lostChannels := ephemeral(topic) && r.lifeCycleSince == 0 // the topic may have taken them along
 		if _, known := r.topics.Get(topic); !known && !ephemeral(topic) {
-			return true
+			return true // the topic stays deleted; continue with the next one
 		}
+
+		// Before EnableLifeCycle, an ephemeral topic disappears together with its durable channels. A missing
+		// channel of such a topic is therefore no sign of a deletion.
+		lostWithTopic := ephemeral(topic) && r.lifeCycleSince == 0
 		t := r.addHolding(r.createTopic(topic), s)
 		for _, name := range names {
-			if _, known := t.channels.Get(name); name != "" && (known || ephemeral(name) || lostChannels) {
+			if name == "" { // the topic itself, which addHolding has registered
+				continue
+			}
+			if t.channels.Contains(name) || ephemeral(name) || lostWithTopic {
 				t = r.addHeldChannel(r.createChannel(t, name), name, s)
 			}
 		}

@@ -87,24 +87,40 @@ func (r *Registry) enableAbandonment() Result {
 	return ResultOK
 }
 
-// reviewAbandonment updates the expiry after the producer has unregistered n. before has the producer's
-// holdings of the topic before that command.
+// reviewAbandonment updates the expiry of channels after the producer has unregistered n, a channel or a
+// whole topic. before has the producer's holdings of the topic before that command.
+//
+// Deleting a channel on the last nsqd that has it abandons the channel. Deleting a topic abandons none of
+// its channels, because an nsqd that creates the topic again must start with them.
 func (r *Registry) reviewAbandonment(producer string, n queue, before []holding) {
-	held := slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) })
-	t, known := r.topics.Get(n.topic)
-	if !r.abandonment || !held || !known {
-		return
+	if !r.abandonment {
+		return // the rule of expiry_legacy.go applies
 	}
+	if !slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) }) {
+		return // the command has removed no registration
+	}
+	t, known := r.topics.Get(n.topic)
+	if !known {
+		return // an ephemeral topic has disappeared with its last registration
+	}
+
 	if n.channel != "" {
-		if r.usageOf(n.topic, n.channel) != nil && !t.registers(n.channel) {
+		canExpire := r.usageOf(n.topic, n.channel) != nil
+		if canExpire && !t.registers(n.channel) {
 			r.setUsage(n, &usage{released: r.now, abandonedBy: producer})
 			r.settingsChanged(n.topic, n.channel)
 		}
 		return
 	}
-	if ephemeral(n.topic) { // its deletion is the result of the deletion of its last channel
+
+	// An nsqd deletes an ephemeral topic because its last channel was deleted, so that channel stays
+	// abandoned.
+	if ephemeral(n.topic) {
 		return
 	}
+
+	// The UNREGISTERs of a deleted topic's channels can precede that of the topic. The channels that this
+	// producer has just abandoned were part of this deletion, so their abandonment is undone.
 	for _, c := range t.abandonedChannels() {
 		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(TopicDeletionTime) {
 			r.cancelExpiry(queue{n.topic, c.name})
@@ -235,7 +251,8 @@ func usageRecords(t *Topic) (records []*fsmpb.SnapshotUsage) {
 		if c.usage != nil {
 			rec := &fsmpb.SnapshotUsage{Channel: position, Released: c.usage.released, AbandonedBy: c.usage.abandonedBy}
 			for _, h := range c.usage.absent {
-				rec.Absent, rec.AbsentSince = append(rec.Absent, h.nsqd), append(rec.AbsentSince, h.since)
+				rec.Absent = append(rec.Absent, h.nsqd)
+				rec.AbsentSince = append(rec.AbsentSince, h.since)
 			}
 			records = append(records, rec)
 		}
@@ -245,15 +262,23 @@ func usageRecords(t *Topic) (records []*fsmpb.SnapshotUsage) {
 	return records
 }
 
-// addUsages restores the usages of the channels of t.
+// addUsages restores the expiry state of the channels of t, which must have been added. Only a channel that
+// can expire has a record, which refers to it by its position in topic.Channels.
+//
+// The expiry rule is stored later, in the trailer. addUsages therefore only notes which rule the records
+// need, and addLifeCycle checks it.
 func (r *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 	for i, rec := range topic.GetUsages() {
-		if int64(rec.GetChannel()) >= int64(len(topic.Channels)) || i > 0 && rec.GetChannel() <= topic.Usages[i-1].GetChannel() {
+		inRange := int64(rec.GetChannel()) < int64(len(topic.Channels))
+		inOrder := i == 0 || rec.GetChannel() > topic.Usages[i-1].GetChannel()
+		if !inRange || !inOrder {
 			return errors.New("the usage of a channel is out of range or out of order")
 		}
+		// Absent and AbsentSince are parallel lists. Only the rule of expiry_legacy.go has absent holders.
 		if n := len(rec.GetAbsent()); n > maxAbsentHolders || n != len(rec.GetAbsentSince()) || !ascending(rec.GetAbsent()) {
 			return errors.New("the absent holders of a channel are too many, incomplete or out of order")
 		}
+
 		c, _ := t.channels.Get(topic.Channels[rec.GetChannel()])
 		n := queue{t.name, c.name}
 		c.usage = &usage{released: rec.GetReleased(), abandonedBy: rec.GetAbandonedBy()}

@@ -60,7 +60,8 @@ func (r *Registry) addAbsentHolder(topic, channel, nsqd string) {
 	if u == nil || !r.recordsAbsentHolders() {
 		return
 	}
-	n, h := queue{topic, channel}, absentHolder{nsqd, r.index}
+	n := queue{topic, channel}
+	h := absentHolder{nsqd, r.index}
 	next := &usage{released: u.released}
 	switch i, found := u.find(nsqd); {
 	case found:
@@ -106,7 +107,8 @@ func (r *Registry) recordUnregister(s *session, topic, channel string) {
 	if channel == "" {
 		channels = t.channels.Keys()
 	}
-	holdings, ids := r.holdingsOf(s.producer, topic), s.holderIDs()
+	holdings := r.holdingsOf(s.producer, topic)
+	ids := s.holderIDs()
 	for _, c := range channels {
 		n := queue{topic, c}
 		held := slices.ContainsFunc(holdings, func(h holding) bool { return h.has(c) })
@@ -127,7 +129,8 @@ func (r *Registry) recordDisconnect(s *session) {
 	if !r.recordsAbsentHolders() {
 		return
 	}
-	nsqd, superseded := HolderID(s.info), r.superseded(s)
+	nsqd := HolderID(s.info)
+	superseded := r.superseded(s)
 	s.topics.Scan(func(topic string, _ struct{}) bool {
 		var own, others []string
 		for _, h := range r.holdingsOf(s.producer, topic) {
@@ -139,8 +142,8 @@ func (r *Registry) recordDisconnect(s *session) {
 		}
 		for _, channel := range own {
 			switch {
-			case containsSorted(others, channel):
-			case superseded:
+			case containsSorted(others, channel): // the nsqd is still connected with this channel
+			case superseded: // the later replay lacks the channel, so the nsqd no longer has it
 				r.markReleased(queue{topic, channel})
 			default:
 				r.addAbsentHolder(topic, channel, nsqd)
@@ -156,8 +159,10 @@ func (r *Registry) superseded(s *session) bool {
 	p, _ := r.producers.Get(s.producer)
 	return slices.ContainsFunc(p.sessions[slices.Index(p.sessions, s.id)+1:], func(id *SessionID) bool {
 		later := r.session(*id)
-		return later.replayed && slices.Contains(later.holderIDs(), HolderID(s.info)) &&
-			!r.orphaned(id) && (sameIncarnation(id, s.id) || r.orphaned(s.id))
+		if !later.replayed || !slices.Contains(later.holderIDs(), HolderID(s.info)) {
+			return false
+		}
+		return !r.orphaned(id) && (sameIncarnation(id, s.id) || r.orphaned(s.id))
 	})
 }
 

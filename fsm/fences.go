@@ -80,7 +80,10 @@ func (s *state) deletedAt(topic, channel string) uint64 {
 // exists reports whether the registry has the channel, or the topic if channel is empty.
 func (s *state) exists(topic, channel string) bool {
 	t, known := s.topics.Get(topic)
-	return known && (channel == "" && !t.dormant || t.channels.Contains(channel))
+	if !known {
+		return false
+	}
+	return (channel == "" && !t.dormant) || t.channels.Contains(channel)
 }
 
 // recordDeleted records a request to delete a name. The name need not exist, because it may be
@@ -158,7 +161,8 @@ func (r *restorer) addDeletedNames(records []*fsmpb.SnapshotDeletedName) error {
 	for _, rec := range records {
 		key := pairKey(rec.GetTopic(), rec.GetChannel())
 		position := timeKey(int64(rec.GetIndex()), key)
-		if position <= last || rec.GetIndex() == 0 || rec.Index > r.index || r.deleted.byName.Contains(key) {
+		validIndex := rec.GetIndex() > 0 && rec.Index <= r.index
+		if position <= last || !validIndex || r.deleted.byName.Contains(key) {
 			return errors.New("a deleted name is repeated, is out of order or has an invalid index")
 		}
 		last = position

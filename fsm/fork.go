@@ -33,8 +33,12 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	f := &Fork{base: v.index, writer: &fsmpb.Batch{Writer: node, Epoch: epoch}, revisions: revisions}
 	r := &f.registry
 	r.state = v.state
-	r.nodes, r.producers, r.copies = cloneMap(v.nodes), cloneMap(v.producers), cloneMap(v.copies)
-	r.tombstoned, r.paused, r.replicaSets = cloneSet(v.tombstoned), cloneSet(v.paused), cloneMap(v.replicaSets)
+	r.nodes = cloneMap(v.nodes)
+	r.producers = cloneMap(v.producers)
+	r.copies = cloneMap(v.copies)
+	r.tombstoned = cloneSet(v.tombstoned)
+	r.paused = cloneSet(v.paused)
+	r.replicaSets = cloneMap(v.replicaSets)
 	r.absent = cloneMap(v.absent)
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
@@ -47,6 +51,8 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	return f
 }
 
+// nextRevision gives the Fork a new index. No existing object is owned afterwards, so the next change
+// copies what a View shares.
 func (f *Fork) nextRevision() { f.registry.index = forkRevision | f.revisions.Add(1) }
 
 // Apply applies m if it concerns sessions or creates a name. It ignores other mutations.

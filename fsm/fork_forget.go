@@ -2,10 +2,12 @@ package fsm
 
 import "slices"
 
-// Forget removes the names that base lacks and that no session of the Fork has registered. It examines
-// one channel, or the topic and all its channels if name is empty. base is the forked View.
+// Forget removes the names that exist only because of registrations in the Fork that have ended since.
+// These are the names that base, the forked View, lacks and that no session of the Fork has registered.
+// Forget examines one channel, or the topic and all its channels if name is empty.
 //
-// After a removal, this leaves the Fork as if the name had never been registered.
+// A durable name normally outlives its registrations. Forget lets an uncommitted REGISTER and its
+// UNREGISTER cancel out, as if the name had never been registered.
 func (f *Fork) Forget(base *View, topic, name string) {
 	r := &f.registry
 	t, known := r.topics.Get(topic)
@@ -13,16 +15,18 @@ func (f *Fork) Forget(base *View, topic, name string) {
 		return
 	}
 	committed := base.TopicOrDormant(topic)
-	if committed == nil && t.listings.Len() == 0 {
-		r.dropTopic(r.ownTopic(t))
+	if committed == nil && !t.Registered() {
+		r.dropTopic(r.ownTopic(t)) // with all its channels
 		return
 	}
+
 	names := []string{name}
 	if name == "" {
-		names = t.channels.Keys() // Channels would cache an intermediate state
+		names = t.channels.Keys() // Topic.Channels would cache a list that the loop may change
 	}
 	for _, name := range names {
-		if t.channels.Contains(name) && (committed == nil || !committed.channels.Contains(name)) && !t.registers(name) {
+		onlyInFork := t.channels.Contains(name) && (committed == nil || !committed.channels.Contains(name))
+		if onlyInFork && !t.registers(name) {
 			t = r.ownTopic(t)
 			r.dropChannel(t, name)
 		}

@@ -44,7 +44,8 @@ func (s *state) keepsIdle(topic, channel string) bool {
 		return true
 	}
 	u := s.usageOf(topic, channel)
-	return u != nil && len(u.absent) > 0 || s.paused.Contains(pairKey(topic, "")) || s.paused.Contains(pairKey(topic, channel))
+	hasAbsentHolder := u != nil && len(u.absent) > 0
+	return hasAbsentHolder || s.paused.Contains(pairKey(topic, "")) || s.paused.Contains(pairKey(topic, channel))
 }
 
 func (s *state) answered(id *SessionID) bool {
@@ -61,6 +62,7 @@ func (s *state) replayingAnswered() bool {
 	return all
 }
 
+// holdersAnswered reports whether each nsqd that has registered the topic has answered the latest check.
 func (s *state) holdersAnswered(topic string) bool {
 	all := true
 	if t, known := s.topics.Get(topic); known {
@@ -85,6 +87,8 @@ func (r *Registry) openIdleCheck(index uint64) *fsmpb.IdleCheck {
 	return proto.CloneOf(r.idleCheck)
 }
 
+// startIdleCheck replaces the latest check. It returns ResultStale if another check has started, or the
+// policies have changed, since the member chose the channels.
 func (r *Registry) startIdleCheck(m *fsmpb.StartIdleCheck) Result {
 	if r.idleCheck.GetIndex() != m.GetBefore() || r.policies.GetRevision() != m.GetRevision() {
 		return ResultStale
@@ -97,6 +101,8 @@ func (r *Registry) startIdleCheck(m *fsmpb.StartIdleCheck) Result {
 	return ResultOK
 }
 
+// answerIdleCheck records the answer of one nsqd process. A process may answer repeatedly. Each answer can
+// extend a wait, but only the first adds to the message counts, so that no message counts twice.
 func (r *Registry) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
 	c := r.openIdleCheck(m.GetCheck())
 	if c == nil || len(m.GetWaits()) != len(c.Channels) {
@@ -119,24 +125,39 @@ func (r *Registry) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
 	return ResultOK
 }
 
-// finishIdleCheck removes nothing in a later term, because the answers may then be as old as an outage
-// of the quorum. Like expireChannel, it records no deletion: a pending registration revives the channel.
+// finishIdleCheck ends a check, and removes those of the proposed channels that may still expire. The
+// registry may have changed since the member made the proposal, so each condition is tested again. It
+// returns ResultStale if the check was already finished or replaced.
+//
+// Like expireChannel, it records no deletion for the fences: a pending registration revives the channel.
 func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
 	c := r.openIdleCheck(m.GetCheck())
 	if c == nil {
 		return ResultStale
 	}
-	current := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
+
+	// In a later term, the answers may be as old as an outage of the quorum. Other policies may have another
+	// max-idle. An nsqd that has neither answered nor sent all its registrations may have any of the channels.
+	// In these cases, the check ends without removing a channel.
+	answersValid := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
 	for _, e := range m.GetExpiries() {
-		if !current || int64(e.GetChannel()) >= int64(len(c.Channels)) {
+		inCheck := int64(e.GetChannel()) < int64(len(c.Channels)) // Decode cannot know the check's length
+		if !answersValid || !inCheck {
 			continue
 		}
+
+		// Every nsqd with the topic must have answered, and none may have asked to wait.
 		ch := c.Channels[e.GetChannel()]
-		if ch.Wait == 0 && r.holdersAnswered(ch.Topic) && !r.keepsIdle(ch.Topic, ch.Channel) && r.removeChannel(ch.Topic, ch.Channel) {
+		idleEverywhere := ch.Wait == 0 && r.holdersAnswered(ch.Topic)
+		if !idleEverywhere || r.keepsIdle(ch.Topic, ch.Channel) {
+			continue
+		}
+		if r.removeChannel(ch.Topic, ch.Channel) { // false if it was deleted during the check
 			ch.Expired = true
 			r.record(e.Audit)
 		}
 	}
+
 	c.Finished = true
 	r.setIdleCheck(c)
 	return ResultOK

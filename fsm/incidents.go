@@ -45,8 +45,11 @@ func Concerns(i *fsmpb.Incident, p *fsmpb.Producer) bool {
 	return i.GetAddress() == host+":"+strconv.Itoa(int(p.GetHttpPort()))
 }
 
+// sameKey reports whether two incidents have the same kind and concern the same nsqd. An nsqd is identified
+// by the ID of its data directory, or by its address if it has no such ID.
 func sameKey(a, b *fsmpb.Incident) bool {
-	return a.GetKind() == b.GetKind() && a.GetDataId() == b.GetDataId() && (a.GetDataId() != "" || a.GetAddress() == b.GetAddress())
+	sameNsqd := a.GetDataId() == b.GetDataId() && (a.GetDataId() != "" || a.GetAddress() == b.GetAddress())
+	return a.GetKind() == b.GetKind() && sameNsqd
 }
 
 // updateIncidents returns ResultStale for an import that does not continue the previous one.
@@ -62,20 +65,35 @@ func (r *Registry) updateIncidents(m *fsmpb.UpdateIncidents) Result {
 	return ResultOK
 }
 
+// incidentsAfter returns a new list of the incidents, oldest first, after the removals and then the
+// additions of m. The list has at most one incident for each key (see sameKey), and only the newest
+// maxIncidents.
 func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 	all := slices.Clone(s.incidents)
 	for _, gone := range m.GetRemove() {
+		// The time must match too, so that a delayed removal spares a newer incident of the same nsqd.
 		all = slices.DeleteFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, gone) && i.GetSince() == gone.GetSince() })
 	}
+
 	for _, next := range m.GetSet() {
-		// Every member that was connected to the process reports its absence. The first one counts.
+		// Every member that was connected to the process reports its absence, and only the first report
+		// counts. A report with a message count is no repetition, because it adds that count.
 		repeated := next.GetInstance() != "" && next.GetMessages() == 0 &&
 			slices.ContainsFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, next) && i.GetInstance() == next.Instance })
-		if repeated || next.GetKind() == fsmpb.Incident_ABSENCE && (s.hasDataID(next.GetDataId()) || s.exited(next.GetInstance())) {
+		if repeated {
 			continue
 		}
+
+		// An nsqd is not absent if it has a session, or if its process has sent BYE.
+		if next.GetKind() == fsmpb.Incident_ABSENCE && (s.hasDataID(next.GetDataId()) || s.exited(next.GetInstance())) {
+			continue
+		}
+
+		// next replaces the nsqd's earlier incident of this kind. If that incident has no data ID, only its
+		// address can identify the nsqd.
 		all = slices.DeleteFunc(all, func(i *fsmpb.Incident) bool {
-			return sameKey(i, next) || i.GetKind() == next.GetKind() && i.GetDataId() == "" && i.GetAddress() == next.GetAddress()
+			matchesByAddress := i.GetDataId() == "" && i.GetAddress() == next.GetAddress()
+			return sameKey(i, next) || (i.GetKind() == next.GetKind() && matchesByAddress)
 		})
 		all = append(all, next)
 	}
@@ -102,6 +120,8 @@ func (r *Registry) endAbsences(selected func(*fsmpb.Incident) bool) {
 	}
 }
 
+// replaceIncidents makes next the list of incidents. It hashes only the incidents that are in one of the
+// two lists but not in the other.
 func (s *state) replaceIncidents(next []*fsmpb.Incident) {
 	added := make(map[*fsmpb.Incident]int, len(next))
 	for _, i := range next {

@@ -49,6 +49,7 @@ func (r *Registry) updatePolicies(b *fsmpb.Batch, u *fsmpb.UpdatePolicies) Resul
 		}
 		r.facts += policyFact(p)
 	}
+	// The time must increase even if this proposer's clock is behind; see PoliciesChanged.
 	changed := max(b.GetTime(), min(r.policies.GetChanged(), math.MaxInt64-1)+1)
 	r.facts -= policyRevisionFact(r.policies)
 	r.policies = &fsmpb.SnapshotPolicies{Revision: r.index, Changed: changed, Policies: all}

@@ -22,7 +22,8 @@ func (r *Registry) settingsChanged(topic, channel string) {
 	}
 	change := &settingsChange{topic: topic}
 	if r.history.depth < maxHistory {
-		change.previous, change.depth = r.history, r.history.depth+1
+		change.previous = r.history
+		change.depth = r.history.depth + 1
 	}
 	r.history = change
 }
@@ -33,6 +34,7 @@ func (r *Registry) settingsChanged(topic, channel string) {
 // If ok is false, any topic may differ. That happens across a Restore, and once in several
 // thousand changes.
 func (v *View) SettingsChanged(other *View) (topics []string, ok bool) {
+	// Each step shortens the longer list, until both have reached their common tail.
 	for a, b := v.history, other.history; a != b; a = a.previous {
 		if a.depth < b.depth {
 			a, b = b, a
@@ -53,9 +55,13 @@ func (r *Registry) declare(n queue, fence uint64) Result {
 	}
 	existed := r.exists(n.topic, n.channel)
 	t := r.createChannel(r.createTopic(n.topic), n.channel)
-	if n.channel == "" || t.Declared(n.channel) > 0 || existed && r.lifeCycleSince == 0 {
-		return ResultOK
+	if n.channel == "" || t.Declared(n.channel) > 0 {
+		return ResultOK // only the first declaration of a channel is recorded
 	}
+	if existed && r.lifeCycleSince == 0 {
+		return ResultOK // older members ignore the declaration of an existing channel
+	}
+
 	r.pinChannel(n)
 	t = r.mutableTopic(n.topic)
 	c, _ := t.channels.Get(n.channel)

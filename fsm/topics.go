@@ -19,7 +19,8 @@ import (
 //   - A session has a holding in a topic exactly if session.topics contains that topic.
 //   - Each channel of a holding is a channel of its topic.
 //   - Only a producer with a listing has a tombstone in a topic.
-//   - A durable name outlives its registrations. An ephemeral name is removed with its last registration.
+//   - A durable name outlives its registrations. An ephemeral name is removed with its last registration,
+//     except that a topic with durable channels can become dormant; see lifecycle.go.
 //   - A change to the result of Topic.Channels or Topic.Producers calls invalidateQueries.
 //
 // A published Topic is immutable, so a change first replaces it with an owned copy (see state). The earlier
