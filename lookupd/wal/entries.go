@@ -40,7 +40,8 @@ func (e *entryIndex) check(index uint64) error {
 // add appends an entry. If it leaves a gap, all earlier entries are dropped.
 func (e *entryIndex) add(index uint64, p entryLocation) {
 	if last := e.last(); last == 0 || index != last+1 {
-		e.first, e.locations = index, nil
+		e.first = index
+		e.locations = nil
 	}
 	e.locations = append(e.locations, p)
 }

@@ -92,16 +92,18 @@ func decodeEntry(b []byte, l *raft.Log) (size int, err error) {
 	if len(b) < entrySize {
 		return 0, errors.New("an entry is truncated")
 	}
-	data, extensions := int64(binary.BigEndian.Uint32(b[25:])), int64(binary.BigEndian.Uint32(b[29:]))
-	if entrySize+data+extensions > int64(len(b)) {
+	dataSize := int64(binary.BigEndian.Uint32(b[25:]))
+	extensionsSize := int64(binary.BigEndian.Uint32(b[29:]))
+	if entrySize+dataSize+extensionsSize > int64(len(b)) {
 		return 0, errors.New("an entry is truncated")
 	}
-	size = int(entrySize + data + extensions)
+	size = int(entrySize + dataSize + extensionsSize)
 	*l = raft.Log{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:]), Type: raft.LogType(b[16])}
 	if appended := int64(binary.BigEndian.Uint64(b[17:])); appended != 0 {
 		l.AppendedAt = time.Unix(0, appended)
 	}
 	content := b[entrySize:size:size]
-	l.Data, l.Extensions = content[:data:data], content[data:]
+	l.Data = content[:dataSize:dataSize]
+	l.Extensions = content[dataSize:]
 	return size, nil
 }

@@ -183,10 +183,12 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	first, last := l.entries.first, l.entries.last()
+	overlaps := from <= last && to >= first
 	switch {
-	case last == 0 || from > last || to < first || from > to:
+	case last == 0 || from > to || !overlaps:
 		return nil
 	case to >= last:
+		// A suffix conflicts with the leader's log and must not reappear, so a frame records its deletion.
 		from = max(from, first)
 		if _, _, err := l.write(binary.BigEndian.AppendUint64(l.frameBuffer(), from), truncateEntries); err != nil {
 			return err
@@ -195,6 +197,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		l.entries.truncateFrom(from)
 		l.mu.Unlock()
 	case from <= first:
+		// A snapshot covers the prefix, so it is harmless if a part of it reappears. No frame is written.
 		l.mu.Lock()
 		l.entries.dropThrough(to)
 		l.mu.Unlock()

@@ -283,7 +283,7 @@ func TestReadsAreConsistentDuringWrites(t *testing.T) {
 				last, _ := l.LastIndex()
 				for _, i := range []uint64{first, (first + last) / 2, last} {
 					var e raft.Log
-					if err := l.GetLog(i, &e); err != nil && err != raft.ErrLogNotFound || err == nil && e.Index != i {
+					if err := l.GetLog(i, &e); (err != nil && err != raft.ErrLogNotFound) || (err == nil && e.Index != i) {
 						t.Errorf("entry %d: %v, index %d", i, err, e.Index)
 						return
 					}

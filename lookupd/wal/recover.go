@@ -39,7 +39,11 @@ func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
 	return l.segments[len(l.segments)-1].rewrite(content)
 }
 
-// loadSegment opens the segment at path, whose content is b, and replays its frames.
+// loadSegment opens the segment at path, whose content is b, and replays its frames into the index of
+// entries. The segments must be loaded oldest first. Afterwards, the segment's end is the offset after its
+// last valid frame, and l.next is the number that the next frame must have.
+//
+// Frames are numbered consecutively across all segments, so a gap reveals a lost file or frame.
 func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -49,10 +53,10 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	l.segments = append(l.segments, s)
+	l.segments = append(l.segments, s) // from now on, Open closes the file after an error
 
 	if len(l.segments) == 1 {
-		l.next = s.first
+		l.next = s.first // compaction deletes old segments, so the oldest may start at any frame
 	}
 	if s.first != l.next {
 		return fmt.Errorf("the segment starts at frame %d, but the previous segment ends at frame %d", s.first, l.next-1)
@@ -61,11 +65,11 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 	for {
 		h, ok := headerAt(b[s.end:], s.salt)
 		if !ok {
-			break
+			break // the end of the file, its padding of zeros, or a damaged header
 		}
 		content, ok := h.contentOf(b[s.end:], s.salt)
 		if !ok {
-			break
+			break // the content is incomplete or damaged
 		}
 		if h.number != l.next {
 			return fmt.Errorf("found frame %d, expected frame %d", h.number, l.next)
@@ -77,8 +81,8 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		l.next++
 	}
 
-	// The first invalid frame ends the replay. It may be a torn append, which was never acknowledged, or
-	// corruption.
+	// If an invalid frame has ended the replay, it is either a torn append, which was never acknowledged and
+	// may be dropped, or corruption.
 	if err := checkTail(b[s.end:], s.salt); err != nil {
 		return fmt.Errorf("frame %d: %w", l.next, err)
 	}
@@ -118,11 +122,14 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 // checkTail examines rest, the bytes after the last valid frame. It returns nil if they are empty,
 // zero or a torn write, and an error if they are a corrupt frame.
 func checkTail(rest []byte, salt uint32) error {
+	// An append starts only after the previous one is synced, so no frame can follow a torn one.
 	for at := sector; at < len(rest); at += sector {
 		if _, ok := headerAt(rest[at:], salt); ok {
 			return errors.New("the frame is corrupt and is followed by another frame")
 		}
 	}
+
+	// A torn frame lacks whole sectors. Without a valid header, only its first sector is known.
 	extent := min(sector, len(rest))
 	if h, ok := headerAt(rest, salt); ok {
 		extent = h.paddedSize()
