@@ -28,7 +28,9 @@ func SetTimeouts(r *raft.Raft, heartbeat, election, lease time.Duration) error {
 	if !ok {
 		return errConfigField
 	}
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = heartbeat, election, lease
+	config.HeartbeatTimeout = heartbeat
+	config.ElectionTimeout = election
+	config.LeaderLeaseTimeout = lease
 	stored.Store(config)
 	return nil
 }

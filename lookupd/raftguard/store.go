@@ -100,7 +100,8 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 		err = Verify(&l)
 	}
 	if corrupt, ok := errors.AsType[*CorruptError](err); ok {
-		corrupt.Store, corrupt.Index = s.name, index
+		corrupt.Store = s.name
+		corrupt.Index = index
 		s.fail(corrupt)
 		return corrupt
 	}
@@ -245,7 +246,8 @@ func recoverable(err error) bool {
 		return true
 	}
 	path, ok := errors.AsType[*fs.PathError](err)
-	return ok && path.Op == "write" && (errors.Is(path, syscall.ENOSPC) || errors.Is(path, syscall.EDQUOT))
+	pageWrite := ok && path.Op == "write"
+	return pageWrite && (errors.Is(path, syscall.ENOSPC) || errors.Is(path, syscall.EDQUOT))
 }
 
 func (s *Store) fail(err error) {

@@ -22,6 +22,7 @@ func (s *Store) Stable(stop <-chan struct{}, log hclog.Logger) raft.StableStore 
 	return &termStore{s, stop, log}
 }
 
+// A termWrite is a write of the current term. electing uses it to recognize a running election.
 type termWrite struct {
 	term  uint64
 	saved time.Time // zero while the write is in progress
@@ -31,15 +32,23 @@ type termWrite struct {
 // election may still be in progress.
 func (s *Store) electing(term uint64) bool {
 	w := s.term.Load()
-	return w != nil && w.term == term && (w.saved.IsZero() || time.Since(w.saved) < min(electionWrites*s.writeTimes().last, maxTimeout))
+	if w == nil || w.term != term {
+		return false
+	}
+	stillSaving := w.saved.IsZero()
+	return stillSaving || time.Since(w.saved) < min(electionWrites*s.writeTimes().last, maxTimeout)
 }
 
+// A termStore is the raft.StableStore that Store.Stable returns.
 type termStore struct {
 	*Store
 	stop <-chan struct{}
 	log  hclog.Logger
 }
 
+// SetUint64 implements raft.StableStore. For the key of the current term, it returns only when the term is
+// durable, and never returns an error, because Raft would panic. It retries until the write succeeds, which
+// blocks Raft's main goroutine. If stop is closed first, it ends that goroutine.
 func (s *termStore) SetUint64(key []byte, term uint64) error {
 	if string(key) != currentTermKey {
 		return s.Store.SetUint64(key, term)
@@ -49,13 +58,16 @@ func (s *termStore) SetUint64(key []byte, term uint64) error {
 	if stored, _ := s.GetUint64(key); stored == term && s.failure() == nil {
 		return nil
 	}
-	s.term.Store(&termWrite{term: term})
+
+	s.term.Store(&termWrite{term: term}) // for electing, the election has begun
 	for first := true; ; first = false {
 		err := s.Store.SetUint64(key, term)
 		if err == nil {
 			s.term.Store(&termWrite{term, time.Now()})
 			return nil
 		}
+		// A full disk does not fail the Store, so it is logged here. onFailure has reported any other error,
+		// and the loop then only waits for stop.
 		if first && s.failure() == nil {
 			s.log.Error("cannot save the Raft term: the disk is full; "+
 				"this member cannot vote or replicate until you free space in --data-path", "term", term, "err", err)

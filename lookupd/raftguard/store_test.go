@@ -357,7 +357,7 @@ func TestFailedWriteIsPermanentUnlessItIsSafeToRetry(t *testing.T) {
 			}
 			backend.err = tt.err
 			first := tt.write(s)
-			if first == nil || tt.err != nil && !errors.Is(first, tt.err) {
+			if first == nil || (tt.err != nil && !errors.Is(first, tt.err)) {
 				t.Fatalf("the write returned %v, want %v", first, tt.err)
 			}
 

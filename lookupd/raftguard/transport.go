@@ -166,18 +166,21 @@ var errNotStored = errors.New("the peer cannot store log entries; check its disk
 // failedToStore reports whether the peer has the previous entry of req, but could not store the new ones.
 // Raft sets NoRetryBackoff if the previous entry does not match.
 func failedToStore(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
-	return len(req.Entries) > 0 && req.PrevLogEntry > 0 && resp.Term == req.Term && !resp.Success && !resp.NoRetryBackoff
+	extendsLog := len(req.Entries) > 0 && req.PrevLogEntry > 0
+	rejectedInTerm := !resp.Success && resp.Term == req.Term
+	return extendsLog && rejectedInTerm && !resp.NoRetryBackoff
 }
 
 // send performs one AppendEntries RPC and records its outcome.
 func (t *Transport) send(
 	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	by, sent := t.NetworkTransport, time.Now()
-	if t.sizeLimits.limit(id, req) {
-		by = t.bulk
+	sent := time.Now()
+	transport := t.NetworkTransport
+	if slowDisk := t.sizeLimits.limit(id, req); slowDisk {
+		transport = t.bulk // it has a longer timeout
 	}
-	err := by.AppendEntries(id, addressOf(id, target), req, resp)
+	err := transport.AppendEntries(id, addressOf(id, target), req, resp)
 	t.sizeLimits.adapt(id, req, time.Since(sent), err)
 	t.progress.record(id, req, resp, err)
 	if err != nil {
@@ -204,8 +207,9 @@ func (t *Transport) RequestVote(
 	}
 	began := time.Now()
 	err := t.NetworkTransport.RequestVote(id, addressOf(id, target), req, resp)
-	if r := t.raft.Load(); err != nil && time.Since(began) >= rpcTimeout &&
-		r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term {
+	timedOut := err != nil && time.Since(began) >= rpcTimeout
+	r := t.raft.Load()
+	if timedOut && r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term { // the election is still open
 		err = t.bulk.RequestVote(id, addressOf(id, target), req, resp)
 	}
 	if err == nil {
@@ -238,9 +242,10 @@ func SplitAddress(address raft.ServerAddress) (id raft.ServerID, target string) 
 
 // isHeartbeat reports whether req is a heartbeat, by the same test as NetworkTransport.
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {
-	return req.Term != 0 && len(req.RPCHeader.Addr) > 0 &&
-		req.PrevLogEntry == 0 && req.PrevLogTerm == 0 &&
-		len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+	fromLeader := req.Term != 0 && len(req.RPCHeader.Addr) > 0
+	noPreviousEntry := req.PrevLogEntry == 0 && req.PrevLogTerm == 0
+	changesNoLog := len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+	return fromLeader && noPreviousEntry && changesNoLog
 }
 
 // Close stops accepting, and closes the stream layer and the idle connections to peers, which

@@ -43,8 +43,11 @@ func (c *ackCache) lookup(id raft.ServerID, req *raft.AppendEntriesRequest) (raf
 	return last.resp, ok && last.key == requestKeyOf(req) && time.Since(last.sent) < ackCacheTTL
 }
 
+// record caches resp if it acknowledges a request without entries. A heartbeat is never cached, because its
+// purpose is to reach the peer.
 func (c *ackCache) record(id raft.ServerID, req *raft.AppendEntriesRequest, sent time.Time, resp *raft.AppendEntriesResponse) {
-	if isHeartbeat(req) || len(req.Entries) > 0 || !resp.Success || resp.Term != req.Term {
+	acknowledged := resp.Success && resp.Term == req.Term
+	if isHeartbeat(req) || len(req.Entries) > 0 || !acknowledged {
 		return
 	}
 	c.mu.Lock()

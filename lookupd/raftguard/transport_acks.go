@@ -43,6 +43,8 @@ type Contact struct {
 // that is longer. The latter allows for a slow disk.
 func (c Contact) Within(d time.Duration) bool { return time.Since(c.At) <= max(d, 2*c.Took) }
 
+// record records the response of peer id to a request of term that was sent at sent. Every response counts
+// as contact. Only a success in that term counts as an acknowledgement.
 func (c *ackClock) record(id raft.ServerID, term uint64, sent time.Time, resp *raft.AppendEntriesResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,13 +59,15 @@ func (c *ackClock) record(id raft.ServerID, term uint64, sent time.Time, resp *r
 	p.contact.At = time.Now()
 	p.contact.Took = p.contact.At.Sub(sent)
 	if !sent.Before(p.sent) {
-		p.sent, p.contact.LastLog = sent, resp.LastLog
+		p.sent = sent
+		p.contact.LastLog = resp.LastLog
 	}
 	if !resp.Success || resp.Term != term || term < p.term {
 		return
 	}
 	if term > p.term || sent.After(p.acked) {
-		p.term, p.acked = term, sent
+		p.term = term
+		p.acked = sent
 	}
 	if c.changed != nil {
 		close(c.changed)

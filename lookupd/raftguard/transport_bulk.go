@@ -70,7 +70,8 @@ type progressConn struct {
 }
 
 func (c *progressConn) SetDeadline(deadline time.Time) error {
-	c.began, c.timeout = time.Now(), time.Until(deadline)
+	c.began = time.Now()
+	c.timeout = time.Until(deadline)
 	return c.Conn.SetDeadline(deadline)
 }
 

@@ -32,7 +32,8 @@ func (t *Transport) RequestPreVote(
 	t.preVote.Store(req)
 	for {
 		err := t.requestPreVote(id, target, req, resp)
-		if err == nil && (resp.Granted || resp.Term > req.Term) || !t.repeatsPreVote(id, req) {
+		final := err == nil && (resp.Granted || resp.Term > req.Term) // a later term ends the candidacy
+		if final || !t.repeatsPreVote(id, req) {
 			return err
 		}
 		select {
@@ -40,7 +41,7 @@ func (t *Transport) RequestPreVote(
 		case <-t.done:
 			return err
 		}
-		if !t.repeatsPreVote(id, req) {
+		if !t.repeatsPreVote(id, req) { // the round may have ended during the pause
 			return err
 		}
 		*resp = raft.RequestPreVoteResponse{}
@@ -50,10 +51,19 @@ func (t *Transport) RequestPreVote(
 // repeatsPreVote reports whether Raft still waits for req under an extended election timeout.
 // It is false on a slow link, where overlapping rounds of two candidates would split the vote.
 func (t *Transport) repeatsPreVote(id raft.ServerID, req *raft.RequestPreVoteRequest) bool {
-	r, ping := t.raft.Load(), t.latencies.peer(id).rpcs[pingRPC]
+	r := t.raft.Load()
+	if r == nil {
+		return false
+	}
+	ping := t.latencies.peer(id).rpcs[pingRPC]
 	_, election := t.NeededTimeouts()
-	return r != nil && election > 2*t.lease.base && ping.sustained() < t.lease.base/2 &&
-		t.preVote.Load() == req && r.State() == raft.Candidate && r.CurrentTerm() < req.Term
+	timeoutExtended := election > 2*t.lease.base
+	fastLink := ping.sustained() < t.lease.base/2
+	if !timeoutExtended || !fastLink {
+		return false
+	}
+	// A pre-vote asks for the next term, which Raft enters only after it has won the round.
+	return t.preVote.Load() == req && r.State() == raft.Candidate && r.CurrentTerm() < req.Term
 }
 
 // rejectPreVote refuses a pre-vote for a term whose election is already running here. Raft
@@ -73,8 +83,8 @@ func (t *Transport) rejectPreVote(rpc raft.RPC) bool {
 func (t *Transport) requestPreVote(
 	id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if until := t.holdBackUntil.Load(); t.abstains.Load() || until != nil && time.Now().Before(*until) {
-		*resp = raft.RequestPreVoteResponse{Term: req.Term} // Raft would take a later term for a leader's
+	if until := t.holdBackUntil.Load(); t.abstains.Load() || (until != nil && time.Now().Before(*until)) {
+		*resp = raft.RequestPreVoteResponse{Term: req.Term} // a later term would make Raft enter that term
 		return nil
 	}
 	sent := time.Now()

@@ -90,7 +90,8 @@ func (l *latencies) recordHeartbeat(term uint64) {
 	if term == l.term {
 		l.gaps.record(l.gaps.end, time.Now())
 	} else if term > l.term {
-		l.term, l.gaps.end = term, time.Now()
+		l.term = term
+		l.gaps.end = time.Now()
 	}
 }
 

@@ -75,10 +75,12 @@ func (t *Transport) heartbeat(
 		})
 		call = started
 	}
+
 	select {
 	case <-call.done:
 	case <-time.After(t.lease.base / 4):
 		if t.extendsLease(id) {
+			// This is the provisional response. Raft's next heartbeat resumes waiting for the real one.
 			t.lease.put(id, call)
 			*resp = raft.AppendEntriesResponse{Term: req.Term, Success: true}
 			return nil

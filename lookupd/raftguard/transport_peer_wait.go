@@ -41,6 +41,6 @@ func (t *Transport) waitForPeer(id raft.ServerID, term uint64) {
 // configuration.
 func (t *Transport) replicates(id raft.ServerID, term uint64) bool {
 	r := t.raft.Load()
-	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
-		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
+	leads := r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+	return leads && slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }

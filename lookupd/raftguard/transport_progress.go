@@ -65,7 +65,8 @@ func (p *progressTable) record(id raft.ServerID, req *raft.AppendEntriesRequest,
 		case failedToStore(req, resp):
 			peer.Blocked = true
 		case resp.Success && !isHeartbeat(req):
-			peer.Blocked, peer.snapshotSent = false, false
+			peer.Blocked = false
+			peer.snapshotSent = false
 		}
 		if size > bulkBytes {
 			peer.BusyUntil = time.Now().Add(entriesGap)

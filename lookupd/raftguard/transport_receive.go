@@ -59,7 +59,8 @@ func (t *Transport) deliver(rpc raft.RPC) bool {
 }
 
 // awaitRaft waits until Raft has handled all delivered requests. It returns false if the transport is
-// closed first. Raft handles one request at a time, and ignores one of term 0.
+// closed first. Raft handles one request at a time, so it receives the injected request only after
+// the earlier ones. That request has term 0 and no entries, and changes neither the term nor the log.
 func (t *Transport) awaitRaft() bool {
 	return t.deliver(raft.RPC{
 		Command:  &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},

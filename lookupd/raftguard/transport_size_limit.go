@@ -66,7 +66,11 @@ func (l *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (s
 	return peer.writeLatency > slowTransfer/2
 }
 
-// adapt adapts the peer's size limit to the duration or failure of a request.
+// adapt updates the peer's size limit after req, which took the given time and ended with err. The limit
+// follows the largest request that the link can carry well within rpcTimeout.
+//
+// Requests without entry data measure the round trip. It is subtracted from the duration of the other
+// requests, as is the peer's write latency, because a smaller request would shorten neither.
 func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, took time.Duration, err error) {
 	size := 0
 	for _, entry := range req.Entries {
@@ -78,13 +82,18 @@ func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, to
 	transfer := took - peer.roundTrip - peer.writeLatency // the part that depends on the size
 	switch limit := max(peer.maxBytes, minRequestBytes); {
 	case size == 0 && err != nil:
+		// The failure measures no round trip, and the size cannot have caused it.
 	case size == 0 && (peer.roundTrip == 0 || took < peer.roundTrip):
+		// The first or a shorter time is adopted immediately, because delays only add to a round trip.
 		peer.roundTrip = took
-	case size == 0: // probably delayed by other requests
+	case size == 0:
+		// Other requests have probably delayed this one, so the estimate rises only slowly.
 		peer.roundTrip += (took - peer.roundTrip) / 16
 	case err != nil || transfer > slowTransfer:
+		// The request came close to the timeout, or may have exceeded it.
 		peer.maxBytes = max(limit/2, minRequestBytes)
 	case size > limit/2 && 2*transfer < fastTransfer:
+		// A request of twice the size would be in time too. A request far below the limit cannot show that.
 		peer.maxBytes = min(2*limit, maxRequestBytes)
 	}
 	l.peers[id] = peer

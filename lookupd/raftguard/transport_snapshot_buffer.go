@@ -70,7 +70,8 @@ func (b *snapshotBuffer) Write(p []byte) (int, error) {
 		}
 		last := &b.chunks[len(b.chunks)-1]
 		n := min(len(rest), snapshotChunk-len(*last))
-		*last, rest = append(*last, rest[:n]...), rest[n:]
+		*last = append(*last, rest[:n]...)
+		rest = rest[n:]
 	}
 	return len(p), nil
 }

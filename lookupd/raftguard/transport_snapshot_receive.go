@@ -65,22 +65,26 @@ func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 	}
 }
 
-// forwardSnapshot checks s and delivers it to Raft. It runs in forwardRPCs, so no other request of a
-// peer changes the log between the check and the installation.
+// forwardSnapshot checks the completely received snapshot s with the function of CheckSnapshots. It then
+// delivers s to Raft, or answers the sender itself. It runs in forwardRPCs, so no other request of a peer
+// changes the log between the check and the installation.
 func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 	defer s.buffer.discard()
+
+	// The check reads the log, so Raft must first finish any earlier append. r is nil only before Attach.
 	r := t.raft.Load()
 	if r != nil && !t.awaitRaft() {
-		return
+		return // the transport is closed
 	}
 
-	data, err := s.buffer.take()
+	data, err := s.buffer.take() // fails if the buffer was discarded to limit the memory
 	if check := t.checkSnapshot.Load(); err == nil && check != nil {
 		err = (*check)(s.req)
 	}
 	term := t.currentTerm()
 	switch {
 	case errors.Is(err, ErrSnapshotRedundant):
+		// This server has all entries of the snapshot. A success lets the leader continue after them.
 		s.rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: true}, nil)
 		return
 	case err != nil:
@@ -91,9 +95,12 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 	// Raft would discard the snapshot after an election, and a transfer that saturates a link can cause
 	// one at every attempt. A snapshot holds only committed entries, which every later leader has too,
 	// so it is installed on behalf of the current leader. The response deposes the sender.
-	if s.req.Term < term {
+	if s.req.Term < term { // r is not nil, because term would be 0
 		address, id := r.LeaderWithID()
-		s.req.Term, s.req.ID, s.req.Addr, s.req.Leader = term, []byte(id), []byte(address), []byte(address)
+		s.req.Term = term
+		s.req.ID = []byte(id)
+		s.req.Addr = []byte(address)
+		s.req.Leader = []byte(address)
 	}
 	s.rpc.Reader = data
 	if t.deliver(s.rpc) && r != nil {

@@ -24,7 +24,10 @@ func (t *Transport) InstallSnapshot(
 	default:
 		t.progress.update(id, func(peer *Progress) { peer.snapshots++ })
 		err = t.bulk.InstallSnapshot(id, addressOf(id, target), req, resp, snapshotReader{data, &t.progress, id})
-		t.progress.update(id, func(peer *Progress) { peer.snapshots, peer.snapshotSent = peer.snapshots-1, true })
+		t.progress.update(id, func(peer *Progress) {
+			peer.snapshots--
+			peer.snapshotSent = true
+		})
 	}
 
 	if err != nil {

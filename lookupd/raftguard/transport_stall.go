@@ -58,14 +58,15 @@ func (g *stallGate) check() error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !began.Equal(g.stalled) {
+	if !began.Equal(g.stalled) { // this write has not closed the gate yet
 		if now.Sub(g.closed) >= stallWindow {
 			g.repeats = 0
 		}
 		if now.Sub(began) < g.limitLocked(began) {
 			return nil
 		}
-		g.stalled, g.closed = began, now
+		g.stalled = began
+		g.closed = now
 		g.repeats++
 		g.log.Error("a raft log write is stalled; suspending heartbeats so that another member becomes the leader",
 			"for", now.Sub(began).Round(time.Millisecond))
