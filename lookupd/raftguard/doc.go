@@ -122,7 +122,7 @@
 //   - replica's raftLog.DeleteRange deletes less of a prefix than Raft requests, and refuses to delete a
 //     suffix with an applied entry. It relies on a TrailingLogs of 1, with which only a suffix includes the
 //     last entry. Tests: replica.TestCompactionLimitsTrailingEntriesByCountAndSize,
-//     replica.TestMemberExitsIfRestoredOldCopiesContradictItsLog.
+//     replica.TestDeletingAnAppliedEntryIsFatal.
 //   - wal.Log discards all earlier entries when it stores one after a gap. It relies on Raft leaving a gap
 //     only where a snapshot covers the entries. Test: wal.TestLogMatchesAListUnderRandomOperations.
 //   - A member restores its registry before Raft starts, and fsm.Machine skips the entries that Raft then
@@ -135,8 +135,9 @@
 //     cannot change the lease. It relies on Raft loading that field atomically for each use. Test:
 //     replica.TestSetTimeoutsChangesTheLeaseOfARunningLeader.
 //   - replica's tuner.tune raises and lowers the heartbeat timeout to restart a candidate's election timer.
-//     It relies on ReloadConfig notifying the candidate when that timeout decreases. Test:
-//     TestLowerHeartbeatTimeoutRestartsTheElectionTimer.
+//     It relies on ReloadConfig notifying the candidate when that timeout decreases. Tests:
+//     TestLowerHeartbeatTimeoutRestartsTheElectionTimer,
+//     replica.TestTunerChangesTheTimeoutOfARunningElection.
 //   - adaptiveConn extends the deadline of a request to a slow peer, and progressConn that of a transfer
 //     that makes progress. They rely on the NetworkTransport calling SetDeadline once before each request.
 //     Tests: TestRequestTimeoutGrowsForASlowPeer, replica.TestSlowSnapshotCompletes.
