@@ -227,21 +227,33 @@ func (cf *clusterFlags) applyDefaults(cmd *cobra.Command) {
 	}
 }
 
-// missing returns a function that gives the reason why a fault kind is unavailable, or "". It
-// opens and closes the cluster to find out.
-func (cf *clusterFlags) missing(ctx context.Context) (func(env.Kind) string, error) {
+// An availability has the reason why each drill and fault kind is unavailable, or "".
+type availability struct {
+	drills map[*drill.Drill]string
+	kinds  map[env.Kind]string
+}
+
+// availability opens and closes the cluster to find out what can run on it.
+func (cf *clusterFlags) availability(ctx context.Context) (availability, error) {
+	a := availability{drills: make(map[*drill.Drill]string), kinds: make(map[env.Kind]string)}
 	dir, err := os.MkdirTemp("", "nsqdrill-")
 	if err != nil {
-		return nil, err
+		return a, err
 	}
 	defer os.RemoveAll(dir)
 	e, err := cf.open(ctx, dir, false, 1)
 	if err != nil {
-		return nil, err
+		return a, err
 	}
-	missing := make(map[env.Kind]string)
+
+	for _, d := range drill.Catalogue {
+		a.drills[d] = d.Unavailable(e)
+		if cf.olderBinDir != "" && d.Name != "rolling-upgrade" {
+			a.drills[d] = "--older-bin-dir requires rolling-upgrade to be the only drill"
+		}
+	}
 	for _, k := range env.Kinds() {
-		missing[k] = e.Missing(k)
+		a.kinds[k] = e.Missing(k)
 	}
-	return func(k env.Kind) string { return missing[k] }, e.Close()
+	return a, e.Close()
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +15,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 // binDir returns the flag that selects daemons built from the current source.
@@ -77,6 +81,29 @@ func TestExplain(t *testing.T) {
 	code, stdout, _ := call(t.Context(), "explain", "leader-kill")
 	if code != 0 || !strings.Contains(stdout, "kill -9 the leader") || !strings.Contains(stdout, "without an acknowledged write") {
 		t.Errorf("exit code %d, output %q; want 0 and the description and bounds of leader-kill", code, stdout)
+	}
+}
+
+func TestListShowsOnlyTheDrillsThatWouldRun(t *testing.T) {
+	ctx := timelimit.WithMinimum(t.Context(), nsqtest.Timeout)
+	member := lookupdtest.Start(t)
+	live := []string{"list", "--lookupd-http-address=" + member.HTTP, "--exec-begin=kill,stop,pause=true", "--exec-end=kill,stop,pause=true"}
+	withNSQD := append(slices.Clone(live), "--nsqd-http-address="+nsqdtest.Start(t, member.TCP).HTTP)
+	for _, tt := range []struct {
+		args                   []string
+		available, unavailable string
+	}{
+		{live, "leader-kill leader-stop", "nsqd-crash poison-message leader-isolated"},
+		{withNSQD, "nsqd-crash poison-message", "nsqd-pause single-address owner-crash owner-back nsqd-rolling-restart"},
+		{[]string{"list", "--env=processes", "--no-disks", binDir(t)}, "nsqd-pause single-address owner-crash", "rolling-upgrade"},
+	} {
+		code, stdout, stderr := call(ctx, tt.args...)
+		for _, name := range strings.Fields(tt.available + " " + tt.unavailable) {
+			row := regexp.MustCompile(`(?m)^` + name + ` +(\S+)`).FindStringSubmatch(stdout)
+			if code != 0 || row == nil || (row[1] == "unavailable:") != strings.Contains(tt.unavailable, name) {
+				t.Errorf("%v: exit code %d, and the row of %s is %q\n%s", tt.args, code, name, row, stderr)
+			}
+		}
 	}
 }
 

@@ -94,11 +94,14 @@ connects to the one that the flags name. It injects no faults.`,
   nsqdrill list --env=processes`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			missing, err := where.missing(cmd.Context())
+			missing, err := where.availability(cmd.Context())
 			if err != nil {
 				return err
 			}
 			p.printAvailability(missing)
+			if where.external() && !where.consent {
+				fmt.Fprintln(p.stdout, "No drill runs on this cluster without --yes-break-it.")
+			}
 			return nil
 		},
 	}
@@ -107,11 +110,11 @@ connects to the one that the flags name. It injects no faults.`,
 }
 
 // printAvailability prints the drills and fault kinds, with the reason for each unavailable one.
-func (p *program) printAvailability(missing func(env.Kind) string) {
+func (p *program) printAvailability(missing availability) {
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, d := range drill.Catalogue {
 		why := d.Explain
-		if w := d.Missing(missing); w != "" {
+		if w := missing.drills[d]; w != "" {
 			why = "unavailable: " + w
 		}
 		fmt.Fprintf(table, "%s\t%s\n", d.Name, why)
@@ -122,7 +125,7 @@ func (p *program) printAvailability(missing func(env.Kind) string) {
 	var can, reasons []string
 	cannot := make(map[string][]string)
 	for _, k := range env.Kinds() {
-		why := missing(k)
+		why := missing.kinds[k]
 		switch {
 		case why == "":
 			can = append(can, string(k))

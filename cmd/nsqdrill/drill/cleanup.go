@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"nsqraft/cmd/nsqdrill/drill/workload"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
 )
 
@@ -34,8 +35,8 @@ func removeExemption(ctx context.Context, x exemption) error {
 }
 
 // cleanUp deletes the topics of a stopped workload from a cluster that stays running, even if ctx is
-// canceled.
-func (inj *injector) cleanUp(ctx context.Context) error {
+// canceled. before has the problems that the nsqds had before the first fault.
+func (inj *injector) cleanUp(ctx context.Context, before map[string]workload.Problems) error {
 	ctx = context.WithoutCancel(ctx)
 	inj.screen.say("deleting the workload's topics")
 
@@ -51,11 +52,12 @@ func (inj *injector) cleanUp(ctx context.Context) error {
 		return inj.health.healthy(ctx) && inj.health.noSimulatedNSQDs(ctx)
 	})
 
-	ctx, cancel := timelimit.Context(ctx, removeWithin)
+	limited, cancel := timelimit.Context(ctx, removeWithin)
 	defer cancel()
-	if err := inj.load.Remove(ctx); err != nil {
+	if err := inj.load.Remove(limited); err != nil {
 		errs = append(errs, fmt.Errorf("delete the workload's topics: %w", err))
 	}
+	errs = append(errs, inj.clearAftermath(ctx, before))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrLeft, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/cmd/nsqdrill/drill/workload"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -44,6 +46,31 @@ func TestLiveRunCleansUpHoweverItEnds(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLiveRunEndsTheProblemsThatItsFaultsCaused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		var crashed bool
+		var refusalsEnd time.Time
+		m.onBegin = func(f env.Fault) {
+			crashed = f.Kind == env.Kill
+			refusalsEnd = time.Now().Add(time.Minute)
+		}
+		m.problems = func(nsqd string) workload.Problems {
+			if nsqd == "nsqd2" { // it had both problems before the run
+				return workload.Problems{CrashLoop: true, RefusedPublishes: true}
+			}
+			return workload.Problems{CrashLoop: crashed, RefusedPublishes: time.Now().Before(refusalsEnd)}
+		}
+		m.must(t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
+		if got := m.problems("nsqd1"); got != (workload.Problems{}) || len(m.broken) > 0 {
+			t.Errorf("nsqd1 still reports %+v, and the faults %v are active", got, m.broken)
+		}
+		if want := []string{"kill n1", "stop nsqd1"}; !slices.Equal(m.begun, want) {
+			t.Errorf("the faults were %v, want %v", m.begun, want)
+		}
+	})
 }
 
 func TestLiveRunAnnouncesWhatItDestroys(t *testing.T) {

@@ -147,6 +147,7 @@ type load interface {
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	StartTime(ctx context.Context, nsqd string) (int64, error)
 	DataID(ctx context.Context, nsqd string) (string, error)
+	Problems(ctx context.Context, nsqd string) workload.Problems
 	Reconnect()
 	Complete(context.Context) bool
 	LastReads(context.Context) error
@@ -226,6 +227,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd),
 	}
 
+	problems := inj.nsqdProblems(ctx)
 	head := o.Header
 	meanRunnable := sampleRunnable(o.Runnable)
 	stopContention := recordContention(e, rec)
@@ -251,7 +253,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	head.Runnable, head.Ran, head.Starts = meanRunnable(), inj.ran, inj.starts
 
 	if o.GoesOn && !o.Watch {
-		runErr = errors.Join(runErr, inj.cleanUp(ctx))
+		runErr = errors.Join(runErr, inj.cleanUp(ctx, problems))
 	}
 
 	if runErr != nil {
@@ -274,6 +276,13 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 // A localCluster is an environment whose daemons and links belong to nsqdrill, such as env.Processes.
 type localCluster interface {
 	BytesSent(from, to string) uint64
+}
+
+// Unavailable returns the reason why a run that selects d would skip it in e, or "" if d would run. It
+// assumes that the user consents to faults.
+func (d *Drill) Unavailable(e env.Env) string {
+	_, local := e.(localCluster)
+	return missing(e, d, Options{Copies: local})
 }
 
 // available returns the drills that o selects and that can run in e, if the user consents to faults.

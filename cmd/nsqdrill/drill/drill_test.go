@@ -41,6 +41,7 @@ type fakeCluster struct {
 	onBegin        func(env.Fault)
 	durability     map[string]history.Durability
 	exemption      fakeExemption
+	problems       func(nsqd string) workload.Problems
 
 	reconnected time.Time // when all nsqds are listed again
 
@@ -218,6 +219,13 @@ func (m *fakeCluster) Look(context.Context, []string, time.Duration) error { ret
 
 func (m *fakeCluster) Held(_ context.Context, nsqd string) ([]history.Held, error) {
 	return []history.Held{{At: m.rec.Now(), Node: nsqd, Topic: "m", Channel: "c", Messages: 7}}, nil
+}
+
+func (m *fakeCluster) Problems(_ context.Context, nsqd string) workload.Problems {
+	if m.problems == nil {
+		return workload.Problems{}
+	}
+	return m.problems(nsqd)
 }
 
 func (m *fakeCluster) LastReads(context.Context) error { return m.lastErr }

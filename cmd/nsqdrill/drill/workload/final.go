@@ -14,6 +14,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
 	"nsqraft/internal/api/cluster"
+	measured "nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
@@ -216,6 +217,23 @@ func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, e
 	return all, err
 }
 
+// Problems are the health problems that an nsqd still reports for a while after their cause has ended.
+type Problems struct {
+	CrashLoop        bool
+	RefusedPublishes bool // for lack of a replica
+}
+
+// Problems returns the current problems of an nsqd, or none if it does not respond.
+func (w *Workload) Problems(ctx context.Context, nsqd string) Problems {
+	n, err := w.nsqd(nsqd)
+	if err != nil {
+		return Problems{}
+	}
+	stats, _ := queueStatsOf(ctx, n, w.names.messages()) // zero after an error
+	refused, _ := stats.Refusals.PublishProblem(measured.NotReplicated)
+	return Problems{CrashLoop: stats.Crashes.Looping(), RefusedPublishes: refused}
+}
+
 // StartTime returns the Unix time at which an nsqd started, according to its own clock.
 func (w *Workload) StartTime(ctx context.Context, nsqd string) (int64, error) {
 	n, err := w.nsqd(nsqd)
@@ -254,6 +272,9 @@ type topicStats struct {
 type queueStats struct {
 	Topics []topicStats      `json:"topics"`
 	Copies cluster.OwnCopies `json:"copies"` // zero without replication
+
+	Refusals measured.Refusals `json:"refusals"`
+	Crashes  measured.Crashes  `json:"crashes"`
 }
 
 // statsOf returns an nsqd's statistics of topic, or none if it does not have the topic.
