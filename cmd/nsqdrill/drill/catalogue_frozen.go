@@ -28,7 +28,7 @@ func frozenNSQD(inj *injector) {
 		if frozen.Err() != nil {
 			break
 		}
-		probe := history.Probe{Name: "frozen nsqd listed last", Order: true, Bound: listedLastWithin, Begin: x.record.Begin}
+		probe := history.Probe{Name: "frozen nsqd listed last", Order: true, Bound: listedLastWithin, Begin: inj.effectiveFrom(x)}
 		prober{inj, x, member}.measure(frozen, probe, topic, func(listed []string) bool {
 			return len(listed) == len(nsqds) && listed[len(listed)-1] == address
 		})

@@ -45,6 +45,15 @@ func (p prober) measure(limited context.Context, probe history.Probe, topic stri
 	p.probe(p.fault, probe, func() error { return p.load.AwaitProducers(limited, p.member, topic, want) })
 }
 
+// effectiveFrom returns the time from which a probe measures the reaction to x. A fault command may take
+// seconds to reach its host, and the cluster must not be blamed for that time.
+func (inj *injector) effectiveFrom(x *injectedFault) time.Duration {
+	if _, byCommand := inj.health.env.(*env.Hooks); byCommand {
+		return x.record.Began
+	}
+	return x.record.Begin
+}
+
 // probe calls wait, completes probe with its result, and records it with x.
 func (inj *injector) probe(x *injectedFault, probe history.Probe, wait func() error) {
 	inj.do(func(ctx context.Context) error {
@@ -117,7 +126,7 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 		defer p.newProducer("moved nsqd listed at its new address only", moving)()
 
 		dead := inj.beginOnBacklog(env.Fault{Kind: env.Kill}, nsqd)
-		p.await("killed nsqd dropped", dead.record.Begin, discoverWithin, known, noProducer)
+		p.await("killed nsqd dropped", inj.effectiveFrom(dead), discoverWithin, known, noProducer)
 		inj.end(dead)
 		inj.hold(down)
 
