@@ -26,34 +26,35 @@ between() {
 	cat "$work/new" >"$1"
 }
 
-# The paragraphs between the title and the first section of report.md are nsqraft's verdict,
-# upstream's verdict and their comparison. The last line is the command.
+# The paragraphs between the title and the first section of report.md are nsqraft's verdict, the results
+# of nsqraft and of upstream in their common drills, and their comparison. The last line is the command.
 awk '/^## / { exit } NR > 1 && NF' "$report/report.md" | sed "s/&#39;/'/g; s| (see repeated/report.html)||" >"$work/verdicts"
+sed -n 2p "$work/verdicts" | grep -q '^nsqraft, in the drills' ||
+	{ echo "$report is from an unfinished run or an older nsqdrill; for the latter, run: nsqdrill check $report" >&2; exit 1; }
 command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
 
-# row TITLE PATTERN [DEFAULT] prints a table row with the first group of PATTERN in each verdict.
+# row TITLE PATTERN [DEFAULT] prints a table row with the first group of PATTERN in each of the two results.
 row() {
 	printf '| %s |' "$1"
-	for line in 1 2; do
+	for line in 2 3; do
 		cell=$(sed -nE "${line}s/.* $2.*/\\1/p" "$work/verdicts")
-		test -n "$cell${3:-}" || { echo "verdict $line of $report/report.md does not match '$2'" >&2; exit 1; }
+		test -n "$cell${3:-}" || { echo "paragraph $line of $report/report.md does not match '$2'" >&2; exit 1; }
 		printf ' %s |' "${cell:-$3}"
 	done
 	echo
 }
 
 {
-	printf '\nResults of `%s` on %s cores:\n\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
+	printf '\nResults of `%s` on %s cores, in the drills that both can run:\n\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
 	printf '| | nsqraft | Upstream NSQ |\n|---|---|---|\n'
 	row 'Drills' '([0-9]+) drills injected'
 	row 'Longest write outage' 'longest write outage was ([^;]*)'
 	row 'Time until writes resume after quorum loss' 'writes resumed within ([^;]*)'
 	row 'Failed lookups' '([0-9,]+ of [0-9,]+ lookups failed[^;]*)'
 	row 'Incomplete lookups' '([0-9,]+ responses? omitted[^;]*)' 'none'
-	row 'Lost registrations' '([a-z]+ of [0-9,]+) acknowledged registrations' 'not tested'
 	row 'Lost messages' '([a-z]+ of [0-9,]+ acknowledged messages[^;.]*)'
 	echo
-	sed -E '1s/ [0-9]+ drills injected.*//; 2d; s/\*\*//g' "$work/verdicts"
+	sed -E '1s/(.*) ([0-9]+) drills injected.*/nsqraft ran \2 drills in all. \1/; 2,3d; s/\*\*//g' "$work/verdicts"
 	echo
 } >"$work/with"
 between "$docs/operations/fault-injection.md"

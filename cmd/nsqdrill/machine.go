@@ -5,13 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
 
-// machine describes the host for the report. dir must be on the file system that holds the
-// nodes' data.
-func machine(dir string) map[string]string {
+// machine describes the host for the report. fsync is the result of fsyncCost, or 0 if it failed.
+func machine(fsync time.Duration) map[string]string {
 	m := map[string]string{
 		"os":    runtime.GOOS + "/" + runtime.GOARCH,
 		"cores": fmt.Sprint(runtime.NumCPU()),
@@ -23,8 +23,8 @@ func machine(dir string) map[string]string {
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		m["load before"], _, _ = strings.Cut(string(text), " ")
 	}
-	if d, err := fsyncCost(dir); err == nil {
-		m["fsync of 4 KiB"] = d.Round(10 * time.Microsecond).String()
+	if fsync > 0 {
+		m["fsync of 4 KiB"] = fsync.Round(10 * time.Microsecond).String()
 	}
 	return m
 }
@@ -60,7 +60,8 @@ func memory() int64 {
 // fsyncs is the number of samples that fsyncCost takes.
 const fsyncs = 20
 
-// fsyncCost returns the mean time to write and fsync 4 KiB in dir.
+// fsyncCost returns the median time to write and fsync 4 KiB in dir. Unlike the mean, it does not
+// make a fast disk look slow after one delay.
 func fsyncCost(dir string) (time.Duration, error) {
 	f, err := os.Create(filepath.Join(dir, "fsync.tmp"))
 	if err != nil {
@@ -69,14 +70,17 @@ func fsyncCost(dir string) (time.Duration, error) {
 	defer os.Remove(f.Name())
 	defer f.Close()
 	block := make([]byte, 4096)
-	begun := time.Now()
+	var took []time.Duration
 	for range fsyncs {
+		begun := time.Now()
 		if _, err := f.Write(block); err != nil {
 			return 0, err
 		}
 		if err := f.Sync(); err != nil {
 			return 0, err
 		}
+		took = append(took, time.Since(begun))
 	}
-	return time.Since(begun) / fsyncs, nil
+	slices.Sort(took)
+	return took[fsyncs/2], nil
 }

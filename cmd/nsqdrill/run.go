@@ -217,6 +217,9 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 		return nil, err
 	}
 
+	// A starting cluster would delay the fsyncs. If they fail, the usual bounds apply.
+	fsync, _ := fsyncCost(dir)
+
 	t.place.copies = !stock && t.opts.NeedCopies()
 	e, err := t.place.open(ctx, filepath.Join(dir, "nodes"), stock, t.opts.Seed)
 	if err != nil {
@@ -234,7 +237,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	}
 	opts.Watch = opts.GoesOn && !t.place.consent
 	opts.Load.Grace, opts.Load.Tombstone, opts.Like = t.place.grace, t.place.tombstone, like
-	opts.Header = p.header(t, dir)
+	opts.Header = p.header(t, dir, fsync)
 	opts.Runnable = runnable
 
 	run, err := runAndClose(ctx, e, opts)
@@ -285,19 +288,24 @@ func checkRun(ctx context.Context, run *history.Run, dir string, limits history.
 	return r
 }
 
-func (p *program) header(t *runFlags, dir string) history.Header {
-	return history.Header{
+// header returns the conditions of a run whose files are in dir. fsync is as in machine.
+func (p *program) header(t *runFlags, dir string, fsync time.Duration) history.Header {
+	h := history.Header{
 		ID:        fmt.Sprintf("%s-%d", time.Now().UTC().Format("20060102T150405Z"), t.opts.Seed),
 		Started:   time.Now(),
 		Command:   t.command,
 		Versions:  map[string]string{"nsqdrill": version.Version},
-		Machine:   machine(dir),
+		Machine:   machine(fsync),
 		Cores:     runtime.NumCPU(),
 		TimeScale: max(1, t.opts.Load.TimeScale),
 		Grace:     t.place.grace,
 		Inactive:  t.place.inactive,
 		Tombstone: t.place.tombstone,
 	}
+	if t.place.local() { // the disks of other clusters are not measured
+		h.Fsync, h.Disk = fsync, dir
+	}
+	return h
 }
 
 // check validates the drill names and flag values.

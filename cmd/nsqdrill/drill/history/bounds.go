@@ -19,10 +19,38 @@ func BoundOf(drill string) (b Bound, ok bool) {
 	return b, ok
 }
 
+const (
+	// slowFsync is the longest fsync that the bounds allow for.
+	slowFsync = 5 * time.Millisecond
+	// commitFsyncs and electionFsyncs are the fsyncs in sequence that a write waits for, without and with a
+	// change of the leader. A commit is synced by the leader and then by a follower.
+	commitFsyncs   = 2
+	electionFsyncs = 11
+)
+
+// BoundOf is like the function BoundOf, but adds the time of the necessary fsyncs if the disk of the
+// run is slow.
+func (h *Header) BoundOf(drill string) (b Bound, ok bool) {
+	b, ok = BoundOf(drill)
+	if h.Fsync <= slowFsync {
+		return b, ok
+	}
+	wait := electionFsyncs * h.Fsync
+	if b.LeaderChanges == 0 {
+		wait = commitFsyncs * h.Fsync
+	}
+	for _, limit := range []*time.Duration{&b.WriteGap, &b.Recovery, &b.EachMember} {
+		if *limit > 0 {
+			*limit += wait
+		}
+	}
+	return b, ok
+}
+
 // anyNumber is the value of Bound.LeaderChanges that means no limit.
 const anyNumber = -1
 
-// bounds assume --raft-timing=lan and at least two processors.
+// bounds assume --raft-timing=lan, at least two processors, and an fsync within slowFsync.
 var bounds = map[string]Bound{
 	"leader-kill":          {WriteGap: time.Second, LeaderChanges: 1},
 	"leader-stop":          {WriteGap: 150 * time.Millisecond, LeaderChanges: 1},

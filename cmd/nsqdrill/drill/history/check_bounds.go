@@ -36,7 +36,7 @@ func checkBounds(e *evidence) []*finding {
 // drill checks the bounds of one drill. times contains the indexes of its episodes in episodes
 // and figures.
 func (e *evidence) drill(name string, times []int, episodes []*episode, figures []Figure) []*finding {
-	b, promised := BoundOf(name)
+	b, promised := e.run.Header.BoundOf(name)
 	gap := newFinding("drill/"+name+"/writes", false, "Writes continue on surviving members.")
 	recovery := newFinding("drill/"+name+"/recovery", false, "Writes resume after the fault ends.")
 	changes := newFinding("drill/"+name+"/leaders", false, "The leader changes no more often than the drill allows.")

@@ -88,6 +88,13 @@ func (r *Run) Saturated() bool {
 	return e.saturated(interval{0, r.Header.Length}) != nil
 }
 
+// ForeignShare returns the share of the CPUs that other programs used during the run, and whether that
+// is enough to delay the cluster. The share is 0 if it was not measured.
+func (r *Run) ForeignShare() (share float64, significant bool) {
+	s := (&evidence{run: r}).starvationIn(interval{0, r.Header.Length})
+	return s.share, s.share >= minForeignShare
+}
+
 // RecoveryTimeout is how long nsqdrill waits for a healthy cluster after a fault has ended.
 const RecoveryTimeout = time.Minute
 

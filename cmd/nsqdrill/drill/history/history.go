@@ -253,6 +253,11 @@ type Header struct {
 	Runnable float64 `json:"runnable,omitempty"`
 	Cores    int     `json:"cores,omitempty"`
 
+	// Fsync is the median time of an fsync in the directory Disk, which holds the members' data. Both
+	// are zero unless the members are local processes.
+	Fsync time.Duration `json:"fsync,omitempty"`
+	Disk  string        `json:"disk,omitempty"`
+
 	// Copies reports that message replication was required: an nsqd acknowledges a message only
 	// after a replica has stored it.
 	Copies bool `json:"copies,omitempty"`

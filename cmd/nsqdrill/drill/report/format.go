@@ -93,6 +93,15 @@ func plainUpTo(s string, limit int) string {
 	return b.String()
 }
 
+// shellCommand is like plain, but keeps the whole text and its tabs, so that the command can be copied.
+func shellCommand(s string) string {
+	parts := strings.Split(s, "\t")
+	for i, part := range parts {
+		parts[i] = plainUpTo(part, len(part))
+	}
+	return strings.Join(parts, "\t")
+}
+
 // oneLine is like plain, but collapses all white space, including newlines.
 func oneLine(s string) string { return plain(strings.Join(strings.Fields(s), " ")) }
 

@@ -59,7 +59,7 @@ func (r *Report) junit() ([]byte, error) {
 		Name:       strings.TrimSpace("nsqdrill " + oneLine(j.Run.Profile)),
 		Timestamp:  j.Run.Started.UTC().Format("2006-01-02T15:04:05"),
 		Time:       fmt.Sprintf("%.3f", j.Run.Length),
-		Properties: []property{{"command", plain(j.Run.Command)}, {"seed", fmt.Sprint(j.Run.Seed)}, {"verdict", j.Verdict.Sentence}},
+		Properties: []property{{"command", shellCommand(j.Run.Command)}, {"seed", fmt.Sprint(j.Run.Seed)}, {"verdict", j.Verdict.Sentence}},
 	}
 
 	for _, c := range r.Claims {

@@ -28,6 +28,7 @@ func (r *Report) markdown() ([]byte, error) {
 		say("The run did not finish normally: %s\n", md(r.Broken))
 	}
 	if r.Baseline != nil {
+		say("%s %s\n", commonHeading, mdParagraph(r.commonFacts()))
 		say("Upstream NSQ, with the same drills and seed: %s\n", mdParagraph(r.stockFacts()))
 		say("**%s**\n", mdParagraph(r.versusSentence()))
 	}
@@ -66,7 +67,7 @@ func (r *Report) markdown() ([]byte, error) {
 		say("- %s: %s", md(p.Name), md(p.Value))
 	}
 	if j.Run.Command != "" {
-		say("\nTo repeat this run:\n\n    %s", oneLine(j.Run.Command))
+		say("\nTo repeat this run:\n\n    %s", strings.ReplaceAll(shellCommand(j.Run.Command), "\n", "\n    "))
 	}
 	return []byte(b.String()), nil
 }

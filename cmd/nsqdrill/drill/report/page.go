@@ -38,6 +38,7 @@ type page struct {
 	Ruling     string
 	Facts      string
 	Broken     string
+	Common     string // the summary of the drills that the baseline also made
 	Stock      string // the summary of the baseline; "": there is none
 	Cards      []card
 	Violations []violation // violated invariants and missed bounds
@@ -90,11 +91,11 @@ func (r *Report) page() *page {
 	scene := newScene(r.Run, j.Episodes)
 	p := &page{
 		Style: template.CSS(pageStyle), Title: "nsqdrill " + oneLine(j.Run.ID), Run: j.Run,
-		Verdict: r.verdictMark(), Ruling: ruling(r), Facts: facts(r, j), Broken: plain(r.Broken),
+		Verdict: r.verdictMark(), Ruling: ruling(r, j), Facts: facts(r, j), Broken: plain(r.Broken),
 		Cards: cards(j, leaderless(r.Run, rolePeriodsOf(r.Run, newOutages(r.Run)))), Violations: r.violations(scene),
 		Timeline: scene.timeline(window{0, r.Run.Header.Length}), Legend: legend(scene.led), Files: r.files,
 		Closeups: closeups(scene), Drills: drillRows(j), Groups: groups(j),
-		Calls: callRows(j), Skipped: pairs(j.Run.Skipped), Conditions: conditionPairs(j), Command: plain(j.Run.Command),
+		Calls: callRows(j), Skipped: pairs(j.Run.Skipped), Conditions: conditionPairs(j), Command: shellCommand(j.Run.Command),
 	}
 	if !j.Run.Started.IsZero() {
 		p.Started = j.Run.Started.UTC().Format("2 January 2006, 15:04:05 UTC")
@@ -115,6 +116,7 @@ func (r *Report) page() *page {
 
 	if b := r.Baseline; b != nil {
 		p.Stock, p.Compared, p.Caveats = r.stockFacts(), comparisons(j), caveats(j)
+		p.Common = r.commonFacts()
 		p.Results, p.Comparison = j.Versus, r.versusSentence()
 		p.StockLine = newScene(b.Run, j.Baseline.Episodes).timeline(window{0, b.Run.Header.Length})
 	}
@@ -181,6 +183,16 @@ func (s *scene) closeup(ep Episode) template.HTML {
 // without.
 func cost(ep Episode) float64 { return ep.WriteGap + 1000*float64(ep.LookupsFailed) }
 
+// omissionsInDrillsOf counts the responses of j that omitted a live nsqd in the drills that other also made.
+func omissionsInDrillsOf(j, other *JSON) (n int) {
+	for _, d := range j.Drills {
+		if other.ran(d.Name) {
+			n += d.LookupsLacking
+		}
+	}
+	return n
+}
+
 // cards returns the headline measurements. noLeader are the periods without a leader.
 func cards(j *JSON, noLeader []window) []card {
 	made, failed := lookups(j)
@@ -197,10 +209,11 @@ func cards(j *JSON, noLeader []window) []card {
 	cards = append(cards, lacking)
 
 	if b := j.Baseline; b != nil {
-		stock := card{Label: "Incomplete in upstream NSQ", Value: count(b.Missing.Lookups), Note: "with the same drills"}
+		stock := card{Label: "Incomplete in upstream NSQ", Value: count(b.Missing.Lookups), Note: "in " + plural(len(b.Drills), "drill", "drills")}
 		if b.Missing.Lookups > 0 {
 			stock.Note += ", for up to " + short(b.Missing.Longest)
 		}
+		stock.Note += "; nsqraft in the same drills: " + count(omissionsInDrillsOf(j, b))
 		cards = append(cards, stock)
 	}
 

@@ -46,6 +46,7 @@ func TestFailureHeadingsNameTheKindOfFailure(t *testing.T) {
 func TestPageWarnsOfAnOverloadedMachine(t *testing.T) {
 	run := sampleRun()
 	run.Header.Cores, run.Header.Runnable = 2, 9
+	run.Contention = []history.Contention{{To: run.Header.Length, Foreign: run.Header.Length / 2}}
 	page, err := (&Report{Run: run, Claims: claimsOf(run)}).html()
 	if err != nil || !strings.Contains(string(page), "The machine was overloaded") {
 		t.Errorf("the page lacks the warning; error: %v", err)

@@ -37,7 +37,7 @@ func (p printer) print() {
 		p.comparison()
 	}
 
-	p.paragraph(strings.Join(rulingParts(p.Report), "\n"))
+	p.paragraph(strings.Join(rulingParts(p.Report, p.document()), "\n"))
 	what, seen := factParts(p.Report, p.document())
 	if len(seen) == 0 {
 		p.line("", what+".")
@@ -46,7 +46,7 @@ func (p printer) print() {
 		p.line("  - ", strings.Join(seen, "\n"))
 	}
 	if command := p.Run.Header.Command; command != "" {
-		fmt.Fprintf(p.out, "\nTo repeat this run:\n  %s\n", oneLine(command)) // unwrapped, so that it can be copied
+		fmt.Fprintf(p.out, "\nTo repeat this run:\n  %s\n", shellCommand(command)) // unwrapped, so that it can be copied
 	}
 }
 
@@ -107,6 +107,7 @@ func (p printer) failures() {
 
 // comparison prints the results of upstream NSQ. Their table is too wide for a terminal.
 func (p printer) comparison() {
+	p.paragraph(commonHeading + " " + p.commonFacts())
 	p.paragraph("Upstream NSQ, with the same drills and seed: " + p.stockFacts())
 	if p.width == 0 {
 		table := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)

@@ -441,6 +441,24 @@ func TestReproduceCommandRepeatsTheDrill(t *testing.T) {
 	}
 }
 
+func TestCommandIsNeverCut(t *testing.T) {
+	long := "'--exec-begin=kill=ssh  -o '\\''a b'\\''\t" + strings.Repeat("x", 2*longestText) + "'"
+	run := sampleRun()
+	run.Header.Command = "nsqdrill run " + long + " --seed=7"
+	r := &Report{Run: run, Claims: claimsOf(run)}
+	var printed strings.Builder
+	r.Print(&printed)
+	files := writeReport(t, r)
+	for name, text := range map[string]string{
+		"the terminal": printed.String(), "report.md": files["report.md"], "the reproduction": reproduceCommand(run, "leader-kill"),
+		"report.html": html.UnescapeString(files["report.html"]), "junit.xml": html.UnescapeString(files["junit.xml"]),
+	} {
+		if !strings.Contains(text, long+" --seed=7") {
+			t.Errorf("%s lacks the whole command", name)
+		}
+	}
+}
+
 // Numbers from package history are formatted like the rest of the report.
 func TestFormatMeasurement(t *testing.T) {
 	for got, want := range map[string]string{

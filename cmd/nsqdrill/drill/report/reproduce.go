@@ -16,13 +16,13 @@ import (
 // violation may not occur in every repetition.
 const reproduceTimes = 10
 
-// shellWords matches the words of a shell command, including their single quotes.
-var shellWords = regexp.MustCompile(`(?:[^\s']|'[^']*')+`)
+// shellWords matches the words of a shell command, including their single quotes and backslashes.
+var shellWords = regexp.MustCompile(`(?:\\.|[^\s']|'[^']*')+`)
 
 // reproduceCommand returns a command that repeats one drill of run reproduceTimes times in the same
 // environment. It returns "" if drill is empty or the run has no recorded command.
 func reproduceCommand(run *history.Run, drill string) string {
-	words := shellWords.FindAllString(oneLine(run.Header.Command), -1)
+	words := shellWords.FindAllString(shellCommand(run.Header.Command), -1)
 	if len(words) < 2 || drill == "" {
 		return ""
 	}

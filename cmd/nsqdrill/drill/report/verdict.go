@@ -12,19 +12,20 @@ import (
 // sentence returns the verdict as quotable text: the result and the most important
 // measurements.
 func sentence(r *Report, j *JSON) string {
-	return ruling(r) + " " + facts(r, j)
+	return ruling(r, j) + " " + facts(r, j)
 }
 
 // ruling returns the result with the circumstances that qualify it.
-func ruling(r *Report) string { return strings.Join(rulingParts(r), " ") }
+func ruling(r *Report, j *JSON) string { return strings.Join(rulingParts(r, j), " ") }
 
 // rulingParts returns the statements of the ruling.
-func rulingParts(r *Report) []string {
-	overload := overloadText(&r.Run.Header)
+func rulingParts(r *Report, j *JSON) []string {
+	overload := overloadText(r.Run)
 	parts := []string{seriesText(r), verdictText(r), customText(r), repetitionText(r), overload}
 	if r.ExitCode() == exitInconclusive && slices.ContainsFunc(r.Claims, starved) { // the overload is then a cause
 		parts = []string{seriesText(r), overload, verdictText(r), customText(r), repetitionText(r)}
 	}
+	parts = append(parts, slowDiskText(r, j))
 	return slices.DeleteFunc(parts, func(part string) bool { return part == "" })
 }
 
@@ -48,14 +49,17 @@ func customText(r *Report) string {
 // overloaded.
 const overloadFactor = 2
 
-// overloadText states that the machine was overloaded, or returns "" if it was not.
-func overloadText(h *history.Header) string {
-	if h.Cores == 0 || h.Runnable <= float64(overloadFactor*h.Cores) {
+// overloadText states that other programs overloaded the machine, or returns "" if they did not. The number
+// of runnable threads alone does not show that, because it includes the cluster and the workload.
+func overloadText(run *history.Run) string {
+	h := &run.Header
+	share, significant := run.ForeignShare()
+	if !significant || h.Cores == 0 || h.Runnable <= float64(overloadFactor*h.Cores) {
 		return ""
 	}
-	return fmt.Sprintf("The machine was overloaded, with an average of %.1f runnable threads on %s; "+
-		"this can cause missed bounds and timeouts.",
-		h.Runnable, plural(h.Cores, "core", "cores"))
+	return fmt.Sprintf("The machine was overloaded: other programs used %.0f %% of its %s, "+
+		"and an average of %.1f threads were runnable; this can cause missed bounds and timeouts.",
+		100*share, plural(h.Cores, "core", "cores"), h.Runnable)
 }
 
 // naming returns a clause that names the first of headlines, which must not be empty.
@@ -237,9 +241,15 @@ func omissions(j *JSON) string {
 	return fmt.Sprintf("%s (%s while nsqds reconnected after a rollback of the registry in %s)", text, share, strings.Join(names, ", "))
 }
 
-// stockFacts returns the facts of the baseline run. r must have a baseline.
+// commonHeading introduces the result of commonFacts.
+const commonHeading = "nsqraft, in the drills that upstream NSQ also ran:"
+
+// commonFacts returns the facts of the drills that the baseline also made. r must have a baseline.
+func (r *Report) commonFacts() string { return facts(r, r.inCommonWith(r.Baseline)) }
+
+// stockFacts is like commonFacts, for the baseline run. r must have a baseline.
 func (r *Report) stockFacts() string {
-	s := facts(r.Baseline, r.document().Baseline)
+	s := facts(r.Baseline, r.Baseline.inCommonWith(r))
 	if r.Baseline.Broken != "" {
 		s += " That run did not finish normally: " + oneLine(r.Baseline.Broken) + "."
 	}

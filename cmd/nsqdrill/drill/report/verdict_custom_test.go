@@ -18,7 +18,7 @@ func TestVerdictStatesTheEffectOfACustomFault(t *testing.T) {
 		(&runBuilder{run: r.Run}).fault("custom", "custom", "n1", time.Second, 3*time.Second, 4*time.Second, "", "")
 		r.Run.Ops = []history.Op{{Kind: history.TimedWrite, Node: "n1", Call: 2_000 * ms, Return: 2_001 * ms, Outcome: outcome}}
 		r.Claims = history.Check(r.Run, history.Limits{})
-		if got := ruling(r); !strings.Contains(got, want) {
+		if got := ruling(r, r.document()); !strings.Contains(got, want) {
 			t.Errorf("the verdict lacks %q: %s", want, got)
 		}
 	}
@@ -30,7 +30,7 @@ func TestVerdictOfAViolationDoesNotDenyTheEffectOfACustomFault(t *testing.T) {
 		history.Claim{ID: "messages/delivered", Safety: true, Status: history.Violated},
 	)
 	(&runBuilder{run: r.Run}).fault("custom", "custom", "nsqd1", time.Second, 3*time.Second, 4*time.Second, "", "")
-	if got := ruling(r); !strings.Contains(got, "Safety is violated") || strings.Contains(got, "no effect") {
+	if got := ruling(r, r.document()); !strings.Contains(got, "Safety is violated") || strings.Contains(got, "no effect") {
 		t.Errorf("got %q, want the violation without a warning about the fault's effect", got)
 	}
 }
@@ -38,7 +38,7 @@ func TestVerdictOfAViolationDoesNotDenyTheEffectOfACustomFault(t *testing.T) {
 func TestVerdictNamesALateCommit(t *testing.T) {
 	late := linearizable(history.Missed)
 	late.Violations = []string{"late commit: topic t"}
-	if got := ruling(reportOf(late)); !strings.Contains(got, "late commit") || strings.Contains(got, "are linearizable") {
+	if got := ruling(reportOf(late), new(JSON)); !strings.Contains(got, "late commit") || strings.Contains(got, "are linearizable") {
 		t.Errorf("got %q, want the late commit instead of the invariant's title", got)
 	}
 }

@@ -79,12 +79,27 @@ func TestSeriesShowsItsWorstRun(t *testing.T) {
 	}
 }
 
-func TestVerdictStatesOverload(t *testing.T) {
-	for runnable, want := range map[float64]bool{0: false, 3.5: false, 100: true} {
+func TestVerdictBlamesOnlyOtherProgramsForAnOverload(t *testing.T) {
+	for _, tt := range []struct {
+		runnable float64
+		foreign  time.Duration // per CPU, in a run of 100 s; 0: not measured
+		want     bool
+	}{
+		{0, 80 * time.Second, false},
+		{3.5, 80 * time.Second, false},
+		{100, 80 * time.Second, true},
+		{4.2, 2 * time.Second, false},
+		{100, 2 * time.Second, false},
+		{100, 0, false},
+	} {
 		r := reportOf(writes("a", history.Missed, false))
-		r.Run.Header.Cores, r.Run.Header.Runnable = 2, runnable
-		if text := r.document().Verdict.Sentence; strings.Contains(text, "overloaded") != want {
-			t.Errorf("with %v runnable threads on 2 cores: %s", runnable, text)
+		h := &r.Run.Header
+		h.Length, h.Cores, h.Runnable = 100*time.Second, 2, tt.runnable
+		if tt.foreign > 0 {
+			r.Run.Contention = []history.Contention{{To: h.Length, Foreign: tt.foreign}}
+		}
+		if text := r.document().Verdict.Sentence; strings.Contains(text, "overloaded") != tt.want {
+			t.Errorf("with %+v on 2 cores: %s", tt, text)
 		}
 	}
 }
