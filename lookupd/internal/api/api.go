@@ -119,54 +119,54 @@ type Server struct {
 // NewServer returns a Server. When stopping is done, blocking queries return the current state
 // immediately and subscriptions end.
 func NewServer(stopping context.Context, c Config) *Server {
-	a := &Server{
+	s := &Server{
 		reg: c.Registry, member: c.Member, sessions: c.Sessions, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
 		tombstoneLifetime: c.TombstoneLifetime,
 		mutationTimeout:   max(c.MutationTimeout, minMutationTimeout),
 		full:              c.ConnectionsFull, completeStatus: c.CompleteStatus, accessReport: c.AccessReport,
 		stopping: stopping, policyTurns: newPolicyTurns(),
 	}
-	a.router = a.routes()
-	return a
+	s.router = s.routes()
+	return s
 }
 
 // Router returns the handler of all routes. It enforces Config.Rules.
-func (a *Server) Router() *httpapi.Router { return a.router }
+func (s *Server) Router() *httpapi.Router { return s.router }
 
-func (a *Server) routes() *httpapi.Router {
-	rt := httpapi.NewRouter(a.logger)
-	a.rules.Protect(rt)
+func (s *Server) routes() *httpapi.Router {
+	rt := httpapi.NewRouter(s.logger)
+	s.rules.Protect(rt)
 	v1 := func(method, path string, h httpapi.Handler) {
-		rt.V1(method, path, a.metrics.Timed(path, method, h))
+		rt.V1(method, path, s.metrics.Timed(path, method, h))
 	}
 
-	rt.PlainText("GET", "/ping", a.metrics.Timed("/ping", "GET", a.ping))
-	v1("GET", "/info", a.info)
+	rt.PlainText("GET", "/ping", s.metrics.Timed("/ping", "GET", s.ping))
+	v1("GET", "/info", s.info)
 
-	v1("GET", "/lookup", a.metrics.CountLookups(a.lookup))
-	v1("GET", "/topics", a.listTopics)
-	v1("GET", "/channels", a.listChannels)
-	v1("GET", "/nodes", a.listNodes)
-	v1("GET", "/unregistered", a.listUnregistered)
-	v1("GET", "/debug", a.dump)
-	rt.Upgrade(wire.SubscriptionPath, a.subscribe)
+	v1("GET", "/lookup", s.metrics.CountLookups(s.lookup))
+	v1("GET", "/topics", s.listTopics)
+	v1("GET", "/channels", s.listChannels)
+	v1("GET", "/nodes", s.listNodes)
+	v1("GET", "/unregistered", s.listUnregistered)
+	v1("GET", "/debug", s.dump)
+	rt.Upgrade(wire.SubscriptionPath, s.subscribe)
 
-	v1("POST", "/topic/create", withTopic(a.createTopic))
-	v1("POST", "/topic/delete", withTopic(a.deleteTopic))
-	v1("POST", "/topic/tombstone", withTopic(a.tombstoneTopic))
-	v1("POST", "/channel/create", withChannel(a.createChannel))
-	v1("POST", "/channel/delete", withChannel(a.deleteChannel))
-	v1("POST", "/topic/pause", withTopic(a.pauseTopic(true)))
-	v1("POST", "/topic/unpause", withTopic(a.pauseTopic(false)))
-	v1("POST", "/channel/pause", withChannel(a.pauseChannel(true)))
-	v1("POST", "/channel/unpause", withChannel(a.pauseChannel(false)))
-	a.journalRoutes(rt)
-	a.replicationRoutes(rt)
-	a.policyRoutes(rt)
+	v1("POST", "/topic/create", withTopic(s.createTopic))
+	v1("POST", "/topic/delete", withTopic(s.deleteTopic))
+	v1("POST", "/topic/tombstone", withTopic(s.tombstoneTopic))
+	v1("POST", "/channel/create", withChannel(s.createChannel))
+	v1("POST", "/channel/delete", withChannel(s.deleteChannel))
+	v1("POST", "/topic/pause", withTopic(s.pauseTopic(true)))
+	v1("POST", "/topic/unpause", withTopic(s.pauseTopic(false)))
+	v1("POST", "/channel/pause", withChannel(s.pauseChannel(true)))
+	v1("POST", "/channel/unpause", withChannel(s.pauseChannel(false)))
+	s.journalRoutes(rt)
+	s.replicationRoutes(rt)
+	s.policyRoutes(rt)
 
-	rt.PlainText("GET", "/livez", a.ping)
-	rt.PlainText("GET", "/readyz", a.readyz)
-	rt.Handle("GET", "/metrics", a.metrics.Handler())
+	rt.PlainText("GET", "/livez", s.ping)
+	rt.PlainText("GET", "/readyz", s.readyz)
+	rt.Handle("GET", "/metrics", s.metrics.Handler())
 
 	// As in upstream NSQ, this path has no trailing slash, unlike nsqd's.
 	rt.Handle("GET", "/debug/pprof", http.HandlerFunc(pprof.Index))
@@ -178,24 +178,24 @@ func (a *Server) routes() *httpapi.Router {
 		rt.Handle("GET", "/debug/pprof/"+profile, pprof.Handler(profile))
 	}
 
-	a.clusterRoutes(rt)
-	v1("GET", "/access", func(*http.Request) (any, error) { return a.accessReport(), nil })
+	s.clusterRoutes(rt)
+	v1("GET", "/access", func(*http.Request) (any, error) { return s.accessReport(), nil })
 	return rt
 }
 
-func (a *Server) ping(*http.Request) (any, error) { return "OK", nil }
+func (s *Server) ping(*http.Request) (any, error) { return "OK", nil }
 
-func (a *Server) info(*http.Request) (any, error) {
+func (s *Server) info(*http.Request) (any, error) {
 	return struct {
 		Version string `json:"version"`
 	}{version.Version}, nil
 }
 
 // readyz returns one line per check, with status 200 if all pass and 503 otherwise.
-func (a *Server) readyz(*http.Request) (any, error) {
+func (s *Server) readyz(*http.Request) (any, error) {
 	var text strings.Builder
 	ready := true
-	for _, c := range a.member.Health() {
+	for _, c := range s.member.Health() {
 		if c.Err != nil {
 			ready = false
 			fmt.Fprintf(&text, "[-]%s failed: %v\n", c.Name, c.Err)
@@ -203,7 +203,7 @@ func (a *Server) readyz(*http.Request) (any, error) {
 			fmt.Fprintf(&text, "[+]%s ok\n", c.Name)
 		}
 	}
-	if a.full() { // only a warning, because lookups still work
+	if s.full() { // only a warning, because lookups still work
 		fmt.Fprintf(&text, "[!]connections: the --max-connections limit is reached; further nsqd connections must wait\n")
 	}
 	if !ready {

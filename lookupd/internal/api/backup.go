@@ -32,10 +32,10 @@ const (
 )
 
 // backup serves GET /cluster/backup: a cluster.Backup header and a snapshot of the registry.
-func (a *Server) backup(r *http.Request) (any, error) {
+func (s *Server) backup(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), backupConsistent)
 	defer cancel()
-	view, about, err := a.member.Backup(ctx)
+	view, about, err := s.member.Backup(ctx)
 	if err != nil {
 		return nil, errNodeNotReady
 	}
@@ -48,17 +48,17 @@ func (a *Server) backup(r *http.Request) (any, error) {
 // restore serves POST /cluster/restore. It adds the data that the backup in the body has and the
 // registry lacks, and never removes anything. With ?dry_run=true it only reports the changes. A
 // backup of another cluster requires ?other_cluster=true.
-func (a *Server) restore(r *http.Request) (any, error) {
+func (s *Server) restore(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
 	}
-	about, then, err := readBackup(r.Body)
+	about, backup, err := readBackup(r.Body)
 	if err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BACKUP: "+err.Error())
 	}
 
-	own := a.member.ClusterID()
+	own := s.member.ClusterID()
 	if own == "" {
 		return nil, errNodeNotReady
 	}
@@ -68,23 +68,23 @@ func (a *Server) restore(r *http.Request) (any, error) {
 	}
 
 	// The plan lists what the registry lacks, so it needs a view with every committed change.
-	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
 	defer cancel()
-	now, err := a.reg.Consistent(ctx)
+	current, err := s.reg.Consistent(ctx)
 	if err != nil {
 		return nil, errNoLeader
 	}
 
 	elsewhere := about.ClusterID != own
-	lost := planRestore(now, then, elsewhere, fsm.CommandSet)
-	for a.reg.CommandSet() < lost.commandSet() && ctx.Err() == nil {
+	lost := planRestore(current, backup, elsewhere, fsm.CommandSet)
+	for s.reg.CommandSet() < lost.commandSet() && ctx.Err() == nil {
 		select { // a new cluster needs a moment to learn the command sets of its members
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
 		}
 	}
-	if known := a.reg.CommandSet(); known < lost.commandSet() {
-		lost = planRestore(now, then, elsewhere, known)
+	if known := s.reg.CommandSet(); known < lost.commandSet() {
+		lost = planRestore(current, backup, elsewhere, known)
 	}
 	lost.Backup = *about
 
@@ -92,7 +92,7 @@ func (a *Server) restore(r *http.Request) (any, error) {
 		return lost.Restored, nil
 	}
 	for some := range slices.Chunk(lost.mutations, restoreBatchSize) {
-		if err := commitAll(r.Context(), a.reg, some); err != nil {
+		if err := commitAll(r.Context(), s.reg, some); err != nil {
 			return nil, err
 		}
 	}
@@ -120,15 +120,15 @@ type restorePlan struct {
 	mutations []*fsmpb.Mutation // restore that data
 }
 
-// commandSet returns the oldest command set that includes all of l's mutations.
-func (l *restorePlan) commandSet() (set uint32) {
-	for _, m := range l.mutations {
+// commandSet returns the oldest command set that includes all of the plan's mutations.
+func (plan *restorePlan) commandSet() (set uint32) {
+	for _, m := range plan.mutations {
 		set = max(set, fsm.CommandSetOf(m))
 	}
 	return set
 }
 
-// planRestore returns the data that the backup then has and the registry now lacks: durable topics
+// planRestore returns the data that backup has and current, the registry, lacks: durable topics
 // and channels, their pauses, queue policies, the audit log, silences, replication records and incidents.
 // Registrations and ephemeral names are omitted, because the nsqds register them again.
 //
@@ -137,15 +137,15 @@ func (l *restorePlan) commandSet() (set uint32) {
 // operator may have unpaused it since. A deleted name is restored with its pause, unless the audit log
 // of the same cluster has a later unpause. Mutations newer than commandSet, the newest set that all members
 // support, are skipped.
-func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
-	l := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}}}
-	unpaused := unpausedSince(now, then)
-	for _, name := range then.TopicNames() {
+func planRestore(current, backup *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
+	plan := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}}}
+	unpaused := unpausedSince(current, backup)
+	for _, name := range backup.TopicNames() {
 		if wire.Ephemeral(name) {
 			continue
 		}
 
-		before, since := then.Paused(name), now.Paused(name)
+		before, since := backup.Paused(name), current.Paused(name)
 		pause := func(channel string, known bool) {
 			m := fsm.SetPaused(name, channel, true)
 			if !slices.Contains(before, channel) || slices.Contains(since, channel) {
@@ -153,71 +153,71 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 			}
 			queue := strings.TrimSuffix(name+"/"+channel, "/")
 			if fsm.CommandSetOf(m) > commandSet || !elsewhere && (known || unpaused[queue]) {
-				l.Skipped.Pauses++
+				plan.Skipped.Pauses++
 				return
 			}
-			l.mutations = append(l.mutations, m)
+			plan.mutations = append(plan.mutations, m)
 			if known {
-				l.Paused = append(l.Paused, queue)
+				plan.Paused = append(plan.Paused, queue)
 			} else {
-				l.CreatedPaused = append(l.CreatedPaused, queue)
+				plan.CreatedPaused = append(plan.CreatedPaused, queue)
 			}
 		}
 
 		var channels []string
-		topic := now.Topic(name)
+		topic := current.Topic(name)
 		if topic != nil {
 			channels = topic.Channels()
 		} else {
-			l.Topics = append(l.Topics, name)
-			l.mutations = append(l.mutations, fsm.CreateTopic(name))
+			plan.Topics = append(plan.Topics, name)
+			plan.mutations = append(plan.mutations, fsm.CreateTopic(name))
 		}
 		pause("", topic != nil)
 
-		for _, channel := range then.Topic(name).Channels() {
+		for _, channel := range backup.Topic(name).Channels() {
 			if wire.Ephemeral(channel) {
 				continue
 			}
 			_, known := slices.BinarySearch(channels, channel)
 			if !known {
-				l.Channels = append(l.Channels, name+"/"+channel)
-				l.mutations = append(l.mutations, fsm.CreateChannel(name, channel))
+				plan.Channels = append(plan.Channels, name+"/"+channel)
+				plan.mutations = append(plan.mutations, fsm.CreateChannel(name, channel))
 			}
 			pause(channel, known)
 		}
 	}
 
 	if commandSet >= commandset.AuditLog {
-		l.restoreNotes(now, then, elsewhere)
+		plan.restoreNotes(current, backup, elsewhere)
 	} else {
-		l.Skipped.Journal, l.Skipped.Notices = len(then.Journal()), len(then.Notices())
+		plan.Skipped.Journal, plan.Skipped.Notices = len(backup.Journal()), len(backup.Notices())
 	}
-	l.restorePolicies(now, then, elsewhere, commandSet)
-	l.restoreReplicaSets(now, then, commandSet)
-	l.restoreIncidents(now, then, elsewhere, commandSet)
+	plan.restorePolicies(current, backup, elsewhere, commandSet)
+	plan.restoreReplicaSets(current, backup, commandSet)
+	plan.restoreIncidents(current, backup, elsewhere, commandSet)
 
 	// The assignments of older nsqds are never restored. An outdated one could make the replica
 	// delete its messages, and running primaries report theirs again.
-	for c := range then.Copies() {
-		if now.Copy(c.Owner).Index == 0 {
-			l.Skipped.Copies++
+	for c := range backup.Copies() {
+		if current.Copy(c.Owner).Index == 0 {
+			plan.Skipped.Copies++
 		}
 	}
-	return l
+	return plan
 }
 
-// restoreNotes merges the audit log and the notices of then into now, by ID.
-func (l *restorePlan) restoreNotes(now, then *fsm.View, elsewhere bool) {
+// restoreNotes merges the audit log and the notices of backup into current, by ID.
+func (plan *restorePlan) restoreNotes(current, backup *fsm.View, elsewhere bool) {
 	var entries, notices []fsm.Note
-	entries, l.Skipped.Journal = mergeJournal(now, restorableJournal(now, then))
-	notices, l.Skipped.Notices = mergeNotices(now, then.Notices(), elsewhere)
+	entries, plan.Skipped.Journal = mergeJournal(current, restorableJournal(current, backup))
+	notices, plan.Skipped.Notices = mergeNotices(current, backup.Notices(), elsewhere)
 	for _, n := range entries {
-		l.mutations = append(l.mutations, fsm.Record(n.ID, n.Text))
+		plan.mutations = append(plan.mutations, fsm.Record(n.ID, n.Text))
 	}
 	for _, n := range notices {
-		l.mutations = append(l.mutations, fsm.Acknowledge(n.ID, n.Text))
+		plan.mutations = append(plan.mutations, fsm.Acknowledge(n.ID, n.Text))
 	}
-	l.Journal, l.Notices = len(entries), len(notices)
+	plan.Journal, plan.Notices = len(entries), len(notices)
 }
 
 // commitAll submits the mutations and waits until all are committed or one fails.

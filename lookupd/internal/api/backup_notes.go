@@ -51,20 +51,20 @@ func restoredID(id string) string {
 	return id
 }
 
-// restorableJournal returns the audit log of then. It marks the absences and losses that then has
-// imported as history, so that they do not revive an incident, and omits them if now has them.
-func restorableJournal(now, then *fsm.View) (entries []fsm.Note) {
+// restorableJournal returns the audit log of backup. It marks the absences and losses that backup has
+// imported as history, so that they do not revive an incident, and omits them if current has them.
+func restorableJournal(current, backup *fsm.View) (entries []fsm.Note) {
 	base := func(id string) string {
 		id, _, _ = strings.Cut(id, cluster.Renewed)
 		return id
 	}
 	present := make(map[string]bool)
-	for _, n := range now.Journal() {
+	for _, n := range current.Journal() {
 		present[base(n.ID)] = true
 	}
-	for _, n := range then.Journal() {
+	for _, n := range backup.Journal() {
 		incident := strings.HasPrefix(n.ID, cluster.AbsencePrefix) || strings.HasPrefix(n.ID, cluster.LossPrefix)
-		if incident && presence.FirstIndex(n) <= then.ImportedThrough() {
+		if incident && presence.FirstIndex(n) <= backup.ImportedThrough() {
 			if present[base(n.ID)] || len(base(n.ID)+presence.History) > fsm.MaxNoteID {
 				continue
 			}
@@ -76,14 +76,14 @@ func restorableJournal(now, then *fsm.View) (entries []fsm.Note) {
 }
 
 // unpausedSince returns the topics ("topic") and channels ("topic/channel") whose last pause or unpause
-// in the audit log of now is an unpause that then does not have.
-func unpausedSince(now, then *fsm.View) map[string]bool {
+// in the audit log of current is an unpause that backup does not have.
+func unpausedSince(current, backup *fsm.View) map[string]bool {
 	older := make(map[string]bool)
-	for _, n := range then.Journal() {
+	for _, n := range backup.Journal() {
 		older[n.ID] = true
 	}
 	unpaused, last := make(map[string]bool), make(map[string]time.Time)
-	for _, n := range now.Journal() {
+	for _, n := range current.Journal() {
 		var e cluster.Event
 		if json.Unmarshal(n.Text, &e) != nil {
 			continue
@@ -97,24 +97,24 @@ func unpausedSince(now, then *fsm.View) map[string]bool {
 	return unpaused
 }
 
-// mergeJournal returns the entries of backup to append to the audit log of now, and the
-// number of other entries that now lacks. Those are superseded or do not fit.
-func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped int) {
+// mergeJournal returns the entries of backup to append to the audit log of current, and the
+// number of other entries that current lacks. Those are superseded or do not fit.
+func mergeJournal(current *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped int) {
 	position := make(map[string]int, len(backup))
 	for i, n := range slices.Backward(backup) {
 		position[restoredID(n.ID)] = i
 	}
 
 	present := make(map[string]bool)
-	current := make(map[string]int) // by subject: the position in backup of now's last entry
-	for _, n := range now.Journal() {
+	latest := make(map[string]int) // by subject: the position in backup of current's last entry
+	for _, n := range current.Journal() {
 		id := restoredID(n.ID)
 		i, ok := position[id]
 		if !ok {
 			// An entry that the backup lacks counts as newer than all of the backup.
 			i = len(backup)
 		}
-		present[id], current[stateSubject(n)] = true, i
+		present[id], latest[stateSubject(n)] = true, i
 	}
 
 	newest := make(map[string]uint64) // by subject: the highest FirstIndex so far
@@ -122,7 +122,7 @@ func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped
 		id, subject, first := restoredID(n.ID), stateSubject(n), presence.FirstIndex(n)
 		switch {
 		case present[id]:
-		case subject != "" && (i < current[subject] || first < newest[subject]):
+		case subject != "" && (i < latest[subject] || first < newest[subject]):
 			skipped++
 		default:
 			present[id] = true
@@ -131,14 +131,14 @@ func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped
 		newest[subject] = max(newest[subject], first)
 	}
 
-	fitting := fitJournal(now, entries)
+	fitting := fitJournal(current, entries)
 	return fitting, skipped + len(entries) - len(fitting)
 }
 
 // fitJournal returns the entries that can be appended without evicting any, in their order.
 // It prefers state to events, and newer entries to older ones.
-func fitJournal(now *fsm.View, entries []fsm.Note) []fsm.Note {
-	count, bytes := now.JournalCapacity()
+func fitJournal(current *fsm.View, entries []fsm.Note) []fsm.Note {
+	count, bytes := current.JournalCapacity()
 	fits := make(map[string]bool)
 	for _, state := range []bool{true, false} {
 		for _, n := range slices.Backward(entries) {
@@ -151,18 +151,18 @@ func fitJournal(now *fsm.View, entries []fsm.Note) []fsm.Note {
 	return slices.DeleteFunc(slices.Clone(entries), func(n fsm.Note) bool { return !fits[n.ID] })
 }
 
-// mergeNotices returns the notices of backup to add to now, and the number of other notices
-// that now lacks. A cluster that still has notices gets none from its own backup, because
+// mergeNotices returns the notices of backup to add to current, and the number of other notices
+// that current lacks. A cluster that still has notices gets none from its own backup, because
 // the missing ones were withdrawn.
-func mergeNotices(now *fsm.View, backup []fsm.Note, otherCluster bool) (notices []fsm.Note, skipped int) {
+func mergeNotices(current *fsm.View, backup []fsm.Note, otherCluster bool) (notices []fsm.Note, skipped int) {
 	present := make(map[string]bool)
-	for _, n := range now.Notices() {
+	for _, n := range current.Notices() {
 		present[n.ID] = true
 	}
 	notices = slices.DeleteFunc(slices.Clone(backup), func(n fsm.Note) bool { return present[n.ID] })
 	if !otherCluster && len(present) > 0 {
 		return nil, len(notices)
 	}
-	skipped = max(0, len(notices)-now.NoticeCapacity())
+	skipped = max(0, len(notices)-current.NoticeCapacity())
 	return notices[skipped:], skipped
 }

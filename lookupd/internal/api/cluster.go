@@ -10,19 +10,19 @@ import (
 )
 
 // clusterRoutes adds the /cluster routes, which upstream NSQ lacks.
-func (a *Server) clusterRoutes(rt *httpapi.Router) {
+func (s *Server) clusterRoutes(rt *httpapi.Router) {
 	handle := func(method, path string, h httpapi.Handler) {
-		rt.V1(method, path, a.metrics.Timed(path, method, h))
+		rt.V1(method, path, s.metrics.Timed(path, method, h))
 	}
 
-	handle(http.MethodGet, "/cluster/backup", a.backup)
-	rt.V1Body(http.MethodPost, "/cluster/restore", a.metrics.Timed("/cluster/restore", http.MethodPost, a.restore))
+	handle(http.MethodGet, "/cluster/backup", s.backup)
+	rt.V1Body(http.MethodPost, "/cluster/restore", s.metrics.Timed("/cluster/restore", http.MethodPost, s.restore))
 
 	handle(http.MethodGet, "/cluster", func(req *http.Request) (any, error) {
-		st := a.member.ClusterStatus(req.Context())
-		a.completeStatus(st)
+		st := s.member.ClusterStatus(req.Context())
+		s.completeStatus(st)
 		if req.URL.Query().Get("paused") == "true" { // on request: the list can be long
-			st.Paused = a.reg.View().AllPaused()
+			st.Paused = s.reg.View().AllPaused()
 		}
 		return st, nil
 	})
@@ -32,7 +32,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		if err != nil {
 			return nil, err
 		}
-		return nil, memberError(a.member.Transfer(req.Context(), q.Get("to")), "INVALID_ARG_TO")
+		return nil, memberError(s.member.Transfer(req.Context(), q.Get("to")), "INVALID_ARG_TO")
 	})
 
 	handle(http.MethodPost, "/cluster/remove", func(req *http.Request) (any, error) {
@@ -43,7 +43,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		if !q.Has("node") {
 			return nil, errMissingNode
 		}
-		return nil, memberError(a.member.Remove(req.Context(), q.Get("node")), "INVALID_ARG_NODE")
+		return nil, memberError(s.member.Remove(req.Context(), q.Get("node")), "INVALID_ARG_NODE")
 	})
 
 	handle(http.MethodGet, "/cluster/dependents", func(req *http.Request) (any, error) {
@@ -54,7 +54,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		if !q.Has("node") {
 			return nil, errMissingNode
 		}
-		view, err := a.reg.Readable(req.Context())
+		view, err := s.reg.Readable(req.Context())
 		if err != nil {
 			return nil, errNodeNotReady
 		}
@@ -69,7 +69,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		if !q.Has("address") {
 			return nil, errMissingAddress
 		}
-		id, refusal, err := a.member.Add(req.Context(), q.Get("address"))
+		id, refusal, err := s.member.Add(req.Context(), q.Get("address"))
 		if err != nil {
 			return nil, memberError(err, replica.RefusedByNode+": the leader's version does not support /cluster/add; "+
 				"start the new nsqlookupd with --join=HOST:PORT instead")
@@ -81,11 +81,11 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 	})
 
 	handle(http.MethodPost, "/cluster/recover", func(req *http.Request) (any, error) {
-		return nil, memberError(a.member.Recover(req.Context()), "")
+		return nil, memberError(s.member.Recover(req.Context()), "")
 	})
 
 	handle(http.MethodPost, "/cluster/snapshot", func(req *http.Request) (any, error) {
-		index, err := a.member.Snapshot(req.Context())
+		index, err := s.member.Snapshot(req.Context())
 		switch {
 		case errors.Is(err, replica.ErrSnapshotting):
 			return nil, httpapi.NewError(http.StatusConflict, "SNAPSHOT_IN_PROGRESS")

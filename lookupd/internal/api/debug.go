@@ -29,31 +29,31 @@ type registration struct {
 }
 
 // dump serves /debug: all registrations that have producers, keyed by "category:key:subkey".
-func (a *Server) dump(r *http.Request) (any, error) {
+func (s *Server) dump(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
 	q.blocking = false
-	view, header, err := a.read(r.Context(), &q, nil)
+	view, header, err := s.read(r.Context(), &q, nil)
 	if err != nil {
 		return nil, err
 	}
-	a.dumping.Lock()
-	defer a.dumping.Unlock()
-	body, err := json.Marshal(a.registrations(view))
+	s.dumping.Lock()
+	defer s.dumping.Unlock()
+	body, err := json.Marshal(s.registrations(view))
 	if err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{Value: httpapi.JSON(body), Header: header}, nil
 }
 
-func (a *Server) registrations(v *fsm.View) map[string][]registration {
+func (s *Server) registrations(v *fsm.View) map[string][]registration {
 	all := make(map[string][]registration)
 	lastUpdate := make(map[string]int64) // by producer id
 	for p := range v.Producers() {
 		for _, id := range p.Sessions() {
-			lastUpdate[p.ID] = max(lastUpdate[p.ID], a.sessions.LastPing(id))
+			lastUpdate[p.ID] = max(lastUpdate[p.ID], s.sessions.LastPing(id))
 		}
 		all["client::"] = append(all["client::"], newRegistration(p.Info, lastUpdate[p.ID], time.Time{}))
 	}

@@ -32,25 +32,25 @@ var (
 )
 
 // journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
-func (a *Server) journalRoutes(rt *httpapi.Router) {
+func (s *Server) journalRoutes(rt *httpapi.Router) {
 	for _, route := range []struct {
 		method, path string
 		handle       func(method, path string, h httpapi.Handler)
 		handler      httpapi.Handler
 	}{
-		{"GET", "/journal", rt.V1, a.listJournal},
-		{"POST", "/journal", rt.V1Body, a.record},
-		{"GET", "/notices", rt.V1, a.listNotices},
-		{"POST", "/notices", rt.V1Body, a.acknowledge},
-		{"POST", "/notices/withdraw", rt.V1, a.withdrawNotice},
+		{"GET", "/journal", rt.V1, s.listJournal},
+		{"POST", "/journal", rt.V1Body, s.record},
+		{"GET", "/notices", rt.V1, s.listNotices},
+		{"POST", "/notices", rt.V1Body, s.acknowledge},
+		{"POST", "/notices/withdraw", rt.V1, s.withdrawNotice},
 	} {
-		route.handle(route.method, route.path, a.metrics.Timed(route.path, route.method, route.handler))
+		route.handle(route.method, route.path, s.metrics.Timed(route.path, route.method, route.handler))
 	}
 }
 
 // listJournal returns the audit log, oldest entry first. ?after= selects the entries after that
 // index.
-func (a *Server) listJournal(r *http.Request) (any, error) {
+func (s *Server) listJournal(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (a *Server) listJournal(r *http.Request) (any, error) {
 			return nil, errInvalidAfter
 		}
 	}
-	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+	view, header, err := s.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
 		return v.JournalChanged(), time.Time{}
 	})
 	if err != nil {
@@ -81,12 +81,12 @@ func (a *Server) listJournal(r *http.Request) (any, error) {
 }
 
 // listNotices returns one silence per problem, oldest first.
-func (a *Server) listNotices(r *http.Request) (any, error) {
+func (s *Server) listNotices(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+	view, header, err := s.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
 		return v.NoticesChanged(), time.Time{}
 	})
 	if err != nil {
@@ -100,36 +100,36 @@ func (a *Server) listNotices(r *http.Request) (any, error) {
 }
 
 // record adds an audit log entry. It succeeds without effect if the ID already exists.
-func (a *Server) record(r *http.Request) (any, error) {
+func (s *Server) record(r *http.Request) (any, error) {
 	id, entry, err := noteArgs(r, fsm.MaxEntry)
 	if err != nil {
 		return nil, err
 	}
-	entry, err = a.authorOf(r).signEntry(entry)
+	entry, err = s.authorOf(r).signEntry(entry)
 	if err != nil {
 		return nil, err
 	}
-	return nil, a.commitNote(r, fsm.Record(id, entry))
+	return nil, s.commitNote(r, fsm.Record(id, entry))
 }
 
-func (a *Server) acknowledge(r *http.Request) (any, error) {
+func (s *Server) acknowledge(r *http.Request) (any, error) {
 	id, notice, err := noteArgs(r, fsm.MaxNotice)
 	if err != nil {
 		return nil, err
 	}
-	notice, err = a.authorOf(r).signSilence(notice)
+	notice, err = s.authorOf(r).signSilence(notice)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
+	if err := s.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
 		return nil, err
 	}
-	a.logger.Info("a warning was silenced", "problem", id, "silence", string(notice))
+	s.logger.Info("a warning was silenced", "problem", id, "silence", string(notice))
 	return nil, nil
 }
 
 // withdrawNotice removes a silence. It also succeeds if there is none.
-func (a *Server) withdrawNotice(r *http.Request) (any, error) {
+func (s *Server) withdrawNotice(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -138,25 +138,25 @@ func (a *Server) withdrawNotice(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := a.commitNote(r, fsm.Acknowledge(id, nil)); err != nil {
+	if err := s.commitNote(r, fsm.Acknowledge(id, nil)); err != nil {
 		return nil, err
 	}
-	by := a.authorOf(r)
-	a.logger.Info("a silence was removed", "problem", id, "user", by.user, "remote", by.address)
+	by := s.authorOf(r)
+	s.logger.Info("a silence was removed", "problem", id, "user", by.user, "remote", by.address)
 	return nil, nil
 }
 
-func (a *Server) commitNote(r *http.Request, m *fsmpb.Mutation) error {
-	_, err := a.commitNew(r, m)
+func (s *Server) commitNote(r *http.Request, m *fsmpb.Mutation) error {
+	_, err := s.commitNew(r, m)
 	return err
 }
 
 // commitNew is commit for a mutation that earlier versions do not support. If there is a leader
 // but some member is too old or has not reported its command set yet, it returns errOlderMember
 // instead of errNoLeader.
-func (a *Server) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
-	result, err := a.commit(r, m)
-	if errors.Is(err, errNoLeader) && a.reg.Freshness().LeaderKnown && a.reg.CommandSet() < fsm.CommandSetOf(m) {
+func (s *Server) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
+	result, err := s.commit(r, m)
+	if errors.Is(err, errNoLeader) && s.reg.Freshness().LeaderKnown && s.reg.CommandSet() < fsm.CommandSetOf(m) {
 		return 0, errOlderMember
 	}
 	return result, err

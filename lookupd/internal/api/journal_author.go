@@ -24,8 +24,8 @@ type author struct {
 	address string // IP address
 }
 
-func (a *Server) authorOf(r *http.Request) author {
-	return author{checked: a.rules.HasUsers(), user: a.rules.UserOf(r), address: presence.Host(r.RemoteAddr)}
+func (s *Server) authorOf(r *http.Request) author {
+	return author{checked: s.rules.HasUsers(), user: s.rules.UserOf(r), address: presence.Host(r.RemoteAddr)}
 }
 
 // identity returns an Event with only User and ForUser, for a request that names the user claimed.

@@ -52,20 +52,20 @@ type cachedResponse struct {
 
 // get returns the body of the response that last changed at index changed. It calls encode if
 // that body is not cached.
-func (m *responseCache) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
-	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
+func (c *responseCache) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
+	if e := c.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
 		return e.body, nil
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
 		return e.body, nil
 	}
 	e, err := encode()
 	if err != nil {
 		return nil, err
 	}
-	m.newest.Store(&cachedResponse{e, changed})
+	c.newest.Store(&cachedResponse{e, changed})
 	return e.body, nil
 }
 
@@ -80,11 +80,11 @@ func encode(v any, until time.Time) (encoding, error) {
 
 // tombstoned reports whether the tombstone with timestamp at hides its producer at now, and when
 // it expires. A zero at means no tombstone.
-func (a *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
+func (s *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
 	if at.IsZero() {
 		return false, time.Time{}
 	}
-	until = a.reg.Tombstoned(at).Add(a.tombstoneLifetime)
+	until = s.reg.Tombstoned(at).Add(s.tombstoneLifetime)
 	return now.Before(until), until
 }
 
@@ -96,7 +96,7 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-func (a *Server) lookup(r *http.Request) (any, error) {
+func (s *Server) lookup(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
@@ -105,28 +105,28 @@ func (a *Server) lookup(r *http.Request) (any, error) {
 		return nil, errMissingTopic
 	}
 	if q.forPublisher {
-		return a.lookupForPublisher(r, &q)
+		return s.lookupForPublisher(r, &q)
 	}
 
-	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopic)
+	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchTopic)
 	if err != nil {
 		return nil, err
 	}
 	if q.topic == wildcardTopic && len(view.TopicNames()) > 0 {
 		return &httpapi.Response{Value: cluster.Lookup{
-			Channels: nonNil(allChannels(view)), Producers: a.allProducers(view, a.reg.Now()),
+			Channels: nonNil(allChannels(view)), Producers: s.allProducers(view, s.reg.Now()),
 		}, Header: header}, nil
 	}
 
 	topic := view.Topic(q.topic) // nil for an invalid name
-	if topic == nil && !q.consistent && a.lagging() {
+	if topic == nil && !q.consistent && s.lagging() {
 		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
 	}
 	if topic == nil {
 		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
 	}
 
-	body, err := a.lookupBody(topic)
+	body, err := s.lookupBody(topic)
 	if err != nil {
 		return nil, err
 	}
@@ -141,18 +141,18 @@ type cachedLookup struct {
 
 // lookupBody returns the /lookup body of topic, and caches it until the topic or the suspects change.
 // Concurrent requests may both encode it, with the same result.
-func (a *Server) lookupBody(topic *fsm.Topic) (any, error) {
-	suspects := a.suspects()
+func (s *Server) lookupBody(topic *fsm.Topic) (any, error) {
+	suspects := s.suspects()
 	if e := topic.Memo().Load(); e != nil {
-		if e := (*e).(*cachedLookup); e.suspects == suspects.version && e.valid(a.reg.Now) {
+		if e := (*e).(*cachedLookup); e.suspects == suspects.version && e.valid(s.reg.Now) {
 			return e.body, nil
 		}
 	}
-	now := a.reg.Now()
+	now := s.reg.Now()
 	var nsqds []*fsmpb.Producer
 	var until time.Time
 	for _, p := range topic.Producers() {
-		hidden, end := a.tombstoned(p.TombstonedAt, now)
+		hidden, end := s.tombstoned(p.TombstonedAt, now)
 		if hidden {
 			until = earlier(until, end)
 		}
@@ -169,21 +169,21 @@ func (a *Server) lookupBody(topic *fsm.Topic) (any, error) {
 	return e.body, nil
 }
 
-func (a *Server) watchTopic(v *fsm.View, name string) (changed uint64, next time.Time) {
+func (s *Server) watchTopic(v *fsm.View, name string) (changed uint64, next time.Time) {
 	topic := v.TopicOrDormant(name)
 	if topic == nil {
 		return v.TopicsChanged(), time.Time{}
 	}
-	now := a.reg.Now()
+	now := s.reg.Now()
 	for _, p := range topic.Producers() {
-		if hidden, end := a.tombstoned(p.TombstonedAt, now); hidden {
+		if hidden, end := s.tombstoned(p.TombstonedAt, now); hidden {
 			next = earlier(next, end)
 		}
 	}
 	return topic.Changed(), next
 }
 
-func (a *Server) listChannels(r *http.Request) (any, error) {
+func (s *Server) listChannels(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func (a *Server) listChannels(r *http.Request) (any, error) {
 	if !q.hasTopic {
 		return nil, errMissingTopic
 	}
-	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopic)
+	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -206,19 +206,19 @@ func (a *Server) listChannels(r *http.Request) (any, error) {
 		}
 	}
 	answer.Channels = nonNil(answer.Channels)
-	return &httpapi.Response{Value: answer, Header: a.rules.WithProtection(header)}, nil
+	return &httpapi.Response{Value: answer, Header: s.rules.WithProtection(header)}, nil
 }
 
-func (a *Server) listTopics(r *http.Request) (any, error) {
+func (s *Server) listTopics(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopics)
+	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchTopics)
 	if err != nil {
 		return nil, err
 	}
-	body, err := a.topics.get(view.TopicsChanged(), a.reg.Now, func() (encoding, error) {
+	body, err := s.topics.get(view.TopicsChanged(), s.reg.Now, func() (encoding, error) {
 		return encode(cluster.Topics{Topics: nonNil(view.TopicNames())}, time.Time{})
 	})
 	if err != nil {
@@ -227,21 +227,21 @@ func (a *Server) listTopics(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: body, Header: header}, nil
 }
 
-func (a *Server) watchTopics(v *fsm.View, _ string) (changed uint64, next time.Time) {
+func (s *Server) watchTopics(v *fsm.View, _ string) (changed uint64, next time.Time) {
 	return v.TopicsChanged(), time.Time{}
 }
 
-func (a *Server) listNodes(r *http.Request) (any, error) {
+func (s *Server) listNodes(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchNodes)
+	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchNodes)
 	if err != nil {
 		return nil, err
 	}
-	body, err := a.nodes.get(view.NodesChanged(), a.reg.Now, func() (encoding, error) {
-		return a.encodeNodes(view)
+	body, err := s.nodes.get(view.NodesChanged(), s.reg.Now, func() (encoding, error) {
+		return s.encodeNodes(view)
 	})
 	if err != nil {
 		return nil, err
@@ -250,8 +250,8 @@ func (a *Server) listNodes(r *http.Request) (any, error) {
 }
 
 // encodeNodes encodes the /nodes body: all active real nsqds, including those without topics.
-func (a *Server) encodeNodes(v *fsm.View) (encoding, error) {
-	now := a.reg.Now()
+func (s *Server) encodeNodes(v *fsm.View) (encoding, error) {
+	now := s.reg.Now()
 	nodes := []cluster.ListedNSQD{}
 	var until time.Time
 	for p := range v.Producers() {
@@ -260,7 +260,7 @@ func (a *Server) encodeNodes(v *fsm.View) (encoding, error) {
 		}
 		n := cluster.ListedNSQD{NSQD: listedNSQD(p.Info), Tombstones: []bool{}, Topics: []string{}, State: p.State}
 		for topic, at := range p.Topics() {
-			hidden, end := a.tombstoned(at, now)
+			hidden, end := s.tombstoned(at, now)
 			if hidden {
 				until = earlier(until, end)
 			}
@@ -272,10 +272,10 @@ func (a *Server) encodeNodes(v *fsm.View) (encoding, error) {
 	return encode(cluster.Nodes{Producers: nodes}, until)
 }
 
-func (a *Server) watchNodes(v *fsm.View, _ string) (changed uint64, next time.Time) {
-	now := a.reg.Now()
+func (s *Server) watchNodes(v *fsm.View, _ string) (changed uint64, next time.Time) {
+	now := s.reg.Now()
 	for t := range v.Tombstones() {
-		if hidden, end := a.tombstoned(t.Time, now); hidden {
+		if hidden, end := s.tombstoned(t.Time, now); hidden {
 			next = earlier(next, end)
 		}
 	}

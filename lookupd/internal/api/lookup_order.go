@@ -45,12 +45,12 @@ type suspectCache struct {
 }
 
 // suspects returns the nsqds that were suspected at most suspectsLifetime ago.
-func (a *Server) suspects() *suspectSet {
-	c := &a.suspectCache
-	if s := c.latest.Load(); s != nil && time.Since(s.computed) < suspectsLifetime {
-		return s
+func (s *Server) suspects() *suspectSet {
+	c := &s.suspectCache
+	if set := c.latest.Load(); set != nil && time.Since(set.computed) < suspectsLifetime {
+		return set
 	}
-	view := a.stateFor(&query{merged: true}).View
+	view := s.stateFor(&query{merged: true}).View
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	previous := c.latest.Load()
@@ -60,10 +60,10 @@ func (a *Server) suspects() *suspectSet {
 	if time.Since(previous.computed) < suspectsLifetime {
 		return previous
 	}
-	s := &suspectSet{producers: a.sessions.Suspects(view), version: previous.version, computed: time.Now()}
-	if !maps.Equal(s.producers, previous.producers) {
-		s.version++
+	set := &suspectSet{producers: s.sessions.Suspects(view), version: previous.version, computed: time.Now()}
+	if !maps.Equal(set.producers, previous.producers) {
+		set.version++
 	}
-	c.latest.Store(s)
-	return s
+	c.latest.Store(set)
+	return set
 }

@@ -10,13 +10,13 @@ import (
 )
 
 // listUnregistered serves GET /unregistered. It does not support blocking queries.
-func (a *Server) listUnregistered(r *http.Request) (any, error) {
+func (s *Server) listUnregistered(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
 	q.blocking = false
-	view, header, err := a.readMerged(r.Context(), &q, nil)
+	view, header, err := s.readMerged(r.Context(), &q, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -15,20 +15,20 @@ import (
 const wildcardTopic = "*"
 
 // allProducers returns the active real nsqds that have at least one topic without a tombstone.
-func (a *Server) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
+func (s *Server) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
 	var all []*fsmpb.Producer
 	for p := range v.Producers() {
 		if !p.Active || presence.Simulated(p.Info) {
 			continue
 		}
 		for _, at := range p.Topics() {
-			if hidden, _ := a.tombstoned(at, now); !hidden {
+			if hidden, _ := s.tombstoned(at, now); !hidden {
 				all = append(all, p.Info)
 				break
 			}
 		}
 	}
-	return a.suspects().list(all)
+	return s.suspects().list(all)
 }
 
 // allChannels returns the sorted channels of all topics. A name appears once for each topic that

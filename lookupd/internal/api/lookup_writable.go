@@ -16,11 +16,11 @@ import (
 
 // lookupForPublisher serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
 // The topic need not exist, because nsqd creates it on the first publish.
-func (a *Server) lookupForPublisher(r *http.Request, q *query) (any, error) {
+func (s *Server) lookupForPublisher(r *http.Request, q *query) (any, error) {
 	if !wire.ValidTopic(q.topic) {
 		return nil, errInvalidTopic
 	}
-	view, header, err := a.readMerged(r.Context(), q, (*Server).watchNodes)
+	view, header, err := s.readMerged(r.Context(), q, (*Server).watchNodes)
 	if err != nil {
 		return nil, err
 	}
@@ -29,10 +29,10 @@ func (a *Server) lookupForPublisher(r *http.Request, q *query) (any, error) {
 		answer.Channels = nonNil(topic.Channels())
 	}
 	var nsqds []*fsmpb.Producer
-	for _, c := range a.writable(view, r.RemoteAddr, q) {
+	for _, c := range s.writable(view, r.RemoteAddr, q) {
 		nsqds = append(nsqds, c.info)
 	}
-	answer.Producers = a.suspects().list(nsqds)
+	answer.Producers = s.suspects().list(nsqds)
 	return &httpapi.Response{Value: answer, Header: header}, nil
 }
 
@@ -45,9 +45,9 @@ type writable struct {
 
 // writable returns the nsqds that accept publishes, the nearest first. Ties are shuffled
 // to spread the load.
-func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
+func (s *Server) writable(view *fsm.View, remote string, q *query) []writable {
 	var found []writable
-	now := a.reg.Now()
+	now := s.reg.Now()
 	for p := range view.Producers() {
 		if !p.Active || p.State != "" || presence.Simulated(p.Info) {
 			continue
@@ -57,7 +57,7 @@ func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 		for topic, at := range p.Topics() {
 			if topic == q.topic {
 				c.new = false
-				hidden, _ = a.tombstoned(at, now)
+				hidden, _ = s.tombstoned(at, now)
 			}
 		}
 		if !hidden {

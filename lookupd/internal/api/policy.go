@@ -50,27 +50,27 @@ var (
 	}
 )
 
-func (a *Server) policyRoutes(rt *httpapi.Router) {
-	rt.V1("GET", "/policies", a.metrics.Timed("/policies", "GET", a.listPolicies))
-	rt.V1Body("POST", "/policy/set", a.metrics.Timed("/policy/set", "POST", a.setPolicy))
-	rt.V1("POST", "/policy/delete", a.metrics.Timed("/policy/delete", "POST", a.deletePolicy))
-	rt.V1Body("POST", policy.IdlePath, a.metrics.Timed(policy.IdlePath, "POST", a.answerIdleCheck))
+func (s *Server) policyRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/policies", s.metrics.Timed("/policies", "GET", s.listPolicies))
+	rt.V1Body("POST", "/policy/set", s.metrics.Timed("/policy/set", "POST", s.setPolicy))
+	rt.V1("POST", "/policy/delete", s.metrics.Timed("/policy/delete", "POST", s.deletePolicy))
+	rt.V1Body("POST", policy.IdlePath, s.metrics.Timed(policy.IdlePath, "POST", s.answerIdleCheck))
 }
 
 // listPolicies serves GET /policies: a policy.Document.
-func (a *Server) listPolicies(r *http.Request) (any, error) {
+func (s *Server) listPolicies(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
 	q.topic = "" // a blocking query would otherwise wait for that topic
-	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+	view, header, err := s.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
 		return v.PolicyRevision(), time.Time{}
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Value: a.encodedPolicies(view), Header: a.rules.WithProtection(header)}, nil
+	return &httpapi.Response{Value: s.encodedPolicies(view), Header: s.rules.WithProtection(header)}, nil
 }
 
 // A policyChange is a request to set or delete one policy.
@@ -83,7 +83,7 @@ type policyChange struct {
 }
 
 // setPolicy serves POST /policy/set.
-func (a *Server) setPolicy(r *http.Request) (any, error) {
+func (s *Server) setPolicy(r *http.Request) (any, error) {
 	c, _, err := parsePolicyChange(r)
 	if err != nil {
 		return nil, err
@@ -93,11 +93,11 @@ func (a *Server) setPolicy(r *http.Request) (any, error) {
 		return nil, policyError(err)
 	}
 	c.selector, c.next = p.Selector, new(p.Normalized())
-	return a.changePolicy(r, c)
+	return s.changePolicy(r, c)
 }
 
 // deletePolicy serves POST /policy/delete.
-func (a *Server) deletePolicy(r *http.Request) (any, error) {
+func (s *Server) deletePolicy(r *http.Request) (any, error) {
 	c, params, err := parsePolicyChange(r, "topic", "channel")
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (a *Server) deletePolicy(r *http.Request) (any, error) {
 	if err := c.selector.Validate(); err != nil {
 		return nil, policyError(err)
 	}
-	return a.changePolicy(r, c)
+	return s.changePolicy(r, c)
 }
 
 // parsePolicyChange parses the parameters that both changes have. It rejects all others except those
@@ -202,17 +202,17 @@ func policyError(err error) error {
 
 // changePolicy validates c against a linearizable read, commits it by compare-and-set on that
 // revision, and returns the resulting policy.Document. It starts again if another member was faster.
-func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
+func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), policyTimeout)
 	defer cancel()
 
 	if c.dryRun {
-		view, _, after, err := a.planPolicyChange(ctx, c)
+		view, _, after, err := s.planPolicyChange(ctx, c)
 		if err != nil {
 			return nil, err
 		}
 		return policy.Document{
-			Cluster:  a.member.ClusterID(),
+			Cluster:  s.member.ClusterID(),
 			Revision: view.PolicyRevision(),
 			Changed:  view.PoliciesChanged(),
 			Policies: after.All(),
@@ -220,22 +220,22 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 	}
 
 	// Without a quorum, all waiting requests must fail together instead of one per turn.
-	if err := a.awaitConsistent(ctx); err != nil {
+	if err := s.awaitConsistent(ctx); err != nil {
 		return nil, err
 	}
-	if !a.policyTurns.begin(ctx) {
+	if !s.policyTurns.begin(ctx) {
 		return nil, errPoliciesBusy
 	}
-	defer a.policyTurns.end()
+	defer s.policyTurns.end()
 
 	for ctx.Err() == nil {
-		view, previous, _, err := a.planPolicyChange(r.Context(), c)
+		view, previous, _, err := s.planPolicyChange(r.Context(), c)
 		if err != nil {
 			return nil, err
 		}
 
 		// The audit log entry is part of the mutation, so it is recorded exactly if the change takes effect.
-		entry := newPolicyEvent(c, previous, a.authorOf(r), time.Now())
+		entry := newPolicyEvent(c, previous, s.authorOf(r), time.Now())
 		update := &fsmpb.UpdatePolicies{Before: view.PolicyRevision(), Audit: entry.record()}
 		if c.next != nil {
 			update.Set = []*fsmpb.Policy{policies.Stored(*c.next)}
@@ -243,11 +243,11 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 			update.Remove = []*fsmpb.Policy{policies.Stored(policy.Policy{Selector: c.selector})}
 		}
 
-		if result, err := a.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
+		if result, err := s.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
 			return nil, err
 		} else if result == fsm.ResultOK {
-			a.logger.Info("DB: " + entry.Text)
-			return a.policiesAfter(r.Context(), update.Before)
+			s.logger.Info("DB: " + entry.Text)
+			return s.policiesAfter(r.Context(), update.Before)
 		}
 	}
 	return nil, errPoliciesBusy
@@ -255,16 +255,16 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 
 // planPolicyChange returns the current state, the policy that c replaces or nil, and the policies
 // that result from c. Its errors are *httpapi.Error.
-func (a *Server) planPolicyChange(
+func (s *Server) planPolicyChange(
 	ctx context.Context, c policyChange,
 ) (view *fsm.View, previous *policy.Policy, after *policy.Set, err error) {
-	if err := a.awaitConsistent(ctx); err != nil {
+	if err := s.awaitConsistent(ctx); err != nil {
 		return nil, nil, nil, err
 	}
-	if !a.awaitCommandSet(ctx, c.commandSet()) {
+	if !s.awaitCommandSet(ctx, c.commandSet()) {
 		return nil, nil, nil, errOlderMember
 	}
-	view = a.reg.View()
+	view = s.reg.View()
 	if c.ifRevision != nil && *c.ifRevision != view.PolicyRevision() {
 		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf(
 			"POLICY_CONFLICT: the policies are at revision %d, not %d; read them again",
@@ -294,10 +294,10 @@ func (c policyChange) commandSet() uint32 {
 
 // awaitCommandSet reports whether all members support the command set. It waits briefly, because a
 // member that has just started does not know the command sets of the others.
-func (a *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
+func (s *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
 	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
-	for a.reg.CommandSet() < commandSet {
+	for s.reg.CommandSet() < commandSet {
 		select {
 		case <-time.After(readyPoll):
 		case <-ctx.Done():
@@ -308,16 +308,16 @@ func (a *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
 }
 
 // policiesAfter returns the policy.Document once this member has applied a revision after before.
-func (a *Server) policiesAfter(ctx context.Context, before uint64) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.mutationTimeout)
+func (s *Server) policiesAfter(ctx context.Context, before uint64) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.mutationTimeout)
 	defer cancel()
 	for {
-		view := a.reg.View()
+		view := s.reg.View()
 		if view.PolicyRevision() > before {
-			return a.encodedPolicies(view), nil
+			return s.encodedPolicies(view), nil
 		}
 		select {
-		case <-a.reg.Changed(view):
+		case <-s.reg.Changed(view):
 		case <-ctx.Done():
 			return nil, errUnknownOutcome
 		}

@@ -10,17 +10,17 @@ import (
 
 // encodedPolicies returns the policy.Document of v. It is encoded once per revision and shared by all
 // subscribers and readers, which must not modify it.
-func (a *Server) encodedPolicies(v *fsm.View) *wire.Policies {
-	if cached := a.policyCache.Load(); a.describesPolicies(cached, v) {
+func (s *Server) encodedPolicies(v *fsm.View) *wire.Policies {
+	if cached := s.policyCache.Load(); s.describesPolicies(cached, v) {
 		return cached
 	}
 	list, _ := json.Marshal(policies.Of(v)) // plain data
-	encoded := &wire.Policies{Cluster: a.member.ClusterID(), Revision: v.PolicyRevision(), Changed: v.PoliciesChanged(), List: list}
-	a.policyCache.Store(encoded)
+	encoded := &wire.Policies{Cluster: s.member.ClusterID(), Revision: v.PolicyRevision(), Changed: v.PoliciesChanged(), List: list}
+	s.policyCache.Store(encoded)
 	return encoded
 }
 
 // describesPolicies reports whether p, which may be nil, is the result of encodedPolicies for v.
-func (a *Server) describesPolicies(p *wire.Policies, v *fsm.View) bool {
-	return p != nil && p.Revision == v.PolicyRevision() && p.Changed == v.PoliciesChanged() && p.Cluster == a.member.ClusterID()
+func (s *Server) describesPolicies(p *wire.Policies, v *fsm.View) bool {
+	return p != nil && p.Revision == v.PolicyRevision() && p.Changed == v.PoliciesChanged() && p.Cluster == s.member.ClusterID()
 }

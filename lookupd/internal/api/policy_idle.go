@@ -27,7 +27,7 @@ var (
 // answerIdleCheck serves POST /policy/idle. It records a policy.IdleAnswer, and returns the latest
 // policy.IdleCheck. An nsqd acts only on the decision of a check that it has answered, so only such
 // requests need a linearizable read.
-func (a *Server) answerIdleCheck(r *http.Request) (any, error) {
+func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 	var answer policy.IdleAnswer
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxIdleAnswer)).Decode(&answer); err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("INVALID_REQUEST: decode the answer: %v", err))
@@ -35,19 +35,19 @@ func (a *Server) answerIdleCheck(r *http.Request) (any, error) {
 	switch {
 	case answer.Instance == "" || len(answer.Instance) > presence.MaxField || len(answer.Waits) != len(answer.Messages):
 		return nil, errInvalidIdleAnswer
-	case answer.Cluster != a.member.ClusterID():
+	case answer.Cluster != s.member.ClusterID():
 		return nil, errOtherCluster
-	case answer.Check == 0 && !a.reg.Freshness().LeaderKnown: // another member may have a newer check
+	case answer.Check == 0 && !s.reg.Freshness().LeaderKnown: // another member may have a newer check
 		return nil, errNoLeader
 	case answer.Check == 0:
-		return idleCheckFor(a.reg.View(), answer), nil
+		return idleCheckFor(s.reg.View(), answer), nil
 	}
-	if err := a.awaitConsistent(r.Context()); err != nil {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
-	view := a.reg.View()
+	view := s.reg.View()
 	if m := idleAnswerMutation(view.IdleCheck(), answer); m != nil {
-		if _, err := a.commit(r, m); err != nil {
+		if _, err := s.commit(r, m); err != nil {
 			return nil, err
 		}
 	}

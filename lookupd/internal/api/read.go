@@ -108,27 +108,27 @@ func parseQuery(r *http.Request) (query, error) {
 // A watch returns the index at which a response last changed in v, and the time at which it will
 // next change because a tombstone expires (zero: never). Responses that are not about one topic
 // ignore topic.
-type watch func(a *Server, v *fsm.View, topic string) (changed uint64, next time.Time)
+type watch func(s *Server, v *fsm.View, topic string) (changed uint64, next time.Time)
 
 // read returns a view with the consistency that q requests, and the headers that describe its
 // staleness. A blocking query first waits until watch reports a change. Its errors are
 // *httpapi.Error.
-func (a *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
 	var start time.Time
 	if q.consistent {
 		start = time.Now()
-		if err := a.awaitConsistent(ctx); err != nil {
+		if err := s.awaitConsistent(ctx); err != nil {
 			return nil, nil, err
 		}
-	} else if _, err := a.reg.Readable(ctx); err != nil && !a.servesOwnNSQDs(q, err) {
+	} else if _, err := s.reg.Readable(ctx); err != nil && !s.servesOwnNSQDs(q, err) {
 		return nil, nil, errNodeNotReady
 	}
 
 	// Read the staleness first, so that it is also an upper bound for the newer view.
-	fresh := a.freshness(q.bounded)
-	state := a.stateFor(q)
+	fresh := s.freshness(q.bounded)
+	state := s.stateFor(q)
 	if q.blocking {
-		fresh, state = a.awaitChange(ctx, q, watch)
+		fresh, state = s.awaitChange(ctx, q, watch)
 	}
 	if q.consistent {
 		// The view includes every write acknowledged before the call.
@@ -138,7 +138,7 @@ func (a *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 	}
 
 	view := state.View
-	header := markUncommitted(a.headers(view.Index(), fresh), state.Changes)
+	header := markUncommitted(s.headers(view.Index(), fresh), state.Changes)
 	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) {
 		header = header.Clone()
 		header["Retry-After"] = retrySoon["Retry-After"]
@@ -149,10 +149,10 @@ func (a *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 
 // awaitConsistent waits until View includes every write acknowledged before the call. Its errors
 // are *httpapi.Error.
-func (a *Server) awaitConsistent(ctx context.Context) error {
+func (s *Server) awaitConsistent(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
-	_, err := a.reg.Consistent(ctx)
+	_, err := s.reg.Consistent(ctx)
 	switch {
 	case errors.Is(err, replica.ErrNotReady):
 		return errNodeNotReady
@@ -165,9 +165,9 @@ func (a *Server) awaitConsistent(ctx context.Context) error {
 // awaitChange returns the first view in which the response has changed after q.index. It returns
 // the current view instead when q.wait elapses, a tombstone expires, the client disconnects, the
 // member stops, or maxWaiting is exceeded.
-func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
-	crowded := a.waiting.Add(1) > maxWaiting
-	defer a.waiting.Add(-1)
+func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
+	crowded := s.waiting.Add(1) > maxWaiting
+	defer s.waiting.Add(-1)
 
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
@@ -183,28 +183,28 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 	for stop := crowded; ; {
 		// Both precede the read of the state: the staleness is then never understated, and no change of the
 		// overlay is missed.
-		fresh := a.reg.Freshness()
+		fresh := s.reg.Freshness()
 		var overlayChanged <-chan struct{}
 		if q.merged {
-			overlayChanged = a.overlayChanged()
+			overlayChanged = s.overlayChanged()
 		}
-		state := a.stateFor(q)
+		state := s.stateFor(q)
 		view := state.Committed
 
-		changed, next := watch(a, view, q.topic)
+		changed, next := watch(s, view, q.topic)
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if absent {
 				changed = 0 // only other topics were added or removed
 			}
 			absent = true
 		}
-		if changed > q.index || stop || uncommitted.changed(a, state, q, watch) {
+		if changed > q.index || stop || uncommitted.changed(s, state, q, watch) {
 			return fresh, state
 		}
 
 		var ended <-chan time.Time
 		if !next.IsZero() {
-			left := next.Sub(a.reg.Now())
+			left := next.Sub(s.reg.Now())
 			if ending == nil {
 				ending = time.NewTimer(left)
 			} else {
@@ -214,7 +214,7 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		}
 
 		select {
-		case <-a.reg.Changed(view):
+		case <-s.reg.Changed(view):
 		case <-overlayChanged:
 		case <-uncommitted.expired:
 			stop = true
@@ -224,7 +224,7 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 			stop = true
 		case <-ctx.Done():
 			stop = true
-		case <-a.stopping.Done():
+		case <-s.stopping.Done():
 			stop = true
 		}
 	}
@@ -239,9 +239,9 @@ type cachedFreshness struct {
 // freshness returns the registry's current Freshness. Computing it costs more than the rest of a
 // lookup, so unless exact is set, a result is reused for up to 1 ms. The result's age is added
 // to it, so staleness is never understated.
-func (a *Server) freshness(exact bool) replica.Freshness {
+func (s *Server) freshness(exact bool) replica.Freshness {
 	now := time.Now() // before the call, so that the age of a result is overestimated
-	if last := a.freshnessCache.Load(); last != nil && !exact {
+	if last := s.freshnessCache.Load(); last != nil && !exact {
 		if age := now.Sub(last.at); age < time.Millisecond {
 			age = max(age, 0)
 			fresh := last.Freshness
@@ -254,8 +254,8 @@ func (a *Server) freshness(exact bool) replica.Freshness {
 			return fresh
 		}
 	}
-	fresh := &cachedFreshness{a.reg.Freshness(), now}
-	a.freshnessCache.Store(fresh)
+	fresh := &cachedFreshness{s.reg.Freshness(), now}
+	s.freshnessCache.Store(fresh)
 	return fresh.Freshness
 }
 
@@ -278,25 +278,25 @@ type cachedHeaders struct {
 //	                    than this, rounded up; -1: unknown
 //
 // Callers must not modify the result.
-func (a *Server) headers(index uint64, f replica.Freshness) http.Header {
-	s := cachedHeaders{
+func (s *Server) headers(index uint64, f replica.Freshness) http.Header {
+	next := cachedHeaders{
 		index:       index,
 		known:       f.LeaderKnown,
 		lastContact: ceilMillis(f.LastContact),
 		stale:       ceilMillis(f.Stale),
 	}
-	if last := a.headerCache.Load(); last != nil && last.index == s.index && last.known == s.known &&
-		last.lastContact == s.lastContact && last.stale == s.stale {
+	if last := s.headerCache.Load(); last != nil && last.index == next.index && last.known == next.known &&
+		last.lastContact == next.lastContact && last.stale == next.stale {
 		return last.header
 	}
-	s.header = http.Header{
-		"X-Nsq-Index":        {strconv.FormatUint(s.index, 10)},
-		"X-Nsq-Known-Leader": {strconv.FormatBool(s.known)},
-		"X-Nsq-Last-Contact": {strconv.FormatInt(s.lastContact, 10)},
-		"X-Nsq-Stale-Ms":     {strconv.FormatInt(s.stale, 10)},
+	next.header = http.Header{
+		"X-Nsq-Index":        {strconv.FormatUint(next.index, 10)},
+		"X-Nsq-Known-Leader": {strconv.FormatBool(next.known)},
+		"X-Nsq-Last-Contact": {strconv.FormatInt(next.lastContact, 10)},
+		"X-Nsq-Stale-Ms":     {strconv.FormatInt(next.stale, 10)},
 	}
-	a.headerCache.Store(&s)
-	return s.header
+	s.headerCache.Store(&next)
+	return next.header
 }
 
 // ceilMillis returns d in milliseconds, rounded up, or -1 if d is negative.

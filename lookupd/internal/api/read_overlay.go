@@ -19,30 +19,30 @@ const maxUncommittedWait = time.Second
 
 // readMerged is read for discovery requests. Unless q is consistent, the view includes the
 // uncommitted changes of this member's nsqds.
-func (a *Server) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+func (s *Server) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
 	q.merged = !q.consistent
-	return a.read(ctx, q, watch)
+	return s.read(ctx, q, watch)
 }
 
 // servesOwnNSQDs reports whether q is answered although Readable returned err. A member that has never
 // caught up still knows the nsqds that are connected to it, like an upstream nsqlookupd. Without any,
 // it knows nothing, and an empty response would mislead its clients.
-func (a *Server) servesOwnNSQDs(q *query, err error) bool {
-	return q.merged && errors.Is(err, replica.ErrNeverReady) && a.sessions.Overlay() != nil && a.sessions.Len() > 0
+func (s *Server) servesOwnNSQDs(q *query, err error) bool {
+	return q.merged && errors.Is(err, replica.ErrNeverReady) && s.sessions.Overlay() != nil && s.sessions.Len() > 0
 }
 
 // stateFor returns the current state for q. It does not wait for the cluster.
-func (a *Server) stateFor(q *query) overlay.Merged {
-	if o := a.sessions.Overlay(); o != nil && q.merged {
+func (s *Server) stateFor(q *query) overlay.Merged {
+	if o := s.sessions.Overlay(); o != nil && q.merged {
 		return o.Merged()
 	}
-	view := a.reg.View()
+	view := s.reg.View()
 	return overlay.Merged{View: view, Committed: view}
 }
 
 // overlayChanged returns a channel that is closed at the next change of the overlay.
-func (a *Server) overlayChanged() <-chan struct{} {
-	if o := a.sessions.Overlay(); o != nil {
+func (s *Server) overlayChanged() <-chan struct{} {
+	if o := s.sessions.Overlay(); o != nil {
 		return o.Changed()
 	}
 	return nil
@@ -57,8 +57,8 @@ type lagReporter interface {
 var _ lagReporter = (*replica.Member)(nil)
 
 // lagging reports whether the member is known to be far behind a working leader.
-func (a *Server) lagging() bool {
-	member, ok := a.reg.(lagReporter)
+func (s *Server) lagging() bool {
+	member, ok := s.reg.(lagReporter)
 	return ok && member.Lagging()
 }
 
@@ -79,10 +79,10 @@ type overlayWatch struct {
 }
 
 // changed reports whether the overlay may have changed the answer to q since the first call.
-func (w *overlayWatch) changed(a *Server, state overlay.Merged, q *query, watch watch) bool {
+func (w *overlayWatch) changed(s *Server, state overlay.Merged, q *query, watch watch) bool {
 	var revision uint64
 	if state.Changes > 0 {
-		if changed, _ := watch(a, state.View, q.topic); changed > state.Committed.Index() {
+		if changed, _ := watch(s, state.View, q.topic); changed > state.Committed.Index() {
 			revision = changed
 		}
 		if w.expired == nil {

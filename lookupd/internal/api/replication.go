@@ -40,15 +40,15 @@ var (
 		"TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
 )
 
-func (a *Server) replicationRoutes(rt *httpapi.Router) {
-	rt.V1("GET", "/replication", a.metrics.Timed("/replication", "GET", a.getReplication))
-	rt.V1("GET", "/replication/nodes", a.metrics.Timed("/replication/nodes", "GET", a.listReplicationNodes))
-	rt.V1Body("POST", "/replication", a.metrics.Timed("/replication", "POST", a.proposeReplication))
-	a.legacyCopyRoutes(rt)
+func (s *Server) replicationRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/replication", s.metrics.Timed("/replication", "GET", s.getReplication))
+	rt.V1("GET", "/replication/nodes", s.metrics.Timed("/replication/nodes", "GET", s.listReplicationNodes))
+	rt.V1Body("POST", "/replication", s.metrics.Timed("/replication", "POST", s.proposeReplication))
+	s.legacyCopyRoutes(rt)
 }
 
 // getReplication serves GET /replication?id=: the replicaset.Status of a primary.
-func (a *Server) getReplication(r *http.Request) (any, error) {
+func (s *Server) getReplication(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -60,12 +60,12 @@ func (a *Server) getReplication(r *http.Request) (any, error) {
 	case !replicaset.ValidID(id):
 		return nil, errInvalidDataID
 	}
-	view, err := a.replicationView(r)
+	view, err := s.replicationView(r)
 	if err != nil {
 		return nil, err
 	}
 	c := stored.Load(view, id)
-	facts := a.replicationFacts(view, id, c)
+	facts := s.replicationFacts(view, id, c)
 	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced, ReplicaOf: primariesOf(view, id)}, nil
 }
 
@@ -80,17 +80,17 @@ func primariesOf(v *fsm.View, replica string) (ids []string) {
 }
 
 // listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds.
-func (a *Server) listReplicationNodes(r *http.Request) (any, error) {
+func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchNodes)
+	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchNodes)
 	if err != nil {
 		return nil, err
 	}
 	// A member that has restarted without a quorum does not know the command sets of the others.
-	if a.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
+	if s.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
 		return nil, errUnsupported
 	}
 	nodes := []replicaset.Node{}
@@ -113,19 +113,19 @@ func (a *Server) listReplicationNodes(r *http.Request) (any, error) {
 
 // proposeReplication serves POST /replication. It applies a replicaset.Proposal and returns the new
 // replicaset.Config.
-func (a *Server) proposeReplication(r *http.Request) (any, error) {
+func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	p, err := readProposal(r.Body)
 	if err != nil {
 		return nil, err
 	}
-	view, err := a.replicationView(r)
+	view, err := s.replicationView(r)
 	if err != nil {
 		return nil, err
 	}
 
 	id := p.Primary.ID
 	c := stored.Load(view, id)
-	next, err := replicaset.Apply(c, p, a.replicationFacts(view, id, c))
+	next, err := replicaset.Apply(c, p, s.replicationFacts(view, id, c))
 	if refusal, ok := errors.AsType[replicaset.Refusal](err); ok {
 		return nil, refusalResponse(refusal)
 	} else if err != nil {
@@ -136,32 +136,32 @@ func (a *Server) proposeReplication(r *http.Request) (any, error) {
 	}
 
 	// The mutation compares the epoch, so it has no effect if another proposal was committed since the read.
-	result, err := a.commitNew(r, stored.Mutation(id, c.Epoch, next))
+	result, err := s.commitNew(r, stored.Mutation(id, c.Epoch, next))
 	switch {
 	case err != nil:
 		return nil, err
 	case result != fsm.ResultOK:
 		return nil, refusalResponse(replicaset.ErrConflict)
 	case next.State == replicaset.FailedOver && c.State != replicaset.FailedOver && !next.Failover.HandedOver:
-		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
+		s.logger.Warn("message failover: a replica now delivers the messages of its primary",
 			"primary", c.Primary.Address, "replica", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
 
 	if next.Epoch == 0 && c.State == replicaset.FailedOver {
-		a.endResolvedAbsence(r, view, id)
+		s.endResolvedAbsence(r, view, id)
 	}
 	return next, nil
 }
 
 // endResolvedAbsence removes the absence of a primary whose record was removed after a failover.
 // Without the record, the status would report its messages as stranded.
-func (a *Server) endResolvedAbsence(r *http.Request, view *fsm.View, id string) {
+func (s *Server) endResolvedAbsence(r *http.Request, view *fsm.View, id string) {
 	i := slices.IndexFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Kind == fsmpb.Incident_ABSENCE && i.DataId == id })
 	if i < 0 {
 		return
 	}
-	if _, err := a.commit(r, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: view.Incidents()[i : i+1]})); err != nil {
-		a.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires",
+	if _, err := s.commit(r, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: view.Incidents()[i : i+1]})); err != nil {
+		s.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires",
 			"id", id, "err", err)
 	}
 }
@@ -191,24 +191,24 @@ func refusalResponse(r replicaset.Refusal) error {
 // replicationView performs a linearizable read. It fails with errUnsupported if a member is too old
 // for replication records. An existing record proves that none is, even if this member has just
 // started and does not know the command sets of the others.
-func (a *Server) replicationView(r *http.Request) (*fsm.View, error) {
-	if err := a.awaitConsistent(r.Context()); err != nil {
+func (s *Server) replicationView(r *http.Request) (*fsm.View, error) {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
 	// Directly after an election, the members have not reported their command sets, which then count as 1.
-	if a.reg.View().ReplicaSetCount() == 0 {
-		a.awaitCommandSet(r.Context(), 2)
+	if s.reg.View().ReplicaSetCount() == 0 {
+		s.awaitCommandSet(r.Context(), 2)
 	}
-	view := a.reg.View()
-	if a.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
+	view := s.reg.View()
+	if s.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
 		return nil, errUnsupported
 	}
 	return view, nil
 }
 
 // replicationFacts returns the observations about the primary id, whose record is c.
-func (a *Server) replicationFacts(v *fsm.View, id string, c replicaset.Config) replicaset.Facts {
-	running := presence.Responsive(v, a.sessions, time.Now())
+func (s *Server) replicationFacts(v *fsm.View, id string, c replicaset.Config) replicaset.Facts {
+	running := presence.Responsive(v, s.sessions, time.Now())
 	facts := replicaset.Facts{Now: time.Now().UTC(), Instances: running.Instances(id)}
 	if c.Epoch == 0 || len(facts.Instances) > 0 {
 		return facts

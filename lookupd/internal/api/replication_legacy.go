@@ -41,10 +41,10 @@ var (
 		"OWNER_REGISTERED: the primary is still registered and delivers its own messages")
 )
 
-func (a *Server) legacyCopyRoutes(rt *httpapi.Router) {
-	rt.V1("GET", "/copies", a.metrics.Timed("/copies", "GET", a.getCopy))
-	rt.V1("POST", "/copies/keep", a.metrics.Timed("/copies/keep", "POST", a.recordReplica))
-	rt.V1("POST", "/copies/take", a.metrics.Timed("/copies/take", "POST", a.commitFailover))
+func (s *Server) legacyCopyRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/copies", s.metrics.Timed("/copies", "GET", s.getCopy))
+	rt.V1("POST", "/copies/keep", s.metrics.Timed("/copies/keep", "POST", s.recordReplica))
+	rt.V1("POST", "/copies/take", s.metrics.Timed("/copies/take", "POST", s.commitFailover))
 }
 
 // lastCopy returns the latest replica assignment of the primary id and its log index. The index
@@ -100,7 +100,7 @@ func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 }
 
 // getCopy serves GET /copies: the replica assignment of a primary, and the primary's state.
-func (a *Server) getCopy(r *http.Request) (any, error) {
+func (s *Server) getCopy(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (a *Server) getCopy(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+	view, header, err := s.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
 		_, index := lastCopy(v, id)
 		return index, time.Time{}
 	})
@@ -123,7 +123,7 @@ func (a *Server) getCopy(r *http.Request) (any, error) {
 	}
 
 	switch {
-	case a.primaryDelivers(view, c, index):
+	case s.primaryDelivers(view, c, index):
 		c.Owner = cluster.OwnerThere
 	case replaced(view, c, index):
 		c.Owner = cluster.OwnerReplaced
@@ -134,7 +134,7 @@ func (a *Server) getCopy(r *http.Request) (any, error) {
 }
 
 // recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync.
-func (a *Server) recordReplica(r *http.Request) (any, error) {
+func (s *Server) recordReplica(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
 		return nil, err
@@ -147,17 +147,17 @@ func (a *Server) recordReplica(r *http.Request) (any, error) {
 		return nil, errMissingReplica
 	}
 
-	if err := a.awaitConsistent(r.Context()); err != nil {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
-	view := a.reg.View()
+	view := s.reg.View()
 	last, index := currentCopy(view, id)
 	holder, registered := presence.RosterOf(view).IDAt(c.NSQD)
 	switch {
 	case !registered || holder != "" && holder != id:
 		// Otherwise any client could make the replica of a lost primary delete the only copy.
 		return nil, errPrimaryUnlisted
-	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.runsAtAddress(view, last, index):
+	case index > 0 && !last.Taken && last.NSQD != c.NSQD && s.runsAtAddress(view, last, index):
 		// The first nsqd's replica would consider its messages outdated.
 		return nil, httpapi.NewError(http.StatusConflict,
 			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
@@ -165,12 +165,12 @@ func (a *Server) recordReplica(r *http.Request) (any, error) {
 		return last, nil // primaries repeat this request
 	}
 
-	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
+	return c, s.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
 }
 
 // commitFailover serves POST /copies/take, which commits the failover to a replica. It fails if the
 // primary is still running, unless the primary requested the failover (?asked=true).
-func (a *Server) commitFailover(r *http.Request) (any, error) {
+func (s *Server) commitFailover(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
 		return nil, err
@@ -180,10 +180,10 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 		return nil, errMissingReplica
 	}
 
-	if err := a.awaitConsistent(r.Context()); err != nil {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
-	view := a.reg.View()
+	view := s.reg.View()
 	c, index := currentCopy(view, id)
 	switch {
 	case index == 0:
@@ -192,36 +192,36 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 		return nil, errNotReplica
 	case c.Taken:
 		return c, nil
-	case params.Get("asked") != "true" && a.primaryDelivers(view, c, index): // asked: the primary requested the failover
+	case params.Get("asked") != "true" && s.primaryDelivers(view, c, index): // asked: the primary requested the failover
 		return nil, errPrimaryListed
 	}
 
 	c.Taken = true
 	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
 	decided.Since = time.Now().UTC()
-	if err := a.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
+	if err := s.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
 		return nil, err
 	}
-	if err := a.setCopy(r, view, c, decision); err != nil {
+	if err := s.setCopy(r, view, c, decision); err != nil {
 		return nil, err
 	}
 
-	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "primary", c.NSQD, "replica", keeper)
+	s.logger.Warn("message failover: a replica now delivers the messages of its primary", "primary", c.NSQD, "replica", keeper)
 	return decided, nil
 }
 
 // primaryDelivers reports whether the primary of c, which was recorded at index, is running at any
 // address and delivers its own messages.
-func (a *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
-	return len(presence.Responsive(v, a.sessions, time.Now())[c.ID]) > 0 || a.runsAtAddress(v, c, index)
+func (s *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
+	return len(presence.Responsive(v, s.sessions, time.Now())[c.ID]) > 0 || s.runsAtAddress(v, c, index)
 }
 
 // runsAtAddress reports whether the nsqd at c's address may be its primary and is responsive; see
 // presence.Responsive.
-func (a *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
+func (s *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	for p := range v.Producers() {
 		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) &&
-			presence.Running(p, a.sessions, time.Now()) {
+			presence.Running(p, s.sessions, time.Now()) {
 			return !replaced(v, c, index)
 		}
 	}
@@ -239,7 +239,7 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
 	}
 	for other := range v.Copies() {
-		if said := presence.Assignment(other); replaces(said, other.Index) && (!said.Taken || said.Since.After(c.Since)) {
+		if assignment := presence.Assignment(other); replaces(assignment, other.Index) && (!assignment.Taken || assignment.Since.After(c.Since)) {
 			return true
 		}
 	}
@@ -258,25 +258,25 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 
 // setCopy commits c, provided that the record in view is still current. If not all members
 // support SetCopy, it writes an audit log entry instead, with entry as the suffix of its ID.
-func (a *Server) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
+func (s *Server) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
 	assignment := &fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}
 	m := fsm.SetCopy(assignment, view.Copy(c.ID).Index)
-	if a.reg.CommandSet() < fsm.CommandSetOf(m) {
-		return a.recordCopy(r, c, entry)
+	if s.reg.CommandSet() < fsm.CommandSetOf(m) {
+		return s.recordCopy(r, c, entry)
 	}
-	result, err := a.commitNew(r, m)
+	result, err := s.commitNew(r, m)
 	if err == nil && result == fsm.ResultStale {
 		err = errCopyChanged
 	}
 	return err
 }
 
-func (a *Server) recordCopy(r *http.Request, c cluster.Copy, what string) error {
+func (s *Server) recordCopy(r *http.Request, c cluster.Copy, what string) error {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	return a.commitNote(r, fsm.Record(cluster.CopyPrefix+c.ID+"/"+what, text))
+	return s.commitNote(r, fsm.Record(cluster.CopyPrefix+c.ID+"/"+what, text))
 }
 
 func copyArgs(r *http.Request) (params url.Values, id string, err error) {

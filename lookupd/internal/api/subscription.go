@@ -48,18 +48,18 @@ var errUpgradeRequired = &httpapi.Error{
 // A member that is still starting serves its stored state, because a new topic would otherwise
 // start without the channels on this member's disk. It sets X-Nsq-Starting in the response, and
 // ends the subscription when it becomes ready.
-func (a *Server) subscribe(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) subscribe(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodGet || r.ContentLength != 0 || !strings.EqualFold(r.Header.Get("Upgrade"), wire.SubscriptionProtocol) {
 		return errUpgradeRequired
 	}
-	if !a.subscribers.TryRLock() {
+	if !s.subscribers.TryRLock() {
 		return errNodeNotReady
 	}
-	defer a.subscribers.RUnlock()
-	s := &subscriber{api: a, request: r, sent: make(map[string]uint64), seed: maphash.MakeSeed()}
-	_, err := a.reg.Readable(r.Context())
-	s.starting = err != nil
-	if err := s.load(r.Context()); errors.Is(err, errBecameReady) {
+	defer s.subscribers.RUnlock()
+	sub := &subscriber{api: s, request: r, sent: make(map[string]uint64), seed: maphash.MakeSeed()}
+	_, err := s.reg.Readable(r.Context())
+	sub.starting = err != nil
+	if err := sub.load(r.Context()); errors.Is(err, errBecameReady) {
 		return errNodeNotReady
 	} else if err != nil {
 		return err
@@ -68,17 +68,17 @@ func (a *Server) subscribe(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("upgrade connection: %w", err)
 	}
-	s.out = buffered.Writer
-	err = s.serve(conn, buffered.Reader)
-	a.logger.Debug("subscription closed", "remote", r.RemoteAddr, "err", err)
+	sub.out = buffered.Writer
+	err = sub.serve(conn, buffered.Reader)
+	s.logger.Debug("subscription closed", "remote", r.RemoteAddr, "err", err)
 	return nil
 }
 
 // AwaitSubscribers returns when the member is stopping and all subscriptions have ended.
 // http.Server.Shutdown does not wait for upgraded connections.
-func (a *Server) AwaitSubscribers() {
-	<-a.stopping.Done()
-	a.subscribers.Lock() // never released, so that no subscription starts later
+func (s *Server) AwaitSubscribers() {
+	<-s.stopping.Done()
+	s.subscribers.Lock() // never released, so that no subscription starts later
 }
 
 // A subscriber is the connection over which one nsqd follows its topics and the policies.

@@ -58,23 +58,23 @@ func withChannel(change func(r *http.Request, topic, channel string) error) http
 	})
 }
 
-func (a *Server) createTopic(r *http.Request, _ url.Values, topic string) error {
-	if err := a.commitFenced(r, fsm.CreateTopic(topic)); err != nil {
+func (s *Server) createTopic(r *http.Request, _ url.Values, topic string) error {
+	if err := s.commitFenced(r, fsm.CreateTopic(topic)); err != nil {
 		return err
 	}
-	a.logger.Info(fmt.Sprintf("DB: adding topic(%s)", topic))
+	s.logger.Info(fmt.Sprintf("DB: adding topic(%s)", topic))
 	return nil
 }
 
-func (a *Server) deleteTopic(r *http.Request, _ url.Values, topic string) error {
-	if _, err := a.commit(r, fsm.DeleteTopic(topic)); err != nil {
+func (s *Server) deleteTopic(r *http.Request, _ url.Values, topic string) error {
+	if _, err := s.commit(r, fsm.DeleteTopic(topic)); err != nil {
 		return err
 	}
-	a.logger.Info(fmt.Sprintf("DB: removing topic(%s)", topic))
+	s.logger.Info(fmt.Sprintf("DB: removing topic(%s)", topic))
 	return nil
 }
 
-func (a *Server) tombstoneTopic(r *http.Request, params url.Values, topic string) error {
+func (s *Server) tombstoneTopic(r *http.Request, params url.Values, topic string) error {
 	if !params.Has("node") {
 		return errMissingNode
 	}
@@ -82,55 +82,55 @@ func (a *Server) tombstoneTopic(r *http.Request, params url.Values, topic string
 	if len(node) > maxNode || !utf8.ValidString(node) || strings.ContainsFunc(node, unicode.IsControl) {
 		return errInvalidNode
 	}
-	if _, err := a.commit(r, fsm.SetTombstone(topic, node)); err != nil {
+	if _, err := s.commit(r, fsm.SetTombstone(topic, node)); err != nil {
 		return err
 	}
-	a.logger.Info(fmt.Sprintf("DB: setting tombstone for producer@%s of topic(%s)", node, topic))
+	s.logger.Info(fmt.Sprintf("DB: setting tombstone for producer@%s of topic(%s)", node, topic))
 	return nil
 }
 
-func (a *Server) createChannel(r *http.Request, topic, channel string) error {
-	if err := a.commitFenced(r, fsm.CreateChannel(topic, channel)); err != nil {
+func (s *Server) createChannel(r *http.Request, topic, channel string) error {
+	if err := s.commitFenced(r, fsm.CreateChannel(topic, channel)); err != nil {
 		return err
 	}
-	a.logger.Info(fmt.Sprintf("DB: adding channel(%s) in topic(%s)", channel, topic))
+	s.logger.Info(fmt.Sprintf("DB: adding channel(%s) in topic(%s)", channel, topic))
 	return nil
 }
 
-func (a *Server) deleteChannel(r *http.Request, topic, channel string) error {
-	result, err := a.commit(r, fsm.DeleteChannel(topic, channel))
+func (s *Server) deleteChannel(r *http.Request, topic, channel string) error {
+	result, err := s.commit(r, fsm.DeleteChannel(topic, channel))
 	if err != nil {
 		return err
 	}
 	if result == fsm.ResultNotFound {
 		return errChannelNotFound
 	}
-	a.logger.Info(fmt.Sprintf("DB: removing channel(%s) from topic(%s)", channel, topic))
+	s.logger.Info(fmt.Sprintf("DB: removing channel(%s) from topic(%s)", channel, topic))
 	return nil
 }
 
 // commitFenced commits m, which creates a name. If the request times out, a late commit of m does not
 // undo a deletion. A deletion that rejects m before the response is not later than the request, so m is
 // then repeated with a current fence.
-func (a *Server) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
-	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
+func (s *Server) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
+	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
 	defer cancel()
-	for view := a.reg.View(); ; {
-		result, err := a.commit(r.WithContext(ctx), fsm.Fenced(proto.CloneOf(m), view.Fence()))
+	for view := s.reg.View(); ; {
+		result, err := s.commit(r.WithContext(ctx), fsm.Fenced(proto.CloneOf(m), view.Fence()))
 		if err != nil || result != fsm.ResultStale {
 			return err
 		}
-		if view, err = a.reg.Consistent(ctx); err != nil {
+		if view, err = s.reg.Consistent(ctx); err != nil {
 			return errNoLeader
 		}
 	}
 }
 
 // commit returns the result of m once it is committed.
-func (a *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), a.mutationTimeout)
+func (s *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
 	defer cancel()
-	result, err := commandset.Submit(ctx, a.reg, m).Wait()
+	result, err := commandset.Submit(ctx, s.reg, m).Wait()
 	switch {
 	case errors.Is(err, replica.ErrUnavailable):
 		return 0, errNoLeader

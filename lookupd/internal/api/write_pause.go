@@ -14,26 +14,26 @@ import (
 
 var errTopicNotFound = httpapi.NewError(http.StatusNotFound, "TOPIC_NOT_FOUND")
 
-func (a *Server) pauseTopic(paused bool) func(*http.Request, url.Values, string) error {
+func (s *Server) pauseTopic(paused bool) func(*http.Request, url.Values, string) error {
 	return func(r *http.Request, _ url.Values, topic string) error {
-		return a.setPaused(r, topic, "", paused, errTopicNotFound)
+		return s.setPaused(r, topic, "", paused, errTopicNotFound)
 	}
 }
 
-func (a *Server) pauseChannel(paused bool) func(r *http.Request, topic, channel string) error {
+func (s *Server) pauseChannel(paused bool) func(r *http.Request, topic, channel string) error {
 	return func(r *http.Request, topic, channel string) error {
-		return a.setPaused(r, topic, channel, paused, errChannelNotFound)
+		return s.setPaused(r, topic, channel, paused, errChannelNotFound)
 	}
 }
 
-func (a *Server) setPaused(r *http.Request, topic, channel string, paused bool, notFound error) error {
-	result, err := a.commitNew(r, fsm.SetPaused(topic, channel, paused))
+func (s *Server) setPaused(r *http.Request, topic, channel string, paused bool, notFound error) error {
+	result, err := s.commitNew(r, fsm.SetPaused(topic, channel, paused))
 	if err != nil {
 		return err
 	}
 	if result == fsm.ResultNotFound {
 		return notFound
 	}
-	a.logger.Info(fmt.Sprintf("DB: topic(%s) channel(%s) paused: %v", topic, channel, paused))
+	s.logger.Info(fmt.Sprintf("DB: topic(%s) channel(%s) paused: %v", topic, channel, paused))
 	return nil
 }

@@ -88,7 +88,7 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	}
 
 	roster := RosterOf(v)
-	for _, a := range said(absences) {
+	for _, a := range decoded(absences) {
 		known := latestAbsenceAt(v, a.NSQD)
 		registeredID, _ := roster.IDAt(a.NSQD)
 		switch {
@@ -106,7 +106,7 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 		}
 	}
 
-	for _, l := range said(losses) {
+	for _, l := range decoded(losses) {
 		id, _ := roster.IDAt(l.NSQD)
 		set(&fsmpb.Incident{Kind: fsmpb.Incident_LOSS, DataId: id, Address: l.NSQD, Since: l.Since.UnixNano(), Messages: l.Messages})
 	}

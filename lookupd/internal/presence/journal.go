@@ -78,8 +78,8 @@ func newLossEntries(v *fsm.View) []journalRecord[cluster.Loss] {
 	return notImported(v, latestRecords(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, true }))
 }
 
-func said[T any](memories []journalRecord[T]) (all []T) {
-	for _, m := range memories {
+func decoded[T any](records []journalRecord[T]) (all []T) {
+	for _, m := range records {
 		all = append(all, m.what)
 	}
 	return all
@@ -115,8 +115,8 @@ func nearEviction[T any](all []journalRecord[T], index uint64) []journalRecord[T
 	return slices.DeleteFunc(all, func(m journalRecord[T]) bool { return m.note.Index > index })
 }
 
-func renewals[T any](memories []journalRecord[T]) (all []*fsmpb.Mutation) {
-	for _, m := range memories {
+func renewals[T any](records []journalRecord[T]) (all []*fsmpb.Mutation) {
+	for _, m := range records {
 		id, _, _ := strings.Cut(m.note.ID, cluster.Renewed)
 		id += cluster.Renewed + strconv.FormatUint(m.first, 10) + "/" + strconv.FormatUint(m.note.Index, 10)
 		all = append(all, fsm.Record(id, m.note.Text))

@@ -24,7 +24,7 @@ func Assignment(c fsm.Copy) cluster.Copy {
 }
 
 func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all []failover) {
-	entries := said(failoverEntries(v, now))
+	entries := decoded(failoverEntries(v, now))
 	if len(entries) == 0 {
 		return nil
 	}

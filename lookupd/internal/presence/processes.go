@@ -73,21 +73,21 @@ func running(inactive, orphaned bool, lastPing int64, now time.Time) bool {
 }
 
 // Instances returns the instance IDs of the processes with the data directory ID id.
-func (all Processes) Instances(id string) (instances []string) {
-	for _, p := range all[id] {
+func (ps Processes) Instances(id string) (instances []string) {
+	for _, p := range ps[id] {
 		instances = append(instances, p.Instance)
 	}
 	return instances
 }
 
 // HasOther reports whether a process other than p has the data directory ID of p.
-func (all Processes) HasOther(p *fsmpb.Producer) bool {
-	return slices.ContainsFunc(all[p.DataId], func(other *fsmpb.Producer) bool { return other.Instance != p.Instance })
+func (ps Processes) HasOther(p *fsmpb.Producer) bool {
+	return slices.ContainsFunc(ps[p.DataId], func(other *fsmpb.Producer) bool { return other.Instance != p.Instance })
 }
 
 // Clones returns the IDs that several processes use, sorted.
-func (all Processes) Clones() (found []cluster.Clones) {
-	for id, infos := range all {
+func (ps Processes) Clones() (found []cluster.Clones) {
+	for id, infos := range ps {
 		if len(infos) < 2 {
 			continue
 		}

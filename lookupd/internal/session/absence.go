@@ -50,11 +50,11 @@ type pendingAbsence struct {
 
 // registered reports whether the nsqd still has a session, or has one again. roster returns the
 // presence.Roster of view, which is expensive to build.
-func (m *pendingAbsence) registered(view *fsm.View, roster func() presence.Roster) bool {
-	if m.ID == "" {
-		return view.Producer(fsm.ProducerID(m.info)) != nil
+func (p *pendingAbsence) registered(view *fsm.View, roster func() presence.Roster) bool {
+	if p.ID == "" {
+		return view.Producer(fsm.ProducerID(p.info)) != nil
 	}
-	return roster().Has(m.ID, m.NSQD)
+	return roster().Has(p.ID, p.NSQD)
 }
 
 func lazyRoster(view *fsm.View) func() presence.Roster {
@@ -62,13 +62,13 @@ func lazyRoster(view *fsm.View) func() presence.Roster {
 }
 
 // factsLocked returns the facts that a and view have about m.
-func (a *absenceTracker) factsLocked(m pendingAbsence, view *fsm.View) liveness.Facts {
-	_, sentBye := a.byes[m.info.Instance]
+func (a *absenceTracker) factsLocked(p pendingAbsence, view *fsm.View) liveness.Facts {
+	_, sentBye := a.byes[p.info.Instance]
 	return liveness.Facts{
 		Stage:   liveness.Missing,
-		Elapsed: time.Since(m.Since),
-		SentBye: sentBye || view.Exited(m.info.Instance),
-		Moved:   m.moved,
+		Elapsed: time.Since(p.Since),
+		SentBye: sentBye || view.Exited(p.info.Instance),
+		Moved:   p.moved,
 	}
 }
 
@@ -233,12 +233,12 @@ func (s *session) bye(args []string) (response, error) {
 }
 
 // commitByes commits the BYEs that could not be committed when they arrived.
-func (v *Server) commitByes(ctx context.Context) {
+func (srv *Server) commitByes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var proposals []*replica.Proposal
-	for _, instance := range v.absent.byesToCommit(v.reg.View(), v.reg.CommandSet() >= commandset.Exits) {
-		proposals = append(proposals, v.reg.Submit(ctx, fsm.RecordExit(instance)))
+	for _, instance := range srv.absent.byesToCommit(srv.reg.View(), srv.reg.CommandSet() >= commandset.Exits) {
+		proposals = append(proposals, srv.reg.Submit(ctx, fsm.RecordExit(instance)))
 	}
 	for _, p := range proposals {
 		p.Wait() // one that fails is tried again at the next tick
@@ -247,57 +247,57 @@ func (v *Server) commitByes(ctx context.Context) {
 
 // endAbsence proposes to end the absence of the process instance at the address nsqd, or of an nsqd
 // without an ID at that address. It returns nil if there is no such absence.
-func (v *Server) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
-	view, now := v.reg.View(), time.Now()
+func (srv *Server) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
+	view, now := srv.reg.View(), time.Now()
 	ended := slices.DeleteFunc(presence.Incidents(view, fsmpb.Incident_ABSENCE, now), func(i *fsmpb.Incident) bool {
 		return i.Address != nsqd || i.DataId != "" && i.Instance != instance
 	})
 	switch {
 	case len(ended) == 0:
 		return nil
-	case v.reg.CommandSet() < commandset.Replication:
-		return v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
+	case srv.reg.CommandSet() < commandset.Replication:
+		return srv.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
 	}
 	if u := presence.Import(view, now); u != nil { // the absence may still be in the audit log
-		v.reg.Submit(ctx, fsm.UpdateIncidents(u))
+		srv.reg.Submit(ctx, fsm.UpdateIncidents(u))
 	}
-	return v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: ended}))
+	return srv.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: ended}))
 }
 
 // commitDueAbsences records the absences that are due. Every member that had a connection to the nsqd
 // does this, and the registry keeps one record.
-func (v *Server) commitDueAbsences(ctx context.Context) {
-	if v.reg.CommandSet() < commandset.AuditLog {
+func (srv *Server) commitDueAbsences(ctx context.Context) {
+	if srv.reg.CommandSet() < commandset.AuditLog {
 		return
 	}
-	for instance, m := range v.absent.due(v.reg.View(), time.Since(v.quorumSince)) {
-		if !v.commitAbsence(ctx, instance, m) {
+	for instance, m := range srv.absent.due(srv.reg.View(), time.Since(srv.quorumSince)) {
+		if !srv.commitAbsence(ctx, instance, m) {
 			continue // the next tick tries again
 		}
-		v.absent.settled(instance)
+		srv.absent.settled(instance)
 	}
 }
 
 // commitAbsence proposes the record for one pending absence. It returns true when the absence can be
 // dropped: the local registry shows the record, or none is needed or accepted. Until then, a
 // lagging local registry could report an earlier absence at the same address.
-func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsence) bool {
+func (srv *Server) commitAbsence(ctx context.Context, instance string, m dueAbsence) bool {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var proposal *replica.Proposal
-	view := v.reg.View()
+	view := srv.reg.View()
 	m.facts.Registered = m.registered(view, lazyRoster(view))
 	switch action := liveness.Decide(m.facts).Action; {
 	case action == liveness.Forget:
 	case action == liveness.EndAbsence:
-		proposal = v.endAbsence(ctx, m.NSQD, instance)
-	case v.reg.CommandSet() >= commandset.Replication:
+		proposal = srv.endAbsence(ctx, m.NSQD, instance)
+	case srv.reg.CommandSet() >= commandset.Replication:
 		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
 			break
 		}
 		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
-		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
-		proposal = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
+		srv.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
+		proposal = srv.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
 			Kind:     fsmpb.Incident_ABSENCE,
 			DataId:   m.ID,
 			Address:  m.NSQD,
@@ -306,7 +306,7 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 			Messages: m.Messages,
 		}}}))
 	case !hasLegacyAbsence(view, m.NSQD, instance):
-		proposal = v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
+		proposal = srv.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
 	}
 	if proposal == nil {
 		return true

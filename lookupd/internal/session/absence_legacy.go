@@ -25,11 +25,11 @@ func hasLegacyAbsence(view *fsm.View, nsqd, instance string) bool {
 	return slices.ContainsFunc(view.Journal(), func(n fsm.Note) bool { return n.ID == id })
 }
 
-func (v *Server) submitLegacyAbsence(ctx context.Context, instance string, a cluster.Absence) *replica.Proposal {
+func (srv *Server) submitLegacyAbsence(ctx context.Context, instance string, a cluster.Absence) *replica.Proposal {
 	text, _ := json.Marshal(a) // cannot fail: only strings and a time
 	id := legacyAbsenceID(a.NSQD, instance)
 	if a.Over {
 		id += "/over"
 	}
-	return v.reg.Submit(ctx, fsm.Record(id, text))
+	return srv.reg.Submit(ctx, fsm.Record(id, text))
 }

@@ -88,18 +88,18 @@ func (s *session) identify() (response, error) {
 	s.lastUpdate.Store(time.Now().UnixNano())
 	// Add the session before it can be committed, so that endStrays never mistakes it for a
 	// session without a connection.
-	a := s.open(s.sessions.add(s))
-	a.text, a.identify = s.identifyResponse, true
+	resp := s.open(s.sessions.add(s))
+	resp.text, resp.identify = s.identifyResponse, true
 	s.silentAfter = liveness.MissedPings
 	if peer.FrequentPings {
 		s.silentAfter = liveness.MissedFrequentPings
-		a.text = fmt.Appendf(nil, `%s,"frequent_pings":true}`, a.text[:len(a.text)-1])
+		resp.text = fmt.Appendf(nil, `%s,"frequent_pings":true}`, resp.text[:len(resp.text)-1])
 	}
-	return a, nil
+	return resp, nil
 }
 
 func (s *session) register(args []string) (response, error) {
-	topic, channel, err := s.names("REGISTER", args)
+	topic, channel, err := s.parseNames("REGISTER", args)
 	if err != nil {
 		return response{}, err
 	}
@@ -113,13 +113,13 @@ func (s *session) register(args []string) (response, error) {
 	}
 	s.registered = true
 	s.logChange("REGISTER", topic, channel)
-	a := s.propose(s.fenced(fsm.Register(s.id.Serial, topic, channel)))
-	a.text, a.counted = okText, true
-	return a, nil
+	resp := s.propose(s.fenced(fsm.Register(s.id.Serial, topic, channel)))
+	resp.text, resp.counted = okText, true
+	return resp, nil
 }
 
 func (s *session) unregister(args []string) (response, error) {
-	topic, channel, err := s.names("UNREGISTER", args)
+	topic, channel, err := s.parseNames("UNREGISTER", args)
 	if err != nil {
 		return response{}, err
 	}
@@ -143,13 +143,13 @@ func (s *session) unregister(args []string) (response, error) {
 	if s.reg.CommandSet() >= commandset.SharedAddresses {
 		withdraw = fsm.Withdraw
 	}
-	a := s.propose(withdraw(s.id.Serial, topic, channel))
-	a.text, a.counted = okText, true
-	return a, nil
+	resp := s.propose(withdraw(s.id.Serial, topic, channel))
+	resp.text, resp.counted = okText, true
+	return resp, nil
 }
 
-// names validates and returns the arguments of REGISTER or UNREGISTER.
-func (s *session) names(command string, args []string) (topic, channel string, err error) {
+// parseNames validates and returns the arguments of REGISTER or UNREGISTER.
+func (s *session) parseNames(command string, args []string) (topic, channel string, err error) {
 	if !s.identified {
 		return "", "", &wire.Error{Code: "E_INVALID", Text: "client must IDENTIFY"}
 	}

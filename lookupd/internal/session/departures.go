@@ -48,10 +48,10 @@ func (d *departures) recent() map[string]liveness.Facts {
 
 // reviewDepartures ends the interrupted sessions that have expired, removes the orphaned sessions of
 // nsqds that have exited, and records absences. It reports whether the member has a leader.
-func (v *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
+func (srv *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
 	logged := make(map[string]bool) // an nsqd can have two interrupted sessions
-	for _, s := range v.sessions.interrupted.releaseExpired(v.sessions.connected) {
-		if !v.sessions.left() {
+	for _, s := range srv.sessions.interrupted.releaseExpired(srv.sessions.connected) {
+		if !srv.sessions.left() {
 			if producer := fsm.ProducerID(s.info); !logged[producer] {
 				logged[producer] = true
 				s.logDeparture()
@@ -60,16 +60,16 @@ func (v *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
 			s.commitEnd()
 		}
 	}
-	if o := v.sessions.Overlay(); o != nil && o.Leaderless() {
+	if o := srv.sessions.Overlay(); o != nil && o.Leaderless() {
 		// Without a leader the registry cannot show disconnects, so the deadlines start when the
 		// quorum returns.
-		v.departures.postpone()
-		v.quorumSince = time.Now()
+		srv.departures.postpone()
+		srv.quorumSince = time.Now()
 		return false
 	}
-	v.commitByes(ctx)
-	v.endDeparted(ctx)
-	v.commitDueAbsences(ctx)
+	srv.commitByes(ctx)
+	srv.endDeparted(ctx)
+	srv.commitDueAbsences(ctx)
 	return true
 }
 
@@ -83,19 +83,19 @@ func (d *departures) postpone() {
 	}
 }
 
-func (v *Server) endDeparted(ctx context.Context) {
-	gone := v.departures.recent()
-	if len(gone) == 0 || v.reg.CommandSet() < commandset.SharedAddresses {
+func (srv *Server) endDeparted(ctx context.Context) {
+	gone := srv.departures.recent()
+	if len(gone) == 0 || srv.reg.CommandSet() < commandset.SharedAddresses {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var ends []*replica.Proposal
 	for producer, facts := range gone {
-		p := v.reg.View().Producer(producer)
-		facts.Orphaned, facts.Reconnected = p != nil && p.Orphaned(), v.sessions.connected(producer)
+		p := srv.reg.View().Producer(producer)
+		facts.Orphaned, facts.Reconnected = p != nil && p.Orphaned(), srv.sessions.connected(producer)
 		if liveness.Decide(facts).Action == liveness.EndOrphans {
-			ends = append(ends, v.reg.Submit(ctx, fsm.EndProducer(producer)))
+			ends = append(ends, srv.reg.Submit(ctx, fsm.EndProducer(producer)))
 		}
 	}
 	for _, end := range ends {

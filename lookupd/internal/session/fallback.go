@@ -19,11 +19,11 @@ import (
 const connectTime = 3 * time.Second
 
 // currentMembership returns the result of Config.Membership, or nil if there is none.
-func (v *Server) currentMembership() *wire.Membership {
-	if v.membership == nil {
+func (srv *Server) currentMembership() *wire.Membership {
+	if srv.membership == nil {
 		return nil
 	}
-	return v.membership()
+	return srv.membership()
 }
 
 // withMembership returns the response to a PING, followed by the membership if the nsqd has asked for it

@@ -26,12 +26,12 @@ func (s *session) fenced(m *fsmpb.Mutation) *fsmpb.Mutation {
 // mustReconnect reports whether a fence has rejected a registration that was answered with PENDING.
 func (s *session) mustReconnect() bool { return s.tracked != nil && s.tracked.Rejected() }
 
-// rejected reports whether the fence has rejected the registration of a. It waits for the proposal.
-func (a *response) rejected() bool {
-	if a.proposal == nil || a.mutation.GetRegister() == nil {
+// rejected reports whether the fence has rejected the registration of resp. It waits for the proposal.
+func (resp *response) rejected() bool {
+	if resp.proposal == nil || resp.mutation.GetRegister() == nil {
 		return false
 	}
-	result, err := a.proposal.Wait()
+	result, err := resp.proposal.Wait()
 	return err == nil && result == fsm.ResultStale
 }
 
@@ -44,16 +44,16 @@ func (s *session) repeatRejected(unanswered []response) error {
 			return nil // awaitCommit treats the rejection as a failed commit
 		}
 		for i := range unanswered {
-			a := &unanswered[i]
-			if a.proposal == nil || !a.proposal.Settled() || !a.rejected() {
+			resp := &unanswered[i]
+			if resp.proposal == nil || !resp.proposal.Settled() || !resp.rejected() {
 				continue
 			}
-			r := a.mutation.GetRegister()
+			r := resp.mutation.GetRegister()
 			if slices.ContainsFunc(unanswered[i:], func(later response) bool { return removes(later.mutation, r) }) {
 				return fmt.Errorf("%w: %w", errNotCommitted, errOvertaken)
 			}
-			a.mutation = fsm.Fenced(fsm.Register(r.Session, r.Topic, r.Channel), view.Fence())
-			a.proposal = s.reg.Submit(s.round.ctx, a.mutation)
+			resp.mutation = fsm.Fenced(fsm.Register(r.Session, r.Topic, r.Channel), view.Fence())
+			resp.proposal = s.reg.Submit(s.round.ctx, resp.mutation)
 		}
 	}
 	return nil

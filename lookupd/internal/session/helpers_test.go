@@ -29,14 +29,14 @@ type client struct {
 	sessions *Table
 }
 
-func dial(t *testing.T, v *Server) *client {
-	return &client{testkit.Dial(t, v.Handle), t, v.reg.(*testkit.Registry), v.sessions}
+func dial(t *testing.T, srv *Server) *client {
+	return &client{testkit.Dial(t, srv.Handle), t, srv.reg.(*testkit.Registry), srv.sessions}
 }
 
 // identified connects as testkit.Producer(i), and discards the log entries up to its IDENTIFY.
-func identified(t *testing.T, v *Server, i int) *client {
+func identified(t *testing.T, srv *Server, i int) *client {
 	t.Helper()
-	c := dial(t, v)
+	c := dial(t, srv)
 	c.Want(c.Send("  V1"+testkit.IdentifyAs(i)), testkit.IdentifyResponse)
 	c.reg.Log()
 	return c

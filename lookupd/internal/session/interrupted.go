@@ -30,38 +30,38 @@ type interruption struct {
 }
 
 // keep holds s for the given time, and returns the sessions that must end now.
-func (t *interruptions) keep(s *session, d time.Duration) (displaced []*session) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.byProducer == nil {
-		t.byProducer, t.ids = make(map[string]interruption), make(map[fsm.SessionID]bool)
+func (in *interruptions) keep(s *session, d time.Duration) (displaced []*session) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.byProducer == nil {
+		in.byProducer, in.ids = make(map[string]interruption), make(map[fsm.SessionID]bool)
 	}
 	producer := fsm.ProducerID(s.info)
-	kept := t.byProducer[producer].sessions
-	if kept == nil && len(t.byProducer) >= maxInterrupted {
+	kept := in.byProducer[producer].sessions
+	if kept == nil && len(in.byProducer) >= maxInterrupted {
 		return []*session{s}
 	}
 	if len(kept) == 2 {
 		kept, displaced = slices.Clip(kept[:1]), kept[1:]
-		delete(t.ids, displaced[0].id)
+		delete(in.ids, displaced[0].id)
 	}
-	t.byProducer[producer] = interruption{append(kept, s), time.Now(), d}
-	t.ids[s.id] = true
+	in.byProducer[producer] = interruption{append(kept, s), time.Now(), d}
+	in.ids[s.id] = true
 	return displaced
 }
 
 // release removes and returns the sessions of one nsqd.
-func (t *interruptions) release(producer string) []*session {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.releaseLocked(producer)
+func (in *interruptions) release(producer string) []*session {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.releaseLocked(producer)
 }
 
 // releaseExpired removes and returns the sessions whose nsqd has not reconnected in time.
-func (t *interruptions) releaseExpired(connected func(producer string) bool) (expired []*session) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for producer, i := range t.byProducer {
+func (in *interruptions) releaseExpired(connected func(producer string) bool) (expired []*session) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for producer, i := range in.byProducer {
 		facts := liveness.Facts{
 			Stage:       liveness.Interrupted,
 			Elapsed:     time.Since(i.since),
@@ -69,23 +69,23 @@ func (t *interruptions) releaseExpired(connected func(producer string) bool) (ex
 			Reconnected: connected(producer),
 		}
 		if liveness.Decide(facts).Action == liveness.End {
-			expired = append(expired, t.releaseLocked(producer)...)
+			expired = append(expired, in.releaseLocked(producer)...)
 		}
 	}
 	return expired
 }
 
-func (t *interruptions) releaseLocked(producer string) []*session {
-	sessions := t.byProducer[producer].sessions
-	delete(t.byProducer, producer)
+func (in *interruptions) releaseLocked(producer string) []*session {
+	sessions := in.byProducer[producer].sessions
+	delete(in.byProducer, producer)
 	for _, s := range sessions {
-		delete(t.ids, s.id)
+		delete(in.ids, s.id)
 	}
 	return sessions
 }
 
-func (t *interruptions) has(id fsm.SessionID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.ids[id]
+func (in *interruptions) has(id fsm.SessionID) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.ids[id]
 }

@@ -49,38 +49,38 @@ type siblings struct {
 }
 
 // reset replaces the sessions with those that the process has in v.
-func (b *siblings) reset(v *fsm.View, process *fsmpb.Producer) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.ids = b.ids[:0]
-	b.addLocked(v, process)
+func (s *siblings) reset(v *fsm.View, process *fsmpb.Producer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ids = s.ids[:0]
+	s.addLocked(v, process)
 }
 
 // add adds the sessions that the process has in v.
-func (b *siblings) add(v *fsm.View, process *fsmpb.Producer) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.addLocked(v, process)
+func (s *siblings) add(v *fsm.View, process *fsmpb.Producer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addLocked(v, process)
 }
 
 // addLocked omits orphaned sessions, because they end without any action of the process.
-func (b *siblings) addLocked(v *fsm.View, process *fsmpb.Producer) {
+func (s *siblings) addLocked(v *fsm.View, process *fsmpb.Producer) {
 	p := v.Producer(fsm.ProducerID(process))
 	if p == nil {
 		return
 	}
 	for _, id := range p.Sessions() {
-		if s := v.Session(id); fsm.SameProcess(s.Info, process) && !s.Orphaned && !slices.Contains(b.ids, id) {
-			b.ids = append(b.ids, id)
+		if other := v.Session(id); fsm.SameProcess(other.Info, process) && !other.Orphaned && !slices.Contains(s.ids, id) {
+			s.ids = append(s.ids, id)
 		}
 	}
 }
 
 // lost reports whether v lacks one of the sessions.
-func (b *siblings) lost(v *fsm.View) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.ContainsFunc(b.ids, func(id fsm.SessionID) bool { return v.Session(id) == nil })
+func (s *siblings) lost(v *fsm.View) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.ids, func(id fsm.SessionID) bool { return v.Session(id) == nil })
 }
 
 // overdue returns the live sessions with a data directory ID whose last PING is older than pingOverdue.
@@ -98,19 +98,19 @@ func (s *session) sinceLastPing(now time.Time) time.Duration {
 
 // closePredecessors closes the silent connections of the processes that another one has replaced; see
 // liveness.Predecessor.
-func (v *Server) closePredecessors() {
-	view, now := v.reg.View(), time.Now()
-	running := sync.OnceValue(func() presence.Processes { return presence.Responsive(view, v.sessions, now) })
-	for _, s := range v.sessions.overdue(now) {
+func (srv *Server) closePredecessors() {
+	view, now := srv.reg.View(), time.Now()
+	running := sync.OnceValue(func() presence.Processes { return presence.Responsive(view, srv.sessions, now) })
+	for _, s := range srv.sessions.overdue(now) {
 		s.siblings.add(view, s.info) // the nsqd may have opened fallback connections
-		if !v.sessions.silences.has(s.id) {
+		if !srv.sessions.silences.has(s.id) {
 			continue
 		}
 
 		// The search for another process is expensive, and so comes last.
 		facts := liveness.Facts{Stage: liveness.Predecessor, Elapsed: s.sinceLastPing(now), LostSession: s.siblings.lost(view)}
 		if liveness.Decide(facts).Action == liveness.CloseReplaced && running().HasOther(s.info) {
-			v.logger.Warn("closing the silent connection of an nsqd, because another process now uses its data directory ID",
+			srv.logger.Warn("closing the silent connection of an nsqd, because another process now uses its data directory ID",
 				"nsqd", presence.Address(s.info), "remote", s.remote)
 			s.conn.Close()
 		}

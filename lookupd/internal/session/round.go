@@ -73,38 +73,38 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 	return false, nil
 }
 
-// awaitCommit waits for the commit that a depends on. If the commit fails or is late, it hands
+// awaitCommit waits for the commit that resp depends on. If the commit fails or is late, it hands
 // the mutation to the overlay and returns false. After an error the connection must close.
-func (s *session) awaitCommit(a response) (committed bool, err error) {
+func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	result, err := fsm.Result(0), replica.ErrUnavailable
-	if a.proposal != nil {
-		result, err = a.proposal.Wait()
+	if resp.proposal != nil {
+		result, err = resp.proposal.Wait()
 	}
-	if a.rejected() {
+	if resp.rejected() {
 		result, err = 0, replica.ErrUnavailable // repeatRejected ran out of time
 	}
-	if a.counted {
+	if resp.counted {
 		s.metrics.CountRegistration(result, err)
 	}
 	switch {
 	case result == fsm.ResultNoSession && !s.restorable():
 		return false, errSessionEnded
-	case err == nil && result != fsm.ResultNoSession && (!s.round.deferred || a.mutation == nil):
+	case err == nil && result != fsm.ResultNoSession && (!s.round.deferred || resp.mutation == nil):
 		return true, nil
-	case s.tracked == nil || a.mutation == nil || s.sessions.left():
+	case s.tracked == nil || resp.mutation == nil || s.sessions.left():
 		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
 	}
 	s.round.deferred = true
-	if err := s.tracked.Defer(a.mutation, a.proposal); err != nil {
+	if err := s.tracked.Defer(resp.mutation, resp.proposal); err != nil {
 		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
 	}
 	return false, nil
 }
 
 // pendingResponse returns the text for an answer whose mutation is in the overlay.
-func (s *session) pendingResponse(a response) []byte {
-	if a.identify {
-		return fmt.Appendf(nil, `%s,"pending":true}`, a.text[:len(a.text)-1])
+func (s *session) pendingResponse(resp response) []byte {
+	if resp.identify {
+		return fmt.Appendf(nil, `%s,"pending":true}`, resp.text[:len(resp.text)-1])
 	}
 	s.gotPending = true
 	return pendingText

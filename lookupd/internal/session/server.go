@@ -71,25 +71,25 @@ func NewServer(c Config) *Server {
 
 // EnableOverlay makes new sessions defer the commands that member cannot commit. The caller
 // must run the result.
-func (v *Server) EnableOverlay(member overlay.Member, limit int) *overlay.Overlay {
+func (srv *Server) EnableOverlay(member overlay.Member, limit int) *overlay.Overlay {
 	o := overlay.New(member, overlay.Config{
-		Limit: limit, Log: v.logger,
-		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return liveness.ReconnectTime(presence.IsNsqraft(p), v.grace) },
+		Limit: limit, Log: srv.logger,
+		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return liveness.ReconnectTime(presence.IsNsqraft(p), srv.grace) },
 	})
-	v.sessions.uncommitted.Store(o)
+	srv.sessions.uncommitted.Store(o)
 	return o
 }
 
 // idleTimeout returns how long an identified connection may be silent before it is closed: twice
 // --inactive-producer-timeout, and at least minIdleTimeout.
-func (v *Server) idleTimeout() time.Duration { return max(2*v.inactive, minIdleTimeout) }
+func (srv *Server) idleTimeout() time.Duration { return max(2*srv.inactive, minIdleTimeout) }
 
 // Handle is the handler of a wire.Server. It serves one connection until that closes. When it
 // returns, the connection is closed and session.end has run.
-func (v *Server) Handle(conn net.Conn) {
+func (srv *Server) Handle(conn net.Conn) {
 	defer conn.Close()
 	remote := conn.RemoteAddr().String()
-	v.logger.Info(fmt.Sprintf("TCP: new client(%s)", remote))
+	srv.logger.Info(fmt.Sprintf("TCP: new client(%s)", remote))
 
 	var magic [len(magicV1)]byte
 	conn.SetReadDeadline(time.Now().Add(magicTimeout))
@@ -98,21 +98,21 @@ func (v *Server) Handle(conn net.Conn) {
 		if n == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
 			level = hclog.Debug // a TCP health check
 		}
-		v.logger.Log(level, fmt.Sprintf("failed to read protocol version - %s", err), "remote", remote)
+		srv.logger.Log(level, fmt.Sprintf("failed to read protocol version - %s", err), "remote", remote)
 		return
 	}
 	if string(magic[:]) != magicV1 {
-		v.logger.Error(fmt.Sprintf("client(%s) bad protocol magic %q", remote, magic[:]))
+		srv.logger.Error(fmt.Sprintf("client(%s) bad protocol magic %q", remote, magic[:]))
 		conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		wire.WriteFrame(conn, []byte("E_BAD_PROTOCOL")) // the connection closes next
 		return
 	}
-	v.logger.Info(fmt.Sprintf("CLIENT(%s): desired protocol magic '%s'", remote, magic[:]))
+	srv.logger.Info(fmt.Sprintf("CLIENT(%s): desired protocol magic '%s'", remote, magic[:]))
 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	s := &session{
-		Server: v,
+		Server: srv,
 		conn:   conn,
 		remote: remote,
 		opened: time.Now(),
@@ -123,22 +123,22 @@ func (v *Server) Handle(conn net.Conn) {
 	defer s.end()
 	if err := s.serve(); err != nil {
 		s.notCommitted = errors.Is(err, errNotCommitted)
-		v.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
+		srv.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
 	}
-	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
+	srv.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
 }
 
 // Run reviews the nsqds that are silent or have disconnected once per second, until ctx is done. If the
 // member has a leader, it then calls maintain.
-func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
+func (srv *Server) Run(ctx context.Context, maintain func(context.Context)) {
 	tick := time.NewTimer(cadence.Until(liveness.CheckInterval))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(liveness.CheckInterval))
-			v.closePredecessors()
-			if v.reviewDepartures(ctx) {
+			srv.closePredecessors()
+			if srv.reviewDepartures(ctx) {
 				maintain(ctx)
 			}
 		case <-ctx.Done():
@@ -149,10 +149,10 @@ func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
 
 // FillStatus sets the fields of st that concern absent and cloned nsqds. It includes the absences
 // that are not committed yet.
-func (v *Server) FillStatus(st *cluster.Status) {
-	view, now := v.reg.View(), time.Now()
-	presence.Fill(st, view, v.absent.mergeInto(presence.Missing(view, now), view), now)
-	st.Clones = presence.Responsive(view, v.sessions, now).Clones()
+func (srv *Server) FillStatus(st *cluster.Status) {
+	view, now := srv.reg.View(), time.Now()
+	presence.Fill(st, view, srv.absent.mergeInto(presence.Missing(view, now), view), now)
+	st.Clones = presence.Responsive(view, srv.sessions, now).Clones()
 }
 
 // EncodeIdentifyResponse returns the IDENTIFY response, which tells nsqds how to reach this

@@ -229,17 +229,17 @@ func (s *session) readCommands() (last bool, err error) {
 		if !s.lineBuffered() {
 			s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
 		}
-		a, err := s.readCommand()
+		resp, err := s.readCommand()
 		if refused := (*wire.Error)(nil); errors.As(err, &refused) {
 			// As in upstream NSQ, every error closes the connection. Earlier commands are
 			// answered first.
 			s.logger.Error(fmt.Sprintf("[%s] - %s", s.remote, err))
-			a, last, err = response{text: []byte(refused.Error())}, true, nil
+			resp, last, err = response{text: []byte(refused.Error())}, true, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		s.responses = append(s.responses, a)
+		s.responses = append(s.responses, resp)
 		if last {
 			break
 		}
@@ -300,37 +300,37 @@ func (s *session) writeResponse(unanswered []response) error {
 		return err
 	}
 
-	a := unanswered[0]
-	if a.proposal != nil || a.mutation != nil {
-		committed, err := s.awaitCommit(a)
+	resp := unanswered[0]
+	if resp.proposal != nil || resp.mutation != nil {
+		committed, err := s.awaitCommit(resp)
 		if err != nil {
-			if a.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
+			if resp.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
 				s.announceBeforeClose()
 			}
 			return err
 		}
 		if !committed {
-			a.text = s.pendingResponse(a)
+			resp.text = s.pendingResponse(resp)
 		}
 	}
 
 	switch {
-	case a.identify:
+	case resp.identify:
 		s.identifiedAt(time.Now())
-	case a.ping:
-		if err := s.handlePing(time.Now(), a.state); err != nil {
+	case resp.ping:
+		if err := s.handlePing(time.Now(), resp.state); err != nil {
 			return err
 		}
 		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
-			a.text = pendingText
+			resp.text = pendingText
 		}
-		a.text = s.withMembership(a.text)
+		resp.text = s.withMembership(resp.text)
 	}
 
 	if s.mustReconnect() {
 		return errBrokenConn // an OK would also acknowledge the rejected registration
 	}
-	return wire.WriteFrame(s.w, a.text)
+	return wire.WriteFrame(s.w, resp.text)
 }
 
 // timedWriter gives each write to the peer its own deadline.

@@ -51,114 +51,114 @@ func NewRegistry() *Registry {
 }
 
 // Set calls change with the registry locked.
-func (f *Registry) Set(change func(*Registry)) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	change(f)
+func (r *Registry) Set(change func(*Registry)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(r)
 }
 
 // Lag freezes the result of View until Readable or Consistent succeeds.
-func (f *Registry) Lag() { f.Set(func(f *Registry) { f.StaleView = f.fsm.View() }) }
+func (r *Registry) Lag() { r.Set(func(r *Registry) { r.StaleView = r.fsm.View() }) }
 
 // Release applies the held proposals and clears Held.
-func (f *Registry) Release() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, p := range f.holding {
-		f.applyLocked(p)
+func (r *Registry) Release() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.holding {
+		r.applyLocked(p)
 	}
-	f.holding, f.Held = nil, false
+	r.holding, r.Held = nil, false
 }
 
-func (f *Registry) View() *fsm.View {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.Panics {
+func (r *Registry) View() *fsm.View {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.Panics {
 		panic("injected panic")
 	}
-	if f.StaleView != nil {
-		return f.StaleView
+	if r.StaleView != nil {
+		return r.StaleView
 	}
-	return f.fsm.View()
+	return r.fsm.View()
 }
 
-func (f *Registry) Readable(context.Context) (*fsm.View, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.NotReady {
+func (r *Registry) Readable(context.Context) (*fsm.View, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.NotReady {
 		return nil, replica.ErrNotReady
 	}
-	f.StaleView = nil
-	return f.fsm.View(), nil
+	r.StaleView = nil
+	return r.fsm.View(), nil
 }
 
-func (f *Registry) Consistent(context.Context) (*fsm.View, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.ConsistentReads++
-	if f.Err != nil {
-		return nil, f.Err
+func (r *Registry) Consistent(context.Context) (*fsm.View, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ConsistentReads++
+	if r.Err != nil {
+		return nil, r.Err
 	}
-	f.StaleView = nil
-	return f.fsm.View(), nil
+	r.StaleView = nil
+	return r.fsm.View(), nil
 }
 
-func (f *Registry) Changed(v *fsm.View) <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if v.Index() < f.fsm.View().Index() {
+func (r *Registry) Changed(v *fsm.View) <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if v.Index() < r.fsm.View().Index() {
 		now := make(chan struct{})
 		close(now)
 		return now
 	}
-	return f.changed
+	return r.changed
 }
 
-func (f *Registry) Freshness() replica.Freshness {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.Fresh
+func (r *Registry) Freshness() replica.Freshness {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Fresh
 }
 
-func (f *Registry) Lagging() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.FarBehind
+func (r *Registry) Lagging() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.FarBehind
 }
 
-func (f *Registry) Now() time.Time                    { return time.Now() }
-func (f *Registry) Tombstoned(at time.Time) time.Time { return at }
+func (r *Registry) Now() time.Time                    { return time.Now() }
+func (r *Registry) Tombstoned(at time.Time) time.Time { return at }
 
-func (f *Registry) CommandSet() uint32 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.Supported
+func (r *Registry) CommandSet() uint32 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Supported
 }
 
-func (f *Registry) Submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (r *Registry) Submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	p := heldProposal{replica.NewProposal(ctx, m), m, false}
 	switch {
-	case f.Err != nil:
-		p.Resolve(0, f.Err)
-	case f.Held:
-		p.sent = f.Sent && p.Take()
-		f.holding = append(f.holding, p)
+	case r.Err != nil:
+		p.Resolve(0, r.Err)
+	case r.Held:
+		p.sent = r.Sent && p.Take()
+		r.holding = append(r.holding, p)
 	default:
-		f.applyLocked(p)
+		r.applyLocked(p)
 	}
 	return p.Proposal
 }
 
-func (f *Registry) applyLocked(p heldProposal) {
+func (r *Registry) applyLocked(p heldProposal) {
 	if !p.sent && !p.Take() {
 		return
 	}
 	b := &fsmpb.Batch{
 		Writer:    "n1",
 		Epoch:     1,
-		Sequence:  f.sequence + 1,
+		Sequence:  r.sequence + 1,
 		Time:      time.Now().UnixNano(),
 		Mutations: []*fsmpb.Mutation{p.mutation},
 	}
@@ -169,51 +169,51 @@ func (f *Registry) applyLocked(p heldProposal) {
 	if err != nil {
 		panic(err) // the code under test proposed a mutation that no member can apply
 	}
-	f.index++
-	f.sequence++
-	outcome := f.fsm.Apply(f.index, 1, b)
-	f.applied = append(f.applied, p.mutation)
-	close(f.changed)
-	f.changed = make(chan struct{})
+	r.index++
+	r.sequence++
+	outcome := r.fsm.Apply(r.index, 1, b)
+	r.applied = append(r.applied, p.mutation)
+	close(r.changed)
+	r.changed = make(chan struct{})
 	p.Resolve(outcome.Results[0], nil)
 }
 
-func (f *Registry) NewSession() fsm.SessionID {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.serial++
-	return fsm.SessionID{Node: "n1", Epoch: 1, Serial: f.serial}
+func (r *Registry) NewSession() fsm.SessionID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.serial++
+	return fsm.SessionID{Node: "n1", Epoch: 1, Serial: r.serial}
 }
 
 // Apply commits m on behalf of another session or member.
-func (f *Registry) Apply(tb testing.TB, m *fsmpb.Mutation) {
+func (r *Registry) Apply(tb testing.TB, m *fsmpb.Mutation) {
 	tb.Helper()
-	if result, err := f.Submit(context.Background(), m).Wait(); err != nil || result != fsm.ResultOK {
+	if result, err := r.Submit(context.Background(), m).Wait(); err != nil || result != fsm.ResultOK {
 		tb.Fatalf("apply %v: got %v, %v; want ResultOK", m, result, err)
 	}
 }
 
 // Log returns a short description of each mutation since the last call. It omits those that enable
 // the life cycle of names.
-func (f *Registry) Log() []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (r *Registry) Log() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var lines []string
-	for _, m := range f.applied {
+	for _, m := range r.applied {
 		if m.GetEnableLifeCycle() == nil && m.GetEnableAbandonment() == nil {
 			lines = append(lines, shortMutation(m))
 		}
 	}
-	f.applied = nil
+	r.applied = nil
 	return lines
 }
 
 // ApplyBatch applies b as one log entry. It is faster than Apply for many mutations.
-func (f *Registry) ApplyBatch(b *fsmpb.Batch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.index++
-	f.fsm.Apply(f.index, 1, b)
+func (r *Registry) ApplyBatch(b *fsmpb.Batch) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.index++
+	r.fsm.Apply(r.index, 1, b)
 }
 
 func shortMutation(m *fsmpb.Mutation) string {

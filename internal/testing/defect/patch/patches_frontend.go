@@ -4,14 +4,14 @@ package patch
 var frontendPatches = []patch{
 	after("lookupd/internal/session", `func (s *session) propose(m *fsmpb.Mutation) response {`,
 		`if defect.On(defect.AckFirst) { s.reg.Submit(context.Background(), m); return response{} }`),
-	before("lookupd/internal/api", `if last := a.headerCache.Load();`,
-		`if defect.On(defect.AlwaysFresh) { s.stale = 0 }
-		if defect.OneIn(100, defect.IndexGoesBack) { s.index -= min(s.index, 10) }`),
-	after("lookupd/internal/api", `func (a *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
+	before("lookupd/internal/api", `if last := s.headerCache.Load();`,
+		`if defect.On(defect.AlwaysFresh) { next.stale = 0 }
+		if defect.OneIn(100, defect.IndexGoesBack) { next.index -= min(next.index, 10) }`),
+	after("lookupd/internal/api", `func (s *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
 		`if defect.On(defect.ShowTombstoned) { return false, time.Time{} }`),
-	after("lookupd/internal/api", `func (a *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {`,
+	after("lookupd/internal/api", `func (s *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {`,
 		`if defect.OneIn(3, defect.RefuseWrites) { return 0, errNoLeader }`),
-	after("lookupd/internal/api", `func (a *Server) awaitConsistent(ctx context.Context) error {`,
+	after("lookupd/internal/api", `func (s *Server) awaitConsistent(ctx context.Context) error {`,
 		`if defect.OneIn(10, defect.RefuseReads) { return errNoQuorum }`),
 
 	{"lookupd/internal/api", `q.merged = !q.consistent`,

@@ -124,8 +124,8 @@ type API struct {
 }
 
 // Hosts returns the sorted hosts that /lookup lists, or the status if it is neither 200 nor 404.
-func (d API) Hosts(topic string) string {
-	w := testkit.Request(d, "GET /lookup?topic="+topic)
+func (a API) Hosts(topic string) string {
+	w := testkit.Request(a, "GET /lookup?topic="+topic)
 	var lookup cluster.Lookup
 	if w.Code != 200 && w.Code != 404 || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
 		return fmt.Sprint(w.Code)
@@ -139,51 +139,51 @@ func (d API) Hosts(topic string) string {
 }
 
 // WantHosts stops the test unless Hosts returns hosts.
-func (d API) WantHosts(topic, hosts string) {
-	d.t.Helper()
-	if got := d.Hosts(topic); got != hosts {
-		d.t.Fatalf("lookup of %s lists %q, want %q", topic, got, hosts)
+func (a API) WantHosts(topic, hosts string) {
+	a.t.Helper()
+	if got := a.Hosts(topic); got != hosts {
+		a.t.Fatalf("lookup of %s lists %q, want %q", topic, got, hosts)
 	}
 }
 
 // WantHostsFor calls WantHosts repeatedly for the given time.
-func (d API) WantHostsFor(period time.Duration, topic, hosts string) {
-	d.t.Helper()
+func (a API) WantHostsFor(period time.Duration, topic, hosts string) {
+	a.t.Helper()
 	for start := time.Now(); time.Since(start) < period; time.Sleep(period / 500) {
-		d.WantHosts(topic, hosts)
+		a.WantHosts(topic, hosts)
 	}
 }
 
 // Clones returns that field of the response to GET /cluster.
-func (d API) Clones() []cluster.Clones {
-	d.t.Helper()
-	w := testkit.Request(d, "GET /cluster")
+func (a API) Clones() []cluster.Clones {
+	a.t.Helper()
+	w := testkit.Request(a, "GET /cluster")
 	var st cluster.Status
 	if err := json.Unmarshal(w.Body.Bytes(), &st); err != nil || w.Code != http.StatusOK {
-		d.t.Fatalf("GET /cluster returned %d %s", w.Code, w.Body)
+		a.t.Fatalf("GET /cluster returned %d %s", w.Code, w.Body)
 	}
 	return st.Clones
 }
 
 // Uncommitted reports whether responses have the X-Nsq-Uncommitted header.
-func (d API) Uncommitted() bool {
-	return testkit.Request(d, "GET /topics").Header().Get("X-Nsq-Uncommitted") != ""
+func (a API) Uncommitted() bool {
+	return testkit.Request(a, "GET /topics").Header().Get("X-Nsq-Uncommitted") != ""
 }
 
 // WantChannels checks the channels of a topic, separated by spaces.
-func (d API) WantChannels(topic, want string) {
-	d.t.Helper()
-	w := testkit.Request(d, "GET /channels?topic="+topic)
+func (a API) WantChannels(topic, want string) {
+	a.t.Helper()
+	w := testkit.Request(a, "GET /channels?topic="+topic)
 	var list cluster.Channels
 	if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || w.Code != http.StatusOK || strings.Join(list.Channels, " ") != want {
-		d.t.Fatalf("the channels of %s are %d %s, want %q", topic, w.Code, w.Body, want)
+		a.t.Fatalf("the channels of %s are %d %s, want %q", topic, w.Code, w.Body, want)
 	}
 }
 
 // WantStatus sends a request and stops the test unless the response has the status want.
-func (d API) WantStatus(request string, want int) {
-	d.t.Helper()
-	if w := testkit.Request(d, request); w.Code != want {
-		d.t.Fatalf("%s returned %d %s, want %d", request, w.Code, w.Body, want)
+func (a API) WantStatus(request string, want int) {
+	a.t.Helper()
+	if w := testkit.Request(a, request); w.Code != want {
+		a.t.Fatalf("%s returned %d %s, want %d", request, w.Code, w.Body, want)
 	}
 }
