@@ -61,7 +61,7 @@ func lazyRoster(view *fsm.View) func() presence.Roster {
 	return sync.OnceValue(func() presence.Roster { return presence.RosterOf(view) })
 }
 
-// factsLocked returns the facts that a and view have about m.
+// factsLocked returns the facts that the tracker and view have about p.
 func (a *absenceTracker) factsLocked(p pendingAbsence, view *fsm.View) liveness.Facts {
 	_, sentBye := a.byes[p.info.Instance]
 	return liveness.Facts{
@@ -88,9 +88,8 @@ func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer, messages int64) 
 	}
 }
 
-// recordIdentify handles an nsqd that has just identified. It cancels a pending absence of the same
-// data directory. Without both IDs, it cancels one with the same address, and marks one with the
-// same host and ports as moved. It reports whether it cancelled an absence.
+// recordIdentify cancels the pending absences of an nsqd that has just identified, because its messages are
+// available again. It reports whether there was one.
 func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
@@ -99,6 +98,8 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for instance, m := range a.missed {
+		// The messages are in the data directory, so its ID decides if both are known. An nsqd with an empty disk
+		// at the same address does not end the absence.
 		if m.ID != "" && info.DataId != "" {
 			if m.ID == info.DataId {
 				delete(a.missed, instance)
@@ -106,13 +107,15 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 			}
 			continue
 		}
+		// Without both IDs, the address is the best evidence.
 		if fsm.ProducerID(m.info) == fsm.ProducerID(info) {
 			delete(a.missed, instance)
 			cancelled = true
 			continue
 		}
-		if o := m.info; o.Hostname == info.Hostname && o.TcpPort == info.TcpPort && o.HttpPort == info.HttpPort &&
-			host(o) == host(info) {
+		// The nsqd may have restarted with another --broadcast-address, and would then never return to the old one.
+		samePorts := m.info.TcpPort == info.TcpPort && m.info.HttpPort == info.HttpPort
+		if samePorts && m.info.Hostname == info.Hostname && host(m.info) == host(info) {
 			m.moved = true
 			a.missed[instance] = m
 		}
@@ -205,31 +208,44 @@ func (a *absenceTracker) settled(instance string) {
 
 // bye handles "BYE ADDRESS INSTANCE [TOKEN]", by which an nsqd reports that it has exited without
 // messages. The nsqd sends it on a connection without a session.
+//
+// BYE may arrive before or after the nsqd's other connections close, and may reach only some members. bye
+// therefore prevents an absence that this member is about to record, ends one that is already recorded, and
+// commits the exit for the other members.
 func (s *session) bye(args []string) (response, error) {
 	token := ""
 	if len(args) == 3 {
 		token, args = args[2], args[:2]
 	}
-	if len(args) != 2 ||
-		len(args[0]) > presence.MaxField+len(":65535") ||
-		args[1] == "" || len(args[1]) > presence.MaxField ||
-		strings.ContainsFunc(args[0]+args[1], unicode.IsControl) || !utf8.ValidString(args[1]) {
+	if len(args) != 2 || !validBye(args[0], args[1]) {
 		return response{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
 	}
 	if err := s.mayRegister(token); err != nil {
 		return response{}, err
 	}
-	s.absent.recordBye(args[1])
+	address, instance := args[0], args[1]
+	s.absent.recordBye(instance)
 	if o := s.sessions.Overlay(); o != nil && o.Leaderless() {
-		s.endAbsence(context.Background(), args[0], args[1]) // stays queued until there is a leader
+		// The nsqd is exiting and cannot wait for a leader. The proposal outlives the connection, and commitByes
+		// records the exit later.
+		s.endAbsence(context.Background(), address, instance)
 		return response{text: pendingText}, nil
 	}
-	last := s.endAbsence(s.ctx, args[0], args[1])
+	// Proposals commit in order, so the response waits only for the last one.
+	last := s.endAbsence(s.ctx, address, instance)
 	if s.reg.CommandSet() >= commandset.Exits {
 		s.beginRound()
-		last = s.reg.Submit(s.round.ctx, fsm.RecordExit(args[1])) // commitByes repeats a failed one
+		last = s.reg.Submit(s.round.ctx, fsm.RecordExit(instance)) // commitByes repeats a failed one
 	}
 	return response{text: okText, proposal: last}, nil
+}
+
+// validBye reports whether the arguments of BYE are within the limits of IDENTIFY. The registry stores the
+// instance, so it must also meet the requirements of fsm.RecordExit.
+func validBye(address, instance string) bool {
+	addressFits := len(address) <= presence.MaxField+len(":65535")
+	storable := instance != "" && len(instance) <= presence.MaxField && utf8.ValidString(instance)
+	return addressFits && storable && !strings.ContainsFunc(address+instance, unicode.IsControl)
 }
 
 // commitByes commits the BYEs that could not be committed when they arrived.
@@ -250,7 +266,7 @@ func (srv *Server) commitByes(ctx context.Context) {
 func (srv *Server) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
 	view, now := srv.reg.View(), time.Now()
 	ended := slices.DeleteFunc(presence.Incidents(view, fsmpb.Incident_ABSENCE, now), func(i *fsmpb.Incident) bool {
-		return i.Address != nsqd || i.DataId != "" && i.Instance != instance
+		return i.Address != nsqd || (i.DataId != "" && i.Instance != instance)
 	})
 	switch {
 	case len(ended) == 0:
@@ -288,12 +304,12 @@ func (srv *Server) commitAbsence(ctx context.Context, instance string, m dueAbse
 	view := srv.reg.View()
 	m.facts.Registered = m.registered(view, lazyRoster(view))
 	switch action := liveness.Decide(m.facts).Action; {
-	case action == liveness.Forget:
+	case action == liveness.Forget: // the nsqd is registered
 	case action == liveness.EndAbsence:
 		proposal = srv.endAbsence(ctx, m.NSQD, instance)
 	case srv.reg.CommandSet() >= commandset.Replication:
 		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
-			break
+			break // this or another member has recorded it
 		}
 		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
 		srv.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))

@@ -33,16 +33,21 @@ func (s *session) closeFacts(stage liveness.Stage) liveness.Facts {
 		Nsqraft: presence.IsNsqraft(s.info), AcceptsPending: s.acceptsPending, SendsBye: s.sendsBye,
 	}
 	if stage == liveness.Closed {
-		f.Grace, f.Fenced = s.grace, s.mustReconnect()
-		f.NotCommitted, f.ResponseTime, f.GotPending = s.notCommitted, s.responseTime, s.gotPending
+		f.Grace = s.grace
+		f.Fenced = s.mustReconnect()
+		f.NotCommitted = s.notCommitted
+		f.ResponseTime = s.responseTime
+		f.GotPending = s.gotPending
 		return f
 	}
 	v := s.reg.View()
 	own := v.Session(s.id)
-	f.Close, f.Detached = s.close, s.detached
-	f.HasTopics = s.registered && s.deferring() || own != nil && own.Topics > 0
+	f.Close = s.close
+	f.Detached = s.detached
+	mayHaveDeferredTopics := s.registered && s.deferring()
+	f.HasTopics = mayHaveDeferredTopics || (own != nil && own.Topics > 0)
 	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
-	f.Draining = s.state == cluster.Draining || own != nil && v.Producer(own.Producer).State == cluster.Draining
+	f.Draining = s.state == cluster.Draining || (own != nil && v.Producer(own.Producer).State == cluster.Draining)
 	f.ReturnedBriefly = s.cancelledAbsence && s.replayed == nil
 	return f
 }

@@ -22,6 +22,13 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
+// This file turns the commands of an nsqd into mutations of the registry.
+//
+// An nsqd may send thousands of REGISTERs without waiting for a response. A handler therefore submits its
+// mutation and returns a response that refers to the proposal, so that many commands share one log entry.
+// session.writeResponse later waits for the commit and writes the response. See "Write path" in
+// lookupd/DESIGN.md.
+
 // exec executes one command line. An error that wraps a *wire.Error is sent to the client. Any
 // other error closes the connection without a response.
 func (s *session) exec(line []byte) (response, error) {
@@ -52,6 +59,7 @@ func (s *session) exec(line []byte) (response, error) {
 	return response{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}
 }
 
+// identify handles IDENTIFY. It reads the nsqd's description from the body, and opens the session.
 func (s *session) identify() (response, error) {
 	if s.identified {
 		return response{}, &wire.Error{Code: "E_INVALID", Text: "cannot IDENTIFY again"}
@@ -73,7 +81,10 @@ func (s *session) identify() (response, error) {
 		return response{}, err
 	}
 	p.RemoteAddress = s.remote
-	s.info, s.sendsBye, s.token, s.fallsBack = p, peer.Farewell, peer.Token, peer.FallsBack
+	s.info = p
+	s.sendsBye = peer.Farewell
+	s.token = peer.Token
+	s.fallsBack = peer.FallsBack
 	s.cancelledAbsence = s.absent.recordIdentify(p)
 	s.sessions.probePredecessors(p)
 	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",
@@ -81,7 +92,8 @@ func (s *session) identify() (response, error) {
 
 	s.id = s.reg.NewSession()
 	s.identified = true
-	s.acceptsPending, s.rejectsPending = peer.AcceptsPending, presence.IsNsqraft(p) && !peer.AcceptsPending
+	s.acceptsPending = peer.AcceptsPending
+	s.rejectsPending = presence.IsNsqraft(p) && !peer.AcceptsPending
 	if o := s.sessions.Overlay(); o != nil {
 		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
 	}
@@ -89,7 +101,8 @@ func (s *session) identify() (response, error) {
 	// Add the session before it can be committed, so that endStrays never mistakes it for a
 	// session without a connection.
 	resp := s.open(s.sessions.add(s))
-	resp.text, resp.identify = s.identifyResponse, true
+	resp.text = s.identifyResponse
+	resp.identify = true
 	s.silentAfter = liveness.MissedPings
 	if peer.FrequentPings {
 		s.silentAfter = liveness.MissedFrequentPings
@@ -98,6 +111,8 @@ func (s *session) identify() (response, error) {
 	return resp, nil
 }
 
+// register handles "REGISTER TOPIC [CHANNEL]". It proposes the registration, unless the session certainly
+// has it already. The fence keeps a late commit from undoing a deletion; see fences.go.
 func (s *session) register(args []string) (response, error) {
 	topic, channel, err := s.parseNames("REGISTER", args)
 	if err != nil {
@@ -114,22 +129,27 @@ func (s *session) register(args []string) (response, error) {
 	s.registered = true
 	s.logChange("REGISTER", topic, channel)
 	resp := s.propose(s.fenced(fsm.Register(s.id.Serial, topic, channel)))
-	resp.text, resp.counted = okText, true
+	resp.text = okText
+	resp.counted = true
 	return resp, nil
 }
 
+// unregister handles "UNREGISTER TOPIC [CHANNEL]". It proposes the removal, unless that certainly changes
+// nothing. The removal also applies to the nsqd's other sessions, because a failed member never receives
+// the command.
 func (s *session) unregister(args []string) (response, error) {
 	topic, channel, err := s.parseNames("UNREGISTER", args)
 	if err != nil {
 		return response{}, err
 	}
-	// An UNREGISTER can matter even if this session lacks the name. Until the nsqd has sent all
-	// its registrations, its orphaned sessions may hold the name, and this command removes it
-	// from them too. Also, a name that another session has withdrawn stays set aside until this
-	// session withdraws it as well.
+	// The command can change the registry even if this session lacks the name.
 	changes := func(v *fsm.View) bool {
 		own := v.Session(s.id)
-		return own != nil && (!own.Replayed || own.Aside > 0) || v.Holds(s.id, topic, channel)
+		// Until the replay is complete, the nsqd's orphaned sessions may hold the name.
+		replaying := own != nil && !own.Replayed
+		// A name that another session has withdrawn is only set aside. A later PING would restore it.
+		hasSetAside := own != nil && own.Aside > 0
+		return replaying || hasSetAside || v.Holds(s.id, topic, channel)
 	}
 	done, err := s.unchanged(changes)
 	if err != nil {
@@ -139,12 +159,13 @@ func (s *session) unregister(args []string) (response, error) {
 		return response{text: okText}, nil
 	}
 	s.logChange("UNREGISTER", topic, channel)
-	withdraw := fsm.Unregister
+	withdraw := fsm.Unregister // an older member cannot apply Withdraw
 	if s.reg.CommandSet() >= commandset.SharedAddresses {
 		withdraw = fsm.Withdraw
 	}
 	resp := s.propose(withdraw(s.id.Serial, topic, channel))
-	resp.text, resp.counted = okText, true
+	resp.text = okText
+	resp.counted = true
 	return resp, nil
 }
 
@@ -183,53 +204,79 @@ func (s *session) logChange(command, topic, channel string) {
 // identifiedAt starts the timers for missed PINGs.
 func (s *session) identifiedAt(now time.Time) {
 	s.lastUpdate.Store(now.UnixNano())
-	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(liveness.MissedPings)
+	s.restartPingTimers(now)
 }
 
-// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. It
-// does not wait for commits, and usually submits nothing.
+func (s *session) restartPingTimers(now time.Time) {
+	s.inactiveAt = now.Add(s.inactive)
+	s.missedAt = now.Add(liveness.MissedPings)
+}
+
+// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. state
+// is the result of stateOf. After an error, the connection must close.
+//
+// A PING proves that the nsqd is alive and has sent all its changes. handlePing compares the registry with
+// that knowledge and corrects the differences, so it usually submits nothing. It does not wait for these
+// commits, because the next PING finds and repeats a correction that was lost.
 func (s *session) handlePing(now time.Time, state string) error {
 	last := time.Unix(0, s.lastUpdate.Swap(now.UnixNano()))
 	if s.logger.IsDebug() {
 		s.logger.Debug(fmt.Sprintf("CLIENT(%s): pinged (last ping %s)", s.remote, now.Sub(last)))
 	}
-	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(liveness.MissedPings)
+	s.restartPingTimers(now)
 
 	if s.droppedFromRegistry() {
-		return errSessionEnded
+		return errSessionEnded // the nsqd sends its registrations again only on a new connection
 	}
 
+	// An nsqd sends all its registrations before its first PING, so this session now replaces those that the
+	// nsqd has left behind. FinishReplay ends the orphaned ones. It is repeated if a session that was orphaned
+	// later still lists a topic that the nsqd has deleted.
 	v := s.reg.View()
-	// An upstream nsqd sends all its registrations before its first PING.
-	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
+	replayUnrecorded := s.replayed == nil || s.replayed.Failed()
+	if replayUnrecorded || (s.replayed.Settled() && v.Outdated(s.id)) {
 		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
 		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
 			replaced.commitEnd()
 		}
 	}
 
+	// SetActive lists a session again that was hidden for its silence, and restores the registrations that
+	// were set aside. A deactivation counts from its proposal, because v may not show it yet.
 	own := v.Session(s.id)
-	if s.deactivation != nil || own != nil && own.Inactive || s.stillMissing(own) {
+	hidden := s.deactivation != nil || (own != nil && own.Inactive)
+	if hidden || s.stillSetAside(own) {
 		s.deactivation = nil
 		s.setActive(true)
 	}
 
+	// If this connection falls silent, the end of the nsqd's other sessions shows that the nsqd has exited.
+	// handleMissedPings and closePredecessors compare them with this record.
 	s.siblings.reset(v, s.info)
 	p := v.Producer(fsm.ProducerID(s.info))
 	if p != nil {
 		s.hasOtherSessions.Store(len(p.Sessions()) > 1)
 	}
-	if state != s.state || p != nil && p.State != state {
-		s.state = state
-		m := fsm.SetState(s.id.Serial, state)
-		if s.tracked != nil {
-			s.tracked.RecordState(m)
-		}
-		if s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
-			s.background(m) // the next PING repeats a lost one
-		}
+
+	stateChanged := state != s.state
+	registryDiffers := p != nil && p.State != state // for example, because the last SetState was lost
+	if stateChanged || registryDiffers {
+		s.proposeState(state)
 	}
 	return nil
+}
+
+// proposeState records the state that the nsqd has reported, such as "draining". It does not wait.
+func (s *session) proposeState(state string) {
+	s.state = state
+	m := fsm.SetState(s.id.Serial, state)
+	if s.tracked != nil {
+		s.tracked.RecordState(m) // the overlay commits m later if the members are not known to support it
+	}
+	// Submit would reject an unsupported m, but the overlay can show it in this member's lookups.
+	if s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
+		s.background(m)
+	}
 }
 
 // stateOf returns the state that an nsqd sends as the argument of PING, or "" if it is missing or
@@ -254,16 +301,17 @@ func messagesOf(args []string) int64 {
 	return max(n, 0)
 }
 
-// stillMissing reports whether the session had registrations set aside at both this PING and the
-// previous one. If the nsqd no longer had them, it would have withdrawn them by now.
-func (s *session) stillMissing(own *fsm.Session) bool {
-	before := s.missing
-	s.missing = own != nil && own.Aside > 0
-	return before && s.missing
+// stillSetAside records whether the session has registrations set aside, and reports whether it also had
+// some at the previous call. If the nsqd no longer had them, it would have withdrawn them between the two PINGs.
+func (s *session) stillSetAside(own *fsm.Session) bool {
+	before := s.hadSetAside
+	s.hadSetAside = own != nil && own.Aside > 0
+	return before && s.hadSetAside
 }
 
 // droppedFromRegistry reports whether the registry has dropped the session. The local registry may
-// lag, so a missing session is confirmed with a linearizable read.
+// lag, so a missing session is confirmed with a linearizable read. A session that the overlay is going
+// to open does not count as dropped.
 func (s *session) droppedFromRegistry() bool {
 	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
 		return false
@@ -315,10 +363,12 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 	if err := json.Unmarshal(body, &peer); err != nil {
 		return nil, peer, fmt.Errorf("%w - %w", &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY failed to decode JSON body"}, err)
 	}
-	if peer.BroadcastAddress == "" || peer.TCPPort == 0 || peer.HTTPPort == 0 || peer.Version == "" {
+	hasAddress := peer.BroadcastAddress != "" && peer.TCPPort != 0 && peer.HTTPPort != 0
+	if !hasAddress || peer.Version == "" { // the fields that upstream nsqlookupd requires
 		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY missing fields"}
 	}
 
+	// The remaining checks protect the registry: every member stores these values, and lookups return most of them.
 	for _, field := range []struct{ name, value string }{
 		{"broadcast_address", peer.BroadcastAddress},
 		{"hostname", peer.Hostname},
@@ -332,7 +382,7 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 			return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid " + field.name}
 		}
 	}
-	if peer.ID != "" && !replicaset.ValidID(peer.ID) {
+	if peer.ID != "" && !replicaset.ValidID(peer.ID) { // upstream nsqd sends no data directory ID
 		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid data_id"}
 	}
 	if peer.TCPPort < 0 || peer.TCPPort > math.MaxUint16 {

@@ -93,7 +93,8 @@ func (srv *Server) endDeparted(ctx context.Context) {
 	var ends []*replica.Proposal
 	for producer, facts := range gone {
 		p := srv.reg.View().Producer(producer)
-		facts.Orphaned, facts.Reconnected = p != nil && p.Orphaned(), srv.sessions.connected(producer)
+		facts.Orphaned = p != nil && p.Orphaned()
+		facts.Reconnected = srv.sessions.connected(producer)
 		if liveness.Decide(facts).Action == liveness.EndOrphans {
 			ends = append(ends, srv.reg.Submit(ctx, fsm.EndProducer(producer)))
 		}

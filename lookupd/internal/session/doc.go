@@ -4,6 +4,19 @@
 // registry and adds it to the member's Table. Server.Run is the only background work. It follows up on
 // the nsqds that are silent or have disconnected.
 //
+// A session is one identified connection. The registry stores each registration under its session, and
+// an nsqd usually has one session on every member. The comments use these terms:
+//
+//   - The replay is the series of REGISTERs with which an nsqd sends all its names after IDENTIFY. Its
+//     first PING ends the replay.
+//   - A round is the group of commands that are read and answered together; see round.go.
+//   - The overlay holds the mutations that this member could not commit in time. Such a mutation is
+//     deferred; see package overlay.
+//   - An orphaned session belongs to a member that has failed or restarted. It stays listed for
+//     --session-grace.
+//   - A registration is set aside if the nsqd may no longer have it. It is hidden until its session
+//     either unregisters it or is marked as active; see fsm/aside.go.
+//
 // The invariants are:
 //
 //   - Responses are written in the order of their commands.

@@ -76,7 +76,8 @@ func (s *session) detach() (response, error) {
 func (t *Table) SoleSessions(fallbackPossible bool) []fsm.SessionID {
 	settled := time.Now().Add(-connectTime)
 	return t.matching(func(s *session) bool {
-		return (!s.fallsBack || !fallbackPossible) && !s.hasOtherSessions.Load() && s.opened.Before(settled)
+		canFallBack := s.fallsBack && fallbackPossible
+		return !canFallBack && !s.hasOtherSessions.Load() && s.opened.Before(settled)
 	})
 }
 

@@ -34,7 +34,8 @@ func (in *interruptions) keep(s *session, d time.Duration) (displaced []*session
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.byProducer == nil {
-		in.byProducer, in.ids = make(map[string]interruption), make(map[fsm.SessionID]bool)
+		in.byProducer = make(map[string]interruption)
+		in.ids = make(map[fsm.SessionID]bool)
 	}
 	producer := fsm.ProducerID(s.info)
 	kept := in.byProducer[producer].sessions

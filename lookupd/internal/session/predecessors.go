@@ -42,13 +42,16 @@ func (t *Table) probePredecessors(info *fsmpb.Producer) {
 	}
 }
 
-// siblings holds the sessions that a process has had since its last PING on one connection. The zero value is empty.
+// siblings holds the IDs of the sessions, on all members, that the nsqd process of one connection has had since
+// its last PING on that connection. If one of them ends while the connection is silent, the process has probably
+// exited, because a frozen process closes no connection. The zero value is empty.
 type siblings struct {
 	mu  sync.Mutex // a leaf
 	ids []fsm.SessionID
 }
 
-// reset replaces the sessions with those that the process has in v.
+// reset discards the recorded IDs, and records those of the sessions that v lists for the nsqd process. It is called
+// at each PING, which proves that the process has outlived the sessions that ended earlier.
 func (s *siblings) reset(v *fsm.View, process *fsmpb.Producer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +59,7 @@ func (s *siblings) reset(v *fsm.View, process *fsmpb.Producer) {
 	s.addLocked(v, process)
 }
 
-// add adds the sessions that the process has in v.
+// add records the IDs of the sessions that v lists for the nsqd process, and keeps the other IDs.
 func (s *siblings) add(v *fsm.View, process *fsmpb.Producer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +79,7 @@ func (s *siblings) addLocked(v *fsm.View, process *fsmpb.Producer) {
 	}
 }
 
-// lost reports whether v lacks one of the sessions.
+// lost reports whether one of the recorded sessions has ended in v.
 func (s *siblings) lost(v *fsm.View) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

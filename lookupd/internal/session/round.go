@@ -11,6 +11,15 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
+// This file decides whether a command is answered with OK, with PENDING or by closing the connection.
+//
+// Upstream nsqd disconnects if a response takes 1 s, but a commit can take as long as an outage of the quorum.
+// A mutation therefore gets replica.RegisterTimeout to commit. After that, it is deferred: the overlay serves it
+// to readers and commits it later, and the nsqd receives PENDING.
+//
+// The mutations of a session must take effect in order, or an old REGISTER could undo an UNREGISTER. Once a
+// mutation is deferred, all later ones are therefore deferred too, until the overlay has committed them.
+
 var pendingText = []byte(wire.Pending)
 
 // A round is the state of the commands that arrived together. They share one deadline,
@@ -21,6 +30,8 @@ type round struct {
 	deferred bool // the remaining mutations go to the overlay, to keep their order
 }
 
+// beginRound starts the deadline, unless it is running. The round is deferred from its start if the member has
+// no leader, or if the overlay still has earlier mutations of the session.
 func (s *session) beginRound() {
 	if s.round.ctx == nil {
 		s.round.ctx, s.round.cancel = context.WithTimeout(context.Background(), replica.RegisterTimeout)
@@ -35,7 +46,7 @@ func (s *session) resetRound() {
 	}
 }
 
-// propose returns the answer that waits for m. It submits m unless the round is deferred.
+// propose returns the response that waits for m. It submits m unless the round is deferred.
 func (s *session) propose(m *fsmpb.Mutation) response {
 	s.beginRound()
 	if s.round.deferred {
@@ -44,39 +55,43 @@ func (s *session) propose(m *fsmpb.Mutation) response {
 	return response{mutation: m, proposal: commandset.Submit(s.round.ctx, s.reg, m)}
 }
 
-// unchanged reports whether a command would change nothing, so that it needs no log entry.
+// unchanged reports whether a command certainly changes nothing, so that it needs no log entry. changes
+// reports whether the command would change a view. After an error, the connection must close.
 //
-// The local registry can only rule that out. It may lack a mutation that the session has in
-// flight, or a DeleteTopic that another member has acknowledged. A linearizable read confirms
-// the result, and is cheaper than an entry. The read is synchronous, because later commands
-// must not overtake this one.
+// The result false is always safe, because the caller then proposes the command. The result true requires a
+// linearizable read, because the local registry may lack a DeleteTopic that another member has acknowledged.
+// That read is cheaper than an entry. It is synchronous, because later commands must not overtake this one.
 func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
-	if s.round.ctx != nil || s.deferring() || changes(s.reg.View()) {
+	// No view shows an earlier mutation of the session that is still in flight or in the overlay.
+	mayHaveUncommitted := s.round.ctx != nil || s.deferring()
+	if mayHaveUncommitted || changes(s.reg.View()) {
 		return false, nil
 	}
 	s.beginRound()
-	if s.round.deferred {
+	if s.round.deferred { // the overlay has come into use since the check above
 		return false, nil
 	}
 	v, err := s.reg.Consistent(s.round.ctx)
 	switch {
-	case err != nil && s.tracked == nil:
+	case err != nil && s.tracked == nil: // there is no overlay that could accept the command
 		return false, fmt.Errorf("%w: check a repeated command: %w", errNotCommitted, err)
-	case err != nil:
+	case err != nil: // without a quorum, a proposal would fail too
 		s.round.deferred = true
-	case v.Session(s.id) == nil && !s.restorable():
+	case v.Session(s.id) == nil && !s.restorable(): // the nsqd must reconnect and register again
 		return false, errSessionEnded
 	case v.Session(s.id) != nil && !changes(v):
-		s.resetRound()
+		s.resetRound() // nothing is in flight, so the next command may take this path too
 		return true, nil
 	}
 	return false, nil
 }
 
-// awaitCommit waits for the commit that resp depends on. If the commit fails or is late, it hands
-// the mutation to the overlay and returns false. After an error the connection must close.
+// awaitCommit waits for the commit that resp depends on, and reports whether the command may be answered
+// with OK. Otherwise it hands the mutation to the overlay, and the command is answered with PENDING. After an
+// error, the connection must close.
 func (s *session) awaitCommit(resp response) (committed bool, err error) {
-	result, err := fsm.Result(0), replica.ErrUnavailable
+	var result fsm.Result
+	err = replica.ErrUnavailable // the outcome of a mutation that a deferred round has not submitted
 	if resp.proposal != nil {
 		result, err = resp.proposal.Wait()
 	}
@@ -86,12 +101,18 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	if resp.counted {
 		s.metrics.CountRegistration(result, err)
 	}
+
+	applied := err == nil && result != fsm.ResultNoSession
+	// The overlay commits an earlier mutation of this round later. Even if this mutation was applied, the overlay
+	// must have it too, so that the two take effect in order.
+	followsDeferred := s.round.deferred && resp.mutation != nil
+	deferrable := s.tracked != nil && resp.mutation != nil
 	switch {
-	case result == fsm.ResultNoSession && !s.restorable():
+	case result == fsm.ResultNoSession && !s.restorable(): // the nsqd must reconnect and register again
 		return false, errSessionEnded
-	case err == nil && result != fsm.ResultNoSession && (!s.round.deferred || resp.mutation == nil):
+	case applied && !followsDeferred:
 		return true, nil
-	case s.tracked == nil || resp.mutation == nil || s.sessions.left():
+	case !deferrable || s.sessions.left(): // the overlay of a stopping member is about to be lost
 		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
 	}
 	s.round.deferred = true
@@ -101,7 +122,7 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	return false, nil
 }
 
-// pendingResponse returns the text for an answer whose mutation is in the overlay.
+// pendingResponse returns the text for a response whose mutation is in the overlay.
 func (s *session) pendingResponse(resp response) []byte {
 	if resp.identify {
 		return fmt.Appendf(nil, `%s,"pending":true}`, resp.text[:len(resp.text)-1])
@@ -118,7 +139,8 @@ func (s *session) announceBeforeClose() {
 	s.w.Flush()                    // the connection closes next
 }
 
-// background commits a mutation that no answer waits for.
+// background submits or defers a mutation that no response waits for. The proposal of a deferred mutation is
+// resolved at once.
 func (s *session) background(m *fsmpb.Mutation) *replica.Proposal {
 	if !s.deferring() {
 		return s.reg.Submit(s.ctx, m)

@@ -17,7 +17,10 @@ const (
 // readsAhead reports whether another command should be read before the round is answered. An
 // nsqd that disconnects at the first PENDING must get its whole replay into the overlay first.
 func (s *session) readsAhead() bool {
-	if !s.rejectsPending || !s.round.deferred || len(s.responses) >= maxReadAhead || s.round.ctx.Err() != nil {
+	if !s.rejectsPending || !s.round.deferred {
+		return false
+	}
+	if len(s.responses) >= maxReadAhead || s.round.ctx.Err() != nil { // the nsqd is waiting for its responses
 		return false
 	}
 	s.conn.SetReadDeadline(time.Now().Add(readAheadWait))

@@ -110,7 +110,7 @@ type session struct {
 	silentAfter  time.Duration     // the idle time that means two missed PINGs
 	inactiveAt   time.Time         // when markInactive is due; zero: never
 	missedAt     time.Time         // when handleMissedPings is due; zero before IDENTIFY
-	missing      bool              // at the last PING, some of its registrations were set aside
+	hadSetAside  bool              // at the last PING, some of its registrations were set aside
 	replayed     *replica.Proposal // the FinishReplay; nil: none yet
 	deactivation *replica.Proposal // the SetActive{false}; nil: active
 
@@ -166,8 +166,15 @@ func unlessClosed(err error) error {
 	return err
 }
 
-// awaitCommand waits until there is data to read. Meanwhile it handles the timers for missed
-// PINGs, inactivity and the idle timeout.
+// awaitCommand waits until there is data to read. After an error, the connection must close.
+//
+// A connection stays open if its nsqd freezes or loses power, so only the silence reveals that. Four timers react
+// to it, by default in this order:
+//
+//	silentAt      lookups may list the nsqd last; see Table.Suspects
+//	s.missedAt    handleMissedPings looks for other evidence that the connection is dead
+//	s.inactiveAt  the session is hidden from lookups, as in upstream NSQ
+//	hangUp        the connection closes
 func (s *session) awaitCommand() error {
 	if s.r.Buffered() > 0 {
 		return nil
@@ -182,7 +189,7 @@ func (s *session) awaitCommand() error {
 
 	silent := false
 	defer func() {
-		if silent {
+		if silent { // the silence ends with the next command, or with the connection
 			s.sessions.silences.set(s.id, false)
 		}
 	}()
@@ -195,17 +202,18 @@ func (s *session) awaitCommand() error {
 		switch {
 		case err == nil:
 			return nil
-		case !errors.Is(err, os.ErrDeadlineExceeded):
+		case !errors.Is(err, os.ErrDeadlineExceeded): // the kind of close tells whether the nsqd has exited
 			s.recordClose(err, time.Since(idleSince))
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
 		case wake.Equal(silentAt):
-			silent, silentAt = true, time.Time{}
+			silent = true
+			silentAt = time.Time{}
 			s.sessions.silences.set(s.id, true)
 		case wake.Equal(s.inactiveAt):
 			s.markInactive()
-		default:
+		default: // s.missedAt
 			if err := s.handleMissedPings(); err != nil {
 				return err
 			}
@@ -234,7 +242,8 @@ func (s *session) readCommands() (last bool, err error) {
 			// As in upstream NSQ, every error closes the connection. Earlier commands are
 			// answered first.
 			s.logger.Error(fmt.Sprintf("[%s] - %s", s.remote, err))
-			resp, last, err = response{text: []byte(refused.Error())}, true, nil
+			resp, err = response{text: []byte(refused.Error())}, nil
+			last = true
 		}
 		if err != nil {
 			return false, err
@@ -288,10 +297,12 @@ func (s *session) endRound() {
 	s.responses = s.responses[:0]
 }
 
-// writeResponse writes the first of the unanswered responses, after the commit that it depends on.
+// writeResponse writes the first of the unanswered responses, after the commit that it depends on. It receives
+// the rest of the round because a registration that a fence has rejected may be repeated only if no later
+// command removes it. After an error, the connection must close.
 func (s *session) writeResponse(unanswered []response) error {
 	if p := unanswered[0].proposal; p != nil && !p.Settled() {
-		// The earlier answers need not wait for this commit.
+		// The earlier responses need not wait for this commit.
 		if err := s.w.Flush(); err != nil {
 			return err
 		}
@@ -301,9 +312,11 @@ func (s *session) writeResponse(unanswered []response) error {
 	}
 
 	resp := unanswered[0]
-	if resp.proposal != nil || resp.mutation != nil {
+	needsCommit := resp.proposal != nil || resp.mutation != nil // a deferred round has no proposals
+	if needsCommit {
 		committed, err := s.awaitCommit(resp)
 		if err != nil {
+			// The nsqd can still use this member's HTTP address, unless the member is stopping.
 			if resp.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
 				s.announceBeforeClose()
 			}
@@ -314,6 +327,7 @@ func (s *session) writeResponse(unanswered []response) error {
 		}
 	}
 
+	// A PING is handled here instead of in exec, because handlePing relies on the outcome of all earlier commands.
 	switch {
 	case resp.identify:
 		s.identifiedAt(time.Now())
@@ -321,6 +335,7 @@ func (s *session) writeResponse(unanswered []response) error {
 		if err := s.handlePing(time.Now(), resp.state); err != nil {
 			return err
 		}
+		// Such an nsqd learns from the first OK to a PING that its deferred registrations are committed.
 		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
 			resp.text = pendingText
 		}
@@ -347,7 +362,7 @@ func (t timedWriter) Write(p []byte) (int, error) {
 
 // earlier returns the earlier of two times. A zero time means never.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

@@ -93,8 +93,11 @@ func (t *Table) HeardElsewhere(id fsm.SessionID) bool {
 	return ok && time.Since(report.received) <= reportLifetime && !slices.Contains(report.sessions, id)
 }
 
-// Suspects returns the ProducerIDs of the nsqds in v that may be down; see liveness.Listed. Its cost is
-// proportional to the number of silent and orphaned sessions.
+// Suspects returns the ProducerIDs of the nsqds in v that may be down. An nsqd is a suspect if all its sessions
+// are orphaned, or if one is silent and no member is known to receive its PINGs; see liveness.Listed.
+//
+// Only an nsqd with a silent or orphaned session can be a suspect. Suspects examines no others, so its cost is
+// proportional to the number of those sessions.
 func (t *Table) Suspects(v *fsm.View) map[string]bool {
 	silent, reporting := t.silences.current()
 	suspects := make(map[string]bool)
@@ -105,8 +108,9 @@ func (t *Table) Suspects(v *fsm.View) map[string]bool {
 			switch {
 			case silent[id]:
 				facts.HasSilentSession = true
-			case s.Inactive || s.Orphaned:
+			case s.Inactive || s.Orphaned: // such a session is no sign of life
 			case reporting[id.Node] || t.LastPing(id) != 0:
+				// The session's member is this one or sends reports, so its silence would be known.
 				facts.HasHeardSession = true
 			}
 		}
@@ -116,11 +120,11 @@ func (t *Table) Suspects(v *fsm.View) map[string]bool {
 	}
 
 	for id := range silent {
-		if s := v.Session(id); s != nil {
+		if s := v.Session(id); s != nil { // a report may name a session that v lacks
 			decide(v.Producer(s.Producer))
 		}
 	}
-	for _, life := range v.Lives() {
+	for _, life := range v.Lives() { // the incarnations of the members
 		if life.Orphaned {
 			for s := range v.Sessions(life.Node, life.Epoch) {
 				decide(v.Producer(s.Producer))

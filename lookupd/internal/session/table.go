@@ -52,7 +52,8 @@ func (t *Table) add(s *session) (older []*session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.live == nil {
-		t.live, t.byProducer = make(map[fsm.SessionID]*session), make(map[string][]*session)
+		t.live = make(map[fsm.SessionID]*session)
+		t.byProducer = make(map[string][]*session)
 	}
 	t.live[s.id] = s
 	name := fsm.ProducerID(s.info)
@@ -85,7 +86,7 @@ func (t *Table) Has(id fsm.SessionID) bool {
 	live := t.live[id] != nil
 	t.mu.Unlock()
 	o := t.Overlay()
-	return live || t.interrupted.has(id) || o != nil && o.Ending(id)
+	return live || t.interrupted.has(id) || (o != nil && o.Ending(id))
 }
 
 // IDs returns the IDs of the live sessions in unspecified order.
