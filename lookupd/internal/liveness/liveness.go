@@ -198,7 +198,8 @@ type Decision struct {
 	ShowAbsent bool
 }
 
-// Decide returns the decision for f. Within a stage, the first matching rule applies.
+// Decide returns the decision for f. Within a stage, the first matching rule applies. If none matches, the
+// action is Keep.
 func Decide(f Facts) (d Decision) {
 	switch f.Stage {
 	case Connected:
@@ -208,15 +209,17 @@ func Decide(f Facts) (d Decision) {
 		}
 
 	case Listed:
+		// If another member still receives the nsqd's PINGs, only one link has failed.
 		if f.Orphaned || (f.HasSilentSession && !f.HasHeardSession) {
 			d.Action = Suspect
 		}
 
 	case Silent:
+		// Silence alone proves nothing, because the nsqd may only be frozen. Each rule has further evidence.
 		switch {
-		case f.HasRival:
+		case f.HasRival: // the nsqd has reconnected, and has left this connection half-open
 			d.Action = CloseReplaced
-		case f.Unconfirmed:
+		case f.Unconfirmed: // the sign of life has not come; a running nsqd reconnects and registers again
 			d.Action = CloseUnconfirmed
 		case f.HadOtherSessions && f.OnlySession && !f.Hidden:
 			// This link has failed silently, and the nsqd has closed all others. It has probably exited.
@@ -224,13 +227,15 @@ func Decide(f Facts) (d Decision) {
 		}
 
 	case Superseded:
-		// With a deferred rival, SetAside could hide the nsqd before its new registrations are committed.
+		// The old session may list names that the reconnected nsqd no longer has. A connection that has outlived
+		// a rival is known to be a second connection, not a half-open one. With a deferred rival, SetAside could
+		// hide the nsqd before its new registrations are committed.
 		if f.SameNSQD && !f.OutlivedARival && !f.RivalIsDeferred {
 			d.Action = SetAside
 		}
 
 	case ActiveAgain:
-		if f.Elapsed >= rivalAge {
+		if f.Elapsed >= rivalAge { // an earlier command may predate the rival
 			d.Action = Reactivate
 		}
 
@@ -243,20 +248,7 @@ func Decide(f Facts) (d Decision) {
 		}
 
 	case Closed:
-		// If this member caused the close, the nsqd is still running and needs time to reconnect.
-		switch {
-		case f.NotCommitted, !f.Nsqraft && f.ResponseTime >= upstreamTimeout:
-			d.KeepFor = f.Grace
-		case f.GotPending && f.Nsqraft && !f.AcceptsPending:
-			d.KeepFor = NsqraftReconnectTime
-		}
-		if f.Fenced {
-			d.KeepFor = max(d.KeepFor, ReconnectTime(f.Nsqraft, f.Grace))
-		}
-		d.Action = End
-		if d.KeepFor > 0 {
-			d.Action = Interrupt
-		}
+		return decideClosed(f)
 
 	case Interrupted:
 		// An nsqd that has reconnected keeps the session until its replay is complete.
@@ -265,25 +257,10 @@ func Decide(f Facts) (d Decision) {
 		}
 
 	case Ended:
-		d.Action = End
-		if f.Detached {
-			d.Running = true
-			break
-		}
-		d.Missing = f.SendsBye && (f.HasTopics || f.Draining || f.ReturnedBriefly)
-		if f.Nsqraft || f.AcceptsPending {
-			// If it is running, it reconnects before the first check.
-			d.Exited = f.Close.EOF || f.Close.Reset && f.Close.Deferring
-		} else {
-			// An upstream nsqd also closes a connection when a response times out, and then needs up to
-			// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
-			// have been stalled. The socket does: an nsqd that gave up never read the last response.
-			d.Running = f.Close.Reset || f.Close.EOF && f.Close.Unacknowledged
-			// A proxy acknowledges the response in place of the nsqd, so a close soon after it proves no exit.
-			d.Exited = f.Close.EOF && !d.Running && f.Close.Idle >= upstreamTimeout
-		}
+		return decideEnded(f)
 
 	case Exited:
+		// A failed member cannot see the exit, and its session would keep the nsqd listed for --session-grace.
 		switch {
 		case f.Elapsed > exitWatch:
 			d.Action = Forget
@@ -292,19 +269,77 @@ func Decide(f Facts) (d Decision) {
 		}
 
 	case Missing:
-		d.ShowAbsent = f.Elapsed > absentShown && !f.SentBye && !f.Registered && !f.Moved
-		switch {
-		case f.QuorumAge <= quorumSettle: // the registry may not show a reconnect yet
-		case f.SentBye:
-			d.Action = Forget
-		case f.Elapsed <= absentAfter:
-		case f.Registered:
-			d.Action = Forget
-		case f.Moved:
-			d.Action = EndAbsence
-		default:
-			d.Action = RecordAbsence
-		}
+		return decideMissing(f)
+	}
+	return d
+}
+
+// decideClosed decides whether a session outlives its connection. If this member caused the close, the nsqd is
+// still running, and must stay listed for as long as it may need to reconnect.
+func decideClosed(f Facts) (d Decision) {
+	upstreamTimedOut := !f.Nsqraft && f.ResponseTime >= upstreamTimeout
+	rejectedPending := f.GotPending && f.Nsqraft && !f.AcceptsPending // versions 0.1.0 to 0.4.0 reconnect after PENDING
+	switch {
+	case f.NotCommitted, upstreamTimedOut:
+		d.KeepFor = f.Grace
+	case rejectedPending:
+		d.KeepFor = NsqraftReconnectTime
+	}
+	if f.Fenced { // this member closed the connection so that the nsqd registers again
+		d.KeepFor = max(d.KeepFor, ReconnectTime(f.Nsqraft, f.Grace))
+	}
+	d.Action = End
+	if d.KeepFor > 0 {
+		d.Action = Interrupt
+	}
+	return d
+}
+
+// decideEnded draws the conclusions about an nsqd from the end of one of its sessions. Exited also ends the nsqd's
+// sessions on failed members, so a running nsqd must not be mistaken for one that has exited.
+func decideEnded(f Facts) (d Decision) {
+	d.Action = End
+	if f.Detached {
+		d.Running = true
+		return d
+	}
+
+	// A draining nsqd registers no topics, and one that returned briefly may not have registered them yet. The lack
+	// of a BYE means nothing if the nsqd never sends one.
+	mayHaveMessages := f.HasTopics || f.Draining || f.ReturnedBriefly
+	d.Missing = f.SendsBye && mayHaveMessages
+
+	if f.Nsqraft || f.AcceptsPending {
+		// A wrong conclusion is harmless here: if this nsqd is running, it reconnects before the first check. An
+		// exit with an unread response is a reset, which counts only while the session uses the overlay.
+		d.Exited = f.Close.EOF || (f.Close.Reset && f.Close.Deferring)
+		return d
+	}
+	// An upstream nsqd also closes a connection when a response times out, and then needs up to
+	// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
+	// have been stalled. The socket does: an nsqd that gave up never read the last response.
+	d.Running = f.Close.Reset || (f.Close.EOF && f.Close.Unacknowledged)
+	// A proxy acknowledges the response in place of the nsqd, so a close soon after it proves no exit.
+	d.Exited = f.Close.EOF && !d.Running && f.Close.Idle >= upstreamTimeout
+	return d
+}
+
+// decideMissing decides whether an nsqd that may have left messages behind is recorded as absent. The record waits
+// for absentAfter, so that a restart leaves none. This member's own status reports the absence sooner.
+func decideMissing(f Facts) (d Decision) {
+	accountedFor := f.SentBye || f.Registered || f.Moved
+	d.ShowAbsent = f.Elapsed > absentShown && !accountedFor
+	switch {
+	case f.QuorumAge <= quorumSettle: // the registry may not show a reconnect yet
+	case f.SentBye: // it has exited without messages
+		d.Action = Forget
+	case f.Elapsed <= absentAfter: // this precedes Registered, because the nsqd's other sessions may still end
+	case f.Registered:
+		d.Action = Forget
+	case f.Moved: // it is running, and will not return to its former address
+		d.Action = EndAbsence
+	default:
+		d.Action = RecordAbsence
 	}
 	return d
 }
