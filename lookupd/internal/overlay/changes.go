@@ -66,17 +66,18 @@ func (c *changes) add(m *fsmpb.Mutation, mayHold func(name) bool) {
 		c.setState = m
 	case registers:
 		t := c.take(n.topic)
-		t.registered, t.fence = true, m.GetRegister().Fence
+		t.registered = true
+		t.fence = m.GetRegister().Fence
 		t.setChannel(n.channel, channelChange{true, t.fence})
 		c.put(n.topic, t)
-	case n.channel != "":
+	case n.channel != "": // the removal of a channel
 		t := c.take(n.topic)
 		delete(t.channels, n.channel)
 		if mayHold(n) {
 			t.setChannel(n.channel, channelChange{})
 		}
 		c.put(n.topic, t)
-	case n.topic != "":
+	case n.topic != "": // the removal of a topic overrides all its earlier changes
 		c.take(n.topic)
 		c.put(n.topic, &topicChanges{unregistered: mayHold(n)})
 	}
@@ -136,7 +137,10 @@ func (t *topicChanges) yieldMutations(serial uint64, topic string, yield func(*f
 	if t.registered {
 		remove = fsm.Unregister // the nsqd has the topic again, so its other sessions keep it
 	}
-	if t.unregistered && !yield(remove(serial, topic, "")) || t.registered && !yield(fsm.Fenced(fsm.Register(serial, topic, ""), t.fence)) {
+	if t.unregistered && !yield(remove(serial, topic, "")) {
+		return false
+	}
+	if t.registered && !yield(fsm.Fenced(fsm.Register(serial, topic, ""), t.fence)) {
 		return false
 	}
 	for channel, change := range t.channels {

@@ -12,6 +12,14 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
+// This file commits the Overlay's changes in passes.
+//
+// After an outage, the member does not know which of its timed-out proposals were committed, or whether a leader
+// has ended its sessions. A pass therefore begins with probes, and plans its mutations only when it has their
+// results. The sessions keep deferring changes meanwhile, because Overlay.mu is not held while a pass waits.
+//
+// A change leaves the backlog only after its commit. A pass that fails is therefore simply repeated.
+
 // Limits of one commit pass. They leave most of the writer's queue to other proposals.
 const (
 	maxPassSessions  = 1024
@@ -22,10 +30,10 @@ const (
 type pass struct {
 	mutations   []*fsmpb.Mutation
 	shares      []share
-	names       map[keptName]uint64
-	disconnects []*disconnect
-	lost        []*Session
-	enable      bool // EnableLifeCycle must precede the mutations
+	names       map[keptName]uint64 // the entries of Overlay.names that the mutations include
+	disconnects []*disconnect       // those that the pass completes
+	lost        []*Session          // the registry has ended them, and the Overlay cannot restore them
+	enable      bool                // EnableLifeCycle must precede the mutations
 }
 
 // A share is the part of a pass that belongs to one session.
@@ -36,7 +44,8 @@ type share struct {
 	from, to int // the range in pass.mutations
 }
 
-// commit runs one pass and reports whether it made progress.
+// commit runs one pass. It reports whether it has committed any mutations, in which case the caller should run
+// another pass. It may block until a quorum exists or ctx ends.
 func (o *Overlay) commit(ctx context.Context) bool {
 	if !o.Uncommitted() || !o.member.Freshness().LeaderKnown {
 		return false
@@ -49,7 +58,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	// The probes change nothing. They queue behind all earlier proposals with an unknown
 	// result, and report which sessions the registry has. They also delay the pass until a
 	// quorum exists, so that it commits the latest net effect.
-	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
+	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")} // of no session; a pass with only removals must wait too
 	for _, s := range sessions {
 		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
 	}
@@ -60,7 +69,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 
 	o.member.Readable(ctx) // waits briefly until the local registry shows the absences that precede the probes
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
-	for _, s := range p.lost {
+	for _, s := range p.lost { // their nsqds must reconnect and send all registrations again
 		s.hangUp()
 	}
 
@@ -73,7 +82,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	for _, s := range o.finishPass(p, results) {
+	for _, s := range o.finishPass(p, results) { // see Session.Rejected
 		s.hangUp()
 	}
 	return len(p.mutations) > 0
@@ -120,7 +129,9 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 	return results, nil
 }
 
-// planPass selects the next mutations to commit. found holds the probe result of each session.
+// planPass selects the next mutations to commit: the backlogs of the sessions and, if no backlog is left out, the
+// effects of the closed sessions. found holds the probe result of each session. commandSet is the newest command
+// set that all members support.
 func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -128,27 +139,38 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	view := o.member.View()
 	o.restoreLost(view)
 
-	p := new(pass)
+	// Decide which sessions need a sign of life before they are opened.
 	for i, s := range sessions {
-		if found[i] == fsm.ResultNoSession && s.unopened && !s.doubted && s.absent(view) {
+		// The other members have recorded the nsqd as absent, and opening the session would end that absence. The
+		// session is doubted only once, because the absence stays recorded after Confirm.
+		needsOpening := found[i] == fsm.ResultNoSession && s.unopened
+		if needsOpening && !s.doubted && s.absent(view) {
 			s.doubt()
 		}
+		// An outdated view could show a session of an nsqd that has died since.
 		if current && s.Unconfirmed() && s.connectedElsewhere(view) {
 			s.Confirm()
 		}
 	}
 
+	p := new(pass)
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
 		switch {
-		case !o.backlogged[s] || s.Unconfirmed() || len(p.mutations) >= maxPassMutations || s.attemptInFlight():
+		case !o.backlogged[s]: // the connection has closed during the probes
+			continue
+		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // it waits for a later pass
+			continue
+		case s.attemptInFlight(): // the result of that proposal decides whether its mutation is repeated
 			continue
 		case exists || s.unopened:
 			p.addSession(s, exists, commandSet)
 		case view.Session(s.id) != nil:
-			o.checkpoint = view // restoreLost continues when the local registry has caught up
-		default:
+			// A leader has ended the session, but the local registry still has its registrations. restoreLost takes
+			// them from this checkpoint when the local registry has caught up.
+			o.checkpoint = view
+		default: // only the nsqd still knows the registrations
 			p.lost = append(p.lost, s)
 		}
 		planned[s] = true
@@ -159,8 +181,12 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 		p.addRemovals(o, view, commandSet)
 	}
 
-	p.enable = commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled() &&
-		(len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
+	// The life cycle of names prevents a downgrade, so it is enabled only at its first use. The names of closed
+	// sessions always need it.
+	mayEnable := commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled()
+	p.enable = mayEnable && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
+
+	// addSession has dropped mutations that were committed late. Merged views must show them until they are applied.
 	o.replay(o.member.Unapplied())
 	return p
 }
@@ -175,6 +201,8 @@ func (o *Overlay) allPlanned(planned map[*Session]bool) bool {
 	return true
 }
 
+// addSession appends as much of the session's backlog as fits. It first opens the session, unless that exists in
+// the registry.
 func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
 	from := len(p.mutations)
 	if !exists {
@@ -189,7 +217,8 @@ func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
 	sent := min(len(s.sent), maxPassMutations-len(p.mutations))
 	for _, m := range s.sent[:sent] {
 		if m.GetSetState() != nil && fsm.CommandSetOf(m) > commandSet {
-			s.state, s.overlay.postponed[s] = cmp.Or(s.state, m), true
+			s.state = cmp.Or(s.state, m)
+			s.overlay.postponed[s] = true
 		}
 		p.add(m, commandSet)
 	}
@@ -224,16 +253,24 @@ func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 	}
 }
 
-// addRemovals appends the effect of the closed sessions. It discards their names if the registry has no
-// record of the deletions since. The nsqds register those names when they return.
+// addRemovals appends the effect of the closed sessions, as far as it fits: first the durable names that they left
+// uncommitted, and then their ends.
+//
+// Such a name must not undo a deletion that was committed meanwhile. The registry records deletions only once its
+// life cycle of names is enabled, so a name that this record does not cover is discarded. Its nsqd registers it
+// again when it returns.
 func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 	p.names = make(map[keptName]uint64)
+	enabled := view.LifeCycleEnabled()
+	supported := commandSet >= commandset.LifeCycle
 	for n, fence := range o.names {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		switch enabled, supported := view.LifeCycleEnabled(), commandSet >= commandset.LifeCycle; {
-		case enabled != supported: // the name waits for EnableLifeCycle, or for the member to learn the sets
+		switch {
+		case enabled != supported:
+			// The name waits: either this pass enables the life cycle, or the member has not yet learned the
+			// command sets of the others.
 		case enabled && view.MayKeepName(n.topic, n.channel, fence):
 			p.names[n] = fence
 			p.mutations = append(p.mutations, fsm.KeepName(n.topic, n.channel, n.nsqd, fence))
@@ -246,11 +283,11 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		if !d.shown || d.committed {
+		if !d.shown || d.committed { // a disconnect that is not shown still relies on its direct proposal
 			continue
 		}
 		p.disconnects = append(p.disconnects, d)
-		if key.producer == "" {
+		if key.producer == "" { // otherwise the session was never submitted, and there is nothing to end
 			p.mutations = append(p.mutations, fsm.EndSession(key.session.Serial))
 		}
 	}
@@ -268,8 +305,11 @@ func (o *Overlay) finishPass(p *pass, results []fsm.Result) (rejected []*Session
 			s.rejected.Store(true) // before account lets the session answer OK again
 			rejected = append(rejected, s)
 		}
-		if o.backlogged[s] && s.restores == sh.restores && !slices.Contains(results[sh.from:sh.to], fsm.ResultNoSession) {
-			s.unopened, s.sent = false, s.sent[sh.sent:]
+		// End and restore replace the backlog, and the share then no longer describes it.
+		sameBacklog := o.backlogged[s] && s.restores == sh.restores
+		if sameBacklog && !slices.Contains(results[sh.from:sh.to], fsm.ResultNoSession) {
+			s.unopened = false
+			s.sent = s.sent[sh.sent:]
 			s.account()
 		}
 	}

@@ -34,7 +34,8 @@ func (s *Session) End(running bool) {
 	d := &disconnect{producer: s.producer, at: time.Now(), running: running}
 	if !s.Deferring() {
 		ctx, cancel := context.WithCancel(context.Background())
-		d.proposal, d.abandon = o.member.Submit(ctx, fsm.EndSession(s.id.Serial)), cancel
+		d.proposal = o.member.Submit(ctx, fsm.EndSession(s.id.Serial))
+		d.abandon = cancel
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -44,7 +45,9 @@ func (s *Session) End(running bool) {
 		return // it was refused with ErrFull
 	}
 	s.keepDurableNames()
-	s.unopened, s.sent, s.unsent = false, nil, changes{}
+	s.unopened = false
+	s.sent = nil
+	s.unsent = changes{}
 	s.account()
 
 	key := disconnectKey{session: s.id}
@@ -80,13 +83,15 @@ func (s *Session) keepDurableNames() {
 	}
 	for m := range net.mutations(s.id.Serial) {
 		n, registers := registration(m)
-		if registers && !ephemeral(n.topic) && !ephemeral(n.channel) && (n.channel != "" || view.Topic(n.topic) == nil) {
+		durable := !ephemeral(n.topic) && !ephemeral(n.channel)
+		if registers && durable && (n.channel != "" || view.Topic(n.topic) == nil) {
 			kept := keptName{n, fsm.HolderID(s.info)}
 			o.names[kept] = max(o.names[kept], m.GetRegister().Fence)
 		}
 	}
 }
 
+// show makes merged views omit the session of d. The Overlay takes over the commit from the direct proposal.
 func (o *Overlay) show(d *disconnect) {
 	if d.proposal != nil {
 		d.abandon()
@@ -99,14 +104,15 @@ func (o *Overlay) show(d *disconnect) {
 	o.invalidate()
 }
 
-// reviewDisconnects drops the disconnects that view shows, and marks the overdue ones.
+// reviewDisconnects drops the disconnects that have reached view, the local registry. A disconnect that has not
+// done so within overdueAfter is shown in merged views instead, so that lookups stop listing the nsqd.
 func (o *Overlay) reviewDisconnects(view *fsm.View) {
 	for key, d := range o.disconnects {
 		if d.proposal != nil && d.proposal.Settled() && !d.proposal.Failed() {
 			d.committed = true
 		}
 		switch {
-		case d.committed && view.Session(key.session) == nil:
+		case d.committed && view.Session(key.session) == nil: // after the commit alone, a lagging view still lists it
 			delete(o.disconnects, key)
 			if d.shown {
 				o.shown--

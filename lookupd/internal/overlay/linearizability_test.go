@@ -100,7 +100,7 @@ func (h *nameHistory) post(n *simcluster.Member, path, parameters string, op nam
 func (h *nameHistory) read(n *simcluster.Member) bool {
 	w := testkit.Request(n.API, "GET /lookup?consistent=true&topic="+h.topic)
 	var lookup cluster.Lookup
-	if w.Code != http.StatusOK && w.Code != http.StatusNotFound || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
+	if (w.Code != http.StatusOK && w.Code != http.StatusNotFound) || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
 		return false
 	}
 	op := nameOperation{text: fmt.Sprintf("lookup on %s: %d %v", n.ID, w.Code, lookup.Channels), reads: true}

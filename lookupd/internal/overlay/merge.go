@@ -8,6 +8,13 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
+// This file builds the merged view: a fork of the local registry, to which the FSM's own code applies the
+// Overlay's changes.
+//
+// A rebuild forks the registry and applies all changes, which is too slow to do for each command of a long outage.
+// The merger therefore keeps its fork, and applies only the increments, the changes since the last merge. Both
+// ways must give the same view (TestIncrementalMergeEqualsARebuild).
+
 // maxIncrements bounds the mutations that are kept to update the cached view without a rebuild.
 const maxIncrements = 4096
 
@@ -31,13 +38,13 @@ type merger struct {
 
 // A plan is the work that brings a merger up to date.
 type plan struct {
-	committed *fsm.View
-	version   uint64
-	changes   int
-	rebuild   bool
-	replayed  []*fsmpb.Mutation
-	unopened  []*Session
-	mutations []*fsmpb.Mutation
+	committed *fsm.View         // the local registry
+	version   uint64            // of the Overlay
+	changes   int               // see Merged.Changes
+	rebuild   bool              // the plan applies to a new fork of committed
+	replayed  []*fsmpb.Mutation // of this member's committed batches that the local registry lacks
+	unopened  []*Session        // those that the registry may lack
+	mutations []*fsmpb.Mutation // all changes for a rebuild, and otherwise the increments
 }
 
 // Merged returns a view with all changes that were applied or deferred before the call.
@@ -48,7 +55,8 @@ func (o *Overlay) Merged() Merged {
 		return Merged{View: view, Committed: view}
 	}
 	o.mu.Lock()
-	version, index := o.version, o.member.View().Index()
+	version := o.version
+	index := o.member.View().Index()
 	o.mu.Unlock()
 
 	m.mu.Lock()
@@ -67,28 +75,39 @@ func (o *Overlay) Merged() Merged {
 		m.fork = p.committed.Fork(node, epoch, &m.revisions)
 	}
 	p.applyTo(m.fork)
-	m.latest, m.version = Merged{m.fork.View(), p.committed, p.changes}, p.version
+	m.latest = Merged{m.fork.View(), p.committed, p.changes}
+	m.version = p.version
 	return m.latest
 }
 
-// plan returns the work for a merger whose cached view is based on cached, which may be nil.
+// plan returns the work for a merger whose cached view is based on cached, which may be nil. It consumes the
+// increments, so the caller must apply the result. The caller does that without Overlay.mu.
 func (o *Overlay) plan(cached *fsm.View) plan {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	batches := o.member.Unapplied() // before the view, so that each batch is in one of the two
 	view := o.member.View()
-	o.restoreLost(view)
-	p := plan{committed: view, version: o.version, changes: o.visible(), rebuild: o.rebuild || view != cached, mutations: o.increments}
+	o.restoreLost(view) // a reader must not miss the sessions that view has just lost
+	p := plan{
+		committed: view,
+		version:   o.version,
+		changes:   o.visible(),
+		rebuild:   o.rebuild || view != cached, // a fork does not follow the registry
+		mutations: o.increments,
+	}
 	o.increments, o.rebuild = nil, false
-	if p.changes == 0 && view.Index() >= o.replayUntil {
+	if p.changes == 0 && view.Index() >= o.replayUntil { // there is nothing to merge
 		return p
 	}
+
+	// A follower that loses its leader may be unable to apply a batch that it has already acknowledged.
 	for _, b := range batches {
 		if b.Index > view.Index() {
 			p.replayed = append(p.replayed, b.Batch.Mutations...)
 		}
 	}
 	p.changes += len(p.replayed)
+	// The replayed mutations precede the deferred ones, so they cannot be added to a fork that has those.
 	p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations)
 	if !p.rebuild {
 		return p
@@ -105,11 +124,13 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 	return p
 }
 
-// retainsRemoved reports whether a durable name that increments remove may stay known without a
-// registration, because a closed session had it or its registration may have been committed. Only a
-// rebuild shows such a name.
+// retainsRemoved reports whether the increments remove a durable name that may have to stay known.
+//
+// An incremental merge treats a removed name as if it had never been registered; see applyTo. That is wrong if
+// its registration is still going to be committed, and the view must then be rebuilt. retainsRemoved compares
+// only topics, because a false positive merely costs a rebuild.
 func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
-	topics := make(map[string]bool)
+	topics := make(map[string]bool) // those with a removal
 	for _, m := range increments {
 		if n, registers := registration(m); !registers && !ephemeral(n.channel) {
 			topics[n.topic] = true
@@ -118,13 +139,13 @@ func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
 	if len(topics) == 0 {
 		return false
 	}
-	for n := range o.names {
+	for n := range o.names { // a closed session has registered the name
 		if topics[n.topic] {
 			return true
 		}
 	}
 	for s := range o.backlogged {
-		for _, m := range s.sent {
+		for _, m := range s.sent { // these may be committed already, so a removal cannot cancel them
 			if n, registers := registration(m); registers && topics[n.topic] {
 				return true
 			}
@@ -156,22 +177,28 @@ func (o *Overlay) appendRemovals(list []*fsmpb.Mutation) []*fsmpb.Mutation {
 	return list
 }
 
+// applyTo applies the plan to fork, in the order in which the registry will: the committed batches, the opening
+// of sessions, and then the deferred changes.
 func (p plan) applyTo(fork *fsm.Fork) {
 	for _, m := range p.replayed {
 		fork.Apply(m)
 	}
 	for _, s := range p.unopened {
+		// The opening may have been committed after its timeout. A second one would drop the session's registrations.
 		if !fork.HasSession(s.id.Serial) {
 			fork.Apply(fsm.OpenBeside(s.id.Serial, s.info))
 		}
 	}
 	for _, m := range p.mutations {
 		fork.Apply(m)
+		// A durable name outlives its registration. In the net effect, which a rebuild applies, a deferred registration
+		// and its removal cancel out and leave no name. An incremental merge must forget the name to match that.
 		if n, registers := registration(m); !p.rebuild && !registers && !ephemeral(n.channel) {
-			fork.Forget(p.committed, n.topic, n.channel) // as in the net effect, where the two cancel out
+			fork.Forget(p.committed, n.topic, n.channel)
 		}
 		if change := m.GetSetActive(); change != nil && !change.Active {
-			// The sessions on other members must not keep a silent nsqd listed.
+			// The sessions on other members must not keep a silent nsqd listed. They are orphaned in a fork, so
+			// FinishReplay ends them.
 			fork.Apply(fsm.FinishReplay(change.Session))
 		}
 	}

@@ -1,9 +1,17 @@
 // Package overlay keeps discovery working on a member that cannot commit.
 //
+// Independent upstream nsqlookupds provide discovery while any one of them runs, but Raft alone would
+// require a quorum. A member knows its own connections without consensus, and this package makes that
+// knowledge available to readers. See "Overlay" in lookupd/DESIGN.md.
+//
 // An Overlay holds the changes of the member's own nsqd connections that its copy of the
 // registry does not show. It lives in memory, outside the FSM. Readers get the registry with
 // these changes applied (merge.go). When the member can commit again, the Overlay commits
 // their net effect (commit.go).
+//
+// A mutation that the Overlay holds is deferred, and the deferred mutations of one session are its
+// backlog. A name is a topic or a channel. It is durable unless it is ephemeral, and then stays known
+// after its last registration.
 //
 // The invariants are:
 //
@@ -94,8 +102,8 @@ type Overlay struct {
 	missing     []string            // the expected producers that are overdue
 	version     uint64              // counts changes of the merged view
 	changed     chan struct{}       // closed at the next version; nil without waiters
-	increments  []*fsmpb.Mutation
-	rebuild     bool // increments do not describe all changes since the last merge
+	increments  []*fsmpb.Mutation   // the registrations and removals that were deferred since the last merge
+	rebuild     bool                // increments do not describe all changes since the last merge
 
 	merger merger
 }
@@ -111,14 +119,15 @@ func New(member Member, config Config) *Overlay {
 	return o
 }
 
-// Run maintains the Overlay and commits its changes until ctx ends.
+// Run maintains the Overlay and commits its changes until ctx ends. It logs when the Overlay begins and ceases
+// to hold uncommitted changes.
 func (o *Overlay) Run(ctx context.Context) {
 	// A commit can block for a whole outage, so it has its own goroutine.
 	due := make(chan struct{}, 1)
 	var committer sync.WaitGroup
 	committer.Go(func() {
 		for range due {
-			for o.commit(ctx) {
+			for o.commit(ctx) { // a large backlog needs several passes; the next tick retries after a failure
 			}
 		}
 	})
@@ -127,7 +136,8 @@ func (o *Overlay) Run(ctx context.Context) {
 
 	ticker := time.NewTimer(cadence.Until(tick))
 	defer ticker.Stop()
-	for held := false; ; {
+	held := false // there were uncommitted changes at the last tick
+	for {
 		select {
 		case <-ticker.C:
 			ticker.Reset(cadence.Until(tick))
@@ -143,7 +153,7 @@ func (o *Overlay) Run(ctx context.Context) {
 			held = false
 			o.config.Log.Info("all pending nsqd registrations are committed")
 		}
-		if held && len(due) == 0 {
+		if held && len(due) == 0 { // this is the only sender, so it never waits for the committer
 			due <- struct{}{}
 		}
 	}

@@ -66,7 +66,10 @@ func (s *Session) restore(before, now *fsm.View) {
 	for _, m := range s.backlog(nil) {
 		net.add(m, func(name) bool { return true })
 	}
-	s.unopened, s.sent, s.attempts, s.unsent = true, nil, nil, net
+	s.unopened = true
+	s.sent = nil
+	s.attempts = nil
+	s.unsent = net
 	s.restores++
 	s.doubt()
 	s.account()
@@ -93,7 +96,8 @@ func (s *Session) connectedElsewhere(view *fsm.View) bool {
 	p := view.Producer(s.producer)
 	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool {
 		other := view.Session(id)
-		return id.Node != s.id.Node && !other.Orphaned && !other.Inactive && fsm.SameProcess(other.Info, s.info)
+		live := !other.Orphaned && !other.Inactive
+		return id.Node != s.id.Node && live && fsm.SameProcess(other.Info, s.info)
 	})
 }
 
@@ -124,7 +128,7 @@ func (s *Session) Restorable() bool {
 	o := s.overlay
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return s.unopened || o.checkpoint != nil && o.checkpoint.Session(s.id) != nil
+	return s.unopened || (o.checkpoint != nil && o.checkpoint.Session(s.id) != nil)
 }
 
 // expected is an nsqd that was connected to this member before the member restarted.

@@ -66,7 +66,8 @@ func (s *Session) Direct(ctx context.Context) bool {
 		return !s.Deferring()
 	}
 	o.mu.Lock()
-	drained, progress := s.drained, o.commits >= s.waitFrom
+	drained := s.drained
+	progress := o.commits >= s.waitFrom
 	s.waitFrom = o.commits + 1
 	o.mu.Unlock()
 	if progress {
@@ -78,31 +79,39 @@ func (s *Session) Direct(ctx context.Context) bool {
 	return !s.Deferring()
 }
 
-// Defer stores a mutation of the session for a later commit. attempt is the direct
+// Defer appends a mutation to the session's backlog, and shows it in merged views. attempt is the direct
 // proposal of m that gave no result in time, or nil. The only error is ErrFull.
 func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
-	o, submitted := s.overlay, attempt != nil
+	o := s.overlay
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	submitted := attempt != nil // m may be committed already
 	n, registers := registration(m)
 	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
 	// Removals need no limit: only registered names get an entry.
 	if (opens || registers) && o.size() >= o.config.Limit {
-		s.local = s.local || opens && !submitted
+		if opens && !submitted {
+			s.local = true // the registry never gets this session, so End has nothing to commit
+		}
 		return ErrFull
 	}
+
+	// m can join sent only if that keeps the order of the names, and keeps attempts a prefix of sent.
+	onlyAttemptsPrecede := s.unsent.names == 0 && len(s.attempts) == len(s.sent)
 	switch {
-	case opens:
-		s.unopened, s.local = true, !submitted
-	case submitted && s.unsent.names == 0 && len(s.attempts) == len(s.sent):
-		s.sent, s.attempts = append(s.sent, m), append(s.attempts, attempt)
-	case submitted:
+	case opens: // a pass and a merge build the mutation from s.info
+		s.unopened = true
+		s.local = !submitted
+	case submitted && onlyAttemptsPrecede: // a pass skips m if its attempt succeeds late
+		s.sent = append(s.sent, m)
+		s.attempts = append(s.attempts, attempt)
+	case submitted: // the attempt may have changed the registry, so a removal is kept without asking mayHold
 		s.unsent.add(m, func(name) bool { return true })
 	default:
 		s.unsent.add(m, s.mayHold)
 	}
 	s.account()
-	if n.topic != "" {
+	if n.topic != "" { // only a registration or a removal can be merged incrementally
 		o.increment(m)
 	} else {
 		o.invalidate()
@@ -110,27 +119,30 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	return nil
 }
 
-// mayHold reports whether the nsqd may have n registered, apart from the unsent changes.
+// mayHold reports whether the nsqd may have n registered, apart from the unsent changes. If it returns false,
+// a removal of n is dropped. It must therefore examine every place from which the registration could return.
 func (s *Session) mayHold(n name) bool {
+	// The registration of a channel also registers its topic.
 	registersIt := func(m *fsmpb.Mutation) bool {
 		other, registers := registration(m)
 		return registers && other.topic == n.topic && (n.channel == "" || other.channel == n.channel)
 	}
 	if slices.ContainsFunc(s.sent, registersIt) {
-		return true
+		return true // it is committed, or will be
 	}
-	for _, b := range s.overlay.member.Unapplied() {
+	for _, b := range s.overlay.member.Unapplied() { // before the view, so that each batch is in one of the two
 		if slices.ContainsFunc(b.Batch.Mutations, registersIt) {
-			return true
+			return true // it is committed, but the local registry does not show it yet
 		}
 	}
 	view := s.overlay.member.View()
 	if checkpoint := s.overlay.checkpoint; checkpoint != nil && checkpoint.Holds(s.id, n.topic, n.channel) {
-		return true
+		return true // restoreLost may register it again
 	}
 	if view.HasSetAside(s.id, n.topic, n.channel) {
 		return true // the session would get the name back at a later PING
 	}
+	// A removal also applies to the nsqd's sessions on other members.
 	p := view.Producer(s.producer)
 	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool { return view.Holds(id, n.topic, n.channel) })
 }
@@ -142,14 +154,16 @@ func (s *Session) backlog(list []*fsmpb.Mutation) []*fsmpb.Mutation {
 
 // account updates the Overlay after a change of the session's backlog.
 func (s *Session) account() {
-	o, size := s.overlay, 0
+	o := s.overlay
+	size := 0
 	if s.unopened || len(s.sent) > 0 || !s.unsent.empty() {
 		size = 1 + len(s.sent) + s.unsent.names
 	}
 	switch {
 	case size > 0 && s.size == 0:
 		o.backlogged[s] = true
-		s.drained, s.waitFrom = make(chan struct{}), o.commits+1
+		s.drained = make(chan struct{})
+		s.waitFrom = o.commits + 1
 	case size == 0 && s.size > 0:
 		delete(o.backlogged, s)
 		s.sent, s.attempts = nil, nil
