@@ -59,7 +59,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	}
 
 	own := s.member.ClusterID()
-	if own == "" {
+	if own == "" { // the member has not joined a cluster yet
 		return nil, errNodeNotReady
 	}
 	if about.ClusterID != own && params.Get("other_cluster") != "true" {
@@ -75,28 +75,31 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 
-	elsewhere := about.ClusterID != own
-	lost := planRestore(current, backup, elsewhere, fsm.CommandSet)
-	for s.reg.CommandSet() < lost.commandSet() && ctx.Err() == nil {
-		select { // a new cluster needs a moment to learn the command sets of its members
+	// The first plan assumes that all members support every mutation. A new cluster needs a moment to learn whether
+	// they do. If one of them is older, the second plan skips the data that it cannot store.
+	otherCluster := about.ClusterID != own
+	plan := planRestore(current, backup, otherCluster, fsm.CommandSet)
+	for s.reg.CommandSet() < plan.commandSet() && ctx.Err() == nil {
+		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
 		}
 	}
-	if known := s.reg.CommandSet(); known < lost.commandSet() {
-		lost = planRestore(current, backup, elsewhere, known)
+	if known := s.reg.CommandSet(); known < plan.commandSet() {
+		plan = planRestore(current, backup, otherCluster, known)
 	}
-	lost.Backup = *about
+	plan.Backup = *about
 
 	if params.Get("dry_run") == "true" {
-		return lost.Restored, nil
+		return plan.Restored, nil
 	}
-	for some := range slices.Chunk(lost.mutations, restoreBatchSize) {
-		if err := commitAll(r.Context(), s.reg, some); err != nil {
+	// A restore that fails partway can be repeated, because its next plan omits the data that was committed.
+	for batch := range slices.Chunk(plan.mutations, restoreBatchSize) {
+		if err := commitAll(r.Context(), s.reg, batch); err != nil {
 			return nil, err
 		}
 	}
-	return lost.Restored, nil
+	return plan.Restored, nil
 }
 
 func readBackup(body io.Reader) (*cluster.Backup, *fsm.View, error) {
@@ -128,73 +131,26 @@ func (plan *restorePlan) commandSet() (set uint32) {
 	return set
 }
 
-// planRestore returns the data that backup has and current, the registry, lacks: durable topics
-// and channels, their pauses, queue policies, the audit log, silences, replication records and incidents.
-// Registrations and ephemeral names are omitted, because the nsqds register them again.
+// planRestore returns the data that backup has and current, the registry, lacks: durable topics and channels,
+// their pauses, queue policies, the audit log, silences, replication records and incidents. Registrations are
+// omitted, because the nsqds send them again.
 //
-// A name may already exist because an nsqd has registered it. Its pause is then restored only if
-// elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
-// operator may have unpaused it since. A deleted name is restored with its pause, unless the audit log
-// of the same cluster has a later unpause. Mutations newer than commandSet, the newest set that all members
-// support, are skipped.
-func planRestore(current, backup *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
-	plan := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}}}
-	unpaused := unpausedSince(current, backup)
-	for _, name := range backup.TopicNames() {
-		if wire.Ephemeral(name) {
-			continue
-		}
-
-		before, since := backup.Paused(name), current.Paused(name)
-		pause := func(channel string, known bool) {
-			m := fsm.SetPaused(name, channel, true)
-			if !slices.Contains(before, channel) || slices.Contains(since, channel) {
-				return
-			}
-			queue := strings.TrimSuffix(name+"/"+channel, "/")
-			if fsm.CommandSetOf(m) > commandSet || !elsewhere && (known || unpaused[queue]) {
-				plan.Skipped.Pauses++
-				return
-			}
-			plan.mutations = append(plan.mutations, m)
-			if known {
-				plan.Paused = append(plan.Paused, queue)
-			} else {
-				plan.CreatedPaused = append(plan.CreatedPaused, queue)
-			}
-		}
-
-		var channels []string
-		topic := current.Topic(name)
-		if topic != nil {
-			channels = topic.Channels()
-		} else {
-			plan.Topics = append(plan.Topics, name)
-			plan.mutations = append(plan.mutations, fsm.CreateTopic(name))
-		}
-		pause("", topic != nil)
-
-		for _, channel := range backup.Topic(name).Channels() {
-			if wire.Ephemeral(channel) {
-				continue
-			}
-			_, known := slices.BinarySearch(channels, channel)
-			if !known {
-				plan.Channels = append(plan.Channels, name+"/"+channel)
-				plan.mutations = append(plan.mutations, fsm.CreateChannel(name, channel))
-			}
-			pause(channel, known)
-		}
+// otherCluster is true if the backup is from another cluster. In its own cluster, some data may be missing because
+// an operator has removed it since, so each kind of data has a rule for that case. commandSet is the newest command
+// set that all members support. Data that needs a newer one is counted as skipped.
+func planRestore(current, backup *fsm.View, otherCluster bool, commandSet uint32) *restorePlan {
+	plan := &restorePlan{
+		Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}},
 	}
-
+	plan.restoreNames(current, backup, otherCluster, commandSet)
 	if commandSet >= commandset.AuditLog {
-		plan.restoreNotes(current, backup, elsewhere)
+		plan.restoreNotes(current, backup, otherCluster)
 	} else {
 		plan.Skipped.Journal, plan.Skipped.Notices = len(backup.Journal()), len(backup.Notices())
 	}
-	plan.restorePolicies(current, backup, elsewhere, commandSet)
+	plan.restorePolicies(current, backup, otherCluster, commandSet)
 	plan.restoreReplicaSets(current, backup, commandSet)
-	plan.restoreIncidents(current, backup, elsewhere, commandSet)
+	plan.restoreIncidents(current, backup, otherCluster, commandSet)
 
 	// The assignments of older nsqds are never restored. An outdated one could make the replica
 	// delete its messages, and running primaries report theirs again.
@@ -206,11 +162,69 @@ func planRestore(current, backup *fsm.View, elsewhere bool, commandSet uint32) *
 	return plan
 }
 
+// restoreNames adds the durable topics and channels of backup that current lacks, and their pauses. It omits
+// ephemeral names, which exist only while an nsqd registers them.
+//
+// A pause is not restored if an operator may have ended it after the backup. That is possible only in the backup's
+// own cluster: for a name that still exists, and for a deleted name with a later unpause in the audit log. In
+// another cluster, a name may exist merely because an nsqd has registered it, and it gets its pause.
+func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
+	unpaused := unpausedSince(current, backup)
+	for _, name := range backup.TopicNames() {
+		if wire.Ephemeral(name) {
+			continue
+		}
+
+		pausedInBackup, pausedNow := backup.Paused(name), current.Paused(name)
+		// An empty channel stands for the topic. exists is true if current has the name.
+		restorePause := func(channel string, exists bool) {
+			if !slices.Contains(pausedInBackup, channel) || slices.Contains(pausedNow, channel) {
+				return
+			}
+			m := fsm.SetPaused(name, channel, true)
+			queue := strings.TrimSuffix(name+"/"+channel, "/")
+			mayHaveBeenUnpaused := !otherCluster && (exists || unpaused[queue])
+			if fsm.CommandSetOf(m) > commandSet || mayHaveBeenUnpaused {
+				plan.Skipped.Pauses++
+				return
+			}
+			plan.mutations = append(plan.mutations, m)
+			if exists {
+				plan.Paused = append(plan.Paused, queue)
+			} else {
+				plan.CreatedPaused = append(plan.CreatedPaused, queue)
+			}
+		}
+
+		var channels []string // those that current has
+		topic := current.Topic(name)
+		if topic != nil {
+			channels = topic.Channels()
+		} else {
+			plan.Topics = append(plan.Topics, name)
+			plan.mutations = append(plan.mutations, fsm.CreateTopic(name))
+		}
+		restorePause("", topic != nil) // after the creation, because an unknown name cannot be paused
+
+		for _, channel := range backup.Topic(name).Channels() {
+			if wire.Ephemeral(channel) {
+				continue
+			}
+			_, exists := slices.BinarySearch(channels, channel)
+			if !exists {
+				plan.Channels = append(plan.Channels, name+"/"+channel)
+				plan.mutations = append(plan.mutations, fsm.CreateChannel(name, channel))
+			}
+			restorePause(channel, exists)
+		}
+	}
+}
+
 // restoreNotes merges the audit log and the notices of backup into current, by ID.
-func (plan *restorePlan) restoreNotes(current, backup *fsm.View, elsewhere bool) {
+func (plan *restorePlan) restoreNotes(current, backup *fsm.View, otherCluster bool) {
 	var entries, notices []fsm.Note
 	entries, plan.Skipped.Journal = mergeJournal(current, restorableJournal(current, backup))
-	notices, plan.Skipped.Notices = mergeNotices(current, backup.Notices(), elsewhere)
+	notices, plan.Skipped.Notices = mergeNotices(current, backup.Notices(), otherCluster)
 	for _, n := range entries {
 		plan.mutations = append(plan.mutations, fsm.Record(n.ID, n.Text))
 	}

@@ -45,7 +45,7 @@ func restoredID(id string) string {
 		return id
 	}
 	base, _, renewed := strings.Cut(id, cluster.Renewed)
-	if renewed || strings.HasPrefix(id, cluster.CopyPrefix) && len(base+cluster.Renewed) <= fsm.MaxNoteID {
+	if renewed || (strings.HasPrefix(id, cluster.CopyPrefix) && len(base+cluster.Renewed) <= fsm.MaxNoteID) {
 		return base + cluster.Renewed
 	}
 	return id
@@ -82,7 +82,8 @@ func unpausedSince(current, backup *fsm.View) map[string]bool {
 	for _, n := range backup.Journal() {
 		older[n.ID] = true
 	}
-	unpaused, last := make(map[string]bool), make(map[string]time.Time)
+	unpaused := make(map[string]bool)
+	last := make(map[string]time.Time)
 	for _, n := range current.Journal() {
 		var e cluster.Event
 		if json.Unmarshal(n.Text, &e) != nil {
@@ -91,7 +92,8 @@ func unpausedSince(current, backup *fsm.View) map[string]bool {
 		queue := strings.TrimSuffix(e.Topic+"/"+e.Channel, "/")
 		verb, _, _ := strings.Cut(e.Action, "_")
 		if (verb == "pause" || verb == "unpause") && !e.At.Before(last[queue]) {
-			last[queue], unpaused[queue] = e.At, verb == "unpause" && !older[n.ID]
+			last[queue] = e.At
+			unpaused[queue] = verb == "unpause" && !older[n.ID]
 		}
 	}
 	return unpaused
@@ -114,15 +116,18 @@ func mergeJournal(current *fsm.View, backup []fsm.Note) (entries []fsm.Note, ski
 			// An entry that the backup lacks counts as newer than all of the backup.
 			i = len(backup)
 		}
-		present[id], latest[stateSubject(n)] = true, i
+		present[id] = true
+		latest[stateSubject(n)] = i
 	}
 
 	newest := make(map[string]uint64) // by subject: the highest FirstIndex so far
 	for i, n := range backup {
-		id, subject, first := restoredID(n.ID), stateSubject(n), presence.FirstIndex(n)
+		id := restoredID(n.ID)
+		subject := stateSubject(n)
+		first := presence.FirstIndex(n)
 		switch {
 		case present[id]:
-		case subject != "" && (i < latest[subject] || first < newest[subject]):
+		case subject != "" && (i < latest[subject] || first < newest[subject]): // newer state would be overridden
 			skipped++
 		default:
 			present[id] = true

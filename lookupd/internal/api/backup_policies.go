@@ -10,12 +10,9 @@ import (
 )
 
 // restorePolicies adds the policies of backup whose selectors current lacks. It restores all or none, in one
-// mutation, because a pattern without its exemptions could discard messages. It only reports the policies
-// that current has with other settings.
-//
-// None is restored if the result would be invalid. A cluster that still has policies and has changed
-// them since its own backup gets none either, because the missing ones were deleted.
-func (plan *restorePlan) restorePolicies(current, backup *fsm.View, elsewhere bool, commandSet uint32) {
+// mutation, because a pattern without its exemptions could discard messages. A policy that current has with other
+// settings is reported, and not changed.
+func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
 	existing := policies.Of(current)
 	var missing []policy.Policy
 	for _, p := range policies.Of(backup) {
@@ -30,13 +27,17 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, elsewhere bo
 		return
 	}
 
-	deleted := !elsewhere && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
+	// If the backup's own cluster still has policies, and they are no older than the backup's, an operator has deleted
+	// the missing ones.
+	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
 	unsupported := commandSet < policies.CommandSet(missing...)
-	if _, err := policy.NewSet(slices.Concat(existing, missing)); err != nil || deleted || unsupported {
+	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.
+	_, invalid := policy.NewSet(slices.Concat(existing, missing))
+	if invalid != nil || deleted || unsupported {
 		plan.Skipped.Policies = len(missing)
 		return
 	}
-	update := &fsmpb.UpdatePolicies{Before: current.PolicyRevision()}
+	update := &fsmpb.UpdatePolicies{Before: current.PolicyRevision()} // it applies only to the validated revision
 	for _, p := range missing {
 		plan.Policies = append(plan.Policies, p.Selector.String())
 		update.Set = append(update.Set, policies.Stored(p))

@@ -26,18 +26,25 @@ func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View, commandSe
 	}
 }
 
-// restoreIncidents adds the absences and losses of backup, unless current has news of the same nsqd. A
-// cluster that has continued from its own backup gets none, because the missing ones have ended.
-func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, elsewhere bool, commandSet uint32) {
+// restoreIncidents adds the absences and losses of backup, unless current has its own information about the nsqd.
+func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
 	roster := presence.RosterOf(current)
+	// A cluster that has continued from the state in its own backup lacks only the incidents that have ended.
+	continued := !otherCluster && current.Index() >= backup.Index()
 	for _, i := range backup.Incidents() {
-		nsqd := func(other *fsmpb.Incident) bool {
-			return other.Kind == i.Kind &&
-				(i.DataId != "" && other.DataId == i.DataId || (i.DataId == "" || other.DataId == "") && other.Address == i.Address)
+		sameKindAndNSQD := func(other *fsmpb.Incident) bool {
+			if other.Kind != i.Kind {
+				return false
+			}
+			if i.DataId != "" && other.DataId != "" { // a new data directory may have taken over the address
+				return other.DataId == i.DataId
+			}
+			return other.Address == i.Address
 		}
 		switch {
-		case slices.ContainsFunc(current.Incidents(), nsqd), i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address):
-		case commandSet < commandset.Replication, !elsewhere && current.Index() >= backup.Index():
+		case slices.ContainsFunc(current.Incidents(), sameKindAndNSQD): // the backup must not replace that incident
+		case i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address): // the nsqd has returned
+		case commandSet < commandset.Replication, continued:
 			plan.Skipped.Incidents++
 		default:
 			plan.Incidents++

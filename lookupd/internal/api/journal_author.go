@@ -48,7 +48,8 @@ func (au author) signEntry(entry []byte) ([]byte, error) {
 		who := au.identity(claimed)
 		n.set("user", who.User)
 		n.set("for_user", who.ForUser)
-		name, text := cmp.Or(who.Actor(), cluster.Anonymous), n.take("text")
+		name := cmp.Or(who.Actor(), cluster.Anonymous)
+		text := n.take("text")
 		if action, ok := strings.CutPrefix(text, claimed+" "); ok && claimed != "" {
 			text = name + " " + action
 		} else if text != "" {

@@ -34,7 +34,7 @@ func TestEntriesAtTheSizeLimitAreSignedOrRefused(t *testing.T) {
 		entry := strings.Replace(pattern, "%", strings.Repeat("<", fsm.MaxEntry-len(pattern)+1), 1)
 		got, err := author{true, "ann", "ip"}.signEntry([]byte(entry))
 		var e cluster.Event
-		if (err == nil) != fits || fits && (len(got) > fsm.MaxEntry || json.Unmarshal(got, &e) != nil || e.User != "ann" || !strings.HasPrefix(e.Text, "ann ")) {
+		if (err == nil) != fits || (fits && (len(got) > fsm.MaxEntry || json.Unmarshal(got, &e) != nil || e.User != "ann" || !strings.HasPrefix(e.Text, "ann "))) {
 			t.Errorf("%s becomes %d bytes, %.80s, %v; want a signed entry: %t", pattern, len(got), got, err, fits)
 		}
 	}

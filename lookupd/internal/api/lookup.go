@@ -14,6 +14,13 @@ import (
 	"nsqraft/lookupd/internal/presence"
 )
 
+// This file serves the discovery routes of upstream NSQ: /lookup, /channels, /topics and /nodes.
+//
+// Every consumer polls /lookup, and the registry changes far less often. A request therefore takes the member's
+// immutable view, without a quorum or a lock that Apply holds, and usually returns a body that is already encoded.
+// A cached body must be replaced when its part of the registry changes. It must also be replaced when one of its
+// tombstones expires, which changes the response without a log entry. See "Reads" in lookupd/DESIGN.md.
+
 func listedNSQD(p *fsmpb.Producer) cluster.NSQD {
 	return cluster.NSQD{
 		RemoteAddress:    p.RemoteAddress,
@@ -90,12 +97,14 @@ func (s *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
 
 // earlier returns the earlier of two times. A zero time means never.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
 }
 
+// lookup serves GET /lookup: the channels of a topic, and the nsqds from which consumers can read it. A known
+// topic without an nsqd has an empty list. Only an unknown topic has status 404.
 func (s *Server) lookup(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -104,7 +113,7 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 	if !q.hasTopic {
 		return nil, errMissingTopic
 	}
-	if q.forPublisher {
+	if q.forPublisher { // a publisher may also use the nsqds that do not have the topic yet
 		return s.lookupForPublisher(r, &q)
 	}
 
@@ -112,6 +121,7 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// As in upstream NSQ, a wildcard that matches no topic is reported as an unknown topic.
 	if q.topic == wildcardTopic && len(view.TopicNames()) > 0 {
 		return &httpapi.Response{Value: cluster.Lookup{
 			Channels: nonNil(allChannels(view)), Producers: s.allProducers(view, s.reg.Now()),
@@ -120,7 +130,9 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 
 	topic := view.Topic(q.topic) // nil for an invalid name
 	if topic == nil && !q.consistent && s.lagging() {
-		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
+		// The topic may be among the entries that this member lacks, so 404 could be wrong. A consistent read has
+		// already waited for those entries.
+		return nil, errNodeNotReady
 	}
 	if topic == nil {
 		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
@@ -141,6 +153,8 @@ type cachedLookup struct {
 
 // lookupBody returns the /lookup body of topic, and caches it until the topic or the suspects change.
 // Concurrent requests may both encode it, with the same result.
+//
+// The cache is the topic's Memo, which the registry resets when the topic's channels or nsqds change.
 func (s *Server) lookupBody(topic *fsm.Topic) (any, error) {
 	suspects := s.suspects()
 	if e := topic.Memo().Load(); e != nil {
@@ -169,6 +183,8 @@ func (s *Server) lookupBody(topic *fsm.Topic) (any, error) {
 	return e.body, nil
 }
 
+// watchTopic is the watch of /lookup and /channels. For an unknown topic, it reports the last change of the list
+// of topics, which may have been its deletion.
 func (s *Server) watchTopic(v *fsm.View, name string) (changed uint64, next time.Time) {
 	topic := v.TopicOrDormant(name)
 	if topic == nil {
@@ -183,6 +199,7 @@ func (s *Server) watchTopic(v *fsm.View, name string) (changed uint64, next time
 	return topic.Changed(), next
 }
 
+// listChannels serves GET /channels, from which an nsqd learns the channels and pauses of a new topic.
 func (s *Server) listChannels(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -201,8 +218,9 @@ func (s *Server) listChannels(r *http.Request) (any, error) {
 	} else if topic := view.TopicOrDormant(q.topic); topic != nil {
 		answer.Channels = topic.Channels()
 		answer.PausedChannels = view.Paused(q.topic)
-		if paused := answer.PausedChannels; len(paused) > 0 && paused[0] == "" {
-			answer.Paused, answer.PausedChannels = true, paused[1:]
+		if paused := answer.PausedChannels; len(paused) > 0 && paused[0] == "" { // the empty name stands for the topic
+			answer.Paused = true
+			answer.PausedChannels = paused[1:]
 		}
 	}
 	answer.Channels = nonNil(answer.Channels)

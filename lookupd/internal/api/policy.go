@@ -92,7 +92,8 @@ func (s *Server) setPolicy(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, policyError(err)
 	}
-	c.selector, c.next = p.Selector, new(p.Normalized())
+	c.selector = p.Selector
+	c.next = new(p.Normalized())
 	return s.changePolicy(r, c)
 }
 
@@ -109,13 +110,14 @@ func (s *Server) deletePolicy(r *http.Request) (any, error) {
 	return s.changePolicy(r, c)
 }
 
-// parsePolicyChange parses the parameters that both changes have. It rejects all others except those
-// in more, because a misspelled dry_run or channel would change a policy by accident.
+// parsePolicyChange parses the parameters that /policy/set and /policy/delete share. more names the parameters
+// that the caller reads from params. All others are rejected, because a misspelled dry_run or channel would
+// change a policy by accident.
 func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params url.Values, err error) {
 	if params, err = httpapi.Query(r); err != nil {
 		return c, nil, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(params)) {
+	for _, name := range slices.Sorted(maps.Keys(params)) { // sorted, so that a request always gets the same error
 		switch value := params.Get(name); name {
 		case "dry_run":
 			if c.dryRun, err = strconv.ParseBool(value); err != nil {
@@ -127,7 +129,7 @@ func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params 
 				return c, nil, errInvalidIfRevision
 			}
 			c.ifRevision = &revision
-		case "user":
+		case "user": // the name goes into the audit log
 			if len(value) > maxUser || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
 				return c, nil, errInvalidUser
 			}
@@ -200,8 +202,11 @@ func policyError(err error) error {
 	return err
 }
 
-// changePolicy validates c against a linearizable read, commits it by compare-and-set on that
-// revision, and returns the resulting policy.Document. It starts again if another member was faster.
+// changePolicy applies c and returns the resulting policy.Document. A dry run only returns the document.
+//
+// The FSM does not interpret policies, and two valid changes can be invalid together, as in a dead-letter cycle.
+// changePolicy therefore validates the whole resulting set against a linearizable read, and commits c by
+// compare-and-set on that revision. It starts again if another member has committed a change first.
 func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), policyTimeout)
 	defer cancel()
@@ -219,7 +224,8 @@ func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		}, nil
 	}
 
-	// Without a quorum, all waiting requests must fail together instead of one per turn.
+	// The changes of one member take turns, because they would defeat each other's compare-and-set. The quorum is
+	// checked first, so that without one, all requests fail together instead of one per turn.
 	if err := s.awaitConsistent(ctx); err != nil {
 		return nil, err
 	}
@@ -243,9 +249,11 @@ func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 			update.Remove = []*fsmpb.Policy{policies.Stored(policy.Policy{Selector: c.selector})}
 		}
 
-		if result, err := s.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
+		result, err := s.commitNew(r, fsm.UpdatePolicies(update))
+		if err != nil {
 			return nil, err
-		} else if result == fsm.ResultOK {
+		}
+		if result == fsm.ResultOK { // otherwise the revision has changed since the read
 			s.logger.Info("DB: " + entry.Text)
 			return s.policiesAfter(r.Context(), update.Before)
 		}

@@ -29,7 +29,8 @@ func newPolicyEvent(c policyChange, previous *policy.Policy, by author, now time
 	if c.next != nil {
 		e.Text = fmt.Sprintf("%s set policy %s to %s", who, c.selector, policy.AuditText(c.next))
 	} else {
-		e.Action, e.Text = "delete_policy", fmt.Sprintf("%s deleted policy %s", who, c.selector)
+		e.Action = "delete_policy"
+		e.Text = fmt.Sprintf("%s deleted policy %s", who, c.selector)
 	}
 	if previous != nil {
 		e.Text += " (was " + policy.AuditText(previous) + ")"

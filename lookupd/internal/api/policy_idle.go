@@ -24,18 +24,21 @@ var (
 	errOtherCluster = httpapi.NewError(http.StatusServiceUnavailable, "OTHER_CLUSTER: the nsqd enforces the policies of another cluster")
 )
 
-// answerIdleCheck serves POST /policy/idle. It records a policy.IdleAnswer, and returns the latest
-// policy.IdleCheck. An nsqd acts only on the decision of a check that it has answered, so only such
-// requests need a linearizable read.
+// answerIdleCheck serves POST /policy/idle, through which nsqds take part in the checks of idle channels; see
+// package maintenance. It records a policy.IdleAnswer, and returns the latest policy.IdleCheck.
+//
+// A request whose Check is 0 only polls for an open check, and is served from the local registry. An nsqd deletes
+// a channel only on the decision of a check that it has answered, so only the other requests need a linearizable read.
 func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 	var answer policy.IdleAnswer
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxIdleAnswer)).Decode(&answer); err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("INVALID_REQUEST: decode the answer: %v", err))
 	}
+	validInstance := answer.Instance != "" && len(answer.Instance) <= presence.MaxField
 	switch {
-	case answer.Instance == "" || len(answer.Instance) > presence.MaxField || len(answer.Waits) != len(answer.Messages):
+	case !validInstance || len(answer.Waits) != len(answer.Messages): // the FSM would reject the mutation
 		return nil, errInvalidIdleAnswer
-	case answer.Cluster != s.member.ClusterID():
+	case answer.Cluster != s.member.ClusterID(): // the nsqd has measured by another cluster's policies
 		return nil, errOtherCluster
 	case answer.Check == 0 && !s.reg.Freshness().LeaderKnown: // another member may have a newer check
 		return nil, errNoLeader
@@ -46,7 +49,7 @@ func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 		return nil, err
 	}
 	view := s.reg.View()
-	if m := idleAnswerMutation(view.IdleCheck(), answer); m != nil {
+	if m := idleAnswerMutation(view.IdleCheck(), answer); m != nil { // a repeated answer needs no log entry
 		if _, err := s.commit(r, m); err != nil {
 			return nil, err
 		}
@@ -64,7 +67,7 @@ func idleAnswerMutation(c *fsmpb.IdleCheck, answer policy.IdleAnswer) *fsmpb.Mut
 	waits := make([]int64, len(answer.Waits))
 	for i, wait := range answer.Waits {
 		waits[i] = int64(wait)
-		changes = changes || wait > 0 && c.Channels[i].Wait == 0
+		changes = changes || (wait > 0 && c.Channels[i].Wait == 0) // the first objection to this deletion
 	}
 	if !changes {
 		return nil

@@ -54,12 +54,13 @@ type query struct {
 	zone, region string // ?topology_zone=, ?topology_region=: the publisher's location
 }
 
-// parseQuery parses the parameters of r. It uses the first value of a repeated parameter and
-// ignores unknown ones. Its errors are *httpapi.Error.
+// parseQuery parses the parameters that the read routes share. It uses the first value of a repeated parameter
+// and ignores unknown ones. Its errors are *httpapi.Error.
 func parseQuery(r *http.Request) (query, error) {
 	raw := r.URL.RawQuery
+	// The usual request has only a topic, without a separator or an escape, and needs no map of parameters.
 	if topic, ok := strings.CutPrefix(raw, "topic="); ok && !strings.ContainsAny(topic, "&%+;") {
-		return query{topic: topic, hasTopic: true}, nil // fast path for the usual request, without a map
+		return query{topic: topic, hasTopic: true}, nil
 	}
 
 	params, err := httpapi.Query(r)
@@ -76,8 +77,10 @@ func parseQuery(r *http.Request) (query, error) {
 	}
 
 	switch params.Get("access") {
-	case "w":
-		q.forPublisher, q.zone, q.region = true, params.Get("topology_zone"), params.Get("topology_region")
+	case "w": // the client wants to publish; "r" is a consumer
+		q.forPublisher = true
+		q.zone = params.Get("topology_zone")
+		q.region = params.Get("topology_region")
 	case "", "r":
 	default:
 		return query{}, errInvalidAccess
@@ -90,7 +93,7 @@ func parseQuery(r *http.Request) (query, error) {
 		}
 	}
 
-	if params.Has("index") {
+	if params.Has("index") { // the X-Nsq-Index of the client's previous response
 		q.blocking = true
 		if q.index, err = strconv.ParseUint(params.Get("index"), 10, 64); err != nil {
 			return query{}, errInvalidIndex
@@ -114,6 +117,8 @@ type watch func(s *Server, v *fsm.View, topic string) (changed uint64, next time
 // staleness. A blocking query first waits until watch reports a change. Its errors are
 // *httpapi.Error.
 func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+	// A consistent read waits for a quorum. A default read only requires that the member is ready, and waits briefly
+	// for the writes that this member has acknowledged.
 	var start time.Time
 	if q.consistent {
 		start = time.Now()
@@ -125,13 +130,14 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 	}
 
 	// Read the staleness first, so that it is also an upper bound for the newer view.
-	fresh := s.freshness(q.bounded)
+	fresh := s.freshness(q.bounded) // a cached value is too high, and could exceed a small ?max_stale=
 	state := s.stateFor(q)
 	if q.blocking {
 		fresh, state = s.awaitChange(ctx, q, watch)
 	}
 	if q.consistent {
-		// The view includes every write acknowledged before the call.
+		// The view includes every write acknowledged before start, which may be a better bound. A negative Stale
+		// means that no bound is known.
 		if since := time.Since(start); fresh.Stale < 0 || since < fresh.Stale {
 			fresh.Stale = since
 		}
@@ -140,7 +146,7 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 	view := state.View
 	header := markUncommitted(s.headers(view.Index(), fresh), state.Changes)
 	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) {
-		header = header.Clone()
+		header = header.Clone() // other responses share it
 		header["Retry-After"] = retrySoon["Retry-After"]
 		return nil, nil, &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_STALE", Header: header}
 	}
@@ -162,25 +168,28 @@ func (s *Server) awaitConsistent(ctx context.Context) error {
 	return nil
 }
 
-// awaitChange returns the first view in which the response has changed after q.index. It returns
-// the current view instead when q.wait elapses, a tombstone expires, the client disconnects, the
-// member stops, or maxWaiting is exceeded.
+// awaitChange implements a blocking query. It returns the first state in which the response has changed after
+// q.index, and its staleness. It returns the current state instead when q.wait elapses, a tombstone expires, the
+// client disconnects, the member stops, or maxWaiting is exceeded.
+//
+// A response can change in three ways. A log entry has an index that is compared with q.index. A change of the
+// overlay has none, so overlayWatch compares it with the first state. A tombstone expires by the clock alone.
 func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
-	crowded := s.waiting.Add(1) > maxWaiting
+	stop := s.waiting.Add(1) > maxWaiting // return the next state, even if it is unchanged
 	defer s.waiting.Add(-1)
 
-	over := time.NewTimer(q.wait)
-	defer over.Stop()
-	var ending *time.Timer // of the next tombstone
+	timeout := time.NewTimer(q.wait)
+	defer timeout.Stop()
+	var tombstoneTimer *time.Timer // nil until the response has a tombstone
 	defer func() {
-		if ending != nil {
-			ending.Stop()
+		if tombstoneTimer != nil {
+			tombstoneTimer.Stop()
 		}
 	}()
 
-	absent := false // the topic did not exist at the previous check
+	wasUnknown := false // the topic did not exist at an earlier check
 	var uncommitted overlayWatch
-	for stop := crowded; ; {
+	for {
 		// Both precede the read of the state: the staleness is then never understated, and no change of the
 		// overlay is missed.
 		fresh := s.reg.Freshness()
@@ -191,36 +200,39 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		state := s.stateFor(q)
 		view := state.Committed
 
-		changed, next := watch(s, view, q.topic)
+		changed, nextExpiry := watch(s, view, q.topic)
+		// An unknown topic has no index of its own, so watch reports the last change of the list of topics. At the
+		// first check, that may be the topic's deletion. Afterwards, it concerns only other topics.
 		if q.topic != "" && view.Topic(q.topic) == nil {
-			if absent {
-				changed = 0 // only other topics were added or removed
+			if wasUnknown {
+				changed = 0
 			}
-			absent = true
+			wasUnknown = true
 		}
 		if changed > q.index || stop || uncommitted.changed(s, state, q, watch) {
 			return fresh, state
 		}
 
-		var ended <-chan time.Time
-		if !next.IsZero() {
-			left := next.Sub(s.reg.Now())
-			if ending == nil {
-				ending = time.NewTimer(left)
+		var tombstoneExpired <-chan time.Time
+		if !nextExpiry.IsZero() {
+			left := nextExpiry.Sub(s.reg.Now())
+			if tombstoneTimer == nil {
+				tombstoneTimer = time.NewTimer(left)
 			} else {
-				ending.Reset(left)
+				tombstoneTimer.Reset(left)
 			}
-			ended = ending.C
+			tombstoneExpired = tombstoneTimer.C
 		}
 
+		// Every case reads the state again, so that the response and its staleness are current.
 		select {
 		case <-s.reg.Changed(view):
 		case <-overlayChanged:
-		case <-uncommitted.expired:
+		case <-uncommitted.expired: // see maxUncommittedWait
 			stop = true
-		case <-ended:
+		case <-tombstoneExpired:
 			stop = true
-		case <-over.C:
+		case <-timeout.C:
 			stop = true
 		case <-ctx.Done():
 			stop = true

@@ -90,7 +90,8 @@ func (w *overlayWatch) changed(s *Server, state overlay.Merged, q *query, watch 
 		}
 	}
 	if !w.started {
-		w.started, w.revision = true, revision
+		w.started = true
+		w.revision = revision
 	}
 	return revision != w.revision
 }

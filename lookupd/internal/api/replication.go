@@ -111,8 +111,11 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes}, Header: header}, nil
 }
 
-// proposeReplication serves POST /replication. It applies a replicaset.Proposal and returns the new
-// replicaset.Config.
+// proposeReplication serves POST /replication, by which a primary or a replica changes the primary's replication
+// record. It applies a replicaset.Proposal and returns the new replicaset.Config.
+//
+// The member computes the next record from a linearizable read, and the FSM only compares epochs. The rules can
+// therefore change without a new command set. A record with the epoch 0 does not exist.
 func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	p, err := readProposal(r.Body)
 	if err != nil {
@@ -131,7 +134,7 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets {
+	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets { // the limit must not block an existing record
 		return nil, errTooManyRecords
 	}
 
@@ -142,12 +145,14 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 		return nil, err
 	case result != fsm.ResultOK:
 		return nil, refusalResponse(replicaset.ErrConflict)
-	case next.State == replicaset.FailedOver && c.State != replicaset.FailedOver && !next.Failover.HandedOver:
+	}
+
+	failsOver := next.State == replicaset.FailedOver && c.State != replicaset.FailedOver
+	if failsOver && !next.Failover.HandedOver { // a hand-over is planned, and needs no warning
 		s.logger.Warn("message failover: a replica now delivers the messages of its primary",
 			"primary", c.Primary.Address, "replica", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
-
-	if next.Epoch == 0 && c.State == replicaset.FailedOver {
+	if next.Epoch == 0 && c.State == replicaset.FailedOver { // the proposal has removed the record of a failover
 		s.endResolvedAbsence(r, view, id)
 	}
 	return next, nil
@@ -215,7 +220,7 @@ func (s *Server) replicationFacts(v *fsm.View, id string, c replicaset.Config) r
 	}
 	for other, infos := range running {
 		atAddress := slices.ContainsFunc(infos, func(p *fsmpb.Producer) bool { return presence.Address(p) == c.Primary.Address })
-		facts.Replaced = facts.Replaced || atAddress && stored.Load(v, other).Replaces(c)
+		facts.Replaced = facts.Replaced || (atAddress && stored.Load(v, other).Replaces(c))
 	}
 	return facts
 }

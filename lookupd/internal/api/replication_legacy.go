@@ -90,9 +90,11 @@ func currentCopy(v *fsm.View, id string) (cluster.Copy, uint64) {
 func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 	return func(yield func(cluster.Copy, uint64) bool) {
 		for _, n := range v.Journal() {
-			c := cluster.Copy{}
-			if strings.HasPrefix(n.ID, cluster.CopyPrefix) && !strings.Contains(n.ID, cluster.Renewed) &&
-				json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
+			if !strings.HasPrefix(n.ID, cluster.CopyPrefix) || strings.Contains(n.ID, cluster.Renewed) {
+				continue
+			}
+			var c cluster.Copy
+			if json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
 				return
 			}
 		}
@@ -133,7 +135,9 @@ func (s *Server) getCopy(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: c, Header: header}, nil
 }
 
-// recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync.
+// recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync. It commits and
+// returns the new assignment. A former replica deletes its copy when it sees that assignment, so only the running
+// primary may make it.
 func (s *Server) recordReplica(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
@@ -152,17 +156,21 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 	}
 	view := s.reg.View()
 	last, index := currentCopy(view, id)
-	holder, registered := presence.RosterOf(view).IDAt(c.NSQD)
+	registeredID, registered := presence.RosterOf(view).IDAt(c.NSQD) // an older nsqd registers without an ID
+	assignedAtOtherAddress := index > 0 && !last.Taken && last.NSQD != c.NSQD
+	unchanged := last == cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}
 	switch {
-	case !registered || holder != "" && holder != id:
-		// Otherwise any client could make the replica of a lost primary delete the only copy.
+	case !registered || (registeredID != "" && registeredID != id):
+		// Without this check, any client could make the replica of a lost primary delete the only copy.
 		return nil, errPrimaryUnlisted
-	case index > 0 && !last.Taken && last.NSQD != c.NSQD && s.runsAtAddress(view, last, index):
-		// The first nsqd's replica would consider its messages outdated.
+	case assignedAtOtherAddress && s.runsAtAddress(view, last, index):
+		// Two running nsqds have this ID. The replica of the first would consider its messages outdated.
 		return nil, httpapi.NewError(http.StatusConflict,
 			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
-	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
-		return last, nil // primaries repeat this request
+	case unchanged && view.Copy(id).Index > 0:
+		// Primaries repeat this request. An assignment that is only in the audit log is written again, because the
+		// log evicts old entries.
+		return last, nil
 	}
 
 	return c, s.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
@@ -188,21 +196,24 @@ func (s *Server) commitFailover(r *http.Request) (any, error) {
 	switch {
 	case index == 0:
 		return nil, errNoCopies
-	case c.Keeper != keeper:
+	case c.Keeper != keeper: // a former replica has an outdated copy
 		return nil, errNotReplica
-	case c.Taken:
+	case c.Taken: // the replica has repeated its request
 		return c, nil
-	case params.Get("asked") != "true" && s.primaryDelivers(view, c, index): // asked: the primary requested the failover
+	case params.Get("asked") != "true" && s.primaryDelivers(view, c, index): // both nsqds would deliver the messages
 		return nil, errPrimaryListed
 	}
 
+	// The assignment keeps its own time, which replaced compares. GET /cluster takes the time of the failover from
+	// an audit log entry. The ID of that entry follows from the assignment, so concurrent requests add only one.
 	c.Taken = true
-	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
+	entry := strconv.FormatUint(index, 10) + "/taken"
+	decided := c
 	decided.Since = time.Now().UTC()
-	if err := s.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
+	if err := s.recordCopy(r, decided, entry); err != nil { // GET /cluster checks that setCopy has followed
 		return nil, err
 	}
-	if err := s.setCopy(r, view, c, decision); err != nil {
+	if err := s.setCopy(r, view, c, entry); err != nil {
 		return nil, err
 	}
 
@@ -220,36 +231,41 @@ func (s *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool
 // presence.Responsive.
 func (s *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	for p := range v.Producers() {
-		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) &&
-			presence.Running(p, s.sessions, time.Now()) {
+		mayBePrimary := p.Info.DataId == "" || p.Info.DataId == c.ID // an older nsqd registers without an ID
+		if presence.Address(p.Info) == c.NSQD && mayBePrimary && presence.Running(p, s.sessions, time.Now()) {
 			return !replaced(v, c, index)
 		}
 	}
 	return false
 }
 
-// replaced reports whether an nsqd with another replication ID has since recorded a replica under
-// the address of c's primary, which means that the primary lost its disk. The newer nsqd may have
-// failed too. If it was failed over, the time of its assignment counts, not the time of the
-// failover.
+// replaced reports whether the primary of c, which was recorded at index, has lost its disk. The evidence is that an
+// nsqd with another replication ID has since recorded a replica under the same address. That successor may have
+// failed too. Its record is in one of three places, depending on its version and on that of the members.
 //
 // Deprecated: It serves only nsqds of version 0.4.0 and earlier.
 func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 	replaces := func(other cluster.Copy, at uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
 	}
+	// A failover gives an assignment a new index, so a predecessor that fails over late would look like a successor.
+	// For such an assignment, its time decides too.
 	for other := range v.Copies() {
-		if assignment := presence.Assignment(other); replaces(assignment, other.Index) && (!assignment.Taken || assignment.Since.After(c.Since)) {
+		assignment := presence.Assignment(other)
+		if replaces(assignment, other.Index) && (!assignment.Taken || assignment.Since.After(c.Since)) {
 			return true
 		}
 	}
+	// A successor of a later version has a replication record, which has a time of creation instead of an index.
 	for other := range v.ReplicaSets() {
 		if other.Primary.Address == c.NSQD && other.Primary.Id != c.ID && other.GetCreated() > c.Since.UnixNano() {
 			return true
 		}
 	}
+	// With older members, assignments are in the audit log. Failovers are skipped, because the log also has the
+	// assignment that preceded each of them.
 	for other, at := range copiesInJournal(v) {
-		if replaces(other, at) && !other.Taken { // the audit log also has the assignment before a failover
+		if replaces(other, at) && !other.Taken {
 			return true
 		}
 	}

@@ -137,9 +137,11 @@ func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
 	return err
 }
 
-// run answers requests and pushes changes. It never returns nil.
+// run answers requests and pushes changes until the subscription ends, and returns the reason. It never returns nil.
+// Only its goroutine writes events, so the nsqd receives them in the order of the states that they describe.
 func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionRequest) (err error) {
-	var resting, recheck <-chan time.Time
+	var resting <-chan time.Time // fires pushInterval after a push; nil at other times
+	var recheck <-chan time.Time // nil unless the member is starting
 	if s.starting {
 		recheck = time.Tick(readyPoll)
 	}
@@ -150,9 +152,11 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			return err
 		}
 
-		// Changes wait during the rest after a push, so that one push covers a burst of them.
+		// Changes wait during the rest after a push, so that one push covers a burst of them. They are not lost,
+		// because the channels stay closed until the next push.
 		changed, overlayChanged := s.changed, s.overlayChanged
-		if resting != nil || len(s.sent) == 0 && !s.wantsPolicies {
+		followsNothing := len(s.sent) == 0 && !s.wantsPolicies
+		if resting != nil || followsNothing {
 			changed, overlayChanged = nil, nil
 		}
 
@@ -165,15 +169,15 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		case <-overlayChanged:
 			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
-		case <-s.reloaded:
+		case <-s.reloaded: // --auth-file may now refuse this client, or protect the registry differently
 			err = s.restate(ctx)
-		case <-s.abandonments.due:
+		case <-s.abandonments.due: // an abandonment becomes final with time, not with a log entry
 			err = s.reviewAbandonments(ctx)
-		case <-recheck:
+		case <-recheck: // the subscription ends when the member is ready; see subscribe
 			err = s.checkReadiness(ctx)
 		case <-resting:
 			resting = nil
-		case <-ctx.Done():
+		case <-ctx.Done(): // the member is stopping, or the connection has failed
 			err = context.Cause(ctx)
 		}
 	}
@@ -244,12 +248,14 @@ func (s *subscriber) push(ctx context.Context, consistent bool) error {
 	return nil
 }
 
+// answer handles one request. It updates the followed topics, and sends the settings of each added topic and then
+// an acknowledgement. An error ends the subscription.
 func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) error {
 	for _, topic := range slices.Concat(r.Remove, r.Add) {
 		if !wire.ValidTopic(topic) {
 			return fmt.Errorf("topic name %.80q is not valid", topic)
 		}
-		delete(s.sent, topic)
+		delete(s.sent, topic) // an added topic is sent below, even if the nsqd follows it already
 	}
 	for _, topic := range r.Remove {
 		delete(s.abandonments.topics, topic)
@@ -258,7 +264,13 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
 	s.wantsPolicies = s.wantsPolicies || r.Policies
-	consistent := (len(r.Add) > 0 || s.wantsPolicies && !s.policiesConfirmed) && !s.starting && s.confirm(ctx)
+
+	// The nsqd starts a new topic with these settings, so they should include every committed change. The same holds for
+	// its first policies. A heartbeat needs no consistent read, and a starting member cannot make one. If the read
+	// fails, the local state is sent without the mark Consistent.
+	needsConfirmation := len(r.Add) > 0 || (s.wantsPolicies && !s.policiesConfirmed)
+	consistent := needsConfirmation && !s.starting && s.confirm(ctx)
+	// push loads the current views, and sends the policies before the topics to which they apply.
 	if err := s.push(ctx, consistent); err != nil {
 		return err
 	}
@@ -295,8 +307,9 @@ func (s *subscriber) sendPolicies(consistent bool) {
 	if !s.wantsPolicies {
 		return
 	}
-	if !s.api.describesPolicies(s.policies, s.committed) || consistent && !s.policiesConfirmed {
-		s.policies, s.policiesConfirmed = s.api.encodedPolicies(s.committed), s.policiesConfirmed || consistent
+	if !s.api.describesPolicies(s.policies, s.committed) || (consistent && !s.policiesConfirmed) {
+		s.policies = s.api.encodedPolicies(s.committed)
+		s.policiesConfirmed = s.policiesConfirmed || consistent
 		s.write(wire.SubscriptionEvent{Policies: s.policies, Consistent: consistent})
 	}
 }
@@ -304,7 +317,9 @@ func (s *subscriber) sendPolicies(consistent bool) {
 // write buffers e. The next Flush reports a failure.
 func (s *subscriber) write(e wire.SubscriptionEvent) {
 	s.protection = s.api.rules.Protection()
-	e.Cluster, e.Index, e.Protection = s.api.member.ClusterID(), s.committed.Index(), s.protection
+	e.Cluster = s.api.member.ClusterID()
+	e.Index = s.committed.Index()
+	e.Protection = s.protection
 	json.NewEncoder(s.out).Encode(e) // the next Flush returns a write error
 }
 
@@ -319,7 +334,8 @@ func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings
 	settings := &wire.TopicSettings{Name: name, Paused: has(paused, "")}
 	var channels []string
 	if topic := committed.TopicOrDormant(name); topic != nil {
-		settings.Exists, channels = committed.Topic(name) != nil, topic.Channels()
+		settings.Exists = committed.Topic(name) != nil
+		channels = topic.Channels()
 		for _, c := range channels {
 			if wire.Ephemeral(c) {
 				continue

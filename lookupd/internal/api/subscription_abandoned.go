@@ -38,7 +38,8 @@ func (a *abandonments) mark(committed *fsm.View, topic *wire.TopicSettings) {
 			c.Provisional = c.Abandoned
 			continue
 		}
-		state, recorded := before[c.Name], committed.AbandonedSince(topic.Name, c.Name)
+		state := before[c.Name]
+		recorded := committed.AbandonedSince(topic.Name, c.Name)
 		if state == nil || !state.recorded.Equal(recorded) {
 			state = &abandonment{recorded: recorded, seen: time.Now()}
 			a.schedule()
@@ -70,7 +71,8 @@ func (a *abandonments) review(confirmed time.Time) (changed []string) {
 			switch {
 			case state.final:
 			case confirmed.Sub(state.seen) >= abandonmentDelay:
-				state.final, anyChanged = true, true
+				state.final = true
+				anyChanged = true
 			default:
 				a.schedule()
 			}

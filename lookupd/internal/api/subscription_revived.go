@@ -16,8 +16,11 @@ func markRevived(v *fsm.View, topic *wire.TopicSettings) {
 		c := &topic.Channels[i]
 		byOperator := c.Declared > 0 || c.Paused
 		deleted := v.DeletedAt(topic.Name, c.Name)
-		if !c.Abandoned && !byOperator && deleted > 0 && !registeredByNsqraft(v, topic.Name, c.Name) {
-			c.Abandoned, c.Provisional, c.Deleted = true, true, deleted
+		revived := deleted > 0 && !c.Abandoned
+		if revived && !byOperator && !registeredByNsqraft(v, topic.Name, c.Name) {
+			c.Abandoned = true
+			c.Provisional = true
+			c.Deleted = deleted
 		}
 	}
 }
