@@ -150,7 +150,7 @@ func TestOnlyADeletionStartsTheExpiry(t *testing.T) {
 					hasTopic[i], hasChannel[i], listed, abandoned = true, true, true, false
 				default:
 					reg.Apply(t, fsm.Withdraw(session, "t", "c"))
-					abandoned = abandoned || hasChannel[i] && !hasChannel[1-i]
+					abandoned = abandoned || (hasChannel[i] && !hasChannel[1-i])
 					hasChannel[i] = false
 				}
 				wait := time.Duration(1+r.IntN(30)) * time.Hour

@@ -23,6 +23,12 @@ import (
 // channel has had no consumer there. A member measures how long it has seen no reason to doubt that
 // these nsqds know of all consumers. Both use monotonic clocks and store nothing, so that every restart
 // makes the period longer.
+//
+// When a member's period is complete, it starts a check in the registry, which holds one check at a time.
+// Each nsqd answers with the time that the channel still lacks there, its wait. The member that started
+// the check then finishes it, and the registry deletes the channels for which every nsqd has answered
+// without a wait. A deletion discards messages, so every doubt restarts the period or keeps the channel.
+// See "Idle channels" in lookupd/DESIGN.md.
 
 const (
 	// idleCheckTimeout is how long a check waits for the nsqds, which ask for it every 5 s.
@@ -80,19 +86,26 @@ type idleTracker struct {
 func (w *Worker) checkIdleChannels(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
 	t := &w.idle
-	if stale := w.reg.Freshness().Stale; stale < 0 || stale > maxStale || w.reg.CommandSet() < commandset.MaxIdle {
+	stale := w.reg.Freshness().Stale
+	viewIsCurrent := stale >= 0 && stale <= maxStale // an outdated view could lack an nsqd with a consumer
+	if !viewIsCurrent || w.reg.CommandSet() < commandset.MaxIdle {
 		return
 	}
 	t.observe(view, now)
+
+	// A mutation that fails or is stale needs no handling, because the next step decides again.
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	if m := t.finish(now); m != nil {
-		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK { // or the next step repeats it
+		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK {
 			w.logExpired(ctx)
 		}
 	} else if m := t.start(now); m != nil {
 		t.proposed = now
+		// Several members may propose a check at once, and only one of them gets ResultOK.
 		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK {
+			// The check is identified by its log index, which the result lacks. Without that index, this member
+			// never finishes the check, and start replaces it later.
 			if view, err := w.reg.Consistent(ctx); err == nil {
 				t.own = view.IdleCheck().GetIndex()
 			}
@@ -114,40 +127,54 @@ func (w *Worker) logExpired(ctx context.Context) {
 	}
 }
 
-// observe updates the periods from v.
+// observe records v as the state of the registry at now, and updates the periods. A period counts only the time
+// that a series of observations has covered.
 func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	last := t.view
 	if last == nil || now.Sub(t.observed) > maxUnobserved {
 		// An nsqd may have come and gone unobserved, so all periods start again.
-		last, t.periods = nil, nil
+		last = nil
+		t.periods = nil
 	}
-	t.view, t.observed = v, now
+	t.view = v
+	t.observed = now
 
-	if last == nil || last.PolicyRevision() != v.PolicyRevision() || last.PoliciesChanged() != v.PoliciesChanged() {
+	// observe runs every second, so it recomputes only the state whose inputs have changed.
+	policiesChanged := last == nil || last.PolicyRevision() != v.PolicyRevision() || last.PoliciesChanged() != v.PoliciesChanged()
+	if policiesChanged {
 		t.set, _ = policy.NewSet(policies.Of(v)) // nil if this version cannot interpret them
 	}
-	if last == nil || last.Index() != v.Index() || t.absences {
+	registryChanged := last == nil || last.Index() != v.Index()
+	if registryChanged || t.absences { // an absence can expire without a change of the registry
 		t.updatePeriods(now)
 	}
 	t.updateDepartures(last, now)
 
 	c := v.IdleCheck()
-	if last != nil && last.IdleCheck().GetIndex() == c.GetIndex() && last.IdleCheck().GetFinished() == c.GetFinished() {
+	sameCheck := last != nil && last.IdleCheck().GetIndex() == c.GetIndex()
+	if sameCheck && last.IdleCheck().GetFinished() == c.GetFinished() {
 		return
 	}
 	t.checkChanged = now
-	if !c.GetFinished() {
-		return
+	if c.GetFinished() {
+		t.reschedule(c, now)
 	}
+}
 
+// reschedule sets the time of the next check for the channels of c, which has just finished. Every member does this,
+// so that none repeats a check whose result it can predict.
+func (t *idleTracker) reschedule(c *fsmpb.IdleCheck, now time.Time) {
 	for _, ch := range c.Channels {
 		name := policy.Selector{Topic: ch.Topic, Channel: ch.Channel}
 		switch p := t.periods[name]; {
-		case p == nil:
-		case ch.Expired: // and revived
+		case p == nil: // the channel is deleted, or cannot expire now
+		case ch.Expired: // a registration has created it again, so it gets a full period
 			p.since, p.due = now, now.Add(p.maxIdle)
 		default:
-			if due := now.Add(min(cmp.Or(time.Duration(ch.Wait), idleRetry), p.maxIdle)); due.After(p.due) {
+			// The channel cannot expire before the longest wait that an nsqd has reported. If there is none, the check
+			// had no result, for example because an nsqd did not answer.
+			wait := cmp.Or(time.Duration(ch.Wait), idleRetry)
+			if due := now.Add(min(wait, p.maxIdle)); due.After(p.due) {
 				p.due = due
 			}
 		}
@@ -174,16 +201,19 @@ func (t *idleTracker) updateDepartures(last *fsm.View, now time.Time) {
 	})
 }
 
-// updatePeriods restarts the period of each channel that may have had a consumer of which no
-// connected nsqd knows.
+// updatePeriods rebuilds t.periods from t.view. A channel keeps its period only while the connected nsqds know
+// of every consumer that it has had in that time. A channel that is left out begins a new period later.
 func (t *idleTracker) updatePeriods(now time.Time) {
-	v, previous := t.view, t.periods
-	t.periods, t.absences = nil, false
-	if t.set.ShortestMaxIdle() == 0 {
+	v := t.view
+	previous := t.periods
+	t.periods = nil
+	t.absences = false
+	if t.set.ShortestMaxIdle() == 0 { // no policy has a max-idle
 		return
 	}
 
-	// The registry does not know the channels of an absent or draining nsqd.
+	// The registry does not know the channels of an absent or draining nsqd. Any channel may have a consumer there,
+	// so none has a period.
 	t.absences = len(presence.Awaited(v, now)) > 0
 	if t.absences {
 		return
@@ -200,31 +230,34 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 
 	t.periods = make(map[policy.Selector]*idlePeriod)
 	for _, topic := range v.TopicNames() {
-		if !v.Topic(topic).Registered() { // consumers cannot subscribe
+		if !v.Topic(topic).Registered() { // consumers cannot subscribe without an nsqd, so this time does not count
 			continue
 		}
 		for _, channel := range v.Topic(topic).Channels() {
 			maxIdle := t.set.MaxIdle(topic, channel)
-			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
+			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) { // it has no max-idle, or is paused
 				continue
 			}
 
 			name := policy.Selector{Topic: topic, Channel: channel}
 			p := previous[name]
-			if p != nil && p.maxIdle == maxIdle && p.topic == v.Topic(topic) {
+			sameMaxIdle := p != nil && p.maxIdle == maxIdle
+			if sameMaxIdle && p.topic == v.Topic(topic) { // topics are immutable, so the holders are the same too
 				t.periods[name] = p
 				continue
 			}
 
 			holders := holdersOf(v, sessions, name)
-			if slices.Contains(holders, holder{}) { // upstream nsqd cannot answer
+			if slices.Contains(holders, holder{}) { // an upstream nsqd has the topic, and cannot answer a check
 				continue
 			}
 			// An nsqd that has left took its measurement with it. An additional nsqd answers for itself.
-			if p == nil || p.maxIdle != maxIdle || !containsAll(holders, p.holders) {
+			if !sameMaxIdle || !containsAll(holders, p.holders) {
 				p = &idlePeriod{maxIdle: maxIdle, since: now, due: now.Add(maxIdle)}
 			}
-			p.holders, p.topic, t.periods[name] = holders, v.Topic(topic), p
+			p.holders = holders
+			p.topic = v.Topic(topic)
+			t.periods[name] = p
 		}
 	}
 }
@@ -255,13 +288,23 @@ func containsAll(sorted, wanted []holder) bool {
 	})
 }
 
-// start returns the mutation that starts a check of the channels that are due, or nil. It replaces an
-// open check only if the member that started it has failed to finish it.
+// start returns the mutation that starts a check of the channels that are due, or nil if no check should start now.
+// The mutation has no effect if another member has started a check first, or if the policies have changed.
 func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
-	last, age := t.view.IdleCheck(), now.Sub(t.checkChanged)
-	if len(t.departures) > 0 || last != nil && (age < idleResultTime || !last.Finished && age < 2*idleCheckTimeout) {
+	if len(t.departures) > 0 { // such an nsqd may yet be recorded as absent, which restarts all periods
 		return nil
 	}
+	// A new check replaces the last one. The nsqds need time to read a result, and an open check is replaced only if
+	// the member that started it has failed to finish it.
+	last := t.view.IdleCheck()
+	if last != nil {
+		age := now.Sub(t.checkChanged)
+		inProgress := !last.Finished && age < 2*idleCheckTimeout
+		if age < idleResultTime || inProgress {
+			return nil
+		}
+	}
+
 	var due []policy.Selector
 	for name, p := range t.periods {
 		if !now.Before(p.due) {
@@ -271,6 +314,7 @@ func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
 	if due == nil {
 		return nil
 	}
+	// A check has a limited size, so the channels that have been due for longest go first.
 	slices.SortFunc(due, func(a, b policy.Selector) int {
 		return cmp.Or(t.periods[a].due.Compare(t.periods[b].due), a.Compare(b))
 	})
@@ -281,7 +325,8 @@ func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
 	return fsm.StartIdleCheck(last.GetIndex(), t.view.PolicyRevision(), channels)
 }
 
-// finish returns the mutation that finishes this member's check, or nil while that waits for answers.
+// finish returns the mutation that finishes this member's check and names the channels to delete. It returns nil if
+// this member has no open check, or if an answer that could permit a deletion may still arrive.
 func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 	c := t.view.IdleCheck()
 	if c == nil || c.Finished || c.Index != t.own {
@@ -291,13 +336,15 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 	var expiries []*fsmpb.FinishIdleCheck_Expiry
 	for i, ch := range c.Channels {
 		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
-		case p == nil || t.proposed.Sub(p.since) < p.maxIdle || ch.Wait > 0 || age > 2*idleCheckTimeout:
+		case p == nil || t.proposed.Sub(p.since) < p.maxIdle: // this member's period has ended or restarted during the check
+		case ch.Wait > 0: // an nsqd has not measured a full period
+		case age > 2*idleCheckTimeout: // the answers are too old to show that there is still no consumer
 		case t.view.IdleCheckAnswered(ch.Topic):
 			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
 				Channel: uint32(i),
 				Audit:   expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now),
 			})
-		case age < idleCheckTimeout:
+		case age < idleCheckTimeout: // after the timeout, a missing answer keeps the channel
 			return nil
 		}
 	}

@@ -186,7 +186,7 @@ func TestChannelExpiresOnlyAfterAFullPeriod(t *testing.T) {
 					switch c := w.reg.View().IdleCheck(); {
 					case second > 400:
 						t.Fatalf("the channel has not expired after the faults:\n%s", strings.Join(w.history, "\n"))
-					case second == 300 || second < 300 && r.IntN(25) == 0:
+					case second == 300 || (second < 300 && r.IntN(25) == 0):
 						for _, n := range w.nsqds {
 							w.repair(n)
 						}

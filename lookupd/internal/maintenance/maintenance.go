@@ -47,6 +47,9 @@ func NewWorker(reg replica.Registry, logger hclog.Logger) *Worker {
 // is a leader.
 func (w *Worker) Step(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
+
+	// The audit log evicts old entries, so the absences and losses in it must be preserved. They are imported as typed
+	// incidents if all members support those. The entries that still hold state after that are renewed.
 	typed := w.reg.CommandSet() >= commandset.Replication
 	if view.JournalChanged() != w.journal || typed != w.typed {
 		var mutations []*fsmpb.Mutation
@@ -55,14 +58,23 @@ func (w *Worker) Step(ctx context.Context) {
 		} else {
 			mutations = presence.Renewals(view, now)
 		}
-		if w.commit(ctx, mutations) && (!typed || len(mutations) == 0) {
-			w.journal, w.typed = view.JournalChanged(), typed
+		// An import does not change the audit log, but renewals may still be due after it. With incidents, the work is
+		// therefore done only when a step finds nothing to commit.
+		needsAnotherStep := typed && len(mutations) > 0
+		if w.commit(ctx, mutations) && !needsAnotherStep {
+			w.journal = view.JournalChanged()
+			w.typed = typed
 		}
 	}
-	if view.LifeCycleEnabled() && !view.AbandonmentEnabled() && w.reg.CommandSet() >= commandset.Abandonment {
+
+	// A cluster that enabled the life cycle of names under an older version gets the current expiry rule as soon as
+	// all members support it. Other clusters get it with the life cycle; see commandset.Submit.
+	hasOldExpiryRule := view.LifeCycleEnabled() && !view.AbandonmentEnabled()
+	if hasOldExpiryRule && w.reg.CommandSet() >= commandset.Abandonment {
 		w.commit(ctx, []*fsmpb.Mutation{fsm.EnableAbandonment()}) // the next step repeats a failed one
 	}
-	if typed && now.Sub(w.lastSweep) >= SweepInterval {
+
+	if typed && now.Sub(w.lastSweep) >= SweepInterval { // an older member could not apply the removals
 		w.lastSweep = now
 		w.commit(ctx, w.sweeper.Sweep(view, now))
 		w.expireChannels(ctx, view, now)

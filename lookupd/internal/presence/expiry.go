@@ -24,10 +24,13 @@ type Sweeper struct {
 	candidates map[string]bool
 }
 
-// Sweep returns at most maxRemovals mutations. A removal has no effect if its record changes first.
+// Sweep returns the removals of at most maxRemovals records that both this and the previous sweep found expired.
+// A removal has no effect if its record changes first.
 func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation) {
-	previous, candidates := s.candidates, make(map[string]bool)
+	previous := s.candidates
+	candidates := make(map[string]bool)
 	s.candidates = candidates
+	// A key includes the version of its record, so a record that has changed needs two sweeps again.
 	consider := func(key string, removal *fsmpb.Mutation) {
 		candidates[key] = true
 		if previous[key] && len(removals) < maxRemovals {
@@ -35,8 +38,9 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 		}
 	}
 
-	roster, missing := RosterOf(v), Missing(v, now)
-	// An absent nsqd was registered within the retention period.
+	roster := RosterOf(v)
+	missing := Missing(v, now)
+	// A record stays while one of its nsqds is registered, or is absent and may therefore return.
 	recent := func(id, address string) bool {
 		return roster.Has(id, address) ||
 			slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
@@ -49,7 +53,7 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 		}
 	}
 
-	for c := range v.Copies() {
+	for c := range v.Copies() { // the replica assignments of version 0.4.0 and earlier
 		if now.Sub(Assignment(c).Since) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
 			consider(fmt.Sprint("copy ", c.Owner, " ", c.Index), fsm.RemoveCopy(c.Owner, c.Index))
 		}

@@ -7,14 +7,17 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// latestIDs returns cluster.Status.NSQDIDs for the other fields of st. A registered nsqd is the latest at its
-// address. Otherwise it is the one that started or, without a replication record, disappeared last.
+// latestIDs returns the data directory ID of the latest nsqd at each address that st reports as absent, failed
+// over or disconnected. The result is cluster.Status.NSQDIDs.
+//
+// A rebuilt host has the address of its predecessor and a new ID. Readers use the result to tell which records
+// concern only that predecessor.
 func latestIDs(st *cluster.Status, v *fsm.View, roster Roster) map[string]string {
 	type occupant struct {
 		id   string
 		seen int64 // Unix nanoseconds
 	}
-	latest := make(map[string]occupant)
+	latest := make(map[string]occupant) // by address; its keys are the wanted addresses
 	for _, c := range slices.Concat(st.Taken, st.Kept, st.Disconnected) {
 		latest[c.NSQD] = occupant{}
 	}
@@ -25,6 +28,7 @@ func latestIDs(st *cluster.Status, v *fsm.View, roster Roster) map[string]string
 		return nil
 	}
 
+	// A replication record shows when its primary started. The primary that started last is the latest.
 	primaries := make(map[string]bool)
 	for s := range v.ReplicaSets() {
 		primaries[s.Primary.Id] = true
@@ -32,6 +36,7 @@ func latestIDs(st *cluster.Status, v *fsm.View, roster Roster) map[string]string
 			latest[s.Primary.Address] = occupant{s.Primary.Id, s.GetStarted()}
 		}
 	}
+	// For an nsqd without that record, the only known time is that of its disconnect.
 	for _, a := range st.Absent {
 		if a.ID != "" && !primaries[a.ID] && a.Since.UnixNano() > latest[a.NSQD].seen {
 			latest[a.NSQD] = occupant{a.ID, a.Since.UnixNano()}
@@ -40,10 +45,10 @@ func latestIDs(st *cluster.Status, v *fsm.View, roster Roster) map[string]string
 
 	ids := make(map[string]string, len(latest))
 	for address, o := range latest {
-		if id, registered := roster.IDAt(address); registered {
+		if id, registered := roster.IDAt(address); registered { // it has the address now, whatever the records say
 			o.id = id
 		}
-		if o.id != "" {
+		if o.id != "" { // upstream and older nsqds have no ID
 			ids[address] = o.id
 		}
 	}

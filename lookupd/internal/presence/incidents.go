@@ -73,7 +73,11 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 }
 
 // Import returns the update that converts the audit log entries after v.ImportedThrough to
-// incidents. It returns nil if none of those entries is an absence or a loss.
+// incidents. It returns nil if none of those entries is an absence or a loss. Every member may commit
+// the update, because the registry applies it only if ImportedThrough is unchanged.
+//
+// An entry names its nsqd only by address, while the registry may already have an incident of the same
+// absence with the data directory ID. Import matches the two by address.
 func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	absences, losses := newAbsenceEntries(v), newLossEntries(v)
 	if len(absences)+len(losses) == 0 {
@@ -81,6 +85,7 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	}
 
 	u := &fsmpb.UpdateIncidents{ImportedAfter: v.ImportedThrough(), ImportedThrough: v.JournalChanged()}
+	// Clients write these entries, and one incident with an invalid address would make the whole update invalid.
 	set := func(i *fsmpb.Incident) {
 		if i.Address != "" && len(i.Address) <= maxAddress && !expired(i, now) {
 			u.Set = append(u.Set, i)
@@ -92,22 +97,22 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 		known := latestAbsenceAt(v, a.NSQD)
 		registeredID, _ := roster.IDAt(a.NSQD)
 		switch {
-		case a.Over:
+		case a.Over: // an address alone cannot end an absence with an ID, because another data directory may have it now
 			if known != nil && known.DataId == "" {
 				u.Remove = append(u.Remove, known)
 			}
-		case known != nil && a.Since.Before(since(known).Add(-observationSkew)): // about an earlier absence
+		case known != nil && a.Since.Before(since(known).Add(-observationSkew)): // the entry is about an earlier absence
 		case known != nil && a.Messages > 0: // nsqadmin adds its last message count
 			counted := proto.CloneOf(known)
 			counted.Messages = a.Messages
 			set(counted)
-		case registeredID == "":
+		case registeredID == "": // otherwise an nsqd with an ID is at the address, and the entry is outdated
 			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 		}
 	}
 
 	for _, l := range decoded(losses) {
-		id, _ := roster.IDAt(l.NSQD)
+		id, _ := roster.IDAt(l.NSQD) // empty unless an nsqd with an ID is registered there
 		set(&fsmpb.Incident{Kind: fsmpb.Incident_LOSS, DataId: id, Address: l.NSQD, Since: l.Since.UnixNano(), Messages: l.Messages})
 	}
 	return u

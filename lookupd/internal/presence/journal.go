@@ -78,6 +78,7 @@ func newLossEntries(v *fsm.View) []journalRecord[cluster.Loss] {
 	return notImported(v, latestRecords(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, true }))
 }
 
+// decoded returns the decoded entry of each record.
 func decoded[T any](records []journalRecord[T]) (all []T) {
 	for _, m := range records {
 		all = append(all, m.what)

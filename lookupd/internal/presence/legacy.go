@@ -34,9 +34,10 @@ func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all
 		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool {
 			return cluster.About(a, c.ID, c.NSQD) && a.Since.After(c.Since)
 		})
+		assignedAgain := last.Index > 0 && !last.Taken
 		all = append(all, failover{
 			Copy:     c,
-			returned: absentAgain || last.Index > 0 && !last.Taken || stored.Load(v, c.ID).Started.After(c.Since),
+			returned: absentAgain || assignedAgain || stored.Load(v, c.ID).Started.After(c.Since),
 			interrupted: slices.ContainsFunc(missing, func(a cluster.Absence) bool {
 				return a.NSQD == c.Keeper && a.Since.Sub(c.Since) < takeoverTime
 			}),

@@ -11,7 +11,8 @@ import (
 	"nsqraft/lookupd/internal/liveness"
 )
 
-// Pings is what this member knows about the PINGs of nsqds. It is not replicated.
+// Pings reports which sessions still receive PINGs from their nsqds. The registry does not record PINGs, so the
+// results come from this member's connections and from the reports of the other members. session.Table implements it.
 type Pings interface {
 	// LastPing returns when the session last sent PING or IDENTIFY, in Unix nanoseconds, or 0 if it is
 	// not connected to this member.
@@ -29,6 +30,7 @@ type Processes map[string][]*fsmpb.Producer
 // an address.
 func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	type process struct{ id, instance string }
+	// A process may have several connections to this member, and the latest PING on any of them counts.
 	lastPing := make(map[process]int64)
 	var sessions []*fsm.Session
 	for p := range v.Producers() {
@@ -44,9 +46,10 @@ func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	for _, s := range sessions {
 		key := process{s.Info.DataId, s.Info.Instance}
 		if slices.Contains(all.Instances(key.id), key.instance) {
-			continue
+			continue // another session has shown that the process is running
 		}
-		// A failed link to this member must not let a copy take over the record of a running process.
+		// The PINGs that other members receive count too. Otherwise one failed link to this member would let a clone
+		// of the data directory take over the replication record of a running process.
 		usable := !s.Inactive && !s.Orphaned
 		if running(s.Inactive, s.Orphaned, lastPing[key], now) || (usable && pings.HeardElsewhere(s.ID)) {
 			all[key.id] = append(all[key.id], s.Info)

@@ -1,6 +1,11 @@
 // Package presence derives from the registry which nsqds are running or absent, which have lost
 // messages, and what has become of their replicas. It performs no I/O and reads no clock.
 //
+// An nsqd is identified by the ID of its data directory, which holds its messages. Its address decides
+// only if an ID is unknown, because an nsqd with an empty disk may reuse the address of a lost one. An nsqd
+// is absent if it has disconnected and may have left messages behind. With message replication, its replica
+// can then deliver them, which is a failover.
+//
 // Absences and losses are typed state (fsmpb.Incident). They also arrive as audit log entries: from
 // nsqadmin, and from members while some member lacks command set 7. Import converts those entries,
 // and every query includes the entries that have not been imported yet.
@@ -34,7 +39,8 @@ func RosterOf(v *fsm.View) Roster {
 // address decides only if id is empty, or if the nsqd at that address has no ID.
 func (r Roster) Has(id, address string) bool {
 	other, occupied := r.idAt[address]
-	return r.addressOf[id] != "" || occupied && (id == "" || other == "")
+	addressDecides := id == "" || other == ""
+	return r.addressOf[id] != "" || (occupied && addressDecides)
 }
 
 // IDAt returns the data directory ID of the nsqd at address, and whether there is an nsqd.

@@ -36,7 +36,8 @@ type Standing struct {
 func Standings(v *fsm.View, now time.Time) map[string]Standing {
 	var st cluster.Status
 	Fill(&st, v, Missing(v, now), now)
-	all, roster := make(map[string]Standing), RosterOf(v)
+	all := make(map[string]Standing)
+	roster := RosterOf(v)
 	slices.SortStableFunc(st.Absent, func(a, b cluster.Absence) int { return a.Since.Compare(b.Since) })
 	for _, a := range st.Absent { // the latest at each address remains
 		all[a.NSQD] = Standing{State: absentState(&st, roster, a), Absent: true, Messages: a.Messages}

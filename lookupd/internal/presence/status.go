@@ -18,18 +18,25 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept, Disconnected, NSQDIDs and Unrecovered of st.
-// missing is the result of Missing, plus any absences that are not committed yet.
+// Fill sets the fields of st that report on missing nsqds and their messages: Absent, Lost, Taken, Returned,
+// Earlier, Kept, Disconnected, NSQDIDs and Unrecovered. missing is the result of Missing, plus any absences that
+// are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
-	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
+	st.Absent, st.Kept = nil, nil
+	st.Taken, st.Returned, st.Earlier = nil, nil, nil
+	st.Lost = losses(v, now)
 	roster := RosterOf(v)
 	st.Disconnected = disconnected(v, roster, missing)
 
+	// A failover is reported for one day: in Taken while its primary is away, and then in Returned.
 	all := failovers(v, roster, missing, now)
 	for _, f := range all {
 		switch {
 		case now.Sub(f.Since) >= lossRetention:
-			if f.KeeperID != "" && (f.Messages > 0 || !f.Imported) && roster.Has(f.KeeperID, f.Keeper) { // it may still have the only copy
+			// After that day, it matters only if its replica may still have the only copy of the messages. The
+			// failovers of older nsqds have no KeeperID, and report no progress.
+			mayHaveMovedMessages := f.Messages > 0 || !f.Imported
+			if f.KeeperID != "" && mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
 				st.Earlier = append(st.Earlier, f.Copy)
 			}
 		case f.returned:
@@ -39,20 +46,23 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		}
 	}
 
+	// Kept lists the absent nsqds whose messages are on a replica that does not deliver them.
 	for _, a := range missing {
 		switch f := failoverOf(a, all); {
 		case f == nil:
 			if c, ok := replicaOf(v, roster, a); ok {
 				st.Kept = append(st.Kept, c)
 			}
-		case f.interrupted:
+		case f.interrupted: // the messages are unavailable again, however old the failover is
 			st.Kept = append(st.Kept, f.Copy)
 		case f.HandedOver, now.Sub(f.Since) >= lossRetention:
-			continue
+			continue // the nsqd has left on purpose, or its failover has been reported for long enough
 		}
 		a.WrittenOff = silencedAsLost(v, a)
 		st.Absent = append(st.Absent, a)
 	}
+
+	// Each of these two reads the fields that were set before it.
 	st.NSQDIDs = latestIDs(st, v, roster)
 	st.Unrecovered = unrecovered(st, v, roster, missing, now)
 }
@@ -71,7 +81,9 @@ func Awaited(v *fsm.View, now time.Time) []cluster.Absence {
 // failoverOf returns the failover that resolves a, or nil.
 func failoverOf(a cluster.Absence, all []failover) (latest *failover) {
 	for i, f := range all {
-		if !f.returned && cluster.About(a, f.ID, f.NSQD) && (latest == nil || f.Since.After(latest.Since)) {
+		// A failover does not cover the messages that its primary received after it had returned.
+		resolves := !f.returned && cluster.About(a, f.ID, f.NSQD)
+		if resolves && (latest == nil || f.Since.After(latest.Since)) {
 			latest = &all[i]
 		}
 	}
@@ -113,9 +125,13 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 		}
 		c := stored.Load(v, s.Primary.Id)
 		f := failover{Copy: describe(c, c.Failover.By, roster), returned: c.State != replicaset.FailedOver}
-		f.Taken, f.Since, f.Completeness = true, c.Failover.At, string(c.Failover.Completeness)
-		f.Messages, f.Imported = c.Failover.Messages, c.Failover.Imported
-		f.Replicated, f.HandedOver = c.Failover.Replicated, c.Failover.HandedOver
+		f.Taken = true
+		f.Since = c.Failover.At
+		f.Completeness = string(c.Failover.Completeness)
+		f.Messages = c.Failover.Messages
+		f.Imported = c.Failover.Imported
+		f.Replicated = c.Failover.Replicated
+		f.HandedOver = c.Failover.HandedOver
 		aboutReplica := func(a cluster.Absence) bool { return cluster.About(a, f.KeeperID, f.Keeper) }
 		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, aboutReplica)
 		all = append(slices.DeleteFunc(all, func(legacy failover) bool { return legacy.ID == f.ID }), f)
@@ -124,25 +140,30 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 	return all
 }
 
-// replicaOf returns the best copy of an absent nsqd that has not failed over.
+// replicaOf describes the nsqd that has the best copy of the messages of an absent nsqd. found is false if no copy
+// awaits a failover. The copy is complete only if the replica was in sync.
 func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, found bool) {
 	c := stored.Load(v, a.ID)
-	if a.ID == "" { // recorded by an older member, or by nsqadmin
+	if a.ID == "" {
+		// An older member or nsqadmin has recorded only the address. Of the unregistered primaries that had this
+		// address, the absence concerns the one that started last.
 		for s := range v.ReplicaSets() {
-			if s.Primary.Address == a.NSQD && !roster.Has(s.Primary.Id, "") && (c.Epoch == 0 || s.GetStarted() > c.Started.UnixNano()) {
+			candidate := s.Primary.Address == a.NSQD && !roster.Has(s.Primary.Id, "")
+			if candidate && (c.Epoch == 0 || s.GetStarted() > c.Started.UnixNano()) {
 				c = stored.Load(v, s.Primary.Id)
 			}
 		}
 	}
-	holders := c.Holders()
+	holders := c.Holders() // the replica comes first
 	switch {
-	case c.State == replicaset.Single || c.State == replicaset.FailedOver:
+	case c.State == replicaset.Single || c.State == replicaset.FailedOver: // the copies are obsolete, or already delivered
 		return cluster.Copy{}, false
-	case len(holders) == 0:
+	case len(holders) == 0: // an nsqd of version 0.4.0 or earlier has an assignment instead of a record
 		return legacyReplicaOf(v, a)
 	}
 	kept := describe(c, holders[0], roster)
-	kept.Since, kept.Completeness = c.Changed, string(replicaset.Incomplete)
+	kept.Since = c.Changed
+	kept.Completeness = string(replicaset.Incomplete)
 	if c.State == replicaset.InSync {
 		kept.Completeness = string(replicaset.Complete)
 	}

@@ -24,10 +24,14 @@ type departure struct {
 	record          replicaset.Config // zero without message replication
 }
 
-// unrecovered returns st.Unrecovered for the fields Absent and NSQDIDs of st.
+// unrecovered returns the data directories whose messages may be lost, oldest first. The result is st.Unrecovered,
+// and requires the fields Absent and NSQDIDs of st.
+//
+// It covers the losses that a report by address would miss: those of an nsqd whose address a new data directory
+// has taken, and those for which st lists no absence.
 func unrecovered(st *cluster.Status, v *fsm.View, roster Roster, missing []cluster.Absence, now time.Time) (all []cluster.Unrecovered) {
 	for _, d := range departures(v, roster, missing) {
-		latest, occupied := roster.IDAt(d.NSQD)
+		latest, occupied := roster.IDAt(d.NSQD) // the ID of the latest nsqd at that address
 		if !occupied {
 			latest = st.NSQDIDs[d.NSQD]
 		}
@@ -38,8 +42,9 @@ func unrecovered(st *cluster.Status, v *fsm.View, roster Roster, missing []clust
 		}
 
 		cause, replica := d.cause(v, roster, replaced)
+		// The record of a failover does not expire while its replica is registered, so the report needs its own limit.
 		expired := d.record.FailedOver() && now.Sub(d.Since) >= AbsenceRetention
-		if cause == "" || expired || silencedAsLost(v, d.Absence) {
+		if cause == "" || expired || silencedAsLost(v, d.Absence) { // a silence means that an operator has accepted the loss
 			continue
 		}
 		all = append(all, cluster.Unrecovered{
@@ -89,7 +94,7 @@ func replicates(c replicaset.Config) bool {
 
 // exitedEmpty reports whether the primary of c has announced an exit without messages.
 func exitedEmpty(v *fsm.View, c replicaset.Config) bool {
-	return c.Stopped && c.Backlog == 0 || v.Exited(c.Instance)
+	return (c.Stopped && c.Backlog == 0) || v.Exited(c.Instance)
 }
 
 // cause returns why messages of d may be lost, and the replica concerned. The cause is empty if no loss is
@@ -127,7 +132,7 @@ func failoverCause(v *fsm.View, roster Roster, f replicaset.Failover) cluster.Lo
 
 	// The replica had the only copy when it last reported its progress.
 	heir := stored.Load(v, f.By.ID)
-	retired := exitedEmpty(v, heir) || heir.FailedOver() && heir.Failover.HandedOver
+	retired := exitedEmpty(v, heir) || (heir.FailedOver() && heir.Failover.HandedOver)
 	if f.Imported && retired {
 		return ""
 	}
