@@ -122,6 +122,7 @@ func (o *Options) Check() (warnings []string, err error) {
 	return w, nil
 }
 
+// validate implements Check. It adds the warnings to w, and returns the first error.
 func (o *Options) validate(w *typed.Warnings) error {
 	if o.InactiveProducerTimeout <= 0 {
 		return errors.New("--inactive-producer-timeout must be greater than 0")
@@ -142,9 +143,12 @@ func (o *Options) validate(w *typed.Warnings) error {
 		return err
 	}
 
+	// Upstream nsqlookupd starts with any broadcast address, so an unreachable one is only a warning. It is an error
+	// if the Raft address would be derived from it, because the other members could not connect.
 	unreachable := o.normalizeBroadcastAddress()
 	clustered := o.member().Clustered()
-	if unreachable != nil && clustered && o.RaftAdvertise == "" && len(o.InitialCluster) == 0 {
+	derivesRaftAddress := clustered && o.RaftAdvertise == "" && len(o.InitialCluster) == 0
+	if unreachable != nil && derivesRaftAddress {
 		return fmt.Errorf("%w; it would become this member's Raft address: correct it or set --raft-advertise", unreachable)
 	}
 	if err := o.validateMember(); err != nil {
@@ -157,7 +161,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 	case clustered: // nsqds and nsqctl find the other members by this address
 		o.BroadcastAddress, _, _ = net.SplitHostPort(o.RaftAdvertise)
 		w.Addf("%v; using %s, the host of the Raft address", unreachable, o.BroadcastAddress)
-	default:
+	default: // a standalone member has no better address
 		w.Addf("%v; nsqds may fail to query this nsqlookupd for channels", unreachable)
 	}
 	return nil
@@ -173,22 +177,25 @@ func (o *Options) member() *replica.Options {
 	}
 }
 
+// validateMember validates the cluster options. It also sets those that the user may omit: NodeID, RaftAdvertise
+// and the Raft timeouts.
 func (o *Options) validateMember() error {
 	if err := replica.LogStore(o.RaftLogStore).Validate(); err != nil {
 		return err
 	}
-	if o.defaultNodeID {
+	if o.defaultNodeID { // the member keeps its stored ID if the host name changes
 		o.NodeID = replica.DefaultNodeID(o.DataPath, o.NodeID, o.InitialCluster)
 	}
 
 	m := o.member()
-	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") {
+	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") { // a standalone member has no Raft port
 		return errors.New("--raft-tls-* and --raft-advertise apply only to cluster members and require --data-path")
 	}
-	if (o.TLSCert == "") != (o.TLSKey == "") || (o.TLSCert == "") != (o.TLSCA == "") {
+	hasCert, hasKey, hasCA := o.TLSCert != "", o.TLSKey != "", o.TLSCA != ""
+	if hasCert != hasKey || hasCert != hasCA {
 		return errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca must be set together")
 	}
-	if o.RaftAllowPlaintext && o.TLSCert == "" {
+	if o.RaftAllowPlaintext && !hasCert {
 		return errors.New("--raft-allow-plaintext requires --raft-tls-cert")
 	}
 
@@ -196,6 +203,7 @@ func (o *Options) validateMember() error {
 		if err := typed.Address(o.RaftAddress); err != nil {
 			return fmt.Errorf("--raft-address %w", err)
 		}
+		// The member advertises this address if neither --raft-advertise nor --initial-cluster gives one.
 		_, port, _ := net.SplitHostPort(o.RaftAddress)
 		m.Fallback = net.JoinHostPort(o.BroadcastAddress, port)
 	}
@@ -203,8 +211,11 @@ func (o *Options) validateMember() error {
 		return err
 	}
 
+	// m.Validate has filled in the defaults.
 	o.RaftAdvertise = m.RaftAdvertise
-	o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = m.HeartbeatTimeout, m.ElectionTimeout, m.LeaderLeaseTimeout
+	o.HeartbeatTimeout = m.HeartbeatTimeout
+	o.ElectionTimeout = m.ElectionTimeout
+	o.LeaderLeaseTimeout = m.LeaderLeaseTimeout
 	return nil
 }
 

@@ -102,7 +102,8 @@ func New(opts *Options, log hclog.Logger) *Server {
 // Open binds the ports, restores the state in --data-path and starts serving. It does not wait
 // for the cluster. After an error, nothing is left open.
 func (s *Server) Open() error {
-	s.metrics, s.sessions = metrics.New(), new(session.Table)
+	s.metrics = metrics.New()
+	s.sessions = new(session.Table)
 	s.requests, s.endRequests = context.WithCancel(context.Background())
 	for _, open := range []func() error{
 		s.loadSecurity,
@@ -187,7 +188,8 @@ func (s *Server) openPort() (err error) {
 
 // openReplica starts the Raft member, which has a copy of the registry.
 func (s *Server) openReplica() (err error) {
-	s.env.Fatal, s.env.Metrics = s.fail, s.metrics.Raft()
+	s.env.Fatal = s.fail
+	s.env.Metrics = s.metrics.Raft()
 	s.env.CloseTimeout = s.minTimeout
 	s.env.HTTP = s.operatorAddress()
 	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
@@ -200,9 +202,11 @@ func (s *Server) openReplica() (err error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
 	if s.tls != nil {
-		s.env.TLS, s.env.AllowPlaintext = s.raftTLS, s.opts.RaftAllowPlaintext
+		s.env.TLS = s.raftTLS
+		s.env.AllowPlaintext = s.opts.RaftAllowPlaintext
 	}
-	s.env.Expiry, s.env.UnappliedFiles = s.expiry, s.reloads.Unapplied
+	s.env.Expiry = s.expiry
+	s.env.UnappliedFiles = s.reloads.Unapplied
 
 	if s.member, err = replica.Open(s.opts.member(), s.env, s.sessions, s.log); err != nil {
 		return err
@@ -237,7 +241,7 @@ func (s *Server) operatorAddress() string {
 // operatorHost returns the host of operatorAddress.
 func (s *Server) operatorHost() string {
 	host, _, _ := net.SplitHostPort(s.opts.OperatorHTTPAddress) // Listen reports an invalid address
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		return s.opts.BroadcastAddress
 	}
 	return host

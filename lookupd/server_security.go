@@ -51,7 +51,8 @@ func (s *Server) loadSecurity() (err error) {
 
 // checkRaftCA refuses to add the clients' CA to a Raft port that only its separate CA protects.
 func (s *Server) checkRaftCA(after *tlsconfig.Configs) error {
-	if s.guard != nil && !s.guard.ListsMembers() && !s.sharedCA && s.trustsClients(after) {
+	protectedOnlyByCA := s.guard != nil && !s.guard.ListsMembers() && !s.sharedCA
+	if protectedOnlyByCA && s.trustsClients(after) {
 		return reload.Unsafe(s.opts.TLSCA, "open the Raft port to the clients' certificates while --auth-file lists no member")
 	}
 	return nil

@@ -11,7 +11,8 @@ func init() {
 	daemonhook.SetMinTimeout = func(server any, timeout time.Duration) { server.(*Server).minTimeout = timeout }
 	daemonhook.SetLookupd = func(server any, sockets daemonhook.Sockets) {
 		s := server.(*Server)
-		s.listenTCP, s.dialer.Replacement = sockets.Listen, sockets.Dial
+		s.listenTCP = sockets.Listen
+		s.dialer.Replacement = sockets.Dial
 	}
 	daemonhook.UseMemory = func(server any) {
 		s := server.(*Server)

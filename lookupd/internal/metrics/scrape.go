@@ -85,7 +85,8 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. It reads the local registry and the Raft member's statistics, so a
+// scrape needs no quorum.
 func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
@@ -101,7 +102,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	counts := view.Counts()
 	gauge(descTopics, float64(counts.Topics))
 	gauge(descChannels, float64(counts.Channels))
-	simulated, _ := presence.CountSimulated(view)
+	simulated, _ := presence.CountSimulated(view) // a drill must not change the number of nsqds
 	gauge(descProducers, float64(counts.Producers-simulated))
 	gauge(descTombstones, float64(counts.Tombstones))
 	gauge(descConnections, float64(s.sessions()))
@@ -118,7 +119,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descAbsent, float64(absent))
 
-	unrecovered := make(map[string]int)
+	unrecovered := make(map[string]int) // several lost data directories can have had the same address
 	for _, u := range presence.Unrecovered(view, time.Now()) {
 		unrecovered[u.NSQD]++
 	}
@@ -127,7 +128,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	stats := s.stats()
-	if stats.DataBytes > 0 {
+	if stats.DataBytes > 0 { // the sizes are unknown otherwise, and 0 free bytes would look like a full disk
 		gauge(descDataBytes, float64(stats.DataBytes))
 		gauge(descDiskFree, float64(stats.DiskFreeBytes))
 	}
@@ -145,11 +146,11 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	for peer, lag := range stats.FollowerLag {
 		gauge(descFollowerLag, float64(lag), peer)
 	}
-	for peer, broken := range stats.Links {
+	for peer, broken := range stats.Links { // each peer has a series of both kinds, which is 0 for a working link
 		for _, kind := range []cluster.LinkKind{cluster.LinkUnreachable, cluster.LinkStalled} {
 			gauge(descLinkBroken, yes(broken == kind), peer, string(kind))
 		}
 	}
-	gauge(descLastContact, max(stats.LastContact.Seconds(), -1))
+	gauge(descLastContact, max(stats.LastContact.Seconds(), -1)) // negative if there has been no contact
 	ch <- prometheus.MustNewConstMetric(descLeaderChanges, prometheus.CounterValue, float64(stats.LeaderChanges))
 }

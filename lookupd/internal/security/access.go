@@ -108,7 +108,10 @@ func NewRules(guard *access.Guard, raftOpen bool) *Rules {
 }
 
 // Protect makes router check each request with Admit. It must be called before any request is served.
-func (r *Rules) Protect(router *httpapi.Router) { r.router, router.Admit = router, r.Admit }
+func (r *Rules) Protect(router *httpapi.Router) {
+	r.router = router
+	router.Admit = r.Admit
+}
 
 // Reload reads --auth-file again and closes the channel of NextReload. After an error, the previous
 // roles remain in effect.

@@ -216,6 +216,8 @@ func (r *Registry) ApplyBatch(b *fsmpb.Batch) {
 	r.fsm.Apply(r.index, 1, b)
 }
 
+// shortMutation returns the line of Log for m, such as "register t/c". It omits the fields that tests do not
+// compare, and gives both ways to open a session the same text. Other kinds appear in protobuf's text format.
 func shortMutation(m *fsmpb.Mutation) string {
 	name := func(topic, channel string) string {
 		if channel != "" {

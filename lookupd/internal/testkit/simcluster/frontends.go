@@ -59,7 +59,9 @@ func NewFrontEnds(t *testing.T, reg *testkit.Registry) *FrontEnds {
 func newFrontEnds(
 	t *testing.T, reg replica.Registry, member api.Member, membership func() *wire.Membership, table *session.Table,
 ) *FrontEnds {
-	rules, m, log := new(security.Rules), metrics.New(), hclog.NewNullLogger()
+	rules := new(security.Rules)
+	m := metrics.New()
+	log := hclog.NewNullLogger()
 	sessions := session.NewServer(session.Config{
 		Registry: reg, Membership: membership, Table: table, Rules: rules, Metrics: m, Log: log,
 		IdentifyResponse: []byte(testkit.IdentifyResponse), InactiveTimeout: 5 * time.Minute, Grace: replica.DefaultOptions().SessionGrace,
@@ -127,7 +129,7 @@ type API struct {
 func (a API) Hosts(topic string) string {
 	w := testkit.Request(a, "GET /lookup?topic="+topic)
 	var lookup cluster.Lookup
-	if w.Code != 200 && w.Code != 404 || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
+	if (w.Code != 200 && w.Code != 404) || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
 		return fmt.Sprint(w.Code)
 	}
 	var hosts []string
