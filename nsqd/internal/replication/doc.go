@@ -51,6 +51,11 @@
 // reach the outside through Queues, Registry, Network and Disk, and are advanced by their Step
 // methods. Node runs them in an nsqd, and sim_test.go runs them deterministically from a seed.
 //
+// A refactoring must not change the hash of the simulation's events, which this command prints. The
+// simulation runs neither Node, the TCP network nor package legacy.
+//
+//	go test -run TestSimulationReplaysExactly -trace-hash=300
+//
 // # Files, format 2
 //
 //	copies.id                     the ID of the data directory, as in format 1

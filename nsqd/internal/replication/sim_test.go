@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"hash/fnv"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 var (
 	simSeeds = flag.Int("seeds", 120, "the number of seeds that TestSimulation runs")
 	simSeed  = flag.Int("seed", -1, "run only this seed of TestSimulation, and print its events")
+	simHash  = flag.Int("trace-hash", 0, "print one hash over the events of this many seeds in TestSimulationReplaysExactly")
 )
 
 // firstSeed returns the start of the range of seeds that the seed of the run selects. A seed of the simulation
@@ -81,6 +83,7 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
+// With -trace-hash, the test also prints a hash over the events of the first seeds. A refactoring must not change it.
 func TestSimulationReplaysExactly(t *testing.T) {
 	for i := range uint64(len(profiles)) {
 		seed := firstSeed(t) + i
@@ -89,6 +92,18 @@ func TestSimulationReplaysExactly(t *testing.T) {
 		if first.trace.Sum64() != second.trace.Sum64() {
 			t.Errorf("two runs of seed %d differ", seed)
 		}
+	}
+
+	if *simHash > 0 {
+		all := fnv.New64a()
+		for seed := range uint64(*simHash) {
+			s, err := simulate(seed, false)
+			if err != nil {
+				t.Errorf("-seed=%d (%s): %v", seed, s.name, err)
+			}
+			fmt.Fprintln(all, s.trace.Sum64())
+		}
+		fmt.Printf("trace hash of %d seeds: %016x\n", *simHash, all.Sum64())
 	}
 }
 
