@@ -82,8 +82,8 @@ type heldCopy struct {
 	dropped      bool                    // it is no longer in Replica.copies
 	diskProblem  string
 	tight        bool // the copy is close to its limit
-	supervision
-	importState
+	supervision  supervision
+	importing    importState
 
 	// Guarded by Replica.mu.
 	status cluster.Kept
@@ -151,14 +151,14 @@ func (c *heldCopy) publish() {
 	s := cluster.Kept{
 		ID: c.primary, Owner: f.Address, Heard: c.heard, TakeoverAfter: c.unannouncedDelay(f.TakeoverAfter), Left: f.Left, HandedOver: f.HandedOver,
 		Epoch: f.Epoch, Complete: c.completeness == replicaset.Complete, Connected: c.session != nil && !c.session.hello.ReadOnly,
-		PrimaryDown: c.primaryDown && c.session == nil, Importing: f.Importing, TakeoverAfterStop: f.TakeoverAfterStop,
+		PrimaryDown: c.supervision.primaryDown && c.session == nil, Importing: f.Importing, TakeoverAfterStop: f.TakeoverAfterStop,
 	}
 	if s.Connected && !s.Complete {
 		s.Began = c.began
 	}
-	s.Problem = cmp.Or(c.diskProblem, c.problem)
+	s.Problem = cmp.Or(c.diskProblem, c.supervision.problem)
 	if f.Importing {
-		s.Problem = cmp.Or(c.diskProblem, c.importProblem)
+		s.Problem = cmp.Or(c.diskProblem, c.importing.problem)
 	}
 	if c.store != nil {
 		s.Messages = int(c.store.ledger.count())
@@ -186,7 +186,7 @@ func (c *heldCopy) shrink(records []record) error {
 		}
 		c.store.finishes = true
 	}
-	c.reclaimAll = c.reclaimAll || c.store.ledger.count() == 0
+	c.supervision.reclaimAll = c.supervision.reclaimAll || c.store.ledger.count() == 0
 	signal(c.r.wakeDisk)
 	return err
 }
@@ -234,7 +234,7 @@ func (c *heldCopy) endSession(clean bool) {
 	if !s.hello.ReadOnly && !clean && !s.hello.Required && !c.facts.Whole && c.completeness == replicaset.Complete {
 		c.completeness = replicaset.Unknown // the primary may have continued alone
 	}
-	c.session, c.pollAt = nil, time.Time{}
+	c.session, c.supervision.pollAt = nil, time.Time{}
 	c.granted.Store(0)
 	c.publish()
 	signal(c.r.wakeFailover)
@@ -294,8 +294,8 @@ func (c *heldCopy) maintain() (more bool) {
 	var dead []*segment
 	err := s.check()
 	if err == nil {
-		dead, err = s.prepareReclaim(c.reclaimAll, c.tight)
-		c.reclaimAll = false
+		dead, err = s.prepareReclaim(c.supervision.reclaimAll, c.tight)
+		c.supervision.reclaimAll = false
 	}
 	if err == nil {
 		c.syncing.Lock()

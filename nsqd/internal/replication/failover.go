@@ -94,7 +94,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		(c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
 		c.explain(c.beginImport())
 	}
-	due := !now.Before(c.pollAt)
+	due := !now.Before(c.supervision.pollAt)
 	c.mu.Unlock()
 	if !due {
 		return
@@ -109,11 +109,11 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if c.facts.Session != session {
 		return
 	}
-	c.pollAt = now.Add(pollInterval)
+	c.supervision.pollAt = now.Add(pollInterval)
 	if err != nil {
-		c.watch.read = time.Time{}
+		c.supervision.watch.read = time.Time{}
 		if c.session == nil && o.Now().Sub(c.r.opened) > startupTime {
-			c.primaryDown = o.Now().Sub(c.heard) > minSilence
+			c.supervision.primaryDown = o.Now().Sub(c.heard) > minSilence
 			c.explain(err)
 		}
 		return
@@ -124,8 +124,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 
-	c.primaryDown = !c.primaryWorks(status, o.Now())
-	c.recorded = c.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
+	c.supervision.primaryDown = !c.primaryWorks(status, o.Now())
+	c.supervision.recorded = c.supervision.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
 	c.checkReboot(status)
 	act, why := c.decide(status, o.Now())
 	proposal := replicaset.Proposal{
@@ -135,7 +135,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	switch act {
 	case wait:
 		if c.facts.Imported {
-			c.pollAt = o.Now().Add(idlePollInterval)
+			c.supervision.pollAt = o.Now().Add(idlePollInterval)
 		}
 	case inherit:
 		why = c.beginImport()
@@ -163,14 +163,14 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		}
 	}
 	if why == nil && proposal.Kind == replicaset.FailOver {
-		c.recorded = true
+		c.supervision.recorded = true
 		if act == failOver {
 			why = c.beginFailover(status)
 		}
 	}
 
 	if errors.Is(why, replicaset.ErrConflict) || (why == nil && act != wait) {
-		c.pollAt, why = time.Time{}, nil
+		c.supervision.pollAt, why = time.Time{}, nil
 		signal(c.r.wakeFailover)
 	}
 	c.explain(why)
@@ -197,7 +197,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f, self := &c.facts, c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		if obsolete >= 0 || (s.Holds(self) && (!s.Running || c.released)) {
+		if obsolete >= 0 || (s.Holds(self) && (!s.Running || c.supervision.released)) {
 			return release, nil
 		}
 		return forget, nil
@@ -219,9 +219,9 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		return wait, nil
 	case s.Epoch == 0:
 		return wait, errNoRecord
-	case c.stranger == s.Instance: // the registered primary cannot read this copy
+	case c.supervision.stranger == s.Instance: // the registered primary cannot read this copy
 		return inherit, nil
-	case c.primaryDown && c.failoverDue(s, now):
+	case c.supervision.primaryDown && c.failoverDue(s, now):
 		return failOver, nil
 	case !s.Holds(self):
 		return report, nil
@@ -236,7 +236,7 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	sameProcess := f.Instance == s.Instance || f.Instance == ""
 	switch recorded := s.Failover; {
 	case s.Epoch == 0:
-	case !c.recorded && sameProcess && (c.primaryDown || f.HandedOver):
+	case !c.supervision.recorded && sameProcess && (c.supervision.primaryDown || f.HandedOver):
 		return announce
 	case !s.Holds(self) && s.Running:
 		return report
@@ -253,8 +253,8 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	}
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
-	if !inSync && c.watch.alive.After(since) { // the primary continued without this holder
-		since = c.watch.alive
+	if !inSync && c.supervision.watch.alive.After(since) { // the primary continued without this holder
+		since = c.supervision.watch.alive
 	}
 	left, delay := s.Stopped, s.TakeoverAfter
 	switch f := &c.facts; {
@@ -291,7 +291,7 @@ func (c *heldCopy) failover(s replicaset.Status) replicaset.Failover {
 	if o.Completeness == replicaset.Complete && !f.HandedOver && (f.Instance != s.Instance || f.Epoch > s.Epoch) {
 		o.Completeness = replicaset.Unknown
 	}
-	if c.unreadable {
+	if c.importing.unreadable {
 		o.Completeness = replicaset.Incomplete
 	}
 	return o
@@ -303,10 +303,10 @@ func (c *heldCopy) explain(err error) {
 	if err != nil && !c.deleted && !errors.Is(err, context.Canceled) {
 		problem = err.Error()
 	}
-	if problem != "" && c.problem == "" && !c.facts.Imported {
+	if problem != "" && c.supervision.problem == "" && !c.facts.Imported {
 		c.r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "primary", c.facts.Address, "reason", problem)
 	}
-	c.problem = problem
+	c.supervision.problem = problem
 	c.publish()
 }
 
@@ -337,7 +337,7 @@ func (c *heldCopy) delete(reason string) error {
 func (c *heldCopy) release(reason string) error {
 	c.endSession(false)
 	err := c.delete(reason)
-	c.released, c.pollAt = err == nil, time.Time{}
+	c.supervision.released, c.supervision.pollAt = err == nil, time.Time{}
 	signal(c.r.wakeFailover)
 	return err
 }

@@ -39,8 +39,8 @@ func TestFormat2FixtureIsRestored(t *testing.T) {
 		s.boot(h)
 	}
 	a := s.hosts[0]
-	if p := a.process.primary; p.ledger.count() != 19 || p.ledger["t:x"].finished.Count() != 1 || p.config.Replica.ID != "N1" {
-		t.Fatalf("the ledger has %d unfinished messages and the record %+v, want 19 unfinished messages, 1 finished message and replica N1", p.ledger.count(), p.config)
+	if p := a.process.primary; p.ledger.count() != 19 || p.ledger["t:x"].finished.Count() != 1 || p.registry.config.Replica.ID != "N1" {
+		t.Fatalf("the ledger has %d unfinished messages and the record %+v, want 19 unfinished messages, 1 finished message and replica N1", p.ledger.count(), p.registry.config)
 	}
 	s.until("the primary has restored its queues", s.settled)
 	x := a.storage["t:x"].current

@@ -55,7 +55,7 @@ func (p *Primary) handOverLink() *Link {
 		return nil
 	}
 	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
-	recorded := p.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
+	recorded := p.registry.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
 	if recorded || l.relayed || p.registryFails() {
 		return l
 	}
@@ -137,5 +137,5 @@ func (s *Session) reportHandOver(response []byte) error {
 func (p *Primary) mayReplicate() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.alone && !p.cloned
+	return !p.placement.alone && !p.registry.cloned
 }

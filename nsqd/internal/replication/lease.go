@@ -38,9 +38,9 @@ func leaseTime(takeoverAfter time.Duration) time.Duration {
 
 // renewalDue reports whether the primary must change its record to show that it works. mu is held.
 func (p *Primary) renewalDue() bool {
-	c := p.config
+	c := p.registry.config
 	return c.State != replicaset.InSync && c.State != replicaset.Single && len(c.Holders()) > 0 &&
-		p.o.Now().Sub(p.reported) >= leaseTime(p.o.TakeoverAfter)/3
+		p.o.Now().Sub(p.registry.reported) >= leaseTime(p.o.TakeoverAfter)/3
 }
 
 // A watch is a holder's series of reads of a primary's record.
@@ -58,7 +58,7 @@ func (c *heldCopy) leased(s replicaset.Status) bool {
 
 // observe adds a read of the record to the watch. mu is held.
 func (c *heldCopy) observe(s replicaset.Status, now time.Time) {
-	w := &c.watch
+	w := &c.supervision.watch
 	changed := w.epoch != 0 && w.epoch != s.Epoch
 	// A primary may share the stall of this disk, and then needs a whole lease to return.
 	if w.epoch != s.Epoch || now.Sub(w.read) > maxWatchGap || c.r.o.diskHangs() {
@@ -72,6 +72,6 @@ func (c *heldCopy) observe(s replicaset.Status, now time.Time) {
 
 // primaryWorks reports whether the observed record s belongs to a working primary. mu is held.
 func (c *heldCopy) primaryWorks(s replicaset.Status, now time.Time) bool {
-	lapsed := now.Sub(c.watch.unchanged) >= leaseTime(s.TakeoverAfter) && now.Sub(c.heard) > minSilence
+	lapsed := now.Sub(c.supervision.watch.unchanged) >= leaseTime(s.TakeoverAfter) && now.Sub(c.heard) > minSilence
 	return s.Running && !(lapsed && c.leased(s))
 }

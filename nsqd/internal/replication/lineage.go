@@ -120,7 +120,7 @@ func (s *Session) checkLineage(c *heldCopy) error {
 		return nil
 	}
 	if c.store.ledger.count() > 0 {
-		c.stranger = s.hello.Instance // see decide
+		c.supervision.stranger = s.hello.Instance // see decide
 		return errDiverged
 	}
 	// Only finishes are left. Forgetting them can cause duplicates, but no loss.

@@ -82,7 +82,7 @@ type Link struct {
 	handOver    *handOver         // nil unless one was requested
 	unlisted    bool              // the last check did not find the holder in the registry
 
-	merge
+	merge merge
 }
 
 // newLink returns a link whose greeting is queued. p.mu is held.
@@ -93,7 +93,7 @@ func (p *Primary) newLink(node, self replicaset.Node, readOnly bool, bytes int64
 		urgent: newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
 	}
 	text, _ := json.Marshal(hello{ // cannot fail
-		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: self.HTTP, To: node.ID, Epoch: p.config.Epoch,
+		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: self.HTTP, To: node.ID, Epoch: p.registry.config.Epoch,
 		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
 		Revision: revision, Bytes: bytes, TakeoverAfterStop: p.o.TakeoverAfterStop, Lineage: p.lineage,
 	})
@@ -172,7 +172,7 @@ func (l *Link) Receive(response []byte) {
 		h.accepted, h.pending = true, flags&flagPending != 0
 	case req.kind == requestHello, req.kind == requestFetch:
 		l.reply = payload
-		if l == p.next {
+		if l == p.move.next {
 			signal(p.wakeConfig)
 		}
 	case req.kind == requestSync:
@@ -202,7 +202,7 @@ func (l *Link) Tick() {
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	case len(l.out.sent) > 0 && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting):
 		// A member may have failed with the holder. This read finds a working one before the link times out.
-		l.suspected, l.p.refreshed = l.waiting, time.Time{}
+		l.suspected, l.p.registry.refreshed = l.waiting, time.Time{}
 		signal(l.p.wakeConfig)
 		signal(l.p.wakeLinks)
 	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil || l.p.hasStalled(now)):

@@ -58,7 +58,7 @@ func (l *Link) Work() bool {
 
 // nextStep returns the step that is due, or nil. p.mu is held, but not when the step is called.
 func (l *Link) nextStep() func() error {
-	if l == l.p.next && !l.recorded() { // see primary_move.go
+	if l == l.p.move.next && !l.recorded() { // see primary_move.go
 		return nil
 	}
 	reply := l.reply
@@ -71,14 +71,14 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.accept(reply) }
 	case reply != nil:
 		return func() error { return l.restore(reply) }
-	case l.verifies && !l.distrusted:
+	case l.merge.verifies && !l.merge.distrusted:
 		return l.distrust
-	case !l.applied && !l.provisional:
+	case !l.merge.applied && !l.provisional:
 		return l.applyFinishes
 	case l.phase == scanning && l.out.admitsBacklog():
 		return l.scanSome
-	case l.phase == repairing && l.fetching == nil:
-		if l.mayRelease() && !l.diskTested && l.want.count() == 0 {
+	case l.phase == repairing && l.merge.fetching == nil:
+		if l.mayRelease() && !l.merge.diskTested && l.merge.want.count() == 0 {
 			return l.testDisk
 		}
 		l.fetch()
@@ -94,8 +94,8 @@ func (l *Link) nextStep() func() error {
 
 // Release frees the snapshot of a link that has ended.
 func (l *Link) Release() {
-	if l.scan != nil {
-		l.scan.cursor.Close()
+	if l.merge.scan != nil {
+		l.merge.scan.cursor.Close()
 	}
 }
 
@@ -124,18 +124,18 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
-	if l == p.next {
+	if l == p.move.next {
 		if err := p.completeMove(remote.Revision); err != nil {
 			return err
 		}
 	}
 
-	l.remote, l.out.groupCommit = remote, remote.SyncWrites
+	l.merge.remote, l.out.groupCommit = remote, remote.SyncWrites
 	if l.mayRelease() { // only a scan shows that the copy is not needed
 		p.verified = false
 	}
-	l.verifies = !p.verified
-	if l.verifies { // one link at a time may add messages to the ledger
+	l.merge.verifies = !p.verified
+	if l.merge.verifies { // one link at a time may add messages to the ledger
 		if l.readOnly && p.streaming() != nil {
 			return errMergeLater
 		} else if other := p.side; !l.readOnly && other != nil && other.phase != greeting {
@@ -143,24 +143,24 @@ func (l *Link) accept(reply []byte) (err error) {
 		}
 	}
 
-	l.phase, l.holder.ID, l.need = scanning, remote.Holder, make(map[string]*idset.Set)
-	p.alone = p.alone && l.readOnly
+	l.phase, l.holder.ID, l.merge.need = scanning, remote.Holder, make(map[string]*idset.Set)
+	p.placement.alone = p.placement.alone && l.readOnly
 	delete(p.merged, l.holder.ID)
 	toScan := make(map[string]int64)
 	for _, queue := range p.ledger.names() {
 		own, theirs := p.ledger[queue], remote.ledger.account(queue)
 		if !l.readOnly {
-			l.need[queue] = theirs.unknown(&own.unfinished)
+			l.merge.need[queue] = theirs.unknown(&own.unfinished)
 			l.out.add(record{kind: recordQueue, queues: []string{queue}, flags: own.flags})
 			l.finish(queue, slices.Collect(own.finished.Intersect(&theirs.unfinished).All()))
 		}
-		if l.verifies {
+		if l.merge.verifies {
 			toScan[queue] = own.unfinished.Count()
-		} else if !l.readOnly && !l.need[queue].Empty() {
-			toScan[queue] = l.need[queue].Count()
+		} else if !l.readOnly && !l.merge.need[queue].Empty() {
+			toScan[queue] = l.merge.need[queue].Count()
 		}
 	}
-	l.toScan = scanOrder(toScan)
+	l.merge.toScan = scanOrder(toScan)
 
 	l.start, l.position = p.position, p.position
 	p.advanceSwitchover()
@@ -186,8 +186,8 @@ func (l *Link) finish(queue string, keys []idset.Range) {
 func (l *Link) distrust() error {
 	p := l.p
 	p.mu.Lock()
-	remote := l.remote.ledger.cloneSets()
-	l.distrusted = true
+	remote := l.merge.remote.ledger.cloneSets()
+	l.merge.distrusted = true
 	p.mu.Unlock()
 	for _, queue := range remote.names() {
 		keys := &remote[queue].unfinished
@@ -203,19 +203,19 @@ func (l *Link) applyFinishes() error {
 	finished := make(map[string]*idset.Set)
 	var discarded int64 // omits the messages that this nsqd's ledger never listed
 	p.mu.Lock()
-	for _, queue := range l.remote.ledger.names() {
+	for _, queue := range l.merge.remote.ledger.names() {
 		// After a power failure on both sides, the topic may have the last copy of a message that
 		// it has passed on. A duplicate is the lesser evil.
-		if isTopic(queue) && !l.remote.Taken {
+		if isTopic(queue) && !l.merge.remote.Taken {
 			continue
 		}
-		if keys := l.remote.ledger[queue].finished.Without(&p.ledger.account(queue).finished); !keys.Empty() {
+		if keys := l.merge.remote.ledger[queue].finished.Without(&p.ledger.account(queue).finished); !keys.Empty() {
 			finished[queue] = keys
 			discarded += keys.Intersect(&p.ledger[queue].unfinished).Count()
 			p.finish(queue, slices.Collect(keys.All()))
 		}
 	}
-	if l.remote.Taken {
+	if l.merge.remote.Taken {
 		l.repeatDiscards(finished)
 	}
 	p.discarding++
@@ -233,9 +233,9 @@ func (l *Link) applyFinishes() error {
 	}
 	p.mu.Lock()
 	p.discarding--
-	l.applied, p.greeted[l.holder.ID] = true, true
+	l.merge.applied, p.greeted[l.holder.ID] = true, true
 	if l.phase == scanning {
-		l.discards = finished
+		l.merge.discards = finished
 	}
 	p.mu.Unlock()
 	p.updateDelivery()
@@ -253,7 +253,7 @@ func (l *Link) applyFinishes() error {
 // repeatDiscards adds to discards, by queue, the holder's finishes that this nsqd's ledger already has. An earlier
 // merge may have recorded them while it could not read the queue. p.mu is held.
 func (l *Link) repeatDiscards(discards map[string]*idset.Set) {
-	remote := l.remote.ledger.cloneSets()
+	remote := l.merge.remote.ledger.cloneSets()
 	for queue, own := range l.p.ledger {
 		// The topic may have the last copy of a message that a channel still needs.
 		if topic := remote[topicOf(queue)]; topic != nil && !isTopic(queue) {
@@ -274,28 +274,28 @@ func (l *Link) repeatDiscards(discards map[string]*idset.Set) {
 // scanSome takes the snapshot of the next queue, or reads a part of it.
 func (l *Link) scanSome() error {
 	p := l.p
-	if len(l.toScan) == 0 {
+	if len(l.merge.toScan) == 0 {
 		l.endScan()
 		return nil
 	}
-	queue := l.toScan[0]
+	queue := l.merge.toScan[0]
 
-	if l.scan == nil {
+	if l.merge.scan == nil {
 		p.mu.Lock()
-		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), discarded: l.discards[queue], empties: p.empties[queue]}
-		recent := !l.verifies && l.need[queue].Count() < s.expected.Count()/2
+		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), discarded: l.merge.discards[queue], empties: p.empties[queue]}
+		recent := !l.merge.verifies && l.merge.need[queue].Count() < s.expected.Count()/2
 		p.mu.Unlock()
-		for _, other := range l.toScan[1:] {
+		for _, other := range l.merge.toScan[1:] {
 			if isTopic(queue) || topicOf(other) != topicOf(queue) { // see scanOrder
 				break
 			}
 			s.siblings = append(s.siblings, other)
 		}
 		s.cursor = p.o.Queues.Snapshot(queue, recent)
-		l.scan = s
+		l.merge.scan = s
 	}
 
-	batches, err := l.scan.cursor.Next()
+	batches, err := l.merge.scan.cursor.Next()
 	if err != nil && err != io.EOF {
 		return p.repairFailed(fmt.Errorf("read the backlog of %s: %w", queue, err))
 	}
@@ -307,9 +307,9 @@ func (l *Link) scanSome() error {
 		keys[i] = idset.Of(ranges...)
 	}
 	if l.examine(queue, batches, keys, err == io.EOF) {
-		l.scan.cursor.Close()
+		l.merge.scan.cursor.Close()
 		l.discardAgain(queue)
-		l.scan, l.toScan = nil, l.toScan[1:]
+		l.merge.scan, l.merge.toScan = nil, l.merge.toScan[1:]
 	}
 	return nil
 }
@@ -317,8 +317,8 @@ func (l *Link) scanSome() error {
 // discardAgain drops the discarded messages that the scan has still found in the queue. The first attempt stops at
 // a read error, and no further merge follows a successful scan.
 func (l *Link) discardAgain(queue string) {
-	if discarded := l.scan.discarded; discarded != nil {
-		if keys := discarded.Intersect(&l.scan.seen); !keys.Empty() {
+	if discarded := l.merge.scan.discarded; discarded != nil {
+		if keys := discarded.Intersect(&l.merge.scan.seen); !keys.Empty() {
 			l.p.o.Queues.Discard(queue, keys)
 		}
 	}
@@ -327,18 +327,18 @@ func (l *Link) discardAgain(queue string) {
 // examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of
 // the queue is over. keys[i] are the keys of batches[i].
 func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
-	p, s := l.p, l.scan
+	p, s := l.p, l.merge.scan
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.phase == ended {
 		return true
 	}
 
-	own, need := p.ledger.account(queue), l.need[queue]
+	own, need := p.ledger.account(queue), l.merge.need[queue]
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
 		found := own.unknown(keys[i]) // queued after the ledger was saved
-		if extendsLedger := l.verifies && !found.Empty(); extendsLedger {
+		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
 			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
 				p.finish(queue, slices.Collect(found.All()))
@@ -346,10 +346,10 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 			}
 			own.unfinished.AddAll(found)
 			if need != nil {
-				need.AddAll(l.remote.ledger.account(queue).unknown(found))
+				need.AddAll(l.merge.remote.ledger.account(queue).unknown(found))
 			}
 		}
-		if l.verifies {
+		if l.merge.verifies {
 			own.noteAttempts(b)
 		}
 
@@ -360,7 +360,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		b.Frames = selectFrames(b.Frames, keys[i], wanted)
 		if len(b.Frames) > 0 {
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
-			l.out.addBacklog(putRecord(b.forRevision(l.remote.Revision)))
+			l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
 			signal(l.urgent)
 		}
 		need.RemoveAll(keys[i])
@@ -373,11 +373,11 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		}
 	}
 
-	mayEndEarly := !atEnd && !l.verifies
+	mayEndEarly := !atEnd && !l.merge.verifies
 	sentAllNeeded := mayEndEarly && need.Intersect(&own.unfinished).Empty()
 	over = atEnd || sentAllNeeded
 	if over {
-		delete(l.need, queue)
+		delete(l.merge.need, queue)
 	}
 	return over
 }
@@ -385,7 +385,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 // share returns the other channels that need all the messages in frames, whose keys are given, and
 // counts them as sent. A message that was delivered has a state of its own. p.mu is held.
 func (l *Link) share(frames []byte, keys *idset.Set) (channels []string) {
-	if len(l.scan.siblings) == 0 {
+	if len(l.merge.scan.siblings) == 0 {
 		return nil
 	}
 	for _, frame := range eachFrame(frames) {
@@ -393,11 +393,11 @@ func (l *Link) share(frames []byte, keys *idset.Set) (channels []string) {
 			return nil
 		}
 	}
-	for _, other := range l.scan.siblings {
-		if need := l.need[other]; len(channels) < maxShared &&
+	for _, other := range l.merge.scan.siblings {
+		if need := l.merge.need[other]; len(channels) < maxShared &&
 			keys.Intersect(need).Intersect(&l.p.ledger.account(other).unfinished).Count() == keys.Count() {
 			need.RemoveAll(keys)
-			channels, l.shared = append(channels, other), true
+			channels, l.merge.shared = append(channels, other), true
 		}
 	}
 	return channels
@@ -415,9 +415,9 @@ func (l *Link) endScan() {
 		return
 	}
 
-	l.phase, l.want, l.need, l.discards = repairing, make(ledger), nil, nil
-	p.verified = p.verified || l.verifies
-	for queue, theirs := range l.remote.ledger {
+	l.phase, l.merge.want, l.merge.need, l.merge.discards = repairing, make(ledger), nil, nil
+	p.verified = p.verified || l.merge.verifies
+	for queue, theirs := range l.merge.remote.ledger {
 		keys := p.ledger.account(queue).unknown(&theirs.unfinished)
 		if isTopic(queue) && !theirs.unfinished.Empty() {
 			for _, lost := range p.ledger.lostIn(queue) {
@@ -425,11 +425,11 @@ func (l *Link) endScan() {
 			}
 		}
 		if !keys.Empty() {
-			l.want[queue] = &account{unfinished: *keys}
+			l.merge.want[queue] = &account{unfinished: *keys}
 		}
 	}
 
-	if n := l.want.count(); n > 0 {
+	if n := l.merge.want.count(); n > 0 {
 		p.o.Log.Warn("restoring messages that are missing on this nsqd from another nsqd", "replica", l.holder.Address, "messages", n)
 	}
 	signal(p.wakeLinks)
@@ -439,7 +439,7 @@ func (l *Link) endScan() {
 func (l *Link) fetch() {
 	var payload []byte
 	asked := make(ledger)
-	for r := range l.want.records(recordUnfinished) {
+	for r := range l.merge.want.records(recordUnfinished) {
 		asked.apply(r)
 		payload = r.appendTo(payload)
 		if len(payload) >= requestSize {
@@ -448,12 +448,12 @@ func (l *Link) fetch() {
 	}
 
 	if payload != nil {
-		l.fetching = asked
+		l.merge.fetching = asked
 		l.send(requestFetch, payload)
 		return
 	}
 
-	l.phase, l.repaired = verifying, true
+	l.phase, l.merge.repaired = verifying, true
 	if l.readOnly {
 		l.trim()
 	} else {
@@ -461,7 +461,7 @@ func (l *Link) fetch() {
 		l.mark()
 	}
 	if len(l.p.unmerged()) == 0 {
-		l.p.repairs = streak{}
+		l.p.disk.repairs = streak{}
 	}
 }
 
@@ -475,8 +475,8 @@ func (l *Link) restore(reply []byte) error {
 	p := l.p
 	p.mu.Lock()
 	if len(records) == 0 { // the holder has finished or lost them since its summary
-		for queue, a := range l.fetching {
-			l.want[queue].unfinished.RemoveAll(&a.unfinished)
+		for queue, a := range l.merge.fetching {
+			l.merge.want[queue].unfinished.RemoveAll(&a.unfinished)
 		}
 	}
 
@@ -495,9 +495,9 @@ func (l *Link) restore(reply []byte) error {
 	}
 
 	p.mu.Lock()
-	l.fetching = nil
+	l.merge.fetching = nil
 	if len(batches) > 0 {
-		p.repairs = streak{}
+		p.disk.repairs = streak{}
 	}
 	p.mu.Unlock()
 	return nil
@@ -521,7 +521,7 @@ func (l *Link) selectMissing(records []record) (batches []Batch) {
 	selected := make(ledger)                       // p.ledger lists these messages only once they are queued
 	for _, r := range append(ofChannels, ofTopics...) {
 		queue, keys := r.queues[0], idset.Of(r.keys...)
-		l.want.account(queue).unfinished.RemoveAll(keys)
+		l.merge.want.account(queue).unfinished.RemoveAll(keys)
 		missing := map[string]*idset.Set{queue: p.ledger.account(queue).unknown(keys)}
 		if isTopic(queue) {
 			if lost[queue] == nil {
@@ -555,8 +555,8 @@ func (p *Primary) closedQueues(batches []Batch) (closed []Queue) {
 // noteMerged records that this nsqd knows everything in the holder's copy, once that is so. p.mu is
 // held.
 func (l *Link) noteMerged() {
-	if p := l.p; l.phase != ended && l.applied && l.repaired {
-		p.merged[l.holder.ID], l.remote.ledger = l.remote.Session, nil
+	if p := l.p; l.phase != ended && l.merge.applied && l.merge.repaired {
+		p.merged[l.holder.ID], l.merge.remote.ledger = l.merge.remote.Session, nil
 		signal(p.wakeConfig)
 		if main := p.streaming(); main != nil {
 			signal(main.workable)

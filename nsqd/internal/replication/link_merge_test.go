@@ -134,7 +134,7 @@ func TestMergeAfterAFailoverKeepsATopicsRecordThatAChannelNeeds(t *testing.T) {
 	l := &Link{p: p, merge: merge{remote: summary{Taken: true, ledger: make(ledger)}}}
 	for _, m := range stored {
 		p.ledger.account("backlog").finish(m.keys())
-		l.remote.ledger.account("backlog").finish(m.keys())
+		l.merge.remote.ledger.account("backlog").finish(m.keys())
 	}
 	p.ledger.account("backlog:a").unfinished.AddAll(idset.Of(stored[0].keys()...))
 	p.ledger.account("backlog:b").lost.AddAll(idset.Of(stored[1].keys()...))

@@ -13,7 +13,7 @@ import (
 // mayRelease reports whether the holder of a read-only link asks to delete its copy, no other nsqd can
 // replace it, and this nsqd's disk is fit to have the only one. p.mu is held.
 func (l *Link) mayRelease() bool {
-	return l.readOnly && l.remote.Surplus && l.p.alone && l.p.streaming() == nil && l.p.diskReliable()
+	return l.readOnly && l.merge.remote.Surplus && l.p.placement.alone && l.p.streaming() == nil && l.p.diskReliable()
 }
 
 // testDisk is the last step before a release. A read-only disk passes the scan, so this step writes to
@@ -22,7 +22,7 @@ func (l *Link) testDisk() error {
 	l.p.DiskWorks() // mayRelease sees the result
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
-	l.diskTested = true
+	l.merge.diskTested = true
 	return nil
 }
 
@@ -31,11 +31,11 @@ func (l *Link) trim() {
 	p := l.p
 	var finishes []record
 	switch {
-	case !l.applied || !l.remote.Full || p.streaming() != nil:
-	case l.mayRelease() && l.verifies && l.diskTested: // this nsqd has just read all of its messages
+	case !l.merge.applied || !l.merge.remote.Full || p.streaming() != nil:
+	case l.mayRelease() && l.merge.verifies && l.merge.diskTested: // this nsqd has just read all of its messages
 		l.last = l.send(requestRelease, nil)
 	default:
-		finishes = p.ledger.finishesFor(l.remote.ledger, p.forwards.needed(p.ledger, l.remote.ledger))
+		finishes = p.ledger.finishesFor(l.merge.remote.ledger, p.forwards.needed(p.ledger, l.merge.remote.ledger))
 	}
 	for _, r := range finishes {
 		l.out.add(r)
@@ -54,7 +54,7 @@ func (l *Link) trimmed() {
 	if p := l.p; l.last.kind == requestRelease {
 		p.o.Log.Warn("released the copy on an nsqd that lacks disk space; "+
 			"this nsqd's messages have one copy until another nsqd has space", "replica", l.holder.Address)
-		p.refreshed = time.Time{}
+		p.registry.refreshed = time.Time{}
 	}
 	l.end(errMerged)
 }

@@ -68,10 +68,10 @@ func TestOlderReplicaReceivesMessagesWithoutOrigins(t *testing.T) {
 	for remote, want := range map[int]string{0: "body", originsRevision: "bodyorigin\x06"} {
 		s := newScenario(t, 2)
 		p := s.a.process.primary
-		if p.main.remote.Revision != revision {
-			t.Fatalf("the replica has announced revision %d, want %d", p.main.remote.Revision, revision)
+		if p.main.merge.remote.Revision != revision {
+			t.Fatalf("the replica has announced revision %d, want %d", p.main.merge.remote.Revision, revision)
 		}
-		p.main.remote.Revision = remote
+		p.main.merge.remote.Revision = remote
 		sent, err := decodeRecords(p.Append([]Batch{put.batch(put.queues, put.frames)}).request.data[commandHeader+requestHeader:])
 		if err != nil {
 			t.Fatal(err)

@@ -30,7 +30,7 @@ type Primary struct {
 	saving   iolock.Mutex // held while the ledger is written; acquired before mu
 	resuming sync.Mutex   // held while delivery is started or stopped; acquired before mu
 	resumed  bool         // Queues.Resume was called, and Hold not since; guarded by resuming
-	failed   atomic.Bool  // failure is not nil
+	failed   atomic.Bool  // disk.failure is not nil
 
 	mu       sync.Mutex // never held during I/O or a call of Queues
 	opened   time.Time  // when the primary was opened, or came back after a disk failure
@@ -38,7 +38,6 @@ type Primary struct {
 	open     map[string]bool // the queues that exist in this process
 	empties  map[string]int  // how often each queue was emptied before the ledger was verified
 	dirty    bool            // the ledger or config has changed since it was saved
-	retired  bool            // see retire
 	verified bool            // the ledger was compared with the queues, and no damage was found since
 	intact   uint64          // a random number that changes whenever messages or the ledger are lost
 	position int64           // the number of messages appended, counted per channel
@@ -51,15 +50,19 @@ type Primary struct {
 	discarding int               // the links whose finishes are in the ledger, but not yet applied to the queues
 	heir       string            // the holder that the registry named in a failover of this nsqd
 	holding    bool              // delivery is held back
-	left       bool              // the nsqd is exiting, or needs no Primary any more
-	handedOver bool
-	switchover *switchover // nil unless publishes wait for a new link
+	switchover *switchover       // nil unless publishes wait for a new link
 
-	configState
-	diskState
-	fenceState
-	moveState
-	placement
+	// The end of a primary.
+	stopping   bool // Stop was called: the registry is to record a graceful exit, and the link continues meanwhile
+	left       bool // the nsqd is exiting, or needs no Primary any more; it starts no link and proposes nothing
+	handedOver bool // the replica delivers the messages; see HandOver
+	retired    bool // the ledger is removed, and records no more changes; see retire
+
+	registry  configState
+	disk      diskState
+	fence     fenceState
+	move      moveState
+	placement placement
 }
 
 // streaming returns the link that receives the changes of the queues, or nil. mu is held.
@@ -85,10 +88,10 @@ func (p *Primary) Admit(topic string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failure == nil && p.switchover == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
+	if p.disk.failure == nil && p.switchover == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
 		return ErrNoReplica
 	}
-	return p.failure
+	return p.disk.failure
 }
 
 func (p *Primary) refusing() bool {
@@ -123,7 +126,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 
 	var req *request
 	if l := p.streaming(); l != nil {
-		req = l.out.add(putRecord(b.forRevision(l.remote.Revision)))
+		req = l.out.add(putRecord(b.forRevision(l.merge.remote.Revision)))
 		req.position = p.position
 		signal(l.urgent)
 	}
@@ -271,7 +274,7 @@ func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 	p.ledger[queue].unfinished.RemoveAll(keys)
 	p.ledger[queue].lost.AddAll(keys)
 	p.dirty, p.intact = true, p.o.Random()
-	if finder.shared { // its replica may have received them through another channel or a switchover
+	if finder.merge.shared { // its replica may have received them through another channel or a switchover
 		finder = nil
 	}
 	p.invalidateMerges(finder)
@@ -370,28 +373,28 @@ func (p *Primary) Status() *cluster.OwnCopies {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.config.Epoch, Refusing: p.refusing()}
+	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.registry.config.Epoch, Refusing: p.refusing()}
 	s.Missing, s.MissingOn = p.missing()
 	s.PrefersOwnRegion, s.Move, s.Stopping = p.o.OwnRegion, p.moveStatus(), p.stopping
 
 	l := p.streaming()
 	if l == nil {
-		s.Problem = p.linkProblem
-		for _, f := range p.failures {
+		s.Problem = p.placement.linkProblem
+		for _, f := range p.placement.failures {
 			s.NoSpace = s.NoSpace || isFull(f.err)
 		}
-		if p.cloned {
+		if p.registry.cloned {
 			s.Problem = replicaset.ErrCloned.Error()
 		}
-		if p.failure != nil {
-			s.Problem, s.DiskFailure = p.failure.Error(), p.failure.Error()
+		if p.disk.failure != nil {
+			s.Problem, s.DiskFailure = p.disk.failure.Error(), p.disk.failure.Error()
 		}
 		return s
 	}
 
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, l.sameDomain
-	current := p.config.State == replicaset.InSync && (p.started || (p.registryFails() && !p.config.Stopped)) // otherwise the record is about to change
-	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
+	current := p.registry.config.State == replicaset.InSync && (p.registry.started || (p.registryFails() && !p.registry.config.Stopped)) // otherwise the record is about to change
+	recorded := p.registry.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
 	s.Complete = l.phase == synced && recorded
 	if s.Complete {
 		s.State = cluster.ReplicationInSync
@@ -399,14 +402,14 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		s.Problem = l.refusalProblem()
 	} else if l.phase == synced && p.registryFails() {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) +
-			", but failover is not possible until the registry records that replica: " + p.configErr.Error()
+			", but failover is not possible until the registry records that replica: " + p.registry.configErr.Error()
 	}
 	l.describeRelay(s)
 
 	// Until a scan has verified the ledger, the lag is unknown.
 	if p.verified {
 		lag := p.position - l.position
-		for _, keys := range l.need {
+		for _, keys := range l.merge.need {
 			lag += keys.Count()
 		}
 		s.Lag = &lag

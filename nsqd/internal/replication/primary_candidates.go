@@ -51,8 +51,8 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 // replica is given time to return, because it needs only the difference. mu is held.
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
 	for _, n := range nodes {
-		if n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
-			delete(p.failures, n.TCP)
+		if n.ID != "" && p.placement.failures[n.TCP].relayed { // it has been upgraded since
+			delete(p.placement.failures, n.TCP)
 		}
 	}
 	all := p.eligible(self, nodes)
@@ -60,7 +60,7 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return []candidate{{Node: all[i]}}, true
 	}
 
-	replica := p.config.Replica.ID
+	replica := p.registry.config.Replica.ID
 	if replica == "" {
 		return p.sample(self, all), false
 	}
@@ -69,12 +69,12 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 
 	// The publishers' wait matters more than the cost of a new copy, but only a quorum can record another replica.
 	replaceable := p.o.Required && !p.holding && !p.registryFails() &&
-		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.failures[n.TCP].refused })
+		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.placement.failures[n.TCP].refused })
 	hurried := replaceable && p.lossRecorded()
 
 	switch {
 	case listed >= 0:
-		f := p.failures[all[listed].TCP]
+		f := p.placement.failures[all[listed].TCP]
 		// A process with this nsqd's ID acknowledges publishes for as long as it has a session with the replica.
 		// With a second replica, both would, and their messages can have the same IDs.
 		occupied := servesOtherProcess(f.err)
@@ -91,9 +91,9 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		}
 		return best, true
 	case hurried, slices.ContainsFunc(nodes, isReplica):
-	case p.lastReplica.ID == replica && !replaceable && (registryDown || p.inGrace()):
+	case p.placement.lastReplica.ID == replica && !replaceable && (registryDown || p.inGrace()):
 		// The replica can be reachable although the registry does not list it. The greeting verifies its ID.
-		return []candidate{{Node: p.lastReplica}}, p.inGrace()
+		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
 	case p.inGrace():
 		return nil, true
 	}
@@ -102,7 +102,7 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 
 // lossRecorded reports whether a working quorum knows that the replica is not in sync. mu is held.
 func (p *Primary) lossRecorded() bool {
-	return p.config.State != replicaset.InSync && !p.registryFails()
+	return p.registry.config.State != replicaset.InSync && !p.registryFails()
 }
 
 func (p *Primary) inGrace() bool {
@@ -110,14 +110,14 @@ func (p *Primary) inGrace() bool {
 	if p.o.Required {
 		longest = maxGraceRefusing
 	}
-	return p.o.Now().Sub(p.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
+	return p.o.Now().Sub(p.placement.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
 }
 
 // sample sorts the nodes, and returns those to ask for their load, the best first. mu is held.
 func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample []candidate) {
 	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
 	compare := func(a, b replicaset.Node) int {
-		return cmp.Or(p.failures[a.TCP].at.Compare(p.failures[b.TCP].at), p.prefer(self, a, b))
+		return cmp.Or(p.placement.failures[a.TCP].at.Compare(p.placement.failures[b.TCP].at), p.prefer(self, a, b))
 	}
 	slices.SortFunc(nodes, func(a, b replicaset.Node) int { return cmp.Or(compare(a, b), cmp.Compare(p.rank(a), p.rank(b))) })
 
@@ -131,7 +131,7 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 		if i > 0 && compare(nodes[i-1], n) != 0 {
 			tier++
 		}
-		if len(sample) == 2*mostProbed || (tier > 0 && (n.ID == "" || p.failures[n.TCP].err != nil)) {
+		if len(sample) == 2*mostProbed || (tier > 0 && (n.ID == "" || p.placement.failures[n.TCP].err != nil)) {
 			break
 		}
 
@@ -152,8 +152,8 @@ func (p *Primary) prefer(self, a, b replicaset.Node) int {
 		cmp.Compare(self.Preference(b, p.o.OwnRegion), self.Preference(a, p.o.OwnRegion)),
 		trueFirst(p.o.OwnRegion && a.Region == self.Region, p.o.OwnRegion && b.Region == self.Region),
 		trueFirst(a.Zone != self.Zone, b.Zone != self.Zone), // an nsqd without a label may be in another zone
-		trueFirst(a.ID == p.config.Replica.ID, b.ID == p.config.Replica.ID),
-		trueFirst(a.ID == p.config.Joining.ID, b.ID == p.config.Joining.ID),
+		trueFirst(a.ID == p.registry.config.Replica.ID, b.ID == p.registry.config.Replica.ID),
+		trueFirst(a.ID == p.registry.config.Joining.ID, b.ID == p.registry.config.Joining.ID),
 	)
 }
 

@@ -28,8 +28,7 @@ type configState struct {
 	asked       bool              // the registry was asked at least once
 	started     bool              // the record names this process
 	starting    bool              // the proposal that names it is pending
-	stopping    bool
-	cloned      bool // another process has this nsqd's ID
+	cloned      bool              // another process has this nsqd's ID
 	unsupported bool
 	reported    time.Time // when the backlog was last recorded
 	configErr   error     // of the last step
@@ -51,23 +50,23 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	proposed, err := p.reconcile(ctx, self)
 
 	p.mu.Lock()
-	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
-	if p.unsupported { // it authorizes no failover
+	p.registry.asked, p.registry.unsupported = true, errors.Is(err, ErrUnsupported)
+	if p.registry.unsupported { // it authorizes no failover
 		p.confirm(began)
 	}
 
 	// An unreachable registry or a conflict says nothing about a clone, so the last verdict stands.
 	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
 		cloned := errors.Is(err, replicaset.ErrCloned)
-		if p.cloned && !cloned { // as after a start, the recorded replica comes first; it may still serve the other process
-			p.lostAt = p.o.Now()
+		if p.registry.cloned && !cloned { // as after a start, the recorded replica comes first; it may still serve the other process
+			p.placement.lostAt = p.o.Now()
 		}
-		p.cloned = cloned
+		p.registry.cloned = cloned
 	}
 	if err != nil {
-		p.refreshed = time.Time{}
+		p.registry.refreshed = time.Time{}
 	}
-	if p.cloned {
+	if p.registry.cloned {
 		for _, l := range []*Link{p.main, p.side} {
 			if l != nil {
 				l.end(replicaset.ErrCloned)
@@ -78,16 +77,16 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	// A series of failures is logged once. The detection of a clone is logged even within a series.
 	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) ||
 		errors.Is(err, context.Canceled)
-	if !routine && ((!p.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.cloned && !errors.Is(err, p.configErr))) {
-		p.warned = true
+	if !routine && ((!p.registry.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.registry.cloned && !errors.Is(err, p.registry.configErr))) {
+		p.registry.warned = true
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
 	}
-	p.configErr, p.warned = err, p.warned && err != nil
+	p.registry.configErr, p.registry.warned = err, p.registry.warned && err != nil
 	if p.registryFails() {
 		p.abandonMove()
 	}
-	idle := p.left || p.unsupported || p.cloned
-	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
+	idle := p.left || p.registry.unsupported || p.registry.cloned
+	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.registry.config.Holders()) == 0
 	p.mu.Unlock()
 
 	signal(p.wakeLinks)
@@ -108,7 +107,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (proposed bool, err error) {
 	p.mu.Lock()
 	asked := p.o.Now()
-	left, stale := p.left, asked.Sub(p.refreshed) >= refreshInterval || p.confirmed.Before(p.doubted)
+	left, stale := p.left, asked.Sub(p.registry.refreshed) >= refreshInterval || p.fence.confirmed.Before(p.fence.doubted)
 	p.mu.Unlock()
 	if left {
 		return false, nil
@@ -123,7 +122,7 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 	}
 	p.mu.Lock()
 	proposal := p.nextProposal(self)
-	p.starting = proposal.Kind == replicaset.Start
+	p.registry.starting = proposal.Kind == replicaset.Start
 	p.mu.Unlock()
 	if proposal.Kind == "" {
 		return false, nil
@@ -135,7 +134,7 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.starting = false
+	p.registry.starting = false
 	return true, err
 }
 
@@ -144,15 +143,15 @@ func (p *Primary) readRecord(ctx context.Context) (replicaset.Status, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.mu.Lock()
-	p.cancelRead = cancel
+	p.registry.cancelRead = cancel
 	p.mu.Unlock()
 	return p.o.Registry.Get(ctx, p.o.ID)
 }
 
 // restartRead makes StepConfig abandon a pending read of the record, and run again at once. mu is held.
 func (p *Primary) restartRead() {
-	if p.cancelRead != nil {
-		p.cancelRead()
+	if p.registry.cancelRead != nil {
+		p.registry.cancelRead()
 	}
 	signal(p.wakeConfig)
 }
@@ -163,29 +162,29 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.confirm(asked)
-	p.seenEpoch, p.refreshed = c.Epoch, p.o.Now()
-	if accepted == nil && c.Epoch < p.config.Epoch { // the registry was restored or rebuilt
-		p.started = false
+	p.registry.seenEpoch, p.registry.refreshed = c.Epoch, p.o.Now()
+	if accepted == nil && c.Epoch < p.registry.config.Epoch { // the registry was restored or rebuilt
+		p.registry.started = false
 		return
 	}
 
-	if c.FailedOver() && p.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
+	if c.FailedOver() && p.registry.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
 		p.fenceAfterFailover(c.Failover.By.ID)
 	}
-	p.dirty = p.dirty || c.Epoch != p.config.Epoch
-	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
+	p.dirty = p.dirty || c.Epoch != p.registry.config.Epoch
+	p.registry.config, p.registry.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
 	p.rememberReplica()
 	p.advanceSwitchover()
-	if p.next != nil {
-		signal(p.next.workable)
+	if p.move.next != nil {
+		signal(p.move.next.workable)
 	}
 
 	if accepted == nil {
 		return
 	}
-	p.reported = p.refreshed
+	p.registry.reported = p.registry.refreshed
 	for _, o := range accepted.Superseded {
 		if p.merged[o.ID] == o.Session {
 			delete(p.merged, o.ID)
@@ -199,18 +198,18 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 // nextProposal returns the transition that makes the record match the links. Its Kind is empty if
 // they match. mu is held.
 func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
-	c, l := p.config, p.streaming()
+	c, l := p.registry.config, p.streaming()
 	if l != nil && l.relayed { // the record cannot name an nsqd without an ID
 		l = nil
 	}
 
-	next := replicaset.Proposal{Primary: self, Epoch: p.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
+	next := replicaset.Proposal{Primary: self, Epoch: p.registry.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
 	case p.handingOver(), p.left:
-	case p.failure != nil && (p.started || c.FailedOver()):
+	case p.disk.failure != nil && (p.registry.started || c.FailedOver()):
 	case p.o.Copies < 2 && len(c.Holders()) == 0:
-	case !p.started && p.stopping: // a start would erase the previous process's graceful stop
-	case !p.started:
+	case !p.registry.started && p.stopping: // a start would erase the previous process's graceful stop
+	case !p.registry.started:
 		next.Kind, next.TakeoverAfter, next.StoredEpoch, next.StoredHolders = replicaset.Start, p.o.TakeoverAfter, c.Epoch, c.Holders()
 	case p.stopping:
 		if !c.Stopped {
@@ -223,9 +222,9 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 		} else if p.renewalDue() {
 			next.Kind = replicaset.Degrade
 		}
-	case p.next != nil && !p.next.heard.IsZero():
-		if !p.next.recorded() {
-			next.Kind, next.Member = replicaset.Join, p.next.holder
+	case p.move.next != nil && !p.move.next.heard.IsZero():
+		if !p.move.next.recorded() {
+			next.Kind, next.Member = replicaset.Join, p.move.next.holder
 		}
 	case l != nil && l.phase == synced:
 		next.Member, next.Superseded = l.holder, p.superseded(l.covered)
@@ -235,7 +234,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	case l != nil && (!l.recorded() || (c.Joining.ID != "" && c.Joining.ID != l.holder.ID)):
 		next.Kind, next.Member = replicaset.Join, l.holder
 	case c.State == replicaset.InSync, p.renewalDue(),
-		next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
+		next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval:
 		next.Kind = replicaset.Degrade
 	}
 	return next
@@ -259,15 +258,15 @@ func (p *Primary) Stop() bool {
 	p.stopping = true
 	p.endSwitchover()
 	signal(p.wakeConfig)
-	return p.left || !p.starting && (p.config.Stopped || !p.started || p.registryFails())
+	return p.left || !p.registry.starting && (p.registry.config.Stopped || !p.registry.started || p.registryFails())
 }
 
 // registryFails reports whether the last request to the registry failed. mu is held.
 func (p *Primary) registryFails() bool {
-	return p.configErr != nil && !errors.Is(p.configErr, replicaset.ErrConflict)
+	return p.registry.configErr != nil && !errors.Is(p.registry.configErr, replicaset.ErrConflict)
 }
 
 // records reports whether the nsqd with that ID is the replica or the joining replica. mu is held.
 func (p *Primary) records(id string) bool {
-	return id != "" && (id == p.config.Replica.ID || id == p.config.Joining.ID)
+	return id != "" && (id == p.registry.config.Replica.ID || id == p.registry.config.Joining.ID)
 }

@@ -68,20 +68,20 @@ func isDiskFull(err error) bool {
 func (p *Primary) repairFailed(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.repairs.add(err, p.o.Now())
+	p.disk.repairs.add(err, p.o.Now())
 	return err
 }
 
 // diagnose returns why this nsqd cannot serve its messages, or nil. mu is held.
 func (p *Primary) diagnose(stall datadir.Stall, now time.Time) error {
-	if now.Sub(p.repairs.last) > p.failoverDelay()+holdTimeout { // no merge runs while the primary gives way
-		p.repairs = streak{}
+	if now.Sub(p.disk.repairs.last) > p.failoverDelay()+holdTimeout { // no merge runs while the primary gives way
+		p.disk.repairs = streak{}
 	}
 	switch {
-	case p.saves.lasts(failureTime) && !isShortage(p.saves.err): // consumers can still free a full disk
-		return p.saves.err
-	case p.repairs.lasts(failureTime) && !isShortage(p.repairs.err), p.repairs.lasts(max(minShortageTime, p.failoverDelay())):
-		return p.repairs.err
+	case p.disk.saves.lasts(failureTime) && !isShortage(p.disk.saves.err): // consumers can still free a full disk
+		return p.disk.saves.err
+	case p.disk.repairs.lasts(failureTime) && !isShortage(p.disk.repairs.err), p.disk.repairs.lasts(max(minShortageTime, p.failoverDelay())):
+		return p.disk.repairs.err
 	case p.hangsTooLong(stall, now):
 		return datadir.ErrHung
 	}
@@ -99,7 +99,7 @@ func (p *Primary) StepHealth() time.Duration {
 
 	p.mu.Lock()
 	now, next := p.o.Now(), time.Second
-	if p.fenced || stall.For > 0 {
+	if p.fence.fenced || stall.For > 0 {
 		next = fenceInterval
 	}
 	if left := p.untilIsolated(now); left > 0 {
@@ -111,11 +111,11 @@ func (p *Primary) StepHealth() time.Duration {
 	}
 
 	p.noteStall(stall, now)
-	cause, failed := p.diagnose(stall, now), p.failure != nil
-	wasHung := errors.Is(p.failure, datadir.ErrHung)
-	expired := failed && cause != nil && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
+	cause, failed := p.diagnose(stall, now), p.disk.failure != nil
+	wasHung := errors.Is(p.disk.failure, datadir.ErrHung)
+	expired := failed && cause != nil && p.holding && !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
 	p.holding = p.holding && !expired
-	idle := p.left || p.o.Copies < 2 || len(p.config.Holders()) == 0
+	idle := p.left || p.o.Copies < 2 || len(p.registry.config.Holders()) == 0
 	p.mu.Unlock()
 
 	switch {
@@ -134,9 +134,9 @@ func (p *Primary) StepHealth() time.Duration {
 func (p *Primary) giveWay(failure error) {
 	p.mu.Lock()
 	hold := p.inSync() != nil && p.o.TakeoverAfter > 0
-	p.failure, p.failedAt, p.holding = failure, p.o.Now(), p.holding || hold
+	p.disk.failure, p.disk.failedAt, p.holding = failure, p.o.Now(), p.holding || hold
 	p.verified = p.verified && errors.Is(failure, datadir.ErrHung) // a hang loses nothing, and a scan would add to its cause
-	p.fenced = false
+	p.fence.fenced = false
 	p.failed.Store(true)
 	p.invalidateMerges(nil)
 	p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *Primary) comeBack() {
 	p.o.Queues.SetFailure(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.failure, p.opened, p.lostAt, p.refreshed = nil, p.o.Now(), p.o.Now(), time.Time{}
+	p.disk.failure, p.opened, p.placement.lostAt, p.registry.refreshed = nil, p.o.Now(), p.o.Now(), time.Time{}
 	p.failed.Store(false)
 	clear(p.greeted)
 	signal(p.wakeConfig)
@@ -179,7 +179,7 @@ func (p *Primary) DiskWorks() bool {
 // diskReliable reports whether the primary has not given way, the last repair succeeded, and the last save
 // failed at most for a shortage. Unlike diagnose, it does not wait for an error to persist. mu is held.
 func (p *Primary) diskReliable() bool {
-	return p.failure == nil && p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
+	return p.disk.failure == nil && p.disk.repairs.err == nil && (p.disk.saves.err == nil || isShortage(p.disk.saves.err))
 }
 
 // Unfinished reports whether the ledger lists an unfinished message, or a lost message that a holder may have.

@@ -35,14 +35,14 @@ type fenceState struct {
 
 // confirm records the answer to a request that began at the given time. mu is held.
 func (p *Primary) confirm(asked time.Time) {
-	if asked.After(p.confirmed) {
-		p.confirmed = asked
+	if asked.After(p.fence.confirmed) {
+		p.fence.confirmed = asked
 	}
 }
 
 // untilIsolated returns the time after which a holder may take over, unless an answer arrives. mu is held.
 func (p *Primary) untilIsolated(now time.Time) time.Duration {
-	return p.confirmed.Add(max(p.o.TakeoverAfter, sessionTimeout)).Sub(now)
+	return p.fence.confirmed.Add(max(p.o.TakeoverAfter, sessionTimeout)).Sub(now)
 }
 
 // checkFence detects a freeze or isolation. It also renews the queues' permission to deliver, which expires by
@@ -55,46 +55,46 @@ func (p *Primary) checkFence() {
 	active := p.o.Queues.Consumed()
 	p.mu.Lock()
 	now, unlinked := p.o.Now(), p.streaming() == nil
-	frozen := !p.checked.IsZero() && now.Sub(p.checked) >= freezeTime
-	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && p.untilIsolated(now) <= 0
-	inDoubt := frozen || isolated || p.fenced || (unlinked && p.registryFails())
+	frozen := !p.fence.checked.IsZero() && now.Sub(p.fence.checked) >= freezeTime
+	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.fence.confirmed.IsZero() && p.untilIsolated(now) <= 0
+	inDoubt := frozen || isolated || p.fence.fenced || (unlinked && p.registryFails())
 
 	if frozen {
-		p.thawed = now
+		p.fence.thawed = now
 	}
 	if frozen || !inDoubt {
-		p.demanded = time.Time{}
+		p.fence.demanded = time.Time{}
 	}
-	if inDoubt && p.demanded.IsZero() && (active || p.position != p.appended) {
-		p.demanded = now
-		if p.fenced { // the partition may have just ended, and has then swallowed the pending request
+	if inDoubt && p.fence.demanded.IsZero() && (active || p.position != p.fence.appended) {
+		p.fence.demanded = now
+		if p.fence.fenced { // the partition may have just ended, and has then swallowed the pending request
 			p.restartRead()
 		}
 	}
 
-	if frozen || (isolated && !p.fenced && !p.clientsWaited(now)) {
-		p.fence()
+	if frozen || (isolated && !p.fence.fenced && !p.clientsWaited(now)) {
+		p.beginFence()
 		signal(p.wakeConfig)
 	}
-	p.checked, p.appended = now, p.position
+	p.fence.checked, p.fence.appended = now, p.position
 	p.mu.Unlock()
 
 	p.updateDelivery()
 	p.o.Queues.DeliverUntil(now.Add(freezeTime))
 }
 
-// fence makes the next updateDelivery stop delivery, unless a start or a disk failure controls it. mu is held.
-func (p *Primary) fence() {
-	p.doubted, p.merging = p.o.Now(), time.Time{}
-	if !p.holding && p.failure == nil && !p.left && len(p.config.Holders()) > 0 {
-		p.holding, p.fenced, p.heir = true, true, ""
+// beginFence makes the next updateDelivery stop delivery, unless a start or a disk failure controls it. mu is held.
+func (p *Primary) beginFence() {
+	p.fence.doubted, p.fence.merging = p.o.Now(), time.Time{}
+	if !p.holding && p.disk.failure == nil && !p.left && len(p.registry.config.Holders()) > 0 {
+		p.holding, p.fence.fenced, p.heir = true, true, ""
 	}
 }
 
 // fenceAfterFailover makes delivery wait for the finishes of heir. mu is held.
 func (p *Primary) fenceAfterFailover(heir string) {
-	p.fence()
-	p.heir, p.sideAfter = heir, time.Time{}
+	p.beginFence()
+	p.heir, p.placement.sideAfter = heir, time.Time{}
 	delete(p.greeted, heir)
 	if l := p.streaming(); l != nil { // see confirmLink
 		l.send(requestRecords, nil)
@@ -107,22 +107,22 @@ func (p *Primary) confirmLink(l *Link, sent time.Time) {
 	if l.recorded() {
 		p.confirm(sent)
 	}
-	if p.holding && l.applied && !sent.Before(p.doubted) {
+	if p.holding && l.merge.applied && !sent.Before(p.fence.doubted) {
 		p.greeted[l.holder.ID] = true
 	}
 }
 
 func (p *Primary) clientsWaited(now time.Time) bool {
-	return !p.demanded.IsZero() && now.Sub(p.demanded) >= isolatedWait && now.Sub(p.thawed) >= thawWait
+	return !p.fence.demanded.IsZero() && now.Sub(p.fence.demanded) >= isolatedWait && now.Sub(p.fence.thawed) >= thawWait
 }
 
 // fenceOver reports whether the outcome of any failover is known, or else was awaited for long enough. mu is held.
 func (p *Primary) fenceOver(now time.Time) (known, expired bool) {
 	if !p.awaitsFinishes() {
-		return !p.confirmed.Before(p.doubted), p.clientsWaited(now)
+		return !p.fence.confirmed.Before(p.fence.doubted), p.clientsWaited(now)
 	}
-	if p.merging.IsZero() {
-		p.merging = now
+	if p.fence.merging.IsZero() {
+		p.fence.merging = now
 	}
-	return false, now.Sub(p.merging) >= holdTimeout
+	return false, now.Sub(p.fence.merging) >= holdTimeout
 }

@@ -56,7 +56,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		ledger: make(ledger), open: make(map[string]bool), empties: make(map[string]int),
 		merged: make(map[string]uint64), greeted: make(map[string]bool),
 	}
-	p.lostAt, p.failures, p.backoffs = p.opened, make(map[string]failure), make(map[string]backoff)
+	p.placement.lostAt, p.placement.failures, p.move.backoffs = p.opened, make(map[string]failure), make(map[string]backoff)
 
 	key, err := o.Disk.ReadFile(keyFile)
 	key = bytes.TrimSpace(key)
@@ -98,7 +98,7 @@ func (p *Primary) loadLedger() error {
 	case err != nil:
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
-		p.ledger, p.intact, p.config, p.lastReplica = saved, header.Intact, header.Config, header.Replica
+		p.ledger, p.intact, p.registry.config, p.placement.lastReplica = saved, header.Intact, header.Config, header.Replica
 		p.lineage = header.Lineage
 		p.forwards = assumeForwards(saved, p.highestNumber())
 	}
@@ -109,7 +109,7 @@ func (p *Primary) loadLedger() error {
 func (p *Primary) HasHolders() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.config.Holders()) > 0
+	return len(p.registry.config.Holders()) > 0
 }
 
 // highestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
@@ -142,7 +142,7 @@ func (p *Primary) Start() {
 	empty := p.o.Queues.Unfinished() == 0
 	p.mu.Lock()
 	p.holding = !empty
-	if p.o.Required && p.config.Replica.ID != "" {
+	if p.o.Required && p.registry.config.Replica.ID != "" {
 		p.beginSwitchover(p.o.Now()).initial = true
 	}
 	p.mu.Unlock()
@@ -158,16 +158,16 @@ func (p *Primary) updateDelivery() {
 	defer p.resuming.Unlock()
 	p.mu.Lock()
 	var known, expired bool
-	if p.fenced {
+	if p.fence.fenced {
 		known, expired = p.fenceOver(p.o.Now())
 	} else if p.holding {
 		known, expired = p.holdOver(p.o.Now())
 	}
 	// A failed disk keeps the hold, whatever is known about the holders.
-	if p.failure == nil && (known || expired) {
-		p.holding, p.fenced = false, false
+	if p.disk.failure == nil && (known || expired) {
+		p.holding, p.fence.fenced = false, false
 	}
-	deliver, fenced := !p.holding, p.fenced
+	deliver, fenced := !p.holding, p.fence.fenced
 	p.mu.Unlock()
 
 	switch {
@@ -188,12 +188,12 @@ func (p *Primary) updateDelivery() {
 
 // holdOver is fenceOver for the hold after a start or a disk failure. mu is held.
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
-	c, waited := p.config, now.Sub(p.opened)
+	c, waited := p.registry.config, now.Sub(p.opened)
 	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
 		p.heir = c.Failover.By.ID
 	}
 	known = p.greeted[c.Replica.ID]
-	if p.started || p.unsupported || p.cloned {
+	if p.registry.started || p.registry.unsupported || p.registry.cloned {
 		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}
 	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
@@ -203,7 +203,7 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 // applied yet. mu is held.
 func (p *Primary) awaitsFinishes() bool {
 	l := p.streaming()
-	return p.discarding > 0 || (p.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.applied)
+	return p.discarding > 0 || (p.registry.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.merge.applied)
 }
 
 // StepLedger saves the ledger, and starts delivery when that is due.
@@ -212,13 +212,13 @@ func (p *Primary) StepLedger() time.Duration {
 	unhealthy := p.o.Queues.Health() != nil
 
 	p.mu.Lock()
-	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
+	if due := p.o.Now().Sub(p.disk.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
 		p.dirty = true
 	}
 
-	limit, holding := memoryDegraded, p.holding && p.failure == nil
-	if l := p.inSync(); l != nil && l.holder.ID == p.config.Replica.ID &&
-		len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
+	limit, holding := memoryDegraded, p.holding && p.disk.failure == nil
+	if l := p.inSync(); l != nil && l.holder.ID == p.registry.config.Replica.ID &&
+		len(p.registry.config.Holders()) == 1 && p.registry.config.State == replicaset.InSync {
 		limit = memoryInSync
 		for _, a := range p.ledger {
 			a.lost = idset.Set{}
@@ -252,9 +252,9 @@ func (p *Primary) save() int {
 
 	// The flag is cleared with the snapshot, so that a change during the write causes another save.
 	now := p.o.Now()
-	header := ledgerHeader{Format: format, ID: p.o.ID, Intact: p.intact, Config: p.config, Replica: p.lastReplica}
+	header := ledgerHeader{Format: format, ID: p.o.ID, Intact: p.intact, Config: p.registry.config, Replica: p.placement.lastReplica}
 	sets := p.ledger.cloneSets()
-	p.dirty, p.saved = false, now
+	p.dirty, p.disk.saved = false, now
 	p.mu.Unlock()
 
 	// The saved range also covers the IDs until the next save, which a crash keeps out of the ledger. That save can be
@@ -271,16 +271,16 @@ func (p *Primary) save() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		p.saves = streak{}
+		p.disk.saves = streak{}
 		return len(b)
 	}
-	if p.saves.err == nil {
+	if p.disk.saves.err == nil {
 		p.o.Log.Warn("failed to save the replication ledger; after a restart, some finished messages may be delivered again", "err", err)
-	} else if isShortage(p.saves.err) {
-		p.saves = streak{}
+	} else if isShortage(p.disk.saves.err) {
+		p.disk.saves = streak{}
 	}
 	p.dirty = true
-	p.saves.add(err, p.o.Now())
+	p.disk.saves.add(err, p.o.Now())
 	return len(b)
 }
 

@@ -70,7 +70,7 @@ func (p *Primary) moveStatus() *cluster.MoveSearch {
 		return nil
 	}
 	now, target := p.o.Now(), l.search.target
-	return &cluster.MoveSearch{Age: now.Sub(l.search.began), To: target.HTTP, In: max(0, p.backoffs[target.ID].until.Sub(now))}
+	return &cluster.MoveSearch{Age: now.Sub(l.search.began), To: target.HTTP, In: max(0, p.move.backoffs[target.ID].until.Sub(now))}
 }
 
 // movable returns the link that a move may replace, or nil. mu is held.
@@ -84,8 +84,8 @@ func (p *Primary) movable() *Link {
 // searchDue reports whether to look for a better placed replica now. mu is held.
 func (p *Primary) searchDue(self replicaset.Node) bool {
 	l := p.movable()
-	recorded := p.config.State == replicaset.InSync && !p.registryFails()
-	return l != nil && recorded && p.next == nil && !p.o.Now().Before(p.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
+	recorded := p.registry.config.State == replicaset.InSync && !p.registryFails()
+	return l != nil && recorded && p.move.next == nil && !p.o.Now().Before(p.move.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
 }
 
 // moveTargets returns the nodes that are better placed than the holder of l. mu is held.
@@ -106,10 +106,12 @@ func (p *Primary) moveTargets(self replicaset.Node, l *Link, nodes []replicaset.
 // sampleTargets returns the targets to probe for a move now, and those for a move after a retry delay, the
 // earliest first. mu is held.
 func (p *Primary) sampleTargets(self replicaset.Node, targets []replicaset.Node) (ready, delayed []candidate) {
-	slices.SortStableFunc(targets, func(a, b replicaset.Node) int { return p.backoffs[a.ID].until.Compare(p.backoffs[b.ID].until) })
+	slices.SortStableFunc(targets, func(a, b replicaset.Node) int {
+		return p.move.backoffs[a.ID].until.Compare(p.move.backoffs[b.ID].until)
+	})
 	var undelayed []replicaset.Node
 	for _, n := range targets {
-		if b := p.backoffs[n.ID]; !p.o.Now().Before(b.until) {
+		if b := p.move.backoffs[n.ID]; !p.o.Now().Before(b.until) {
 			undelayed = append(undelayed, n)
 		} else if !b.futile && len(delayed) < mostProbed {
 			delayed = append(delayed, candidate{n, len(delayed), p.records(n.ID)})
@@ -125,8 +127,8 @@ func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []r
 	defer cancel()
 
 	p.mu.Lock()
-	p.cancelProbe = cancel
-	p.searchAfter = p.o.Now().Add(searchInterval + time.Duration(len(nodes))*searchIntervalPerNode)
+	p.move.cancelProbe = cancel
+	p.move.searchAfter = p.o.Now().Add(searchInterval + time.Duration(len(nodes))*searchIntervalPerNode)
 	old := p.movable()
 	if old == nil || len(nodes) == 0 {
 		p.mu.Unlock()
@@ -144,14 +146,14 @@ func (p *Primary) beginMove(ctx context.Context, self replicaset.Node, nodes []r
 	if node.ID != "" || !errors.Is(ctx.Err(), context.Canceled) {
 		old.search = search{asked, node}
 	}
-	if node.ID == "" || p.movable() != old || p.o.Now().Before(p.backoffs[node.ID].until) {
+	if node.ID == "" || p.movable() != old || p.o.Now().Before(p.move.backoffs[node.ID].until) {
 		p.mu.Unlock()
 		return
 	}
 	p.endVisit(node)
 	l := p.newLink(node, self, false, bytes)
 	l.moved = true
-	p.next = l
+	p.move.next = l
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
 }
@@ -171,16 +173,16 @@ func (p *Primary) probeTargets(ctx context.Context, targets []candidate) (replic
 // completeMove makes p.next the main link, whose holder has the given revision. The caller then starts its
 // stream without releasing mu, which sends the unacknowledged publishes again. mu is held.
 func (p *Primary) completeMove(revision int) error {
-	l, old := p.next, p.movable()
+	l, old := p.move.next, p.movable()
 	switch {
 	case old == nil, !l.recorded(), p.switchover != nil:
 		return errMoveAbandoned
-	case min(revision, old.remote.Revision) < originsRevision: // see resend
+	case min(revision, old.merge.remote.Revision) < originsRevision: // see resend
 		return errors.New("that nsqd or the current replica runs an earlier version; upgrade it")
 	}
 
 	p.o.Log.Info("moving the replica to a better placed nsqd", "from", old.holder.Address, "to", l.holder.Address)
-	p.next = nil
+	p.move.next = nil
 	p.beginSwitchover(p.o.Now()).pending.full = old.out.takeAppended()
 	old.end(errMoved)
 	p.main = l
@@ -189,49 +191,49 @@ func (p *Primary) completeMove(revision int) error {
 
 // abandonMove ends a move that has not replaced the main link yet. mu is held.
 func (p *Primary) abandonMove() {
-	if p.cancelProbe != nil {
-		p.cancelProbe()
+	if p.move.cancelProbe != nil {
+		p.move.cancelProbe()
 	}
-	if p.next != nil {
-		p.next.end(errMoveAbandoned)
+	if p.move.next != nil {
+		p.move.next.end(errMoveAbandoned)
 	}
 }
 
 // delayMove delays the next move to the holder of l, which a move began and err has ended. mu is held.
 func (p *Primary) delayMove(l *Link, err error) {
 	now := p.o.Now()
-	maps.DeleteFunc(p.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
-	b := p.backoffs[l.holder.ID]
+	maps.DeleteFunc(p.move.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
+	b := p.move.backoffs[l.holder.ID]
 	if !l.syncedAt.IsZero() && now.Sub(l.syncedAt) >= maxMoveRetry {
 		b = backoff{}
 	}
 	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error)) // as opposed to a restart
 	temporary := isBusy(err) || errors.Is(err, errMoveAbandoned)
-	b.futile = l.syncedAt.IsZero() && !temporary && (unreliable || l == p.next)
+	b.futile = l.syncedAt.IsZero() && !temporary && (unreliable || l == p.move.next)
 
 	delay := moveRetry
 	switch {
 	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved):
 	case l.syncedAt.IsZero(), unreliable:
 		delay = max(2*b.delay, moveRetry)
-	case errors.Is(err, errRescan), p.failure != nil: // the target is not at fault
+	case errors.Is(err, errRescan), p.disk.failure != nil: // the target is not at fault
 	case b.restarts < toleratedRestarts:
 		b.restarts++
 	default:
 		delay = max(2*b.delay, crashLoopRetry)
-		p.crashed = l.holder.ID
+		p.move.crashed = l.holder.ID
 	}
 	b.delay = min(delay, maxMoveRetry)
 	b.until = now.Add(b.delay)
-	p.backoffs[l.holder.ID] = b
+	p.move.backoffs[l.holder.ID] = b
 }
 
 // verifyCrash removes the delay for a crash loop if the target has stopped gracefully. Both close the link
 // in the same way, so only the target's own record tells them apart. mu is not held.
 func (p *Primary) verifyCrash(ctx context.Context) {
 	p.mu.Lock()
-	id := p.crashed
-	p.crashed = ""
+	id := p.move.crashed
+	p.move.crashed = ""
 	p.mu.Unlock()
 	if id == "" {
 		return
@@ -245,5 +247,5 @@ func (p *Primary) verifyCrash(ctx context.Context) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.backoffs[id] = backoff{delay: moveRetry, until: p.o.Now().Add(moveRetry)}
+	p.move.backoffs[id] = backoff{delay: moveRetry, until: p.o.Now().Add(moveRetry)}
 }

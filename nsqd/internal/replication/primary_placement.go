@@ -56,19 +56,19 @@ type failure struct {
 func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	now, self := p.o.Now(), p.o.Self()
 	p.mu.Lock()
-	idle := p.left || p.cloned || p.failure != nil
-	early := !p.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
+	idle := p.left || p.registry.cloned || p.disk.failure != nil
+	early := !p.registry.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
 	early = early || !p.recalled()
 	needsMain := p.main == nil && p.o.Copies > 1
 	relaying := p.main != nil && p.main.relayed
-	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.toVisit()) > 0
+	needsSide := p.side == nil && !now.Before(p.placement.sideAfter) && len(p.toVisit()) > 0
 	mayMove := p.searchDue(self)
 	overdue := p.overdue()
 	successor, hasSpare := p.takeSpare()
 	unrecordable := p.unrecordable()
-	mayReturn := unrecordable != nil && !now.Before(p.returnAfter)
+	mayReturn := unrecordable != nil && !now.Before(p.placement.returnAfter)
 	var replica *Link
-	if overdue == nil && unrecordable == nil && !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
+	if overdue == nil && unrecordable == nil && !relaying && !p.handingOver() && !now.Before(p.placement.listedAfter) {
 		replica = p.streaming()
 	}
 	p.mu.Unlock()
@@ -122,13 +122,13 @@ func (p *Primary) checkListed(ctx context.Context, l *Link) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.listedAfter = p.o.Now().Add(refreshInterval)
+	p.placement.listedAfter = p.o.Now().Add(refreshInterval)
 	if unlisted {
-		p.listedAfter = p.o.Now().Add(refreshInterval / 2)
+		p.placement.listedAfter = p.o.Now().Add(refreshInterval / 2)
 	}
 	if unlisted && l.unlisted && l.phase != ended {
 		l.end(errUnlisted)
-		p.lostAt, p.lastReplica, p.dirty = time.Time{}, replicaset.Node{}, true
+		p.placement.lostAt, p.placement.lastReplica, p.dirty = time.Time{}, replicaset.Node{}, true
 	}
 	l.unlisted = unlisted
 }
@@ -138,7 +138,7 @@ func (p *Primary) copySize() int64 {
 	shared, separate := p.o.Queues.Size()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.o.Now().Before(p.separateUntil) {
+	if p.o.Now().Before(p.placement.separateUntil) {
 		return separate
 	}
 	return shared
@@ -152,9 +152,9 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	if len(best) == 0 && !awaited && (err == nil || p.o.Now().Sub(p.opened) > startupTime) {
 		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
 	}
-	p.alone = !awaited && (len(best) == 0 || p.failures[best[0].TCP].refused) // the oldest failure comes first
-	if s := p.switchover; s != nil && p.alone && err == nil && (len(best) == 0 || p.failures[best[0].TCP].at.After(s.began)) {
-		if s.began.Sub(p.holderHung) > sharedStallGrace { // a hung replica may recover while the publishes wait
+	p.placement.alone = !awaited && (len(best) == 0 || p.placement.failures[best[0].TCP].refused) // the oldest failure comes first
+	if s := p.switchover; s != nil && p.placement.alone && err == nil && (len(best) == 0 || p.placement.failures[best[0].TCP].at.After(s.began)) {
+		if s.began.Sub(p.disk.holderHung) > sharedStallGrace { // a hung replica may recover while the publishes wait
 			p.endSwitchover()
 		}
 	}
@@ -186,17 +186,17 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 // connect starts the main link for a copy of that many bytes, unless this nsqd no longer needs one.
 func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 	p.mu.Lock()
-	if p.left || p.cloned || p.failure != nil {
+	if p.left || p.registry.cloned || p.disk.failure != nil {
 		p.mu.Unlock()
 		return
 	}
 	p.endVisit(node)
 
 	l := p.newLink(node, self, false, bytes)
-	if l.sameDomain && !p.warnedNear {
+	if l.sameDomain && !p.placement.warnedNear {
 		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
 	}
-	p.main, p.warnedNear = l, l.sameDomain
+	p.main, p.placement.warnedNear = l, l.sameDomain
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
 }
@@ -204,7 +204,7 @@ func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 // failedRecently reports whether it is too early for another link to n. A holder without disk space
 // is not disturbed while its copy is trimmed. mu is held.
 func (p *Primary) failedRecently(n replicaset.Node) bool {
-	f := p.failures[n.TCP]
+	f := p.placement.failures[n.TCP]
 	age := p.o.Now().Sub(f.at)
 	return age < retryInterval || (isFull(f.err) && (age < fullRetry || (p.side != nil && p.side.node.TCP == n.TCP)))
 }
@@ -219,7 +219,7 @@ func (p *Primary) endVisit(n replicaset.Node) {
 // unmerged returns the holders other than the linked replica whose copies this nsqd does not know
 // completely. mu is held.
 func (p *Primary) unmerged() []replicaset.Member {
-	return slices.DeleteFunc(p.config.Holders(), func(m replicaset.Member) bool {
+	return slices.DeleteFunc(p.registry.config.Holders(), func(m replicaset.Member) bool {
 		_, merged := p.merged[m.ID]
 		return merged || (p.main != nil && p.main.holder.ID == m.ID)
 	})
@@ -228,10 +228,10 @@ func (p *Primary) unmerged() []replicaset.Member {
 // toVisit returns the holders that need a read-only link. Without a replica, these are all of them,
 // because any may lack disk space. mu is held.
 func (p *Primary) toVisit() []replicaset.Member {
-	if !p.alone {
+	if !p.placement.alone {
 		return p.unmerged()
 	}
-	return slices.DeleteFunc(p.config.Holders(), func(m replicaset.Member) bool { return p.main != nil && p.main.holder.ID == m.ID })
+	return slices.DeleteFunc(p.registry.config.Holders(), func(m replicaset.Member) bool { return p.main != nil && p.main.holder.ID == m.ID })
 }
 
 // linkFormer starts a read-only link to a holder among nodes.
@@ -240,16 +240,16 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 	p.mu.Lock()
 	holders := p.toVisit()
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		moving := p.next != nil && p.next.holder.ID == n.ID
+		moving := p.move.next != nil && p.move.next.holder.ID == n.ID
 		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
 	switch now := p.o.Now(); {
 	case len(nodes) > 0, p.holding:
-		p.sideAfter = now.Add(trimInterval)
+		p.placement.sideAfter = now.Add(trimInterval)
 	case p.main == nil || p.streaming() != nil: // otherwise the only holder may be about to refuse that link
-		p.sideAfter = now.Add(refreshInterval)
+		p.placement.sideAfter = now.Add(refreshInterval)
 	}
-	if len(nodes) == 0 || p.left || p.cloned || p.failure != nil || (!p.verified && p.streaming() != nil) {
+	if len(nodes) == 0 || p.left || p.registry.cloned || p.disk.failure != nil || (!p.verified && p.streaming() != nil) {
 		p.mu.Unlock()
 		return
 	}
@@ -265,8 +265,8 @@ func (p *Primary) linkSynced(l *Link) {
 		return
 	}
 	l.syncedAt = cmp.Or(l.syncedAt, p.o.Now())
-	clear(p.failures)
-	p.linkProblem, p.dirty, p.outgrown, p.separateUntil = "", true, 0, time.Time{}
+	clear(p.placement.failures)
+	p.placement.linkProblem, p.dirty, p.placement.outgrown, p.placement.separateUntil = "", true, 0, time.Time{}
 	p.rememberReplica()
 	signal(p.wakeConfig)
 }
@@ -274,9 +274,9 @@ func (p *Primary) linkSynced(l *Link) {
 // rememberReplica updates lastReplica. The address of a recorded holder stays until its successor is recorded,
 // because it may be needed without the registry. mu is held.
 func (p *Primary) rememberReplica() {
-	if l := p.inSync(); l != nil && !l.relayed && (l.recorded() || !p.records(p.lastReplica.ID)) {
-		p.lastReplica = l.node
-		p.lastReplica.ID, p.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
+	if l := p.inSync(); l != nil && !l.relayed && (l.recorded() || !p.records(p.placement.lastReplica.ID)) {
+		p.placement.lastReplica = l.node
+		p.placement.lastReplica.ID, p.placement.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
 	}
 }
 
@@ -295,8 +295,8 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if l.moved {
 		p.delayMove(l, err)
 	}
-	if l == p.next {
-		p.next = nil
+	if l == p.move.next {
+		p.move.next = nil
 		if !p.left && !errors.Is(err, errMoveAbandoned) {
 			p.o.Log.Warn("failed to move the replica to a better placed nsqd", "to", l.holder.Address, "err", err)
 		}
@@ -310,15 +310,15 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		return
 	}
 	if errors.Is(err, errNoResponse) {
-		p.timedOut = l
+		p.placement.timedOut = l
 	}
 	if was == synced {
-		p.lostAt = l.heard
+		p.placement.lostAt = l.heard
 	}
-	if errors.As(err, new(*wire.Error)) && l.holder.ID == p.config.Replica.ID {
-		p.lostAt = (time.Time{})
+	if errors.As(err, new(*wire.Error)) && l.holder.ID == p.registry.config.Replica.ID {
+		p.placement.lostAt = (time.Time{})
 		if isBusy(err) {
-			p.lostAt = p.o.Now()
+			p.placement.lostAt = p.o.Now()
 		}
 	}
 	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
@@ -327,29 +327,29 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 
 	full, busy := isFull(err), isBusy(err)
 	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
-		p.separateUntil, p.outgrown = p.o.Now().Add(outgrownRetry<<p.outgrown), min(p.outgrown+1, 8)
+		p.placement.separateUntil, p.placement.outgrown = p.o.Now().Add(outgrownRetry<<p.placement.outgrown), min(p.placement.outgrown+1, 8)
 	}
-	p.failures[l.node.TCP] = failure{
+	p.placement.failures[l.node.TCP] = failure{
 		at: p.o.Now(), err: err, relayed: l.relayed,
 		refused: full || (was == greeting && !busy), loading: was == greeting && busy,
 	}
-	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
+	maps.DeleteFunc(p.placement.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 
 	if was == synced {
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())
 		return
 	}
 	var reasons []string
-	for _, address := range slices.Sorted(maps.Keys(p.failures)) {
-		reasons = append(reasons, address+": "+p.failures[address].err.Error())
+	for _, address := range slices.Sorted(maps.Keys(p.placement.failures)) {
+		reasons = append(reasons, address+": "+p.placement.failures[address].err.Error())
 	}
 	p.explain("cannot replicate to any nsqd: " + strings.Join(reasons[:min(len(reasons), maxExplained)], "; "))
 }
 
 // explain records why there is no replica, and logs the reason if it has changed. mu is held.
 func (p *Primary) explain(problem string) {
-	if problem != p.linkProblem {
-		p.linkProblem = problem
+	if problem != p.placement.linkProblem {
+		p.placement.linkProblem = problem
 		p.o.Log.Warn(problem)
 	}
 }

@@ -29,7 +29,7 @@ func (p *Primary) unrecordable() *Link {
 
 // recordedHolders returns the replica and the joining replica, if their addresses are known. mu is held.
 func (p *Primary) recordedHolders(self replicaset.Node, nodes []replicaset.Node) (holders []candidate) {
-	last := p.lastReplica
+	last := p.placement.lastReplica
 	if !slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return n.ID == last.ID || n.TCP == last.TCP }) {
 		nodes = append(slices.Clone(nodes), last)
 	}
@@ -48,7 +48,7 @@ func (p *Primary) returnToRecorded(ctx context.Context, self replicaset.Node, l 
 	nodes, _ := p.o.Registry.Nodes(listing) // the replica's last address is known without the registry
 
 	p.mu.Lock()
-	p.returnAfter = p.o.Now().Add(returnInterval)
+	p.placement.returnAfter = p.o.Now().Add(returnInterval)
 	holders := p.recordedHolders(self, nodes)
 	p.mu.Unlock()
 	if len(holders) == 0 {

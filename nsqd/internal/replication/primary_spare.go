@@ -45,8 +45,8 @@ func (p *Primary) selectSpare(ctx context.Context, self replicaset.Node, l *Link
 
 // takeSpare returns the spare of a link that has just timed out, at most once. mu is held.
 func (p *Primary) takeSpare() (replicaset.Node, bool) {
-	l := p.timedOut
-	p.timedOut = nil
+	l := p.placement.timedOut
+	p.placement.timedOut = nil
 	if l == nil || !l.spare.waiting.Equal(l.waiting) {
 		return replicaset.Node{}, false
 	}

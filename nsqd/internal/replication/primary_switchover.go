@@ -27,7 +27,9 @@ func (p *Primary) beginSwitchover(since time.Time) *switchover {
 }
 
 // mayLink reports whether the primary will look for another replica. mu is held.
-func (p *Primary) mayLink() bool { return !p.left && !p.stopping && !p.cloned && p.failure == nil }
+func (p *Primary) mayLink() bool {
+	return !p.left && !p.stopping && !p.registry.cloned && p.disk.failure == nil
+}
 
 // switchFrom starts a switchover if publishes depend on l, which is about to end. mu is held.
 func (p *Primary) switchFrom(l *Link) {
@@ -35,7 +37,7 @@ func (p *Primary) switchFrom(l *Link) {
 		return
 	}
 	// Requests for an older holder lack the origins. A request that has failed twice may be the cause.
-	if l.remote.Revision >= originsRevision && !l.out.resending() {
+	if l.merge.remote.Revision >= originsRevision && !l.out.resending() {
 		p.beginSwitchover(l.waiting).pending.full = l.out.takeAppended()
 	}
 }
@@ -82,13 +84,13 @@ func (l *Link) resend(pending *outbox) {
 	for i, req := range pending.full {
 		records, err := decodeRecords(req.data[commandHeader+requestHeader:])
 		puts[i] = slices.DeleteFunc(records, func(r record) bool { return r.kind != recordPut })
-		if err != nil || l.remote.Revision < originsRevision || slices.ContainsFunc(puts[i], l.p.ledger.lacks) {
+		if err != nil || l.merge.remote.Revision < originsRevision || slices.ContainsFunc(puts[i], l.p.ledger.lacks) {
 			return
 		}
 	}
 	for i, req := range pending.takeAppended() {
 		l.out.resend(req, puts[i])
-		l.shared = true
+		l.merge.shared = true
 	}
 	for _, r := range slices.Concat(puts...) {
 		for _, queue := range r.queues { // consumers have continued

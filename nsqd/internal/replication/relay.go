@@ -68,7 +68,7 @@ func (l *Link) Assign(problem error) {
 		p.explain("all messages are replicated to " + l.node.TCP +
 			", but failover is not possible until the registry records that replica: " + problem.Error())
 	default:
-		l.assigned, p.linkProblem = true, ""
+		l.assigned, p.placement.linkProblem = true, ""
 		p.advanceSwitchover()
 	}
 }
@@ -158,7 +158,7 @@ func (l *Link) describeRelay(s *cluster.OwnCopies) {
 	if s.Complete {
 		s.State = cluster.ReplicationInSync
 	} else if l.phase == synced {
-		s.Problem = l.p.linkProblem
+		s.Problem = l.p.placement.linkProblem
 	}
 }
 
@@ -184,10 +184,10 @@ func (p *Primary) olderCopy(candidates []replicaset.Node) int {
 	if p.o.Legacy == nil {
 		return -1
 	}
-	wasBusy := func(n replicaset.Node) bool { return isBusy(p.failures[n.TCP].err) }
+	wasBusy := func(n replicaset.Node) bool { return isBusy(p.placement.failures[n.TCP].err) }
 	previous, _ := p.o.Legacy.Recalled()
 	i := slices.IndexFunc(candidates, func(n replicaset.Node) bool {
-		return previous != "" && n.HTTP == previous && (p.failures[n.TCP].err == nil || wasBusy(n))
+		return previous != "" && n.HTTP == previous && (p.placement.failures[n.TCP].err == nil || wasBusy(n))
 	})
 	switch {
 	case i >= 0 && candidates[i].ID != "":
@@ -203,7 +203,7 @@ func (p *Primary) olderCopy(candidates []replicaset.Node) int {
 // upgraded reports whether n can be recorded as a replica, and has not failed recently. Each vain
 // attempt to leave a relayed link costs a resend. mu is held.
 func (p *Primary) upgraded(n replicaset.Node) bool {
-	return n.ID != "" && !p.unsupported && p.o.Now().Sub(p.failures[n.TCP].at) > time.Minute
+	return n.ID != "" && !p.registry.unsupported && p.o.Now().Sub(p.placement.failures[n.TCP].at) > time.Minute
 }
 
 // leaveRelay ends a relayed link if the next link would lead to an upgraded nsqd.
@@ -214,7 +214,7 @@ func (p *Primary) leaveRelay(self replicaset.Node, nodes []replicaset.Node) {
 	if l == nil || !l.relayed || l.handOver != nil {
 		return
 	}
-	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
+	maps.DeleteFunc(p.placement.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 	if best, _ := p.candidates(self, nodes, false); len(best) > 0 && p.upgraded(best[0].Node) {
 		l.end(errUpgraded)
 	}

@@ -42,14 +42,14 @@ func TestLossOfARequiredReplicaRefusesNoPublish(t *testing.T) {
 				}
 			})
 			fault(s)
-			for a.primary.config.Joining.ID == "" {
+			for a.primary.registry.config.Joining.ID == "" {
 				if acknowledged, took := s.publishAndWait(a); !acknowledged {
 					t.Fatalf("a publish failed after %v:%s", took, s.describe())
 				}
 			}
 			// The scan has not reached the last message.
 			queued := s.a.storage["t:y"].current
-			held := s.host(a.primary.config.Joining.ID).process.replica.copies[s.a.id].store.ledger
+			held := s.host(a.primary.registry.config.Joining.ID).process.replica.copies[s.a.id].store.ledger
 			if !held.account("t:y").unfinished.Has(queued[len(queued)-1].key()) || held.count() >= 4000 {
 				t.Errorf("the new replica has %d messages, want an incomplete copy with the acknowledged one", held.count())
 			}

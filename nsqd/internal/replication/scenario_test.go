@@ -391,7 +391,7 @@ func TestCloneGetsNoOtherReplicaWhileTheOriginalHasTheRecordedOne(t *testing.T) 
 			s.hosts = append(s.hosts, clone)
 			s.boot(clone)
 			s.advance(refused)
-			if p := clone.process.primary; p.cloned { // the refusal may end a link before the holder has answered
+			if p := clone.process.primary; p.registry.cloned { // the refusal may end a link before the holder has answered
 				p.newLink(s.b.process.node, clone.process.node, false, 0).Fail(replicaset.ErrCloned)
 			}
 			s.a.offline = true

@@ -175,7 +175,7 @@ func TestRestartOfTheReplicaPausesPublishesBriefly(t *testing.T) {
 			s.after(400*time.Millisecond, func() { s.readOnly = false })
 		},
 		"its host falls silent, and a member on that host has kept the registration": func(s *scenario) {
-			s.registered = append(s.registered, &process{host: s.b, node: s.a.process.primary.lastReplica})
+			s.registered = append(s.registered, &process{host: s.b, node: s.a.process.primary.placement.lastReplica})
 			s.registered = slices.DeleteFunc(s.registered, func(p *process) bool { return p.dead })
 		},
 		"it is back at once, and reads a large copy": func(s *scenario) {

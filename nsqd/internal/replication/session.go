@@ -124,13 +124,13 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	}
 
 	s.pulse.beat(h, o.Now(), time.Time{})
-	s.copy, c.session, c.heard, c.problem, c.primaryDown = c, s, o.Now(), "", false
+	s.copy, c.session, c.heard, c.supervision.problem, c.supervision.primaryDown = c, s, o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
 
 	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
 	if c.store == nil { // a read-only session without a copy
-		c.released = full != nil
+		c.supervision.released = full != nil
 		return appendWithHeader(response, own), nil
 	}
 	own.Full = full != nil
@@ -172,7 +172,7 @@ func (s *Session) admit(c *heldCopy) error {
 
 	guarded := c.facts.KeyHash != "" && (c.store.ledger.count() > 0 || c.session != nil)
 	if known := c.facts.KeyHash; guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
-		c.stranger = s.hello.Instance
+		c.supervision.stranger = s.hello.Instance
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
 	if other := c.session; other != nil && other.hello.Instance != s.hello.Instance {

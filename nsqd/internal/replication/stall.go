@@ -52,15 +52,15 @@ func (l *Link) holderHangs() {
 	defer p.mu.Unlock()
 	now := p.o.Now()
 	p.noteStall(own, now)
-	if now.Sub(p.holderHung) > sharedStallGrace {
-		p.holderHungSince, p.dirty = now, true // saving the ledger tests the disk of an idle primary
+	if now.Sub(p.disk.holderHung) > sharedStallGrace {
+		p.disk.holderHungSince, p.dirty = now, true // saving the ledger tests the disk of an idle primary
 	}
-	p.holderHung = now
+	p.disk.holderHung = now
 
 	switch {
 	case l == p.main && p.hasStalled(now):
-		p.sharedStall = now
-	case l == p.inSync() && l.position == p.position && now.Sub(p.holderHungSince) < idleHangTime:
+		p.disk.sharedStall = now
+	case l == p.inSync() && l.position == p.position && now.Sub(p.disk.holderHungSince) < idleHangTime:
 	case l.handOver == nil: // an import has its own timeout
 		l.end(refusal(datadir.ErrHung))
 	}
@@ -69,15 +69,15 @@ func (l *Link) holderHangs() {
 // noteStall records the current stall of this nsqd's disk. mu is held.
 func (p *Primary) noteStall(s datadir.Stall, now time.Time) {
 	if s.For >= minSharedStall {
-		p.stalled = now
+		p.disk.stalled = now
 	}
 }
 
 // hasStalled reports whether this nsqd's disk has stalled within sharedStallGrace. mu is held.
-func (p *Primary) hasStalled(now time.Time) bool { return now.Sub(p.stalled) < sharedStallGrace }
+func (p *Primary) hasStalled(now time.Time) bool { return now.Sub(p.disk.stalled) < sharedStallGrace }
 
 // hangsTooLong reports whether the primary must give way because of the stall s. Until then, it delivers what
 // it can read. mu is held.
 func (p *Primary) hangsTooLong(s datadir.Stall, now time.Time) bool {
-	return s.Failing && s.For >= max(minHangTime, p.failoverDelay()/2) && now.Sub(p.sharedStall) >= sharedStallGrace
+	return s.Failing && s.For >= max(minHangTime, p.failoverDelay()/2) && now.Sub(p.disk.sharedStall) >= sharedStallGrace
 }

@@ -29,10 +29,10 @@ const maxImportRetry = time.Minute
 
 // importState is the progress of an import in this process.
 type importState struct {
-	order         *importOrder             // nil until the queues for the import exist
-	failing       map[string]importFailure // by queue
-	importProblem string                   // why some messages wait
-	unreadable    bool                     // damage was found among the messages to import
+	order      *importOrder             // nil until the queues for the import exist
+	failing    map[string]importFailure // by queue
+	problem    string                   // why some messages wait
+	unreadable bool                     // damage was found among the messages to import
 
 	rebooting bool            // the primary is expected to return; see leavesToPrimary
 	demanded  map[string]bool // the large queues for which a consumer has waited meanwhile
@@ -46,7 +46,7 @@ type importFailure struct {
 
 // beginImport records the decision to take over the copy. mu is held.
 func (c *heldCopy) beginImport() error {
-	c.importState, c.stranger = importState{}, ""
+	c.importing, c.supervision.stranger = importState{}, ""
 	moved := c.facts.Moved
 	if c.r.own != nil && !c.facts.Provisional {
 		moved = c.r.own.watermark()
@@ -75,19 +75,19 @@ func (c *heldCopy) importSome() (more bool, err error) {
 	if err != nil {
 		problem = err.Error()
 	}
-	if problem != "" && c.importProblem == "" {
+	if problem != "" && c.importing.problem == "" {
 		c.r.o.Log.Warn("the failover of another nsqd's messages is blocked", "primary", c.facts.Address, "reason", problem)
 	}
-	c.importProblem = problem
+	c.importing.problem = problem
 	return more, err
 }
 
 func (c *heldCopy) importBatch() (more bool, err error) {
-	if c.order == nil { // first, so that the consumers of all queues can discover this nsqd
+	if c.importing.order == nil { // first, so that the consumers of all queues can discover this nsqd
 		if err := c.r.o.Queues.Create(c.store.ledger.queuesInUse()); err != nil {
 			return false, fmt.Errorf("create the queues: %w", err)
 		}
-		c.order = newImportOrder(c.store)
+		c.importing.order = newImportOrder(c.store)
 	}
 
 	if c.store.ledger.count() == 0 {
@@ -97,18 +97,18 @@ func (c *heldCopy) importBatch() (more bool, err error) {
 	if len(wanted) == 0 {
 		return false, blocked
 	}
-	batches, err := c.store.read(c.order.next(wanted, c.r.o.Queues.Awaited), min(limit, maxReadLimit))
+	batches, err := c.store.read(c.importing.order.next(wanted, c.r.o.Queues.Awaited), min(limit, maxReadLimit))
 	if err == nil && len(batches) == 0 { // the ledger lists messages that no segment has
 		err = errDamaged
 	}
 	if err != nil {
-		c.unreadable = c.unreadable || errors.Is(err, errDamaged)
+		c.importing.unreadable = c.importing.unreadable || errors.Is(err, errDamaged)
 		c.invalidate(err)
 		return false, err
 	}
 
 	batches = firstBytes(batches, limit)
-	c.order.record(batches)
+	c.importing.order.record(batches)
 	return true, cmp.Or(blocked, c.moveToQueues(batches))
 }
 
@@ -125,7 +125,7 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 		if tight {
 			o.Queues.Reclaim(queue)
 		}
-		switch f := c.failing[queue]; {
+		switch f := c.importing.failing[queue]; {
 		case a.unfinished.Empty(), c.leavesToPrimary(queue):
 		case o.Now().Before(f.until):
 			blocked = f.err
@@ -169,7 +169,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 			blocked = cmp.Or(blocked, c.postpone(queue, err))
 			continue
 		}
-		delete(c.failing, queue)
+		delete(c.importing.failing, queue)
 		var keys []idset.Range
 		for _, b := range parts[queue] {
 			keys, _ = keysOf(keys, b.Frames)
@@ -195,13 +195,13 @@ func (c *heldCopy) postpone(queue string, err error) error {
 	if isDiskFull(err) {
 		f.err = ErrNoSpace
 	} else {
-		f.delay = min(max(f.delay, 2*c.failing[queue].delay), maxImportRetry)
+		f.delay = min(max(f.delay, 2*c.importing.failing[queue].delay), maxImportRetry)
 	}
 	f.until = c.r.o.Now().Add(f.delay)
-	if c.failing == nil {
-		c.failing = make(map[string]importFailure)
+	if c.importing.failing == nil {
+		c.importing.failing = make(map[string]importFailure)
 	}
-	c.failing[queue] = f
+	c.importing.failing[queue] = f
 	return f.err
 }
 
@@ -213,7 +213,7 @@ func (c *heldCopy) endImport() error {
 	if err := c.update(func(f *copyFacts) { f.Importing, f.Imported = false, true }); err != nil {
 		return err
 	}
-	c.reclaimAll, c.pollAt, c.problem = true, time.Time{}, ""
+	c.supervision.reclaimAll, c.supervision.pollAt, c.supervision.problem = true, time.Time{}, ""
 	signal(c.r.wakeDisk)
 	signal(c.r.wakeFailover)
 	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd",
@@ -240,7 +240,7 @@ func (c *heldCopy) confirm() {
 		}
 	}
 	if (replicated || lost) && c.update(func(f *copyFacts) { f.Provisional = false }) == nil { // otherwise the next step tries again
-		c.pollAt = time.Time{}
+		c.supervision.pollAt = time.Time{}
 		signal(c.r.wakeFailover)
 	}
 }
@@ -320,7 +320,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		c.mu.Unlock()
 		_, errRegistry = r.o.Registry.Propose(ctx, proposal)
 		c.mu.Lock()
-		c.recorded = errRegistry == nil
+		c.supervision.recorded = errRegistry == nil
 	}
 
 	for more := true; more && ctx.Err() == nil; {

@@ -25,25 +25,25 @@ func (c *heldCopy) beginFailover(s replicaset.Status) error {
 	if err := c.beginImport(); err != nil {
 		return err
 	}
-	c.rebooting = s.Stopped || (c.facts.Left && c.facts.Instance == s.Instance)
-	c.demanded = make(map[string]bool)
+	c.importing.rebooting = s.Stopped || (c.facts.Left && c.facts.Instance == s.Instance)
+	c.importing.demanded = make(map[string]bool)
 	c.checkReboot(s)
 	return nil
 }
 
 // checkReboot stops expecting a primary that was replaced, or that cannot read the copy. mu is held.
 func (c *heldCopy) checkReboot(s replicaset.Status) {
-	if s.Replaced || c.stranger == s.Instance {
-		c.rebooting = false
+	if s.Replaced || c.supervision.stranger == s.Instance {
+		c.importing.rebooting = false
 	}
 }
 
 // leavesToPrimary reports whether the import of a queue is postponed. mu is held.
 func (c *heldCopy) leavesToPrimary(queue string) bool {
 	o := c.r.o
-	if !c.rebooting || c.order.classes[queue] <= largeQueue || o.Now().Sub(c.heard) >= rebootTime || !c.r.leavingSince().IsZero() {
+	if !c.importing.rebooting || c.importing.order.classes[queue] <= largeQueue || o.Now().Sub(c.heard) >= rebootTime || !c.r.leavingSince().IsZero() {
 		return false
 	}
-	c.demanded[queue] = c.demanded[queue] || o.Queues.Awaited(queue)
-	return !c.demanded[queue]
+	c.importing.demanded[queue] = c.importing.demanded[queue] || o.Queues.Awaited(queue)
+	return !c.importing.demanded[queue]
 }

@@ -4,12 +4,12 @@ package patch
 var replicationPatches = []patch{
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
-	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b.forRevision(l.remote.Revision)))
+	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
 			signal(l.urgent)`,
 		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
 
-	{"nsqd/internal/replication", `if isTopic(queue) && !l.remote.Taken {`,
-		`if isTopic(queue) && !l.remote.Taken || l.remote.Taken && defect.On(defect.IgnoreFailover) {`},
+	{"nsqd/internal/replication", `if isTopic(queue) && !l.merge.remote.Taken {`,
+		`if isTopic(queue) && !l.merge.remote.Taken || l.merge.remote.Taken && defect.On(defect.IgnoreFailover) {`},
 	after("nsqd/internal/replication", `func (l *Link) repeatDiscards(discards map[string]*idset.Set) {`,
 		`if defect.On(defect.IgnoreFailover) { return }`),
 	before("nsqd/internal/replication", "p.mu.Lock()\n\tp.holding = !empty",
