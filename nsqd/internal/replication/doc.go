@@ -1,5 +1,25 @@
 // Package replication keeps a second copy of an nsqd's unfinished messages on another nsqd.
 //
+// NSQ delivers at least once and in any order, so a duplicate is acceptable and a loss is not. Either
+// side can crash, lose a part of its disk or be restored from a backup, and messages leave a queue in
+// any order. A log offset therefore cannot describe what a copy has. This package compares sets of
+// message IDs instead, and resolves every doubt in favour of a duplicate. "Message replication" in
+// nsqd/DESIGN.md gives the reasons for the design.
+//
+// # Terms
+//
+// The primary is the nsqd that owns the messages. A holder is any nsqd with a copy of them, and the
+// replica is the holder that receives the changes. A Link is the primary's end of a connection to a
+// holder, and a Session is the holder's end. A key is a message ID as a number (package idset).
+//
+// The registry is the nsqlookupd cluster. Its record of a primary (replicaset.Config) lists the holders.
+// Both sides change the record with proposals, which fail if its epoch has changed since they read it.
+// In a failover, a holder imports its copy: it moves the messages into its own queues, under new IDs.
+// A hand-over is a failover that a leaving primary requests.
+//
+// "Required" refers to --copies-required=2, with which a publish fails unless a replica that the record
+// names has acknowledged it.
+//
 // # Invariants
 //
 //  1. A message that was acknowledged while the replica was in sync survives the loss or damage of
@@ -32,16 +52,6 @@
 // that is no longer the replica is merged without the stream, and may then delete its copy. After a
 // failover, a holder's ledger lists the messages as finished, so a returning primary drops them.
 //
-// Rarer states have a file each: a holder without disk space (space.go, link_trim.go), a primary
-// whose disk fails (primary_disk.go) or that falls silent (lease.go), a hand-over (handover.go), a
-// refused topic (authorize.go), and a slow link or disk (pulse.go). Publishes wait for a new replica in
-// primary_switchover.go, and a frozen or isolated primary stops delivering in primary_fence.go. The origins
-// of dead letters are in origins.go. Small and awaited queues come first (order.go), and a large backlog waits
-// for a rebooting primary (takeover_reboot.go).
-//
-// A hung disk on either side is in stall.go. A primary selects its replica in primary_candidates.go, and moves
-// it to a better placed nsqd in primary_move.go.
-//
 // A merge requires that both sides mean the same message by an ID. lineage.go checks that, and handles a copied
 // data directory whose process has run beside the original.
 //
@@ -50,6 +60,28 @@
 // Primary, Link, Replica and Session are state machines without goroutines, timers or sockets. They
 // reach the outside through Queues, Registry, Network and Disk, and are advanced by their Step
 // methods. Node runs them in an nsqd, and sim_test.go runs them deterministically from a seed.
+//
+// The files named primary* and link* belong to the primary. Those named replica* and store* belong to a
+// holder. Begin with primary.go, link_merge.go, replica_session.go and replica_failover.go. The rarer
+// states are in these files:
+//
+//	a holder without disk space          replica_space.go, link_trim.go
+//	a slow link or disk                  replica_pulse.go
+//	a backlog of a rebooting primary     replica_import_reboot.go
+//	a primary whose disk fails           primary_disk.go
+//	a frozen or isolated primary         primary_fence.go
+//	the selection of a replica           primary_candidates.go, primary_move.go
+//	publishes that wait for a replica    primary_switchover.go
+//	version 0.4.0 and earlier            link_legacy.go, replica_legacy.go
+//
+// These files each have one feature of both sides:
+//
+//	a hand-over                          handover.go
+//	a primary that falls silent          lease.go
+//	a hung disk                          stall.go
+//	a refused topic                      authorize.go
+//	the origins of dead letters          origins.go
+//	small and awaited queues first       order.go
 //
 // A refactoring must not change the hash of the simulation's events, which this command prints. The
 // simulation runs neither Node, the TCP network nor package legacy.
