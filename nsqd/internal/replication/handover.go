@@ -116,7 +116,9 @@ func (c *heldCopy) expectBatch() { c.importDue.Store(new(c.r.o.Now().Add(batchTi
 // copy.mu, which a batch can hold for longer than responseTimeout.
 func (s *Session) awaitsImport(now time.Time) bool {
 	due := s.copy.importDue.Load()
-	return s.handedOver != 0 && !s.handedNothing && s.hello.Revision > 0 && due != nil && now.Before(*due)
+	waiting := s.handedOver != 0 && !s.handedNothing && s.hello.Revision > 0
+	advancing := due != nil && now.Before(*due)
+	return waiting && advancing
 }
 
 // reportHandOver sets the flags of a response after a hand-over. copy.mu is held.
@@ -124,7 +126,7 @@ func (s *Session) reportHandOver(response []byte) error {
 	c, own := s.copy, s.r.own
 	f := &c.facts
 	switch {
-	case s.hello.Revision == 0, s.handedNothing:
+	case s.hello.Revision == 0, s.handedNothing: // that primary cannot wait, or has nothing to wait for
 	case f.Session != s.handedOver || !f.HandedOver || c.completeness != replicaset.Complete:
 		return busy("the hand-over was interrupted")
 	case !f.Imported, f.Provisional && (own == nil || own.mayReplicate()):

@@ -39,8 +39,8 @@ func leaseTime(takeoverAfter time.Duration) time.Duration {
 // renewalDue reports whether the primary must change its record to show that it works. mu is held.
 func (p *Primary) renewalDue() bool {
 	c := p.registry.config
-	return c.State != replicaset.InSync && c.State != replicaset.Single && len(c.Holders()) > 0 &&
-		p.o.Now().Sub(p.registry.reported) >= leaseTime(p.o.TakeoverAfter)/3
+	leased := c.State != replicaset.InSync && c.State != replicaset.Single && len(c.Holders()) > 0
+	return leased && p.o.Now().Sub(p.registry.reported) >= leaseTime(p.o.TakeoverAfter)/3
 }
 
 // A watch is a holder's series of reads of a primary's record.
@@ -53,7 +53,10 @@ type watch struct {
 
 // leased reports whether a working primary would renew the record s. mu is held.
 func (c *heldCopy) leased(s replicaset.Status) bool {
-	return c.facts.Renews && s.Epoch > 0 && s.State != replicaset.Single && (s.State != replicaset.InSync || s.Replica.ID == c.r.o.ID)
+	// A primary that is in sync renews nothing. If this nsqd is that replica, the lost link must change the record.
+	inSyncElsewhere := s.State == replicaset.InSync && s.Replica.ID != c.r.o.ID
+	hasRecord := s.Epoch > 0 && s.State != replicaset.Single
+	return c.facts.Renews && hasRecord && !inSyncElsewhere
 }
 
 // observe adds a read of the record to the watch. mu is held.

@@ -72,22 +72,22 @@ type heldCopy struct {
 	// Status requests do not need it.
 	mu           iolock.Mutex
 	facts        copyFacts
-	store        *store   // nil until it is loaded, and after damage was found
-	session      *Session // nil if the primary is not connected
-	heard        time.Time
+	store        *store                  // nil until it is loaded, and after damage was found
+	session      *Session                // nil if the primary is not connected
+	heard        time.Time               // the last accepted request of the primary; at first, when this value was created
 	contact      time.Time               // the last request of the primary, also a refused one
 	began        time.Time               // when the current session began
 	completeness replicaset.Completeness // as far as this process has seen
 	deleted      bool                    // it has no files
 	dropped      bool                    // it is no longer in Replica.copies
-	diskProblem  string
-	tight        bool // the copy is close to its limit
+	diskProblem  string                  // the last error of the store; empty after a successful load
+	tight        bool                    // the copy is close to its limit
 	supervision  supervision
 	importing    importState
 
 	// Guarded by Replica.mu.
 	status cluster.Kept
-	hidden bool
+	hidden bool // List omits the copy, because it was deleted or delivered
 }
 
 func (r *Replica) newCopy(primary string) *heldCopy {
@@ -231,8 +231,11 @@ func (c *heldCopy) endSession(clean bool) {
 	if s == nil {
 		return
 	}
-	if !s.hello.ReadOnly && !clean && !s.hello.Required && !c.facts.Whole && c.completeness == replicaset.Complete {
-		c.completeness = replicaset.Unknown // the primary may have continued alone
+	// After a broken stream, a primary continues alone, unless it requires a replica or has announced its exit.
+	broken := !s.hello.ReadOnly && !clean
+	mayContinueAlone := !s.hello.Required && !c.facts.Whole
+	if broken && mayContinueAlone && c.completeness == replicaset.Complete {
+		c.completeness = replicaset.Unknown
 	}
 	c.session, c.supervision.pollAt = nil, time.Time{}
 	c.granted.Store(0)
@@ -269,7 +272,8 @@ func (c *heldCopy) load() {
 	signal(c.r.wakeFailover)
 }
 
-// maintain does one round of StepDisk, and reports whether there is more to do at once.
+// maintain does one round of StepDisk: it loads the copy if necessary, ends a silent session, and syncs and
+// compacts the store. It reports whether there is more to do at once.
 func (c *heldCopy) maintain() (more bool) {
 	c.mu.Lock()
 	if c.store == nil && !c.deleted {
@@ -282,25 +286,34 @@ func (c *heldCopy) maintain() (more bool) {
 	if c.session != nil && c.session.pulse.silence(c.r.o.Now()) > sessionTimeout {
 		c.endSession(false)
 	}
-	s := c.store
-	if s == nil {
+	if c.store == nil { // the copy is deleted, or the load has failed
 		return false
 	}
+	// A primary that is in sync knows all these finishes. Those of a failover stay until it has applied them.
 	if c.session != nil && c.completeness == replicaset.Complete && !c.facts.Taken {
-		s.ledger.forget(memoryInSync)
+		c.store.ledger.forget(memoryInSync)
 	}
+	return c.syncAndReclaim()
+}
 
-	// The dead segments go only after the sync, which makes the records that replace them durable.
+// syncAndReclaim checks and syncs the store, and removes its dead segments. It reports whether a compaction has
+// more to do. After an error, the store is loaded again.
+//
+// mu is held, but is released during each fsync, so that the session continues. The store can be closed meanwhile.
+func (c *heldCopy) syncAndReclaim() (more bool) {
+	s := c.store
 	var dead []*segment
 	err := s.check()
 	if err == nil {
 		dead, err = s.prepareReclaim(c.supervision.reclaimAll, c.tight)
 		c.supervision.reclaimAll = false
 	}
+
+	// The dead segments go only after the sync, which makes the records that replace them durable.
 	if err == nil {
 		c.syncing.Lock()
 		sync := s.beginSync()
-		c.mu.Unlock() // the session continues meanwhile
+		c.mu.Unlock()
 		err = sync()
 		c.syncing.Unlock()
 		c.mu.Lock()
@@ -311,6 +324,8 @@ func (c *heldCopy) maintain() (more bool) {
 	if err == nil {
 		err = s.drop(dead)
 	}
+
+	// Their space counts as free only when a power failure can no longer restore them.
 	if err == nil && s.dropped > 0 {
 		c.mu.Unlock()
 		err = s.disk.SyncDir(s.dir)

@@ -11,6 +11,10 @@ import (
 	"nsqraft/internal/api/replicaset"
 )
 
+// A holder cannot tell a dead primary from an unreachable one, so the decisions in this file are safe in both
+// cases. A failover deletes no message: it moves the messages into this nsqd's queues, and a needless one only
+// causes duplicates. Timeouts may therefore start a failover, but never delete an unfinished message. That
+// requires the primary's permission, which the registry records (invariant 2 in doc.go).
 const (
 	// pollInterval is the interval at which a holder reads the record of a disconnected primary.
 	// idlePollInterval applies once the copy was delivered.
@@ -23,13 +27,13 @@ const (
 
 // supervision is what a holder remembers about a copy between two calls of StepFailover.
 type supervision struct {
-	pollAt      time.Time
+	pollAt      time.Time // earliest time of the next read of the record
 	watch       watch
 	primaryDown bool   // the last read of the record did not show a working primary
 	released    bool   // the copy was deleted although the record lists it
 	stranger    string // a process with the primary's ID that cannot merge the copy: its key or its lineage differs
 	recorded    bool   // the registry knows of this nsqd's failover
-	reclaimAll  bool
+	reclaimAll  bool   // the next StepDisk frees all dead segments, whatever the cost of a checkpoint
 	problem     string // why a failover is or would be blocked
 }
 
@@ -54,12 +58,14 @@ func (r *Replica) StepFailover(ctx context.Context) time.Duration {
 	for _, c := range r.sorted() {
 		c.supervise(ctx)
 		c.mu.Lock()
-		switch more, _ := c.importSome(); { // the status reports an error
+		more, _ := c.importSome() // the status reports an error
+		f := &c.facts
+		// A primary may be waiting for confirm: in a session, or at the end of its hand-over.
+		awaitsConfirm := f.Provisional && (c.session != nil || (f.HandedOver && r.o.Now().Sub(f.Changed) < time.Minute))
+		switch {
 		case more:
 			next = 0
-		case c.facts.Importing,
-			c.facts.Provisional && (c.session != nil || (c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute)),
-			c.orphaned():
+		case f.Importing, awaitsConfirm, c.orphaned():
 			next = min(next, retryInterval)
 		}
 		c.confirm()
@@ -73,25 +79,29 @@ func (c *heldCopy) orphaned() bool {
 	c.r.mu.Lock()
 	leaving := c.r.leaving
 	c.r.mu.Unlock()
-	if leaving.IsZero() || c.deleted || (c.store != nil && c.store.ledger.count() == 0) {
+	holdsNothing := c.deleted || (c.store != nil && c.store.ledger.count() == 0)
+	if leaving.IsZero() || holdsNothing {
 		return false
 	}
-	return c.facts.HandedOver || c.facts.Importing || c.facts.Left || !c.contact.After(leaving)
+	// A primary that has been in contact since then has its own messages, and has learned that it needs another replica.
+	primaryGone := c.facts.HandedOver || c.facts.Left || !c.contact.After(leaving)
+	return primaryGone || c.facts.Importing
 }
 
-// supervise asks the registry about a disconnected primary, and acts on the answer.
+// supervise reads the record of a disconnected or silent primary, decides what to do about its copy, and does it.
+// It releases mu during each request to the registry, so that the primary can return meanwhile.
 func (c *heldCopy) supervise(ctx context.Context) {
 	o := c.r.o
 	c.mu.Lock()
-	now, session := o.Now(), c.facts.Session
-	if (c.session != nil && c.session.pulse.silence(now) < quietTime) || (c.store == nil && !c.deleted) {
+	now := o.Now()
+	session := c.facts.Session
+	responsive := c.session != nil && c.session.pulse.silence(now) < quietTime
+	loading := c.store == nil && !c.deleted
+	if responsive || loading {
 		c.mu.Unlock()
 		return
 	}
-
-	// These imports do not depend on the registry, so they also begin while it is unavailable.
-	if c.session == nil && !c.facts.Importing && !c.facts.Imported &&
-		(c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
+	if c.importsWithoutRegistry(now) {
 		c.explain(c.beginImport())
 	}
 	due := !now.Before(c.supervision.pollAt)
@@ -111,69 +121,108 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	}
 	c.supervision.pollAt = now.Add(pollInterval)
 	if err != nil {
-		c.supervision.watch.read = time.Time{}
-		if c.session == nil && o.Now().Sub(c.r.opened) > startupTime {
-			c.supervision.primaryDown = o.Now().Sub(c.heard) > minSilence
-			c.explain(err)
-		}
+		c.readFailed(err)
 		return
 	}
 
+	// The record of a silent primary is only observed, so that its lease already runs when the session times out.
 	c.observe(status, o.Now())
 	if c.session != nil {
 		return
 	}
 
 	c.supervision.primaryDown = !c.primaryWorks(status, o.Now())
-	c.supervision.recorded = c.supervision.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
-	c.checkReboot(status)
-	act, why := c.decide(status, o.Now())
-	proposal := replicaset.Proposal{
-		Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self,
-		Failover: c.failover(status),
+	if status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID {
+		c.supervision.recorded = true // also after a restart, or if the response to the proposal was lost
 	}
+	c.checkReboot(status)
+
+	act, blocked := c.decide(status, o.Now())
+	if act != wait {
+		c.execute(ctx, act, status, self)
+		return
+	}
+	if c.facts.Imported {
+		c.supervision.pollAt = o.Now().Add(idlePollInterval)
+	}
+	c.explain(blocked)
+}
+
+// importsWithoutRegistry reports whether an import must begin that needs no quorum. Either the primary has
+// requested it, or this nsqd is leaving and would take the last copy with it (invariant 3). mu is held.
+func (c *heldCopy) importsWithoutRegistry(now time.Time) bool {
+	if c.session != nil || c.facts.Importing || c.facts.Imported {
+		return false
+	}
+	return c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)
+}
+
+// readFailed handles a failed read of the record. It only updates the status: a failover for which the primary
+// has not asked waits for the registry. mu is held.
+func (c *heldCopy) readFailed(err error) {
+	o := c.r.o
+	c.supervision.watch.read = time.Time{} // the primary may not reach the registry either, so its lease starts again
+	if c.session == nil && o.Now().Sub(c.r.opened) > startupTime {
+		c.supervision.primaryDown = o.Now().Sub(c.heard) > minSilence
+		c.explain(err)
+	}
+}
+
+// execute performs an action other than wait, which decide has chosen for the record s. mu is held, but is
+// released during a proposal.
+func (c *heldCopy) execute(ctx context.Context, act action, s replicaset.Status, self replicaset.Member) {
+	var err error
 	switch act {
-	case wait:
-		if c.facts.Imported {
-			c.supervision.pollAt = o.Now().Add(idlePollInterval)
-		}
 	case inherit:
-		why = c.beginImport()
+		err = c.beginImport()
 	case discard:
-		why = c.delete("deleting an obsolete copy of another nsqd's messages")
+		err = c.delete("deleting an obsolete copy of another nsqd's messages")
 	case forget:
 		c.drop()
+	default:
+		proposal := c.proposalFor(act, s, self)
+		session := c.facts.Session
+		c.mu.Unlock()
+		_, err = c.r.o.Registry.Propose(ctx, proposal)
+		c.mu.Lock()
+		if primaryReturned := c.session != nil || c.facts.Session != session; primaryReturned {
+			return // it keeps its messages, even if the registry has accepted a failover
+		}
+		if err == nil && proposal.Kind == replicaset.FailOver {
+			c.supervision.recorded = true
+			if act == failOver { // with announce, the import has already begun
+				err = c.beginFailover(s)
+			}
+		}
+	}
+
+	// One action often leads to another, and a conflict only means that s was outdated. Both call for a new decision.
+	if err == nil || errors.Is(err, replicaset.ErrConflict) {
+		err = nil
+		c.supervision.pollAt = time.Time{}
+		signal(c.r.wakeFailover)
+	}
+	c.explain(err)
+}
+
+// proposalFor returns the proposal for an action that changes the record s. mu is held.
+func (c *heldCopy) proposalFor(act action, s replicaset.Status, self replicaset.Member) replicaset.Proposal {
+	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: s.Epoch, Member: self, Failover: c.failover(s)}
+	switch act {
 	case report:
 		proposal.Kind = replicaset.Report
 	case failOver, announce:
-		proposal.Kind, proposal.Forced = replicaset.FailOver, act == announce || c.orphaned() || status.Running || status.Stopped
+		proposal.Kind = replicaset.FailOver
+		// The registry refuses the failover of a registered or stopped primary unless it is forced. decide has
+		// already waited for the lease of the former, and for the stop delay of the latter.
+		cannotWait := act == announce || c.orphaned()
+		proposal.Forced = cannotWait || s.Running || s.Stopped
 	case progress:
 		proposal.Kind = replicaset.Progress
 	case release:
 		proposal.Kind = replicaset.Release
 	}
-
-	// The primary can return while mu is released, and then keeps its messages.
-	if proposal.Kind != "" {
-		c.mu.Unlock()
-		_, why = o.Registry.Propose(ctx, proposal)
-		c.mu.Lock()
-		if c.session != nil || c.facts.Session != session {
-			return
-		}
-	}
-	if why == nil && proposal.Kind == replicaset.FailOver {
-		c.supervision.recorded = true
-		if act == failOver {
-			why = c.beginFailover(status)
-		}
-	}
-
-	if errors.Is(why, replicaset.ErrConflict) || (why == nil && act != wait) {
-		c.supervision.pollAt, why = time.Time{}, nil
-		signal(c.r.wakeFailover)
-	}
-	c.explain(why)
+	return proposal
 }
 
 func (r *Replica) leavingSince() time.Time {
@@ -190,40 +239,60 @@ var (
 		"To deliver its messages, run nsqctl nsqd failover with the primary's address")
 )
 
-// decide returns the action for the copy of a disconnected primary. With wait, the error explains
-// why a failover is blocked. Timeouts only lead to proposals, which the registry may refuse. mu is
-// held.
+// decide returns the action for the copy of a disconnected primary whose record is s, and changes nothing. With
+// wait, the error explains why a failover is blocked. It returns discard only if the copy has no unfinished
+// message or the primary has declared it obsolete (invariant 2). mu is held.
 func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
-	f, self := &c.facts, c.r.o.ID
+	f := &c.facts
+	self := c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		if obsolete >= 0 || (s.Holds(self) && (!s.Running || c.supervision.released)) {
+		// The record must not list a copy that no longer exists. A running primary may be about to send one,
+		// so its record stays unless this nsqd has given up the copy on purpose.
+		wronglyListed := s.Holds(self) && (!s.Running || c.supervision.released)
+		if obsolete >= 0 || wronglyListed {
 			return release, nil
 		}
 		return forget, nil
 	}
-	if c.store == nil {
+	if c.store == nil { // damage was found during the read of the record
 		return wait, nil
 	}
 
 	empty := c.store.ledger.count() == 0
+	noRecord := s.Epoch == 0
+	silence := now.Sub(c.heard) // at most the age of this process
+	superseded := obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session
+	abandoned := !s.Running && now.Sub(f.Changed) > replicaset.Retention && silence > idlePollInterval
 	switch {
-	case obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session && !f.Importing,
-		empty && !s.Running && now.Sub(f.Changed) > replicaset.Retention && now.Sub(c.heard) > idlePollInterval:
+	case superseded && !f.Importing:
+		// The primary has merged the copy, and a successor has then synced all messages unless replication is
+		// disabled. Each session that can add messages changes the session number, so the copy has gained none since.
+		return discard, nil
+	case empty && abandoned:
+		// The copy has only finishes, which spare a returning primary some duplicates. They are not kept for ever.
 		return discard, nil
 	case f.Importing || (f.Imported && empty):
 		return c.decideAfterFailover(s), nil
-	case s.Epoch == 0 && empty && !s.Running && now.Sub(c.heard) > time.Minute:
+
+	case noRecord && empty && !s.Running && silence > time.Minute:
+		// No message is lost, and without a record no primary would visit the copy to merge its finishes.
 		return discard, nil
-	case s.Epoch == 0 && empty:
+	case noRecord && empty:
 		return wait, nil
-	case s.Epoch == 0:
+	case noRecord:
+		// The primary may be working in another cluster, so only an operator can tell that it is lost.
 		return wait, errNoRecord
-	case c.supervision.stranger == s.Instance: // the registered primary cannot read this copy
+
+	case c.supervision.stranger == s.Instance:
+		// The process that has the record can never merge this copy, so no other nsqd will deliver its messages.
+		// That process works, and so the record must not show a failover.
 		return inherit, nil
 	case c.supervision.primaryDown && c.failoverDue(s, now):
+		// This is only a proposal. It fails if the primary has changed its record since s was read.
 		return failOver, nil
 	case !s.Holds(self):
+		// A primary merges only listed copies, and only a merged copy becomes obsolete.
 		return report, nil
 	case s.State == replicaset.Single && now.Sub(s.Changed) > time.Minute:
 		return wait, errRetired
@@ -231,44 +300,61 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	return wait, nil
 }
 
+// decideAfterFailover is decide for a copy whose import has begun. Its actions only bring the record s up to
+// date. The copy stays, because a returning primary learns from its finishes which messages were taken over.
+// mu is held.
 func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
-	f, self := &c.facts, c.r.o.ID
-	sameProcess := f.Instance == s.Instance || f.Instance == ""
-	switch recorded := s.Failover; {
+	f := &c.facts
+	self := c.r.o.ID
+	sameProcess := f.Instance == s.Instance || f.Instance == "" // a converted or damaged copy names no process
+	primaryGone := c.supervision.primaryDown || f.HandedOver
+	recorded := s.Failover
+	recordLags := f.Imported && (!recorded.Imported || recorded.Replicated != !f.Provisional)
+	switch {
 	case s.Epoch == 0:
-	case !c.supervision.recorded && sameProcess && (c.supervision.primaryDown || f.HandedOver):
+		return wait // only a primary can create a record
+	case !c.supervision.recorded && sameProcess && primaryGone:
+		// The import has begun without the registry. A failover in the record would fence a primary that
+		// works or has restarted, which learns of the import through a merge instead.
 		return announce
 	case !s.Holds(self) && s.Running:
-		return report
-	case recorded.By.ID == self && f.Imported && (!recorded.Imported || recorded.Replicated == f.Provisional):
+		return report // the primary merges only listed copies
+	case recorded.By.ID == self && recordLags:
 		return progress
 	}
 	return wait
 }
 
-// failoverDue reports whether to propose the failover of a primary that does not work. mu is held.
+// failoverDue reports whether to propose the failover of a primary that does not work. The delay only avoids
+// the duplicates of a needless failover, so no choice of it can lose a message. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
+	// No delay applies if another holder has already waited, a new data directory has replaced the primary's,
+	// or this nsqd is leaving with what may be the last copy.
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}
+
+	// The delay counts from the primary's last sign of life.
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
 	if !inSync && c.supervision.watch.alive.After(since) { // the primary continued without this holder
 		since = c.supervision.watch.alive
 	}
-	left, delay := s.Stopped, s.TakeoverAfter
+
+	// The record and the copy each describe a process of the primary. The later process counts.
+	stopped, delay := s.Stopped, s.TakeoverAfter
 	switch f := &c.facts; {
-	case f.Instance == s.Instance:
-		left, delay = left || f.Left, f.TakeoverAfter
+	case f.Instance == s.Instance: // its graceful stop may have reached only one of them
+		stopped, delay = stopped || f.Left, f.TakeoverAfter
 	case f.Epoch >= s.Epoch: // the record was restored from a backup, or has missed the primary's last start
-		left, delay = f.Left, f.TakeoverAfter
+		stopped, delay = f.Left, f.TakeoverAfter
 	}
-	if left {
+	if stopped {
 		delay = c.facts.TakeoverAfterStop
 	} else {
 		delay = c.unannouncedDelay(delay)
 	}
-	return delay > 0 && now.Sub(since) > delay
+	return delay > 0 && now.Sub(since) > delay // a delay of 0 disables the automatic failover
 }
 
 // unannouncedDelay returns the failover delay for a primary whose stop is not recorded. That is afterCrash,
@@ -288,7 +374,9 @@ func (c *heldCopy) failover(s replicaset.Status) replicaset.Failover {
 		Completeness: c.completeness, HandedOver: f.HandedOver,
 		Messages: f.Messages, Imported: f.Imported, Replicated: f.Imported && !f.Provisional,
 	}
-	if o.Completeness == replicaset.Complete && !f.HandedOver && (f.Instance != s.Instance || f.Epoch > s.Epoch) {
+	// If the record is of another process or was restored, it cannot tell whether the primary continued alone.
+	recordDiffers := f.Instance != s.Instance || f.Epoch > s.Epoch
+	if o.Completeness == replicaset.Complete && !f.HandedOver && recordDiffers {
 		o.Completeness = replicaset.Unknown
 	}
 	if c.importing.unreadable {
@@ -333,7 +421,8 @@ func (c *heldCopy) delete(reason string) error {
 	return nil
 }
 
-// release is delete for a copy that the record does not list as obsolete. mu is held.
+// release is delete for a copy that the record does not list as obsolete. Its callers are the two exceptions in
+// invariant 2: an operator, and a primary that has just read all of its messages. mu is held.
 func (c *heldCopy) release(reason string) error {
 	c.endSession(false)
 	err := c.delete(reason)

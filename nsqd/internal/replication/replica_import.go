@@ -59,18 +59,24 @@ func (c *heldCopy) beginImport() error {
 // importSome takes over one batch if an import is in progress, and reports whether it can continue at
 // once. The error is the reason why some messages wait. mu is held.
 func (c *heldCopy) importSome() (more bool, err error) {
+	// A session means that the primary is back, and delivers the rest.
 	if !c.facts.Importing || c.store == nil || c.session != nil {
-		if !c.facts.HandedOver || c.store == nil { // otherwise the import may be about to begin
+		// A primary in a hand-over waits as long as importDue is set; see awaitsImport.
+		aboutToBegin := c.facts.HandedOver && c.store != nil
+		if !aboutToBegin {
 			c.importDue.Store(nil)
 		}
 		return false, nil
 	}
+
 	c.expectBatch()
 	defer c.publish()
 	more, err = c.importBatch()
 	if !more {
 		c.importDue.Store(nil)
 	}
+
+	// Only the start of a blockage is logged. The status has its current reason.
 	problem := ""
 	if err != nil {
 		problem = err.Error()
@@ -82,6 +88,7 @@ func (c *heldCopy) importSome() (more bool, err error) {
 	return more, err
 }
 
+// importBatch does the work of importSome, and ends the import when the copy has no unfinished message. mu is held.
 func (c *heldCopy) importBatch() (more bool, err error) {
 	if c.importing.order == nil { // first, so that the consumers of all queues can discover this nsqd
 		if err := c.r.o.Queues.Create(c.store.ledger.queuesInUse()); err != nil {
@@ -142,11 +149,12 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 	return wanted, s.spare(), blocked
 }
 
-// moveToQueues moves messages from the copy into this nsqd's queues. It returns the error of the first
-// queue that failed. mu is held.
+// moveToQueues moves messages from the copy into this nsqd's queues. It finishes a message in the copy only after
+// its queue has stored it durably (invariant 2). It returns the error of the first queue that failed. mu is held.
 func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	parts := ByQueue(batches)
 	failed := make(QueueErrors)
+	// A dead letter waits until its source topic exists here. Queues without dead letters continue.
 	if err := c.createSources(batches); err != nil {
 		for _, b := range batches {
 			if b.Origins {
@@ -156,6 +164,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 		batches = slices.DeleteFunc(batches, func(b Batch) bool { return failed[b.Queues[0]] != nil })
 	}
 
+	// The error of Import concerns either the queues that it lists, or all of them.
 	errAll := c.r.o.Queues.Import(batches)
 	if some, ok := errors.AsType[QueueErrors](errAll); ok {
 		maps.Copy(failed, some)
@@ -180,6 +189,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 		return blocked
 	}
 
+	// confirm waits until this nsqd's own replica has acknowledged the stream up to this position.
 	if c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
@@ -221,28 +231,34 @@ func (c *heldCopy) endImport() error {
 	return nil
 }
 
-// confirm lets the primary drop the imported messages once they have a second copy. If this nsqd may
-// have lost some before that, it withdraws its finishes, so that the primary keeps them. mu is held.
+// confirm ends the provisional state of an import that is no longer running. It lets the primary drop the imported
+// messages once they have a second copy. If this nsqd may have lost some before that, it withdraws its finishes,
+// so that the primary keeps them (invariant 1). mu is held.
 func (c *heldCopy) confirm() {
 	if !c.facts.Provisional || c.facts.Importing || c.store == nil {
 		return
 	}
-	replicated, lost := true, false
+	replicated, lost := true, false // an nsqd without a Primary promises no second copy
 	if c.r.own != nil {
 		replicated, lost = c.r.own.replicated(c.facts.Moved)
 	}
+	if !replicated && !lost {
+		return
+	}
+
 	if lost {
-		c.endSession(false)
+		c.endSession(false) // its greeting has listed the finishes, which the primary would now apply
 		c.completeness = replicaset.Incomplete
 		if err := c.forgetFinishes(); err != nil {
 			c.invalidate(err)
 			return
 		}
 	}
-	if (replicated || lost) && c.update(func(f *copyFacts) { f.Provisional = false }) == nil { // otherwise the next step tries again
-		c.supervision.pollAt = time.Time{}
-		signal(c.r.wakeFailover)
+	if c.update(func(f *copyFacts) { f.Provisional = false }) != nil {
+		return // the next step tries again
 	}
+	c.supervision.pollAt = time.Time{} // the record is to show the progress
+	signal(c.r.wakeFailover)
 }
 
 // forgetFinishes rewrites the copy without its finished messages and their IDs. mu is held.
@@ -290,8 +306,9 @@ func (l ledger) queuesOf(topics map[string]bool) (queues []Queue) {
 	return queues
 }
 
-// Takeover delivers the copy of a disconnected primary, whether or not the registry agrees. It
-// returns the number of messages, counted per channel. After an error, StepFailover continues.
+// Takeover delivers the copy of a disconnected primary at an operator's request, whether or not the registry
+// agrees. If the primary is still working, that causes duplicates, but no loss. It returns the number of
+// messages, counted per channel. After an error, StepFailover continues an import that has begun.
 func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64, err error) {
 	status, errRegistry := r.o.Registry.Get(ctx, primary)
 	self := r.o.member()
@@ -300,8 +317,9 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		return 0, ErrNoCopy
 	}
 	defer c.mu.Unlock()
+	delivered := c.store != nil && c.facts.Imported && c.store.ledger.count() == 0
 	switch {
-	case c.deleted, c.store != nil && c.facts.Imported && c.store.ledger.count() == 0:
+	case c.deleted, delivered:
 		return 0, ErrNoCopy
 	case c.session != nil:
 		return 0, ErrConnected
@@ -309,6 +327,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		return 0, errNotLoaded
 	}
 
+	// Unlike an automatic failover, the import begins before the proposal, whose result cannot stop it.
 	if err := c.beginImport(); err != nil {
 		return 0, err
 	}
@@ -328,6 +347,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		c.mu.Unlock() // lets a returning primary in
 		c.mu.Lock()
 	}
+	// An import that has stopped early without an error was cancelled, or was ended by a returning primary.
 	if err == nil && !c.facts.Imported {
 		if err = ctx.Err(); err == nil {
 			err = ErrConnected

@@ -41,7 +41,11 @@ func (c *heldCopy) checkReboot(s replicaset.Status) {
 // leavesToPrimary reports whether the import of a queue is postponed. mu is held.
 func (c *heldCopy) leavesToPrimary(queue string) bool {
 	o := c.r.o
-	if !c.importing.rebooting || c.importing.order.classes[queue] <= largeQueue || o.Now().Sub(c.heard) >= rebootTime || !c.r.leavingSince().IsZero() {
+	expected := c.importing.rebooting && o.Now().Sub(c.heard) < rebootTime
+	if !expected || c.importing.order.classes[queue] <= largeQueue {
+		return false
+	}
+	if !c.r.leavingSince().IsZero() { // the copy would leave with this nsqd
 		return false
 	}
 	c.importing.demanded[queue] = c.importing.demanded[queue] || o.Queues.Awaited(queue)

@@ -24,7 +24,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	c := r.acquire(a.Primary, true)
 	defer c.mu.Unlock()
 	defer c.publish()
-	fresh := c.deleted
+	fresh := c.deleted // there is no copy in format 2 yet
 	if c.store == nil && !fresh {
 		return errNotLoaded
 	}
@@ -32,8 +32,10 @@ func (r *Replica) Adopt(a Adoption) error {
 	// The new session number keeps an earlier Obsolete from matching, which would delete the additions.
 	c.endSession(false)
 	err := c.create(func(f *copyFacts) {
-		f.Session, f.Taken, f.Imported = r.o.Random(), f.Taken || len(a.Taken) > 0, false
-		if fresh {
+		f.Session = r.o.Random()
+		f.Taken = f.Taken || len(a.Taken) > 0
+		f.Imported = false // an earlier import has not covered the additions
+		if fresh {         // otherwise the existing facts stay
 			f.Address, f.TakeoverAfter = a.Address, a.TakeoverAfter
 		}
 	})
@@ -43,7 +45,7 @@ func (r *Replica) Adopt(a Adoption) error {
 
 	var records []record
 	for _, q := range a.Queues {
-		if c.store.ledger[q.Name] == nil {
+		if c.store.ledger[q.Name] == nil { // the record would reset the flags of a known queue
 			records = append(records, record{kind: recordQueue, queues: []string{q.Name}})
 		}
 	}
@@ -57,7 +59,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	if err := c.store.write(records...); err != nil {
 		return err
 	}
-	if err = c.sync(); err != nil {
+	if err = c.sync(); err != nil { // the caller deletes the older copy after a success
 		c.invalidate(err)
 	}
 	return err

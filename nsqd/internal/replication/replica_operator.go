@@ -58,35 +58,39 @@ func (r *Replica) Discard(m Removal) cluster.Discarded {
 	return result
 }
 
-// discard applies a removal to the copy. found reports that it has such a queue. mu is held.
+// discard applies a removal to the copy of a disconnected primary, as an explicit finish of its messages
+// (invariant 2). It returns their number. found reports that the removal changes a copy that a failover would
+// deliver. mu is held.
 func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
-	if c.deleted || c.dropped || c.streaming() {
+	if c.deleted || c.dropped || c.streaming() { // a connected primary sends the removal itself
 		return 0, false, nil
-	} else if c.store == nil {
+	}
+	if c.store == nil {
 		return 0, false, errNotLoaded
 	}
 
 	var records []record
-	inTopic := false
+	inTopic := false // some of the messages are in a topic's own queue
 	for _, queue := range c.store.ledger.names() {
 		a := c.store.ledger[queue]
 		if !m.covers(queue) {
 			continue
 		}
-		messages, inTopic = messages+a.unfinished.Count(), inTopic || (isTopic(queue) && !a.unfinished.Empty())
+		messages += a.unfinished.Count()
+		inTopic = inTopic || (isTopic(queue) && !a.unfinished.Empty())
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, slices.Collect(a.unfinished.All())))
 		if m.Delete && !a.deleted() {
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
 		}
 	}
-	found = len(records) > 0 && c.store.ledger.count() > 0
+	found = len(records) > 0 && c.store.ledger.count() > 0 // the failover of an empty copy creates no queue
 	if !found || m.DryRun {
 		return messages, found, nil
 	}
 
 	defer c.publish()
-	c.endSession(false)
-	if inTopic { // otherwise the primary would keep them; see Link.applyFinishes
+	c.endSession(false) // a primary learns a holder's finishes only from a greeting
+	if inTopic {        // otherwise the primary would keep them; see Link.applyFinishes
 		if err := c.update(func(f *copyFacts) { f.Taken = true }); err != nil {
 			return 0, true, err
 		}

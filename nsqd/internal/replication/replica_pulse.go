@@ -41,7 +41,8 @@ func (s *Session) Progress() []byte {
 	p, now := &s.pulse, s.r.o.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.enabled && (now.Before(p.handling) || (p.receiving && now.Sub(p.heard) < receiveTime)) {
+	arriving := p.receiving && now.Sub(p.heard) < receiveTime
+	if p.enabled && (now.Before(p.handling) || arriving) {
 		return s.flagStall(make([]byte, responseHeader))
 	}
 	return nil

@@ -83,23 +83,14 @@ func (s *Session) Close(byPeer bool) {
 	}
 }
 
-// greet handles the first request, and appends the summary to response.
+// greet handles the first request. It makes this session the copy's only one, and appends the summary to response.
 func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]byte, error) {
-	h, o := &s.hello, s.r.o
-	switch {
-	case kind != requestHello, json.Unmarshal(payload, h) != nil, !replicaset.ValidID(h.Primary), h.Key == "":
-		return nil, errors.New("the first request is not a valid greeting")
-	case h.To != "" && h.To != o.ID:
-		return nil, errors.New("another nsqd has this address now")
-	case h.Primary == o.ID:
-		return nil, errors.New("this nsqd has the same ID (copies.id); was a data path copied?")
-	case o.Legacy != nil && o.Legacy.Converting(h.Primary):
-		return nil, busy("this nsqd is converting its copy from an earlier version")
-	case o.diskHangs():
-		return nil, datadir.ErrHung
+	if err := s.readHello(kind, payload); err != nil {
+		return nil, err
 	}
 
-	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime))
+	h, o := &s.hello, s.r.o
+	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime)) // acquire may wait for a batch of an import
 	c := s.r.acquire(h.Primary, true)
 	defer c.mu.Unlock()
 	defer c.publish()
@@ -107,11 +98,12 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 		return nil, err
 	}
 
+	// The primary has given up any earlier session. Even a refused greeting shows that it is alive; see orphaned.
 	c.endSession(false)
 	c.contact = o.Now()
-	full := s.checkRoom(c)
-	if !h.ReadOnly {
-		if err := cmp.Or(s.r.accepting(), full); err != nil {
+	errFull := s.checkRoom(c)
+	if !h.ReadOnly { // a read-only session adds nothing, so a draining or full nsqd accepts it
+		if err := cmp.Or(s.r.accepting(), errFull); err != nil {
 			return nil, err
 		}
 		if err := s.beginWriting(c); err != nil {
@@ -124,21 +116,52 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	}
 
 	s.pulse.beat(h, o.Now(), time.Time{})
-	s.copy, c.session, c.heard, c.supervision.problem, c.supervision.primaryDown = c, s, o.Now(), "", false
+	s.copy, c.session = c, s
+	c.heard, c.supervision.problem, c.supervision.primaryDown = o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
+	return s.appendSummary(response, errFull != nil), nil
+}
 
+// readHello decodes the first request into s.hello. It returns the refusals that do not depend on the copy.
+func (s *Session) readHello(kind requestKind, payload []byte) error {
+	h, o := &s.hello, s.r.o
+	switch {
+	case kind != requestHello, json.Unmarshal(payload, h) != nil, !replicaset.ValidID(h.Primary), h.Key == "":
+		return errors.New("the first request is not a valid greeting")
+	case h.To != "" && h.To != o.ID:
+		return errors.New("another nsqd has this address now")
+	case h.Primary == o.ID:
+		return errors.New("this nsqd has the same ID (copies.id); was a data path copied?")
+	case o.Legacy != nil && o.Legacy.Converting(h.Primary): // a short wait spares the primary a resend of its backlog
+		return busy("this nsqd is converting its copy from an earlier version")
+	case o.diskHangs(): // see stall.go
+		return datadir.ErrHung
+	}
+	return nil
+}
+
+// appendSummary appends the summary of the copy to response. full means that the copy has no room for the stream,
+// which only a read-only session survives. copy.mu is held.
+func (s *Session) appendSummary(response []byte, full bool) []byte {
+	c, o := s.copy, s.r.o
 	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
 	if c.store == nil { // a read-only session without a copy
-		c.supervision.released = full != nil
-		return appendWithHeader(response, own), nil
+		c.supervision.released = full // no new copy fits, so decide removes this nsqd from the record
+		return appendWithHeader(response, own)
 	}
-	own.Full = full != nil
-	if own.Full {
-		own.Surplus = (c.facts.Partial && !h.Required) || c.store.ledger.count() == 0 || c.yields(h)
-		c.tight, c.store.finishes = true, c.store.finishes || !c.tight
+
+	if full {
+		own.Full = true
+		// Surplus is only a request. The primary releases the copy after it has read all of its own messages.
+		protectsNoPublish := c.facts.Partial && !s.hello.Required
+		own.Surplus = protectsNoPublish || c.store.ledger.count() == 0 || c.yields(&s.hello)
+		if !c.tight { // the lower tolerance for waste calls for a new search for segments to compact
+			c.tight = true
+			c.store.finishes = true
+		}
 	}
-	return c.store.ledger.appendTo(appendWithHeader(response, own), recordQueue, recordFinish, recordUnfinished), nil
+	return c.store.ledger.appendTo(appendWithHeader(response, own), recordQueue, recordFinish, recordUnfinished)
 }
 
 // checkRoom returns an error unless the copy can hold the primary's messages. c.mu is held.
@@ -150,13 +173,14 @@ func (s *Session) checkRoom(c *heldCopy) error {
 	return s.r.checkRoom(size, bytes)
 }
 
-// admit returns an error unless the client may use the copy. c.mu is held.
+// admit returns an error unless the client may use the copy. A session can read and finish every message, so the
+// client must have the permissions for their topics, and must be the primary that has sent them. c.mu is held.
 func (s *Session) admit(c *heldCopy) error {
-	if c.deleted {
+	if c.deleted { // there is nothing to protect
 		return nil
 	}
 	if c.store == nil {
-		if c.diskProblem != "" {
+		if c.diskProblem != "" { // waiting would not help, so the primary is to try another nsqd
 			return errors.New(c.diskProblem)
 		}
 		return busy("this nsqd is loading its copy")
@@ -170,11 +194,14 @@ func (s *Session) admit(c *heldCopy) error {
 		}
 	}
 
-	guarded := c.facts.KeyHash != "" && (c.store.ledger.count() > 0 || c.session != nil)
-	if known := c.facts.KeyHash; guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
-		c.supervision.stranger = s.hello.Instance
+	// An empty and unused copy accepts a new key, so that a primary that has lost copies.key is not locked out.
+	known := c.facts.KeyHash
+	guarded := known != "" && (c.store.ledger.count() > 0 || c.session != nil)
+	if guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
+		c.supervision.stranger = s.hello.Instance // see decide
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
+	// A process may replace its own session. A restarted one retries until its predecessor's session has timed out.
 	if other := c.session; other != nil && other.hello.Instance != s.hello.Instance {
 		return busy(otherProcessText)
 	}
@@ -211,14 +238,17 @@ func (c *heldCopy) flag(response []byte) {
 	}
 }
 
-// serve handles a request after the greeting.
+// serve handles a request after the greeting. It completes response, which has only its header so far.
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
 	now := s.r.o.Now()
+	// During a hand-over, the primary polls with heartbeats. They must not wait for copy.mu, which the import holds.
 	if kind == requestRecords && s.awaitsImport(now) {
 		response[8] |= flagPending | flagProvisional
 		return response, nil
 	}
-	if kind != requestRecords || s.r.o.SyncWrites || len(payload) == 0 { // a heartbeat can wait for StepDisk's I/O
+	// A request that may wait for the disk counts as progress. A heartbeat can wait for StepDisk's I/O.
+	mayWaitForDisk := kind != requestRecords || s.r.o.SyncWrites || len(payload) == 0
+	if mayWaitForDisk {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
 	}
 
@@ -229,7 +259,8 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	records, refused, err := s.authorize(all)
 	if err != nil {
 		return nil, err
-	} else if len(records) < len(all) {
+	}
+	if len(records) < len(all) { // the store writes the payload as it is
 		payload = encodeRecords(records)
 	}
 
@@ -237,42 +268,57 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flag(response)
-	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 { // the copy no longer changes
+	// A hand-over has ended the session's use of the copy, but its primary still polls for the result.
+	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
 		return response, s.reportHandOver(response)
-	} else if c.session != s {
+	}
+	if c.session != s { // it has timed out or was replaced; the next greeting reports what has changed since
 		return nil, busy("the session has ended")
 	}
+
 	c.heard, c.contact = now, now
 	switch {
-	case kind == requestFetch && c.store != nil:
+	case kind == requestFetch && c.store != nil: // a read-only session may have no copy, and trim then refuses
 		return s.fetch(response, records)
 	case s.hello.ReadOnly:
 		return response, s.trim(kind, records)
 	}
+	return s.serveStream(response, kind, payload, records, refused)
+}
 
+// serveStream is serve for a request that changes the copy. records and payload omit the messages of the refused
+// topics. A copy that has missed any message counts as incomplete until it is verified again. copy.mu is held.
+func (s *Session) serveStream(response []byte, kind requestKind, payload []byte, records []record, refused refusals) ([]byte, error) {
+	c := s.copy
 	if refused != nil {
-		s.gap, c.completeness = true, replicaset.Incomplete
+		s.gap = true
+		c.completeness = replicaset.Incomplete
 	}
 	if refused != nil || (kind == requestSync && s.gap) {
 		response[8] |= flagRefused
 	}
-	if err = s.r.accepting(); err == nil && c.yields(&s.hello) {
+
+	err := s.r.accepting() // a failed or draining replica acknowledges nothing (invariant 3)
+	if err == nil && c.yields(&s.hello) {
 		err = errCrowded
-	} else if err == nil {
+	}
+	if err == nil {
 		err = s.write(kind, payload, records)
 	}
 	if err == nil && kind == requestHandOff {
 		err = s.acceptHandOver(response)
 	}
-
 	if err != nil {
 		c.completeness = replicaset.Incomplete
 		c.endSession(false)
-	} else if refused != nil {
+		return response, err
+	}
+
+	if refused != nil {
 		text, _ := json.Marshal(refused) // cannot fail
 		response = append(response, text...)
 	}
-	return response, err
+	return response, nil
 }
 
 // trim handles a request of a read-only session, which can only shrink the copy. copy.mu is held.
@@ -295,10 +341,13 @@ func (s *Session) trim(kind requestKind, records []record) error {
 	return nil
 }
 
-// write handles a request that changes the copy. copy.mu is held.
+// write stores the records of a request, whose encoding is payload, and syncs the copy if the response promises
+// that. The primary takes a success as the acknowledgement of these messages (invariant 1). copy.mu is held.
 func (s *Session) write(kind requestKind, payload []byte, records []record) error {
 	c := s.copy
-	if kind != requestRecords && kind != requestSync && kind != requestLeave && kind != requestHandOff {
+	// The primary relies on the whole copy after these requests, and not only on their own records.
+	vouches := kind == requestSync || kind == requestLeave || kind == requestHandOff
+	if kind != requestRecords && !vouches {
 		return fmt.Errorf("unknown request type %d: the primary runs a later version", kind)
 	}
 	if slices.ContainsFunc(records, c.store.ledger.repeats) { // the primary has restored them from this copy
@@ -316,11 +365,30 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if err := c.store.append(payload, records); err != nil {
 		return err
 	}
-	if len(payload) > 0 {
+	if len(payload) > 0 { // a heartbeat writes no entry
 		c.size.Add(int64(entryHeader + len(payload)))
 	}
+	if err := c.verify(records); err != nil {
+		return err
+	}
+	if c.store.unsynced >= syncBytes {
+		signal(s.r.wakeDisk)
+	}
 
-	// The primary lists its unfinished messages to verify the copy.
+	// The loss of a finish or a requeue causes only a duplicate, so they wait for StepDisk.
+	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
+	if vouches || (s.r.o.SyncWrites && essential) {
+		return s.commit(kind)
+	}
+	if len(c.store.ledger) <= fewQueues || len(records) == 0 { // publish visits every queue
+		c.publish()
+	}
+	return nil
+}
+
+// verify returns an error if the copy lacks a message that records list as unfinished; see Link.mark. The primary
+// then connects again, and its merge sends that message. mu is held.
+func (c *heldCopy) verify(records []record) error {
 	for _, r := range records {
 		if r.kind != recordUnfinished {
 			continue
@@ -329,20 +397,12 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 			return busy(fmt.Sprintf("the copy lacks %d messages of %s", missing.Count(), r.queues[0]))
 		}
 	}
+	return nil
+}
 
-	if c.store.unsynced >= syncBytes {
-		signal(s.r.wakeDisk)
-	}
-
-	// The loss of a finish or a requeue causes only a duplicate, so they wait for StepDisk.
-	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
-	if kind == requestRecords && (!s.r.o.SyncWrites || !essential) {
-		if len(c.store.ledger) <= fewQueues || len(records) == 0 {
-			c.publish()
-		}
-		return nil
-	}
-
+// commit syncs the copy, and then records what a request of the given kind has established. copy.mu is held.
+func (s *Session) commit(kind requestKind) error {
+	c := s.copy
 	// An fsync also succeeds for a removed file, so a request that vouches for the copy checks the files.
 	err := c.sync()
 	if err == nil && kind != requestRecords {
@@ -354,18 +414,20 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	}
 
 	defer c.publish()
-	whole := c.completeness == replicaset.Complete
 	switch kind {
 	case requestSync:
-		if s.gap {
+		if s.gap { // the response has flagRefused, and the next verification starts afresh
 			s.gap = false
 			return nil
 		}
 		c.completeness = replicaset.Complete
-		if (c.facts.Taken && s.informed) || c.facts.Partial {
-			return c.update(func(f *copyFacts) { f.Taken, f.Partial = f.Taken && !s.informed, false })
+		// An informed primary has applied the finishes of a failover before it verifies the copy.
+		stillTaken := c.facts.Taken && !s.informed
+		if stillTaken != c.facts.Taken || c.facts.Partial {
+			return c.update(func(f *copyFacts) { f.Taken, f.Partial = stillTaken, false })
 		}
 	case requestLeave:
+		whole := c.completeness == replicaset.Complete
 		return c.update(func(f *copyFacts) { f.Left, f.Whole = true, whole })
 	}
 	return nil

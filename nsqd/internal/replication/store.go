@@ -53,6 +53,8 @@ type store struct {
 // openStore reads the copy in dir, which need not exist. It skips a segment from its first damaged
 // entry on, and reports whether it found any.
 //
+// The next append starts a new segment, so that nothing follows a damaged entry.
+//
 // It syncs the files, which a killed process may have left in the page cache only. If that fails, the store can
 // still be read, but every sync after an append fails.
 func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool, err error) {
@@ -65,7 +67,7 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 	for _, f := range files {
 		digits, isLog := strings.CutSuffix(f.Name, ".log")
 		number, err := strconv.Atoi(digits)
-		if !isLog || err != nil {
+		if !isLog || err != nil { // not a segment, such as factsFile
 			continue
 		}
 
@@ -80,10 +82,11 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		s.segments, s.next = append(s.segments, seg), max(s.next, number+1)
 		var offset int64
 		for records, err := range entries(content) {
-			if errors.Is(err, errDamaged) {
+			if errors.Is(err, errDamaged) { // the ledger then lacks the rest, so the primary sends it again
 				damaged = true
 				break
-			} else if err != nil {
+			}
+			if err != nil { // the checksum is correct, so a later version may have written the entry
 				return nil, false, fmt.Errorf("read %s: %w", path.Join(dir, f.Name), err)
 			}
 			s.index(seg, offset, records)
@@ -167,12 +170,13 @@ func (s *store) append(encoded []byte, records []record) error {
 	return s.appendEntry(entry, parts)
 }
 
-// appendEntry is append with a single entry. After an error, no record is applied.
+// appendEntry is append with a single entry: a length, a checksum and the encoded records. The entry is not durable
+// before the next sync. After an error, no record is applied.
 func (s *store) appendEntry(encoded []byte, records []record) error {
 	if len(encoded) == 0 {
 		return nil
 	}
-	if s.volatile {
+	if s.volatile { // no later sync may vouch for a copy whose earlier files are not durable
 		s.failed.Store(true)
 	}
 
@@ -189,14 +193,15 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 
 	b := binary.BigEndian.AppendUint32(s.buffer[:0], uint32(len(encoded)))
 	b = append(binary.BigEndian.AppendUint32(b, crc32.Checksum(encoded, castagnoli)), encoded...)
-	if cap(b) <= 2*requestSize {
+	if cap(b) <= 2*requestSize { // one large message must not leave a large buffer behind
 		s.buffer = b
 	}
 
 	seg := s.segments[len(s.segments)-1]
 	n, err := s.file.Write(b)
 	seg.size, s.unsynced = seg.size+int64(n), s.unsynced+int64(n)
-	if (err != nil && n > 0) || seg.size >= s.segmentSize { // nothing may follow a partial entry
+	partial := err != nil && n > 0 // a reader stops at such an entry, so nothing may follow it
+	if partial || seg.size >= s.segmentSize {
 		s.seal()
 	}
 	if err == nil {

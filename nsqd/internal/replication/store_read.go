@@ -113,7 +113,8 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *
 	return nil
 }
 
-// readBlock is readSegment for one block.
+// readBlock adds the wanted messages in one block of seg to result, until that is full, and removes them from
+// wanted. If it reads the block to its end, it lets later reads of higher keys skip the block; see extent.seek.
 func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set, result *reading) error {
 	start, end := seg.bounds(block)
 	content, err := s.content(seg, start, end)
@@ -122,9 +123,9 @@ func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set,
 	}
 	result.loaded += int64(len(content))
 
-	highest := make(map[string]uint64)
+	highest := make(map[string]uint64) // the highest key in the block, by wanted queue
 	for records, err := range entries(content) {
-		if err != nil {
+		if err != nil { // the file was damaged after it was indexed
 			return seg.lacks(wanted)
 		}
 		for _, r := range records {
@@ -143,7 +144,7 @@ func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set,
 					delete(highest, queue) // its later records are not examined
 				}
 				if result.full() || len(wanted) == 0 {
-					return nil
+					return nil // the rest of the block is unread, so it must not count as passed
 				}
 			}
 		}

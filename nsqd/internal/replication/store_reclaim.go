@@ -15,53 +15,35 @@ import (
 // without unfinished messages. If finished messages still take more space than unfinished ones, it
 // also copies the unfinished messages out of the emptiest segment. With all, it ignores the cost of a
 // checkpoint. With tight, it tolerates only an eighth of that waste.
+//
+// Without an error, every unfinished message is also in a segment that is not returned (invariant 2).
 func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
-	if !s.finishes && !all {
+	if !s.finishes && !all { // only a finish makes space reclaimable
 		return nil, nil
 	}
 	s.finishes = false
-	if all {
+	if all { // the open segment is reclaimed too
 		s.seal()
 	}
 
-	var dead []*segment
-	var emptiest *segment
-	var freed, live, wasted, mostWasted int64
-	for i, seg := range s.segments {
-		if s.file != nil && i == len(s.segments)-1 {
-			break
-		}
-		unfinished := s.live(seg)
-		if len(unfinished) == 0 {
-			dead, freed = append(dead, seg), freed+seg.size
-			continue
-		}
-
-		var bytes int64
-		for queue, keys := range unfinished {
-			bytes += seg.queues[queue].bytesOf(keys)
-		}
-		waste := seg.size - int64(float64(seg.size)*float64(bytes)/float64(seg.bytes))
-		live, wasted = live+seg.size-waste, wasted+waste
-		if waste > mostWasted {
-			emptiest, mostWasted = seg, waste
-		}
-	}
-
-	// Each reclaim writes a checkpoint, so it must free clearly more than that.
+	u := s.measure()
+	tolerated := u.live
 	if tight {
-		live /= 8
+		tolerated /= 8
 	}
-	s.compacting = wasted > live+2*max(s.segmentSize, s.checkpointSize)
-	if !s.compacting && (len(dead) == 0 || (freed < 2*s.checkpointSize && !all)) {
+	// Each reclaim writes a checkpoint, so it must free clearly more than that.
+	s.compacting = u.wasted > tolerated+2*max(s.segmentSize, s.checkpointSize)
+	worthDropping := len(u.dead) > 0 && (all || u.freed >= 2*s.checkpointSize)
+	if !s.compacting && !worthDropping {
 		return nil, nil
 	}
 
+	dead := u.dead
 	var err error
 	if s.compacting {
 		s.finishes = true // there may be more to do
-		if err = s.rewrite(emptiest); err == nil {
-			dead = append(dead, emptiest)
+		if err = s.rewrite(u.emptiest); err == nil {
+			dead = append(dead, u.emptiest)
 		}
 	}
 	if err == nil {
@@ -71,6 +53,45 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 		err = nil
 	}
 	return dead, err
+}
+
+// A usage describes the space of a store's sealed segments, in bytes.
+type usage struct {
+	dead  []*segment // those without unfinished messages
+	freed int64      // their size
+
+	// Of the other segments.
+	live, wasted int64    // the estimated shares of the unfinished and of the finished messages
+	emptiest     *segment // the one with the most waste; nil if none has any
+}
+
+// measure returns the usage from the index, without reading a file.
+func (s *store) measure() (u usage) {
+	var mostWasted int64
+	for i, seg := range s.segments {
+		if open := s.file != nil && i == len(s.segments)-1; open {
+			break
+		}
+		unfinished := s.live(seg)
+		if len(unfinished) == 0 {
+			u.dead = append(u.dead, seg)
+			u.freed += seg.size
+			continue
+		}
+
+		// The index counts a shared body for each queue, so only the ratio of its sizes applies to the file.
+		var bytes int64
+		for queue, keys := range unfinished {
+			bytes += seg.queues[queue].bytesOf(keys)
+		}
+		waste := seg.size - int64(float64(seg.size)*float64(bytes)/float64(seg.bytes))
+		u.live += seg.size - waste
+		u.wasted += waste
+		if waste > mostWasted {
+			u.emptiest, mostWasted = seg, waste
+		}
+	}
+	return u
 }
 
 // reclaimable reports whether prepareReclaim may find a segment to drop.
@@ -103,6 +124,7 @@ func (s *store) rewrite(seg *segment) error {
 		return nil
 	}
 
+	// extract removes each message from wanted, so any that remain are unreadable. The caller must then keep seg.
 	content, err := s.content(seg, 0, seg.size)
 	if err != nil {
 		return err
@@ -119,13 +141,15 @@ func (s *store) rewrite(seg *segment) error {
 		return seg.lacks(wanted)
 	}
 
-	for size, n := 0, 0; n < len(kept); {
-		size, n = size+len(kept[n].frames), n+1
-		if size >= requestSize || n == len(kept) {
-			if err := s.write(kept[:n]...); err != nil {
+	// The entries get about the size of a request, like those of the stream.
+	first, size := 0, 0
+	for i, r := range kept {
+		size += len(r.frames)
+		if size >= requestSize || i == len(kept)-1 {
+			if err := s.write(kept[first : i+1]...); err != nil {
 				return err
 			}
-			kept, size, n = kept[n:], 0, 0
+			first, size = i+1, 0
 		}
 	}
 	return nil
