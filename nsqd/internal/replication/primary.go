@@ -75,7 +75,10 @@ func (p *Primary) streaming() *Link {
 
 // inSync returns the link to a replica that has all messages, or nil. mu is held.
 func (p *Primary) inSync() *Link {
-	if p.main == nil || p.main.phase != synced || (p.main.relayed && !p.main.assigned) {
+	if p.main == nil || p.main.phase != synced {
+		return nil
+	}
+	if p.main.relayed && !p.main.assigned { // it cannot fail over yet; see Link.Assign
 		return nil
 	}
 	return p.main
@@ -88,15 +91,23 @@ func (p *Primary) Admit(topic string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.disk.failure == nil && p.switchover == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
+	switch {
+	case p.disk.failure != nil:
+		return p.disk.failure
+	case !p.o.Required, p.switchover != nil: // a switchover keeps the messages for the next link
+		return nil
+	case p.refusing(), p.main.refused[topic] != "":
 		return ErrNoReplica
 	}
-	return p.disk.failure
+	return nil
 }
 
+// refusing reports whether publishes require a recorded replica, and none is linked or being replaced. mu is held.
 func (p *Primary) refusing() bool {
 	l := p.streaming()
-	return p.o.Required && (l == nil || !l.recorded()) && (p.switchover == nil || p.switchover.initial)
+	linked := l != nil && l.recorded()
+	replacing := p.switchover != nil && !p.switchover.initial
+	return p.o.Required && !linked && !replacing
 }
 
 // Append implements Log.
@@ -313,7 +324,10 @@ func (p *Primary) replicated(w watermark) (replicated, lost bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	lost = p.o.Copies > 1 && w.Intact != 0 && w.Intact != p.intact
-	return !lost && (p.o.Copies < 2 || (p.verified && p.ledger.count() == 0) || p.acknowledged(w)), lost
+	if lost {
+		return false, true
+	}
+	return p.o.Copies < 2 || (p.verified && p.ledger.count() == 0) || p.acknowledged(w), false
 }
 
 // acknowledged reports whether the linked replica has the messages of w. If its stream has carried them all,
@@ -323,7 +337,8 @@ func (p *Primary) acknowledged(w watermark) bool {
 	if l == nil || l.position < w.position {
 		return false
 	}
-	return l == p.inSync() || (l.start < w.first && l.recorded() && !l.relayed && l.refused == nil)
+	streamedAll := l.start < w.first && l.refused == nil
+	return l == p.inSync() || (streamedAll && l.recorded() && !l.relayed)
 }
 
 // Leave tells the replica that this nsqd exits and will return. It starts no more links.
@@ -377,36 +392,52 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	s.Missing, s.MissingOn = p.missing()
 	s.PrefersOwnRegion, s.Move, s.Stopping = p.o.OwnRegion, p.moveStatus(), p.stopping
 
-	l := p.streaming()
-	if l == nil {
-		s.Problem = p.placement.linkProblem
-		for _, f := range p.placement.failures {
-			s.NoSpace = s.NoSpace || isFull(f.err)
-		}
-		if p.registry.cloned {
-			s.Problem = replicaset.ErrCloned.Error()
-		}
-		if p.disk.failure != nil {
-			s.Problem, s.DiskFailure = p.disk.failure.Error(), p.disk.failure.Error()
-		}
+	if l := p.streaming(); l != nil {
+		l.describe(s)
 		return s
 	}
 
-	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, l.sameDomain
-	current := p.registry.config.State == replicaset.InSync && (p.registry.started || (p.registryFails() && !p.registry.config.Stopped)) // otherwise the record is about to change
-	recorded := p.registry.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
+	// Each later problem replaces the earlier one, because it prevents any link.
+	s.Problem = p.placement.linkProblem
+	for _, f := range p.placement.failures {
+		s.NoSpace = s.NoSpace || isFull(f.err)
+	}
+	if p.registry.cloned {
+		s.Problem = replicaset.ErrCloned.Error()
+	}
+	if p.disk.failure != nil {
+		s.Problem, s.DiskFailure = p.disk.failure.Error(), p.disk.failure.Error()
+	}
+	return s
+}
+
+// describe adds the state of the main link to s. A replica that has all messages counts as in sync only when the
+// record says so too (invariant 4). p.mu is held.
+func (l *Link) describe(s *cluster.OwnCopies) {
+	p := l.p
+	s.Keeper, s.KeeperID = l.holder.Address, l.holder.ID
+	s.State = cluster.ReplicationCatchingUp
+	s.SameDomain = l.sameDomain
+
+	// The record of an earlier process is about to be replaced by a Start. While the registry fails, that record
+	// stays and permits a failover, unless it shows a graceful stop.
+	recordStays := p.registry.started || (p.registryFails() && !p.registry.config.Stopped)
+	recordInSync := p.registry.config.State == replicaset.InSync && recordStays
+	handingOver := l.handOver != nil // the record then shows a failover
+	recorded := p.registry.config.Replica.ID == l.holder.ID && (recordInSync || handingOver)
 	s.Complete = l.phase == synced && recorded
-	if s.Complete {
+	switch {
+	case s.Complete:
 		s.State = cluster.ReplicationInSync
-	} else if len(l.refused) > 0 {
+	case len(l.refused) > 0:
 		s.Problem = l.refusalProblem()
-	} else if l.phase == synced && p.registryFails() {
+	case l.phase == synced && p.registryFails():
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) +
 			", but failover is not possible until the registry records that replica: " + p.registry.configErr.Error()
 	}
 	l.describeRelay(s)
 
-	// Until a scan has verified the ledger, the lag is unknown.
+	// The lag is the unacknowledged stream and the unsent backlog. It is unknown until a scan has verified the ledger.
 	if p.verified {
 		lag := p.position - l.position
 		for _, keys := range l.merge.need {
@@ -414,5 +445,4 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		}
 		s.Lag = &lag
 	}
-	return s
 }

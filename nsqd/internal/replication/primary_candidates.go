@@ -43,7 +43,9 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 	}
 	// An ID that occurs twice belongs to a copied data directory, so it does not identify one holder.
 	return slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || (n.ID != "" && ids[n.ID] > 1)
+		isSelf := n.ID == p.o.ID || n.TCP == self.TCP
+		ambiguous := n.ID != "" && ids[n.ID] > 1
+		return isSelf || n.State != "" || ambiguous
 	})
 }
 
@@ -51,12 +53,12 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 // replica is given time to return, because it needs only the difference. mu is held.
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
 	for _, n := range nodes {
-		if n.ID != "" && p.placement.failures[n.TCP].relayed { // it has been upgraded since
+		if n.ID != "" && p.placement.failures[n.TCP].relayed { // it has been upgraded since, so that failure no longer counts
 			delete(p.placement.failures, n.TCP)
 		}
 	}
 	all := p.eligible(self, nodes)
-	if i := p.olderCopy(all); i >= 0 {
+	if i := p.olderCopy(all); i >= 0 { // during an upgrade from version 0.4.0
 		return []candidate{{Node: all[i]}}, true
 	}
 
@@ -65,39 +67,58 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return p.sample(self, all), false
 	}
 	isReplica := func(n replicaset.Node) bool { return n.ID == replica }
-	listed := slices.IndexFunc(all, isReplica)
 
-	// The publishers' wait matters more than the cost of a new copy, but only a quorum can record another replica.
-	replaceable := p.o.Required && !p.holding && !p.registryFails() &&
-		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.placement.failures[n.TCP].refused })
-	hurried := replaceable && p.lossRecorded()
+	// With required copies, the publishers' wait matters more than the cost of a new copy. However, only a quorum can
+	// record another replica, and a held delivery waits for the finishes of the recorded one.
+	hasSuccessor := slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.placement.failures[n.TCP].refused })
+	replaceable := p.o.Required && hasSuccessor && !p.holding && !p.registryFails()
 
+	if i := slices.IndexFunc(all, isReplica); i >= 0 {
+		return p.candidatesWithReplica(self, all, i, replaceable)
+	}
+
+	// The replica is not among the eligible nodes.
+	addressKnown := p.placement.lastReplica.ID == replica
 	switch {
-	case listed >= 0:
-		f := p.placement.failures[all[listed].TCP]
-		// A process with this nsqd's ID acknowledges publishes for as long as it has a session with the replica.
-		// With a second replica, both would, and their messages can have the same IDs.
-		occupied := servesOtherProcess(f.err)
-		declined := !occupied && (f.refused || f.loading)
-		if (!occupied && !p.inGrace()) || (hurried && declined) {
-			break
-		}
-		best = []candidate{{Node: all[listed], holds: true}}
-		if replaceable && !declined { // its registration can outlast its host, so a probe precedes the dial
-			for _, c := range p.sample(self, slices.DeleteFunc(all, isReplica)) {
-				c.tier++
-				best = append(best, c)
-			}
-		}
-		return best, true
-	case hurried, slices.ContainsFunc(nodes, isReplica):
-	case p.placement.lastReplica.ID == replica && !replaceable && (registryDown || p.inGrace()):
+	case replaceable && p.lossRecorded():
+		// A successor can be recorded at once.
+	case slices.ContainsFunc(nodes, isReplica):
+		// It is registered but not eligible, for example because it drains. Waiting would not help.
+	case addressKnown && !replaceable && (registryDown || p.inGrace()):
 		// The replica can be reachable although the registry does not list it. The greeting verifies its ID.
 		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
 	case p.inGrace():
-		return nil, true
+		return nil, true // it may be restarting
 	}
 	return p.sample(self, all), false
+}
+
+// candidatesWithReplica is candidates for the case that eligible[i] is the recorded replica. replaceable means that
+// publishes are waiting and another nsqd could succeed it. It modifies eligible. mu is held.
+func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replicaset.Node, i int, replaceable bool) (best []candidate, awaited bool) {
+	replica := eligible[i]
+	f := p.placement.failures[replica.TCP]
+	// A process with this nsqd's ID acknowledges publishes for as long as it has a session with the replica.
+	// With a second replica, both would, and their messages can have the same IDs. That wait therefore has no limit.
+	occupied := servesOtherProcess(f.err)
+	waitedEnough := !occupied && !p.inGrace()
+	declined := !occupied && (f.refused || f.loading)
+	replaceNow := declined && replaceable && p.lossRecorded()
+	if waitedEnough || replaceNow {
+		return p.sample(self, eligible), false
+	}
+
+	best = []candidate{{Node: replica, holds: true}}
+	// A registration can outlast its host. Unless the replica has declined, its successors are therefore probed
+	// together with it, in lower tiers.
+	if replaceable && !declined {
+		others := slices.DeleteFunc(eligible, func(n replicaset.Node) bool { return n.ID == replica.ID })
+		for _, c := range p.sample(self, others) {
+			c.tier++
+			best = append(best, c)
+		}
+	}
+	return best, true
 }
 
 // lossRecorded reports whether a working quorum knows that the replica is not in sync. mu is held.
@@ -105,6 +126,7 @@ func (p *Primary) lossRecorded() bool {
 	return p.registry.config.State != replicaset.InSync && !p.registryFails()
 }
 
+// inGrace reports whether the lost replica is still awaited. A larger backlog is worth a longer wait. mu is held.
 func (p *Primary) inGrace() bool {
 	longest := maxGrace
 	if p.o.Required {
@@ -113,7 +135,8 @@ func (p *Primary) inGrace() bool {
 	return p.o.Now().Sub(p.placement.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
 }
 
-// sample sorts the nodes, and returns those to ask for their load, the best first. mu is held.
+// sample sorts the nodes, and returns those to ask for their load, the best first: up to mostProbed of the best
+// tier, and a few of each zone in case those have failed together. mu is held.
 func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample []candidate) {
 	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
 	compare := func(a, b replicaset.Node) int {
@@ -131,12 +154,15 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 		if i > 0 && compare(nodes[i-1], n) != 0 {
 			tier++
 		}
-		if len(sample) == 2*mostProbed || (tier > 0 && (n.ID == "" || p.placement.failures[n.TCP].err != nil)) {
+		// An nsqd that has failed or runs an earlier version is asked only if none is better. Such nodes sort last.
+		lastResort := n.ID == "" || p.placement.failures[n.TCP].err != nil
+		if len(sample) == 2*mostProbed || (tier > 0 && lastResort) {
 			break
 		}
 
 		z := zone{n.Region, n.Zone, self.Distance(n)}
-		if (tier == 0 && i < mostProbed) || sampled[z] < probedPerZone {
+		amongBest := tier == 0 && i < mostProbed
+		if amongBest || sampled[z] < probedPerZone {
 			sampled[z]++
 			sample = append(sample, candidate{n, tier, p.records(n.ID)})
 		}

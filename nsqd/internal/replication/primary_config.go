@@ -29,17 +29,18 @@ type configState struct {
 	started     bool              // the record names this process
 	starting    bool              // the proposal that names it is pending
 	cloned      bool              // another process has this nsqd's ID
-	unsupported bool
-	reported    time.Time // when the backlog was last recorded
-	configErr   error     // of the last step
-	warned      bool      // configErr was logged
+	unsupported bool              // the nsqlookupds have no replication records
+	reported    time.Time         // when the backlog was last recorded
+	configErr   error             // of the last step
+	warned      bool              // configErr was logged
 
 	cancelRead context.CancelFunc // ends the last read of the record; nil before the first
 }
 
-// StepConfig reads this nsqd's record, and proposes the transition that the links call for.
+// StepConfig reads this nsqd's record, and proposes the transition that the links call for. Each call makes at most
+// one proposal.
 func (p *Primary) StepConfig(ctx context.Context) time.Duration {
-	if !p.recalled() { // a record would hide the assignment in format 1
+	if !p.recalled() { // a record would hide the assignment in format 1; see Legacy
 		return retryInterval / 4
 	}
 
@@ -50,53 +51,23 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	proposed, err := p.reconcile(ctx, self)
 
 	p.mu.Lock()
-	p.registry.asked, p.registry.unsupported = true, errors.Is(err, ErrUnsupported)
-	if p.registry.unsupported { // it authorizes no failover
-		p.confirm(began)
-	}
-
-	// An unreachable registry or a conflict says nothing about a clone, so the last verdict stands.
-	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
-		cloned := errors.Is(err, replicaset.ErrCloned)
-		if p.registry.cloned && !cloned { // as after a start, the recorded replica comes first; it may still serve the other process
-			p.placement.lostAt = p.o.Now()
-		}
-		p.registry.cloned = cloned
-	}
-	if err != nil {
-		p.registry.refreshed = time.Time{}
-	}
-	if p.registry.cloned {
-		for _, l := range []*Link{p.main, p.side} {
-			if l != nil {
-				l.end(replicaset.ErrCloned)
-			}
-		}
-	}
-
-	// A series of failures is logged once. The detection of a clone is logged even within a series.
-	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) ||
-		errors.Is(err, context.Canceled)
-	if !routine && ((!p.registry.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.registry.cloned && !errors.Is(err, p.registry.configErr))) {
-		p.registry.warned = true
-		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
-	}
-	p.registry.configErr, p.registry.warned = err, p.registry.warned && err != nil
-	if p.registryFails() {
-		p.abandonMove()
-	}
-	idle := p.left || p.registry.unsupported || p.registry.cloned
-	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.registry.config.Holders()) == 0
+	p.noteOutcome(err, began)
+	idle := p.left || p.registry.unsupported || p.registry.cloned // a quick retry would not help
+	upToDate := err == nil && !proposed
+	// With --copies=1, the primary exists only until the record lists no copy.
+	done := p.o.Copies < 2 && !p.retired && upToDate && len(p.registry.config.Holders()) == 0
 	p.mu.Unlock()
 
+	// The links and a held delivery may be waiting for this outcome.
 	signal(p.wakeLinks)
 	p.updateDelivery()
+
 	switch {
 	case done:
 		p.retire()
 	case idle:
 		return time.Second
-	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed:
+	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed: // the new record may call for another proposal
 		return 0
 	case err != nil:
 		return retryInterval
@@ -104,10 +75,73 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	return time.Second
 }
 
+// noteOutcome records the result of a call of reconcile that began at the given time. mu is held.
+func (p *Primary) noteOutcome(err error, began time.Time) {
+	p.registry.asked = true
+	p.registry.unsupported = errors.Is(err, ErrUnsupported)
+	if p.registry.unsupported { // such a registry authorizes no failover, so its answer ends a fence too
+		p.confirm(began)
+	}
+	p.detectClone(err)
+	if err != nil { // the record may have changed, even through a proposal whose response was lost
+		p.registry.refreshed = time.Time{}
+	}
+	p.logConfigError(err) // it compares err with the previous one
+	p.registry.configErr = err
+	if p.registryFails() { // the target of a move cannot be recorded
+		p.abandonMove()
+	}
+}
+
+// detectClone learns from the result of reconcile whether another process has this nsqd's ID and its record. If so,
+// it ends the links, because the copies belong to that process. mu is held.
+func (p *Primary) detectClone(err error) {
+	// An unreachable registry or a conflict says nothing about a clone, so the last verdict stands.
+	_, refused := errors.AsType[replicaset.Refusal](err)
+	conclusive := err == nil || (refused && !errors.Is(err, replicaset.ErrConflict))
+	if conclusive {
+		cloned := errors.Is(err, replicaset.ErrCloned)
+		if p.registry.cloned && !cloned { // as after a start, the recorded replica comes first; it may still serve the other process
+			p.placement.lostAt = p.o.Now()
+		}
+		p.registry.cloned = cloned
+	}
+
+	if p.registry.cloned {
+		for _, l := range []*Link{p.main, p.side} {
+			if l != nil {
+				l.end(replicaset.ErrCloned)
+			}
+		}
+	}
+}
+
+// logConfigError logs a series of failures once. A clone also logs each error that differs from the previous one, so
+// that its detection is logged even within a series. mu is held.
+func (p *Primary) logConfigError(err error) {
+	switch {
+	case err == nil:
+		p.registry.warned = false
+		return
+	case errors.Is(err, replicaset.ErrConflict), errors.Is(err, replicaset.ErrUnregistered), errors.Is(err, context.Canceled):
+		return // these occur in a healthy cluster
+	}
+
+	firstOfSeries := !p.registry.warned && p.o.Now().Sub(p.opened) > startupTime
+	newForClone := p.registry.cloned && !errors.Is(err, p.registry.configErr)
+	if firstOfSeries || newForClone {
+		p.registry.warned = true
+		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
+	}
+}
+
+// reconcile reads the record if the known one may be outdated, and then makes the proposal that is due, if any.
 func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (proposed bool, err error) {
 	p.mu.Lock()
 	asked := p.o.Now()
-	left, stale := p.left, asked.Sub(p.registry.refreshed) >= refreshInterval || p.fence.confirmed.Before(p.fence.doubted)
+	left := p.left
+	inDoubt := p.fence.confirmed.Before(p.fence.doubted) // a fence waits for an answer
+	stale := asked.Sub(p.registry.refreshed) >= refreshInterval || inDoubt
 	p.mu.Unlock()
 	if left {
 		return false, nil
@@ -156,25 +190,31 @@ func (p *Primary) restartRead() {
 	signal(p.wakeConfig)
 }
 
-// learn handles the registry's current record, which results from accepted unless that is nil. asked
-// precedes the request.
+// learn adopts the registry's current record c. accepted is the proposal that has produced it, or nil after a
+// read. asked is a time before the request.
 func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.confirm(asked)
 	p.registry.seenEpoch, p.registry.refreshed = c.Epoch, p.o.Now()
-	if accepted == nil && c.Epoch < p.registry.config.Epoch { // the registry was restored or rebuilt
+	// An older record means that the registry was restored or rebuilt. This nsqd keeps its own version, from which
+	// the next Start restores the holders.
+	if accepted == nil && c.Epoch < p.registry.config.Epoch {
 		p.registry.started = false
 		return
 	}
 
-	if c.FailedOver() && p.registry.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
+	// After a failover that this process has not requested, holders know finishes that it lacks.
+	if c.FailedOver() && p.registry.started && !p.handingOver() {
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
 		p.fenceAfterFailover(c.Failover.By.ID)
 	}
 	p.dirty = p.dirty || c.Epoch != p.registry.config.Epoch
-	p.registry.config, p.registry.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
+	p.registry.config = c
+	p.registry.started = c.Instance == p.o.Instance && c.State != replicaset.FailedOver // only a Start ends a failover
+
+	// All of these wait for the record to name a holder.
 	p.rememberReplica()
 	p.advanceSwitchover()
 	if p.move.next != nil {
@@ -184,7 +224,8 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	if accepted == nil {
 		return
 	}
-	p.registry.reported = p.registry.refreshed
+	p.registry.reported = p.registry.refreshed // every proposal reports the backlog and renews the lease
+	// A copy that is now recorded as obsolete needs no further proposal, unless another session was merged meanwhile.
 	for _, o := range accepted.Superseded {
 		if p.merged[o.ID] == o.Session {
 			delete(p.merged, o.ID)
@@ -195,49 +236,75 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	}
 }
 
-// nextProposal returns the transition that makes the record match the links. Its Kind is empty if
-// they match. mu is held.
+// nextProposal returns the transition that makes the record match this process and its links. Its Kind is empty if
+// there is nothing to propose. mu is held.
+//
+// The order of the cases matters. A primary that leaves its messages to a holder must not even start, and the
+// registry accepts the other transitions only after the start.
 func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
-	c, l := p.registry.config, p.streaming()
-	if l != nil && l.relayed { // the record cannot name an nsqd without an ID
-		l = nil
-	}
-
+	c := p.registry.config
 	next := replicaset.Proposal{Primary: self, Epoch: p.registry.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
 	case p.handingOver(), p.left:
+		// The replica records a hand-over as a failover, which a Start would undo.
 	case p.disk.failure != nil && (p.registry.started || c.FailedOver()):
+		// A primary with a failed disk lets its lease lapse, and does not undo the resulting failover.
 	case p.o.Copies < 2 && len(c.Holders()) == 0:
-	case !p.registry.started && p.stopping: // a start would erase the previous process's graceful stop
+		// No copy is left to release, so StepConfig retires the primary.
+	case !p.registry.started && p.stopping:
+		// A Start would erase the previous process's graceful stop.
+
 	case !p.registry.started:
-		next.Kind, next.TakeoverAfter, next.StoredEpoch, next.StoredHolders = replicaset.Start, p.o.TakeoverAfter, c.Epoch, c.Holders()
+		next.Kind = replicaset.Start
+		next.TakeoverAfter = p.o.TakeoverAfter
+		next.StoredEpoch, next.StoredHolders = c.Epoch, c.Holders()
 	case p.stopping:
 		if !c.Stopped {
 			next.Kind = replicaset.Stop
 		}
 	case p.o.Copies < 2:
+		// No successor is wanted, so a copy is obsolete as soon as this nsqd has merged it.
 		next.Superseded = p.superseded(p.merged)
 		if len(next.Superseded) > 0 {
 			next.Kind = replicaset.Retire
 		} else if p.renewalDue() {
 			next.Kind = replicaset.Degrade
 		}
-	case p.move.next != nil && !p.move.next.heard.IsZero():
+	default:
+		p.describeLinks(&next)
+	}
+	return next
+}
+
+// describeLinks completes the proposal of a working primary, if the record does not match its links. mu is held.
+func (p *Primary) describeLinks(next *replicaset.Proposal) {
+	c := p.registry.config
+	l := p.streaming()
+	linked := l != nil && !l.relayed // the record cannot name an nsqd without an ID
+	targetGreeted := p.move.next != nil && !p.move.next.heard.IsZero()
+	backlogOutdated := next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval
+
+	switch {
+	case targetGreeted:
+		// A move comes first, because promoting the old replica again would remove the target from the record.
 		if !p.move.next.recorded() {
 			next.Kind, next.Member = replicaset.Join, p.move.next.holder
 		}
-	case l != nil && l.phase == synced:
-		next.Member, next.Superseded = l.holder, p.superseded(l.covered)
+	case linked && l.phase == synced:
+		// Superseded permits the deletion of other copies. It lists only those that this nsqd had merged before the
+		// replica verified and synced all messages (invariant 2).
+		next.Member = l.holder
+		next.Superseded = p.superseded(l.covered)
 		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {
 			next.Kind = replicaset.Promote
 		}
-	case l != nil && (!l.recorded() || (c.Joining.ID != "" && c.Joining.ID != l.holder.ID)):
+	case linked && (!l.recorded() || (c.Joining.ID != "" && c.Joining.ID != l.holder.ID)):
+		// The holder is catching up. The record must name it, and no other nsqd as the joining one.
 		next.Kind, next.Member = replicaset.Join, l.holder
-	case c.State == replicaset.InSync, p.renewalDue(),
-		next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval:
+	case c.State == replicaset.InSync, p.renewalDue(), backlogOutdated:
+		// No replica is in sync. Degrade records that, and is repeated to renew the lease and report the backlog.
 		next.Kind = replicaset.Degrade
 	}
-	return next
 }
 
 // superseded returns the copies in covered that are still merged, except the replica's. mu is held.
@@ -258,7 +325,9 @@ func (p *Primary) Stop() bool {
 	p.stopping = true
 	p.endSwitchover()
 	signal(p.wakeConfig)
-	return p.left || !p.registry.starting && (p.registry.config.Stopped || !p.registry.started || p.registryFails())
+	unrecordable := !p.registry.started || p.registryFails()
+	settled := !p.registry.starting && (p.registry.config.Stopped || unrecordable) // a pending Start may still need a Stop
+	return p.left || settled
 }
 
 // registryFails reports whether the last request to the registry failed. mu is held.

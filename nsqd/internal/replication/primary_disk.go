@@ -98,34 +98,51 @@ func (p *Primary) StepHealth() time.Duration {
 	stall := p.o.stall()
 
 	p.mu.Lock()
-	now, next := p.o.Now(), time.Second
+	now := p.o.Now()
+	p.advanceSwitchover()
+	next := p.untilHealthCheck(stall, now)
+
+	p.noteStall(stall, now)
+	cause := p.diagnose(stall, now)
+	gaveWay := p.disk.failure != nil
+	stillFailed := gaveWay && cause != nil
+	// A hang that has turned into an error must also make the nsqd unhealthy; see giveWay.
+	worsened := errors.Is(p.disk.failure, datadir.ErrHung) && !errors.Is(cause, datadir.ErrHung)
+	// Giving way helps only if a holder can deliver the messages instead.
+	mayGiveWay := !p.left && p.o.Copies > 1 && len(p.registry.config.Holders()) > 0
+
+	// giveWay has stopped delivery for a failover. If none follows, duplicates are better than no delivery.
+	failoverOverdue := !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
+	holdExpired := stillFailed && p.holding && failoverOverdue
+	if holdExpired {
+		p.holding = false
+	}
+	p.mu.Unlock()
+
+	switch {
+	case gaveWay && cause == nil:
+		p.comeBack()
+	case holdExpired:
+		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
+		p.updateDelivery()
+	case !gaveWay && cause != nil && mayGiveWay, worsened:
+		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
+	}
+	return next
+}
+
+// untilHealthCheck returns the time until StepHealth is due again. It runs more often during a fence or a stall, and
+// exactly when the primary becomes isolated or a switchover times out. mu is held.
+func (p *Primary) untilHealthCheck(stall datadir.Stall, now time.Time) time.Duration {
+	next := time.Second
 	if p.fence.fenced || stall.For > 0 {
 		next = fenceInterval
 	}
 	if left := p.untilIsolated(now); left > 0 {
 		next = min(next, left)
 	}
-	p.advanceSwitchover()
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))
-	}
-
-	p.noteStall(stall, now)
-	cause, failed := p.diagnose(stall, now), p.disk.failure != nil
-	wasHung := errors.Is(p.disk.failure, datadir.ErrHung)
-	expired := failed && cause != nil && p.holding && !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
-	p.holding = p.holding && !expired
-	idle := p.left || p.o.Copies < 2 || len(p.registry.config.Holders()) == 0
-	p.mu.Unlock()
-
-	switch {
-	case failed && cause == nil:
-		p.comeBack()
-	case expired:
-		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
-		p.updateDelivery()
-	case !failed && cause != nil && !idle, wasHung && !errors.Is(cause, datadir.ErrHung):
-		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
 	}
 	return next
 }
@@ -179,7 +196,8 @@ func (p *Primary) DiskWorks() bool {
 // diskReliable reports whether the primary has not given way, the last repair succeeded, and the last save
 // failed at most for a shortage. Unlike diagnose, it does not wait for an error to persist. mu is held.
 func (p *Primary) diskReliable() bool {
-	return p.disk.failure == nil && p.disk.repairs.err == nil && (p.disk.saves.err == nil || isShortage(p.disk.saves.err))
+	writable := p.disk.saves.err == nil || isShortage(p.disk.saves.err)
+	return p.disk.failure == nil && p.disk.repairs.err == nil && writable
 }
 
 // Unfinished reports whether the ledger lists an unfinished message, or a lost message that a holder may have.

@@ -45,48 +45,62 @@ func (p *Primary) untilIsolated(now time.Time) time.Duration {
 	return p.fence.confirmed.Add(max(p.o.TakeoverAfter, sessionTimeout)).Sub(now)
 }
 
-// checkFence detects a freeze or isolation. It also renews the queues' permission to deliver, which expires by
-// itself, because consumers may run before this step when a freeze ends.
+// checkFence begins a fence after a freeze or in isolation. It also renews the queues' permission to deliver, which
+// expires by itself, because consumers may run before this step when a freeze ends.
 func (p *Primary) checkFence() {
 	if p.o.Copies < 2 {
 		return
 	}
 
-	active := p.o.Queues.Consumed()
+	consumed := p.o.Queues.Consumed()
 	p.mu.Lock()
-	now, unlinked := p.o.Now(), p.streaming() == nil
+	now := p.o.Now()
+	unlinked := p.streaming() == nil
 	frozen := !p.fence.checked.IsZero() && now.Sub(p.fence.checked) >= freezeTime
-	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.fence.confirmed.IsZero() && p.untilIsolated(now) <= 0
-	inDoubt := frozen || isolated || p.fence.fenced || (unlinked && p.registryFails())
+	// Before the first answer, the hold of the start applies instead.
+	failoverPossible := p.o.TakeoverAfter > 0 && !p.fence.confirmed.IsZero() && p.untilIsolated(now) <= 0
+	isolated := unlinked && failoverPossible
+	outOfContact := unlinked && p.registryFails() // isolation may follow
+	inDoubt := frozen || isolated || outOfContact || p.fence.fenced
 
+	published := p.position != p.fence.appended
+	p.noteDemand(now, frozen, inDoubt, consumed || published)
+
+	// An isolated primary whose clients have already waited continues to serve them.
+	if frozen || (isolated && !p.fence.fenced && !p.clientsWaited(now)) {
+		p.beginFence()
+		signal(p.wakeConfig) // an answer of the registry ends the fence
+	}
+	p.fence.checked, p.fence.appended = now, p.position
+	p.mu.Unlock()
+
+	// The hold precedes the renewal, so that no message is delivered in between.
+	p.updateDelivery()
+	p.o.Queues.DeliverUntil(now.Add(freezeTime))
+}
+
+// noteDemand records since when clients have used a primary that is in doubt about a failover; see clientsWaited.
+// active means that one has done so since the last check. mu is held.
+func (p *Primary) noteDemand(now time.Time, frozen, inDoubt, active bool) {
 	if frozen {
 		p.fence.thawed = now
 	}
-	if frozen || !inDoubt {
+	if frozen || !inDoubt { // the duration of a freeze does not count as a wait for the registry
 		p.fence.demanded = time.Time{}
 	}
-	if inDoubt && p.fence.demanded.IsZero() && (active || p.position != p.fence.appended) {
+	if inDoubt && active && p.fence.demanded.IsZero() {
 		p.fence.demanded = now
 		if p.fence.fenced { // the partition may have just ended, and has then swallowed the pending request
 			p.restartRead()
 		}
 	}
-
-	if frozen || (isolated && !p.fence.fenced && !p.clientsWaited(now)) {
-		p.beginFence()
-		signal(p.wakeConfig)
-	}
-	p.fence.checked, p.fence.appended = now, p.position
-	p.mu.Unlock()
-
-	p.updateDelivery()
-	p.o.Queues.DeliverUntil(now.Add(freezeTime))
 }
 
 // beginFence makes the next updateDelivery stop delivery, unless a start or a disk failure controls it. mu is held.
 func (p *Primary) beginFence() {
 	p.fence.doubted, p.fence.merging = p.o.Now(), time.Time{}
-	if !p.holding && p.disk.failure == nil && !p.left && len(p.registry.config.Holders()) > 0 {
+	delivering := !p.holding && p.disk.failure == nil && !p.left
+	if delivering && len(p.registry.config.Holders()) > 0 {
 		p.holding, p.fence.fenced, p.heir = true, true, ""
 	}
 }

@@ -151,14 +151,14 @@ func (p *Primary) Start() {
 	}
 }
 
-// updateDelivery ends a hold once it is known which messages a holder has taken over, and applies
-// Primary.holding to the queues.
+// updateDelivery ends a hold once it is known which messages a holder has taken over, or the wait for that has
+// expired. It then applies Primary.holding to the queues. A hold only avoids duplicates, so its expiry loses nothing.
 func (p *Primary) updateDelivery() {
-	p.resuming.Lock()
+	p.resuming.Lock() // keeps the calls of Resume and Hold in the order of the decisions
 	defer p.resuming.Unlock()
 	p.mu.Lock()
 	var known, expired bool
-	if p.fence.fenced {
+	if p.fence.fenced { // a fence is a hold of a running primary; see primary_fence.go
 		known, expired = p.fenceOver(p.o.Now())
 	} else if p.holding {
 		known, expired = p.holdOver(p.o.Now())
@@ -171,7 +171,7 @@ func (p *Primary) updateDelivery() {
 	p.mu.Unlock()
 
 	switch {
-	case deliver == p.resumed:
+	case deliver == p.resumed: // the queues are already in that state
 	case deliver:
 		if expired && !known {
 			p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica; some may be delivered twice")
@@ -179,21 +179,26 @@ func (p *Primary) updateDelivery() {
 		p.o.Queues.Resume()
 	default:
 		p.o.Queues.Hold()
-		if fenced {
+		if fenced { // giveWay reports the other reason for a hold
 			p.o.Log.Warn("this nsqd was frozen or isolated; delivery waits until it knows whether its messages failed over to a replica")
 		}
 	}
 	p.resumed = deliver
 }
 
-// holdOver is fenceOver for the hold after a start or a disk failure. mu is held.
+// holdOver decides about the hold after a start or a disk failure. known reports that this nsqd has dropped any
+// messages that a holder has taken over, and expired that it has waited for long enough. mu is held.
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
-	c, waited := p.registry.config, now.Sub(p.opened)
-	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
+	c := p.registry.config
+	waited := now.Sub(p.opened)
+	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming { // awaitsFinishes then waits for that holder
 		p.heir = c.Failover.By.ID
 	}
+
+	// The replica's greeting reveals its failover, even one that the registry has missed. Once the registry has
+	// answered, such a failover is unlikely, and the greeting is awaited only briefly.
 	known = p.greeted[c.Replica.ID]
-	if p.registry.started || p.registry.unsupported || p.registry.cloned {
+	if registryAnswered := p.registry.started || p.registry.unsupported || p.registry.cloned; registryAnswered {
 		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}
 	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
@@ -203,38 +208,51 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 // applied yet. mu is held.
 func (p *Primary) awaitsFinishes() bool {
 	l := p.streaming()
-	return p.discarding > 0 || (p.registry.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.merge.applied)
+	awaitsHeir := p.registry.config.Holds(p.heir) && !p.greeted[p.heir]
+	awaitsReplica := l != nil && !l.merge.applied
+	return p.discarding > 0 || awaitsHeir || awaitsReplica
 }
 
-// StepLedger saves the ledger, and starts delivery when that is due.
+// StepLedger bounds and saves the ledger, and starts delivery when that is due.
 func (p *Primary) StepLedger() time.Duration {
 	p.updateDelivery()
 	unhealthy := p.o.Queues.Health() != nil
 
 	p.mu.Lock()
-	if due := p.o.Now().Sub(p.disk.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
+	// A save is also the test of the disk (primary_disk.go). An unchanged ledger is therefore saved while the nsqd
+	// is unhealthy, and regularly while it has messages that a replica could deliver instead.
+	probeDue := p.o.Now().Sub(p.disk.saved) >= probeInterval && p.ledger.count() > 0
+	if p.o.Copies > 1 && (unhealthy || probeDue) {
 		p.dirty = true
 	}
-
-	limit, holding := memoryDegraded, p.holding && p.disk.failure == nil
-	if l := p.inSync(); l != nil && l.holder.ID == p.registry.config.Replica.ID &&
-		len(p.registry.config.Holders()) == 1 && p.registry.config.State == replicaset.InSync {
-		limit = memoryInSync
-		for _, a := range p.ledger {
-			a.lost = idset.Set{}
-		}
-		if l.position >= p.forwards.position {
-			p.forwards = forwards{}
-		}
-	}
-	p.ledger.forget(limit)
+	holdMayEnd := p.holding && p.disk.failure == nil
+	p.forgetHistory()
 	p.mu.Unlock()
 
 	size := p.save()
-	if holding {
+	if holdMayEnd { // updateDelivery must notice the timeouts of the hold
 		return retryInterval
 	}
 	return max(saveInterval, time.Duration(size)*time.Second/saveRate)
+}
+
+// forgetHistory bounds what the primary remembers for the merge of an outdated copy. It keeps little while the only
+// copy is in sync, because no holder can then restore a lost message or lack a finish. mu is held.
+func (p *Primary) forgetHistory() {
+	l := p.inSync()
+	recorded := l != nil && l.holder.ID == p.registry.config.Replica.ID && p.registry.config.State == replicaset.InSync
+	if !recorded || len(p.registry.config.Holders()) != 1 {
+		p.ledger.forget(memoryDegraded)
+		return
+	}
+
+	for _, a := range p.ledger {
+		a.lost = idset.Set{}
+	}
+	if l.position >= p.forwards.position { // the replica has all moved messages
+		p.forwards = forwards{}
+	}
+	p.ledger.forget(memoryInSync)
 }
 
 // Save implements Log.

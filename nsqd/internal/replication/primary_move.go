@@ -50,8 +50,9 @@ type moveState struct {
 	crashed     string             // the ID of a target whose crash verifyCrash has yet to check; empty if none
 }
 
+// A backoff delays the next move to one nsqd.
 type backoff struct {
-	delay    time.Duration
+	delay    time.Duration // the last one, which the next failure doubles
 	until    time.Time
 	restarts int  // see toleratedRestarts
 	futile   bool // the next attempt will probably fail too
@@ -85,7 +86,10 @@ func (p *Primary) movable() *Link {
 func (p *Primary) searchDue(self replicaset.Node) bool {
 	l := p.movable()
 	recorded := p.registry.config.State == replicaset.InSync && !p.registryFails()
-	return l != nil && recorded && p.move.next == nil && !p.o.Now().Before(p.move.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
+	if l == nil || !recorded || p.move.next != nil {
+		return false
+	}
+	return !p.o.Now().Before(p.move.searchAfter) && !self.Ideal(l.node, p.o.OwnRegion)
 }
 
 // moveTargets returns the nodes that are better placed than the holder of l. mu is held.
@@ -199,27 +203,32 @@ func (p *Primary) abandonMove() {
 	}
 }
 
-// delayMove delays the next move to the holder of l, which a move began and err has ended. mu is held.
+// delayMove delays the next move to the holder of l, which a move began and err has ended. Each move costs a
+// catch-up, so the delay grows while the target is at fault, and is otherwise moveRetry. mu is held.
 func (p *Primary) delayMove(l *Link, err error) {
 	now := p.o.Now()
 	maps.DeleteFunc(p.move.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
 	b := p.move.backoffs[l.holder.ID]
-	if !l.syncedAt.IsZero() && now.Sub(l.syncedAt) >= maxMoveRetry {
+	neverSynced := l.syncedAt.IsZero()
+	if !neverSynced && now.Sub(l.syncedAt) >= maxMoveRetry { // the move was a success, so earlier failures no longer count
 		b = backoff{}
 	}
-	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error)) // as opposed to a restart
+
+	// A restart closes the connection, whereas an unreliable target falls silent or refuses.
+	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error))
 	temporary := isBusy(err) || errors.Is(err, errMoveAbandoned)
-	b.futile = l.syncedAt.IsZero() && !temporary && (unreliable || l == p.move.next)
+	neverMain := l == p.move.next
+	b.futile = neverSynced && !temporary && (unreliable || neverMain)
 
 	delay := moveRetry
 	switch {
-	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved):
-	case l.syncedAt.IsZero(), unreliable:
+	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved): // this nsqd has changed its plan
+	case neverSynced, unreliable:
 		delay = max(2*b.delay, moveRetry)
-	case errors.Is(err, errRescan), p.disk.failure != nil: // the target is not at fault
+	case errors.Is(err, errRescan), p.disk.failure != nil: // this nsqd's own disk is at fault
 	case b.restarts < toleratedRestarts:
 		b.restarts++
-	default:
+	default: // a crash loop, unless verifyCrash finds a graceful stop
 		delay = max(2*b.delay, crashLoopRetry)
 		p.move.crashed = l.holder.ID
 	}

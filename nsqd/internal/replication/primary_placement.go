@@ -34,7 +34,7 @@ type placement struct {
 	sideAfter   time.Time          // earliest time of the next search for a former replica
 	warnedNear  bool               // the last link was to an nsqd in the same failure domain
 	timedOut    *Link              // see takeSpare
-	linkProblem string
+	linkProblem string             // why there is no replica, for the status
 
 	alone         bool      // there is no candidate, or each has refused
 	outgrown      int       // catch-ups since the last sync that ran out of space
@@ -43,67 +43,117 @@ type placement struct {
 	returnAfter   time.Time // earliest time of the next returnToRecorded
 }
 
+// A failure is the end of the last link to one nsqd.
 type failure struct {
 	at      time.Time
 	err     error
-	relayed bool
+	relayed bool // that nsqd ran version 0.4.0 or earlier
 	refused bool // another attempt would probably fail too
 	loading bool // the holder was not ready for the greeting, which can take as long as reading its copy
 }
 
+// linkTasks is the work that is due in one call of StepLinks.
+type linkTasks struct {
+	tooEarly bool // no link may begin yet
+	disabled bool // see linksDisabled
+
+	// These tasks have a known address.
+	spare        replicaset.Node // the successor of a replica that has just timed out
+	hasSpare     bool
+	unrecordable *Link // to be replaced by a link to a recorded holder; see primary_return.go
+	toCheck      *Link // whose holder the registry may no longer list; see checkListed
+
+	// These tasks need the registered nsqds.
+	relaying  bool  // the replica runs an earlier version, and an upgraded nsqd may be available
+	overdue   *Link // needs a spare; see primary_spare.go
+	mayMove   bool  // a better placed nsqd may be available; see primary_move.go
+	needsMain bool  // there is no link to a replica
+	needsSide bool  // another holder's copy must be merged or trimmed
+}
+
+func (t linkTasks) needNodes() bool {
+	return t.relaying || t.overdue != nil || t.mayMove || t.needsMain || t.needsSide
+}
+
+// takeLinkTasks returns the tasks that are due. It returns each spare only once.
+func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTasks) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	mayBeClone := !p.registry.asked && now.Sub(p.opened) < greetingWait // the registry may yet report that
+	due.tooEarly = mayBeClone || !p.recalled()
+	due.disabled = p.linksDisabled()
+
+	due.relaying = p.main != nil && p.main.relayed
+	due.overdue = p.overdue()
+	due.mayMove = p.searchDue(self)
+	due.needsMain = p.main == nil && p.o.Copies > 1
+	due.needsSide = p.side == nil && !now.Before(p.placement.sideAfter) && len(p.toVisit()) > 0
+
+	due.spare, due.hasSpare = p.takeSpare()
+	unrecordable := p.unrecordable()
+	if !now.Before(p.placement.returnAfter) {
+		due.unrecordable = unrecordable
+	}
+	// The check would delay the replacement of a link, and must not end a hand-over. A relayed holder has no ID.
+	beingReplaced := due.overdue != nil || unrecordable != nil
+	checkable := !beingReplaced && !due.relaying && !p.handingOver()
+	if checkable && !now.Before(p.placement.listedAfter) {
+		due.toCheck = p.streaming()
+	}
+	return due
+}
+
+// linksDisabled reports whether no link may begin: the nsqd is exiting, another process has its ID, or its disk has
+// failed. Unlike mayLink, it still permits the links of a stopping nsqd. mu is held.
+func (p *Primary) linksDisabled() bool { return p.left || p.registry.cloned || p.disk.failure != nil }
+
 // StepLinks connects to a replica if there is none or a better placed one is available, and to
 // a holder whose copy must be merged or trimmed.
+//
+// Publishes may be waiting for a replica, and the registry may have failed together with the last one.
+// The tasks with a known address therefore precede the request for the registered nsqds.
 func (p *Primary) StepLinks(ctx context.Context) time.Duration {
-	now, self := p.o.Now(), p.o.Self()
-	p.mu.Lock()
-	idle := p.left || p.registry.cloned || p.disk.failure != nil
-	early := !p.registry.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
-	early = early || !p.recalled()
-	needsMain := p.main == nil && p.o.Copies > 1
-	relaying := p.main != nil && p.main.relayed
-	needsSide := p.side == nil && !now.Before(p.placement.sideAfter) && len(p.toVisit()) > 0
-	mayMove := p.searchDue(self)
-	overdue := p.overdue()
-	successor, hasSpare := p.takeSpare()
-	unrecordable := p.unrecordable()
-	mayReturn := unrecordable != nil && !now.Before(p.placement.returnAfter)
-	var replica *Link
-	if overdue == nil && unrecordable == nil && !relaying && !p.handingOver() && !now.Before(p.placement.listedAfter) {
-		replica = p.streaming()
-	}
-	p.mu.Unlock()
-
-	if early {
+	now := p.o.Now()
+	self := p.o.Self()
+	due := p.takeLinkTasks(now, self)
+	if due.tooEarly {
 		return retryInterval
 	}
-	if hasSpare {
-		p.connect(self, successor, p.copySize())
+
+	// Both of these start a new main link, which makes the other tasks obsolete.
+	if due.hasSpare {
+		p.connect(self, due.spare, p.copySize())
 		return time.Second
 	}
-	if mayReturn && p.returnToRecorded(ctx, self, unrecordable) {
-		return time.Second
-	}
-	if replica != nil && !idle {
-		p.checkListed(ctx, replica)
-	}
-	if idle || (!needsMain && !needsSide && !mayMove && !relaying && overdue == nil) {
+	if due.unrecordable != nil && p.returnToRecorded(ctx, self, due.unrecordable) {
 		return time.Second
 	}
 
+	if due.disabled {
+		return time.Second
+	}
+	if due.toCheck != nil {
+		p.checkListed(ctx, due.toCheck)
+	}
+	if !due.needNodes() {
+		return time.Second
+	}
+
+	// An error leaves nodes empty. linkReplica can then still try the last address of the replica.
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
-	switch {
-	case relaying:
+	switch { // each of these prepares a successor of the main link, so one suffices
+	case due.relaying:
 		p.leaveRelay(self, nodes)
-	case overdue != nil:
-		p.selectSpare(ctx, self, overdue, nodes)
-	case mayMove:
+	case due.overdue != nil:
+		p.selectSpare(ctx, self, due.overdue, nodes)
+	case due.mayMove:
 		p.beginMove(ctx, self, nodes, now)
 	}
-	if needsMain {
+	if due.needsMain {
 		next = p.linkReplica(ctx, self, nodes, err)
 	}
-	if needsSide {
+	if due.needsSide { // last, so that it omits the holder of a new main link
 		p.linkFormer(self, nodes)
 	}
 	return next
@@ -144,35 +194,32 @@ func (p *Primary) copySize() int64 {
 	return shared
 }
 
-// linkReplica starts a link to the best candidate among nodes, which is empty after an error of
+// linkReplica starts a link to the best candidate among nodes, which is empty after the error errNodes of
 // the registry. It returns the time until the next attempt.
-func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, err error) time.Duration {
+func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, errNodes error) time.Duration {
 	p.mu.Lock()
-	best, awaited := p.candidates(self, nodes, err != nil)
-	if len(best) == 0 && !awaited && (err == nil || p.o.Now().Sub(p.opened) > startupTime) {
-		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
-	}
-	p.placement.alone = !awaited && (len(best) == 0 || p.placement.failures[best[0].TCP].refused) // the oldest failure comes first
-	if s := p.switchover; s != nil && p.placement.alone && err == nil && (len(best) == 0 || p.placement.failures[best[0].TCP].at.After(s.began)) {
-		if s.began.Sub(p.disk.holderHung) > sharedStallGrace { // a hung replica may recover while the publishes wait
-			p.endSwitchover()
-		}
-	}
-	urgent := p.switchover != nil
+	best, awaited := p.candidates(self, nodes, errNodes != nil)
+	p.noteCandidates(best, awaited, errNodes)
+	urgent := p.switchover != nil // publishes are waiting
+	// best then begins with the recorded replica. The probe decides between it and its possible successors.
 	probesReplica := awaited && len(best) > 1
-	recent := len(best) > 0 && !probesReplica && p.failedRecently(best[0].Node)
+	tooSoon := len(best) > 0 && !probesReplica && p.failedRecently(best[0].Node)
 	p.mu.Unlock()
-	if len(best) == 0 && !awaited {
+
+	switch {
+	case len(best) == 0 && !awaited: // only a new registration can help
 		return time.Second / 2
-	} else if len(best) == 0 || recent {
+	case len(best) == 0, tooSoon: // the awaited replica may register, or the retry delay end, at any moment
 		return retryInterval / 4
 	}
 
-	node, bytes := best[0].Node, p.copySize()
+	node := best[0].Node
+	bytes := p.copySize()
 	if len(best) > 1 {
 		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, the link finds the reason
 	}
 
+	// Only a quorum can record a successor, so the replica is given up only after one has recorded its loss.
 	p.mu.Lock()
 	premature := probesReplica && node != best[0].Node && !p.lossRecorded()
 	p.mu.Unlock()
@@ -183,10 +230,33 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	return time.Second
 }
 
+// noteCandidates records whether the result of candidates leaves any prospect of a replica. If it does not, the
+// publishes of a switchover fail at once, and do not wait for its timeout. mu is held.
+func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error) {
+	none := len(best) == 0
+	worthReporting := errNodes == nil || p.o.Now().Sub(p.opened) > startupTime
+	if none && !awaited && worthReporting {
+		p.explain("cannot find a replica: " + cmp.Or(errNodes, errors.New("no other nsqd is eligible")).Error())
+	}
+
+	// The candidate with the oldest failure comes first. If even that one has refused, all have been tried.
+	p.placement.alone = !awaited && (none || p.placement.failures[best[0].TCP].refused)
+
+	s := p.switchover
+	if s == nil || !p.placement.alone || errNodes != nil { // without the registry, there may be unknown candidates
+		return
+	}
+	allTried := none || p.placement.failures[best[0].TCP].at.After(s.began)
+	replicaHung := s.began.Sub(p.disk.holderHung) <= sharedStallGrace // it may recover while the publishes wait
+	if allTried && !replicaHung {
+		p.endSwitchover()
+	}
+}
+
 // connect starts the main link for a copy of that many bytes, unless this nsqd no longer needs one.
 func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 	p.mu.Lock()
-	if p.left || p.registry.cloned || p.disk.failure != nil {
+	if p.linksDisabled() {
 		p.mu.Unlock()
 		return
 	}
@@ -206,7 +276,8 @@ func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 func (p *Primary) failedRecently(n replicaset.Node) bool {
 	f := p.placement.failures[n.TCP]
 	age := p.o.Now().Sub(f.at)
-	return age < retryInterval || (isFull(f.err) && (age < fullRetry || (p.side != nil && p.side.node.TCP == n.TCP)))
+	trimming := p.side != nil && p.side.node.TCP == n.TCP
+	return age < retryInterval || (isFull(f.err) && (age < fullRetry || trimming))
 }
 
 // endVisit ends a read-only link to n, because a copy has one session at a time. mu is held.
@@ -234,26 +305,33 @@ func (p *Primary) toVisit() []replicaset.Member {
 	return slices.DeleteFunc(p.registry.config.Holders(), func(m replicaset.Member) bool { return p.main != nil && p.main.holder.ID == m.ID })
 }
 
-// linkFormer starts a read-only link to a holder among nodes.
+// linkFormer starts a read-only link to one of the holders from toVisit, if any is among nodes. It also schedules
+// the next search.
 func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 	bytes := p.copySize()
 	p.mu.Lock()
 	holders := p.toVisit()
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		moving := p.move.next != nil && p.move.next.holder.ID == n.ID
+	reachable := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		moving := p.move.next != nil && p.move.next.holder.ID == n.ID // a copy has one session at a time
 		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
+
+	// While the main link greets, no delay applies: its holder may be about to refuse it, and then needs a visit.
+	mainGreets := p.main != nil && p.streaming() == nil
 	switch now := p.o.Now(); {
-	case len(nodes) > 0, p.holding:
+	case len(reachable) > 0, p.holding: // a held delivery may be waiting for the finishes of an absent holder
 		p.placement.sideAfter = now.Add(trimInterval)
-	case p.main == nil || p.streaming() != nil: // otherwise the only holder may be about to refuse that link
+	case !mainGreets:
 		p.placement.sideAfter = now.Add(refreshInterval)
 	}
-	if len(nodes) == 0 || p.left || p.registry.cloned || p.disk.failure != nil || (!p.verified && p.streaming() != nil) {
+
+	mainVerifies := !p.verified && p.streaming() != nil // accept would end the link with errMergeLater
+	if len(reachable) == 0 || p.linksDisabled() || mainVerifies {
 		p.mu.Unlock()
 		return
 	}
-	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self, true, bytes) // random, so that a failing one blocks no other
+	node := reachable[p.o.Random()%uint64(len(reachable))] // random, so that a failing one blocks no other
+	l := p.newLink(node, self, true, bytes)
 	p.side = l
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
@@ -280,11 +358,11 @@ func (p *Primary) rememberReplica() {
 	}
 }
 
-// linkEnded is called when a link has ended in the given phase. mu is held.
+// linkEnded removes a link that err has ended in the given phase, and wakes the steps that replace it. mu is held.
 func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	signal(p.wakeLinks)
 	signal(p.wakeConfig)
-	if l.readOnly {
+	if l.readOnly { // StepLinks repeats the visit while the copy is not merged
 		p.side = nil
 		if !errors.Is(err, errMerged) {
 			p.o.Log.Debug("failed to merge the copy of a former replica", "replica", l.node.HTTP, "err", err)
@@ -292,10 +370,10 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		return
 	}
 
-	if l.moved {
+	if l.moved { // also after a completed move, so that an unstable target does not attract the replica again
 		p.delayMove(l, err)
 	}
-	if l == p.move.next {
+	if l == p.move.next { // the main link continues
 		p.move.next = nil
 		if !p.left && !errors.Is(err, errMoveAbandoned) {
 			p.o.Log.Warn("failed to move the replica to a better placed nsqd", "to", l.holder.Address, "err", err)
@@ -304,30 +382,43 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	}
 
 	p.main = nil
-	p.abandonMove()
-	// These reasons are no failure of the holder.
-	if p.left || errors.Is(err, errMoved) || errors.Is(err, errReturned) || errors.Is(err, replicaset.ErrCloned) {
+	p.abandonMove() // a move needs a replica that is in sync
+	replaced := errors.Is(err, errMoved) || errors.Is(err, errReturned)
+	if p.left || replaced || errors.Is(err, replicaset.ErrCloned) { // this nsqd does not want the holder back
 		return
 	}
-	if errors.Is(err, errNoResponse) {
+	p.awaitHolder(l, was, err)
+	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) { // this nsqd has ended the link itself
+		return
+	}
+	p.noteFailure(l, was, err)
+}
+
+// awaitHolder decides how long the holder of an ended main link has to return; see inGrace. mu is held.
+func (p *Primary) awaitHolder(l *Link, was phase, err error) {
+	if errors.Is(err, errNoResponse) { // a spare may be ready to succeed it
 		p.placement.timedOut = l
 	}
 	if was == synced {
 		p.placement.lostAt = l.heard
 	}
+	// A refusal by the recorded replica ends the wait, unless it asks for a retry.
 	if errors.As(err, new(*wire.Error)) && l.holder.ID == p.registry.config.Replica.ID {
-		p.placement.lostAt = (time.Time{})
+		p.placement.lostAt = time.Time{}
 		if isBusy(err) {
 			p.placement.lostAt = p.o.Now()
 		}
 	}
-	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
-		return
-	}
+}
 
+// noteFailure records that the holder of a main link has failed, so that other candidates come first, and updates
+// the status. mu is held.
+func (p *Primary) noteFailure(l *Link, was phase, err error) {
 	full, busy := isFull(err), isBusy(err)
-	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
-		p.placement.separateUntil, p.placement.outgrown = p.o.Now().Add(outgrownRetry<<p.placement.outgrown), min(p.placement.outgrown+1, 8)
+	catchingUp := was != greeting && was != synced
+	if full && catchingUp { // the estimate may be too low, or the disk has filled meanwhile
+		p.placement.separateUntil = p.o.Now().Add(outgrownRetry << p.placement.outgrown)
+		p.placement.outgrown = min(p.placement.outgrown+1, 8)
 	}
 	p.placement.failures[l.node.TCP] = failure{
 		at: p.o.Now(), err: err, relayed: l.relayed,
@@ -335,7 +426,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	}
 	maps.DeleteFunc(p.placement.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 
-	if was == synced {
+	if was == synced { // no other candidate has been tried yet
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())
 		return
 	}

@@ -21,7 +21,9 @@ var errReturned = errors.New("the recorded replica responds again")
 // unrecordable returns the main link if publishes depend on a record that the registry cannot write, or nil. mu is held.
 func (p *Primary) unrecordable() *Link {
 	l := p.streaming()
-	if !p.o.Required || l == nil || l.relayed || l.recorded() || !p.registryFails() || !p.mayLink() || p.handingOver() {
+	needsRecord := p.o.Required && l != nil && !l.relayed && !l.recorded()
+	replaceable := p.mayLink() && !p.handingOver()
+	if !needsRecord || !p.registryFails() || !replaceable {
 		return nil
 	}
 	return l

@@ -18,7 +18,13 @@ type spare struct {
 // overdue returns the main link if it needs a spare, or nil. mu is held.
 func (p *Primary) overdue() *Link {
 	l := p.streaming()
-	if !p.o.Required || l == nil || l.relayed || !l.suspected.Equal(l.waiting) || l.spare.waiting.Equal(l.waiting) {
+	if !p.o.Required || l == nil || l.relayed {
+		return nil
+	}
+	// Link.waiting identifies the current wait for a response.
+	late := l.suspected.Equal(l.waiting)
+	searched := l.spare.waiting.Equal(l.waiting)
+	if !late || searched {
 		return nil
 	}
 	return l

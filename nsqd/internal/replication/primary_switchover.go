@@ -28,12 +28,13 @@ func (p *Primary) beginSwitchover(since time.Time) *switchover {
 
 // mayLink reports whether the primary will look for another replica. mu is held.
 func (p *Primary) mayLink() bool {
-	return !p.left && !p.stopping && !p.registry.cloned && p.disk.failure == nil
+	return !p.linksDisabled() && !p.stopping
 }
 
 // switchFrom starts a switchover if publishes depend on l, which is about to end. mu is held.
 func (p *Primary) switchFrom(l *Link) {
-	if !p.o.Required || l != p.streaming() || !l.recorded() || p.switchover != nil || !p.mayLink() {
+	carriesPublishes := p.o.Required && l == p.streaming() && l.recorded()
+	if !carriesPublishes || p.switchover != nil || !p.mayLink() {
 		return
 	}
 	// Requests for an older holder lack the origins. A request that has failed twice may be the cause.
