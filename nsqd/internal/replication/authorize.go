@@ -80,5 +80,6 @@ func (l *Link) refusalProblem() string {
 
 // reverificationDue reports whether a link with refusals is to be verified again. p.mu is held.
 func (l *Link) reverificationDue() bool {
-	return l.phase == verifying && l.marked == nil && !l.readOnly && !l.p.o.Now().Before(l.reverifyAt)
+	refused := l.phase == verifying && l.marked == nil && !l.readOnly // only noteRefusals leaves a link in this state
+	return refused && !l.p.o.Now().Before(l.reverifyAt)
 }

@@ -61,15 +61,15 @@ type Link struct {
 	phase       phase
 	holder      replicaset.Member // its ID is known after the greeting at the latest
 	out         outbox
-	waiting     time.Time     // when the current wait for a response began
-	idleBefore  time.Duration // the silence before that wait, up to heartbeatInterval
-	heard       time.Time     // zero until the holder has accepted the greeting
-	syncedAt    time.Time     // when the link was first synced
-	suspected   time.Time     // the value of waiting when a response was last overdue
-	spare       spare
-	search      search // the last one for a better placed holder
-	reply       []byte // the payload of the response that Work waits for; nil until it arrives
-	provisional bool
+	waiting     time.Time         // when the current wait for a response began
+	idleBefore  time.Duration     // the silence before that wait, up to heartbeatInterval
+	heard       time.Time         // zero until the holder has accepted the greeting
+	syncedAt    time.Time         // when the link was first synced
+	suspected   time.Time         // the value of waiting when a response was last overdue
+	spare       spare             // the holder's successor, if a response is overdue
+	search      search            // the last one for a better placed holder
+	reply       []byte            // the payload of the response that Work waits for; nil until it arrives
+	provisional bool              // the last response had flagProvisional
 	assigned    bool              // see Assign
 	start       int64             // Primary.position when the stream began
 	position    int64             // the holder has acknowledged every Append up to this position
@@ -126,12 +126,14 @@ func (l *Link) Progress() {
 	}
 }
 
-// Receive handles a response, and takes ownership of it.
+// Receive handles a response, and takes ownership of it. Responses arrive in the order of their requests, and each
+// acknowledges its request's messages. Receive does no I/O, and leaves the further steps of the merge to Work.
 func (l *Link) Receive(response []byte) {
-	if len(response) >= responseHeader && response[8]&flagHung != 0 {
-		defer l.holderHangs() // the response itself is valid
+	valid := len(response) >= responseHeader
+	if valid && response[8]&flagHung != 0 {
+		defer l.holderHangs() // it may end the link, but the response still counts
 	}
-	if len(response) >= responseHeader && binary.BigEndian.Uint64(response) == 0 {
+	if valid && binary.BigEndian.Uint64(response) == 0 { // a progress report, which answers no request
 		l.Progress()
 		return
 	}
@@ -140,19 +142,19 @@ func (l *Link) Receive(response []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var req *request
-	if len(response) >= responseHeader {
+	if valid {
 		req = l.out.answered(binary.BigEndian.Uint64(response))
 	}
 	if req == nil {
 		l.end(errors.New("received a response that matches no request"))
 		return
 	}
-	defer close(req.done)
+	defer close(req.done) // releases the publishers, once req has its result
 
-	flags, payload, wasProvisional := response[8], response[responseHeader:], l.provisional
 	l.heard = p.o.Now()
-	l.waiting, l.idleBefore, l.position = l.heard, 0, max(l.position, req.position)
-	l.provisional, req.replicated = flags&flagProvisional != 0, l.recorded()
+	l.waiting, l.idleBefore = l.heard, 0
+	l.position = max(l.position, req.position)
+	req.replicated = l.recorded() // a copy that the registry does not know may never fail over
 	if l == p.streaming() {
 		p.confirmLink(l, req.sent)
 	}
@@ -160,26 +162,39 @@ func (l *Link) Receive(response []byte) {
 	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
 		signal(l.urgent)
 	}
+	l.applyResponse(req, response[8], response[responseHeader:])
+}
+
+// applyResponse advances the link according to the response to req, and wakes Work. p.mu is held.
+func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
+	p := l.p
+	wasProvisional := l.provisional
+	l.provisional = flags&flagProvisional != 0
+	pending := flags&flagPending != 0
 
 	switch h := l.handOver; {
-	case flags&flagRefused != 0:
+	case flags&flagRefused != 0: // first, because a refused requestSync must not count as a verification
 		l.noteRefusals(req, payload)
 	case req == l.last:
 		l.trimmed()
-	case req.kind == requestHandOff && flags&flagPending == 0: // an earlier version, or nothing to move
-		h.accepted, p.left, p.handedOver = true, true, true
-	case req.kind == requestHandOff, h != nil && h.accepted:
-		h.accepted, h.pending = true, flags&flagPending != 0
+	case req.kind == requestHandOff && !pending: // the holder runs an earlier version, or has nothing to import
+		h.accepted = true
+		p.left, p.handedOver = true, true
+	case req.kind == requestHandOff, h != nil && h.accepted: // each later response reports whether the import has ended
+		h.accepted, h.pending = true, pending
 	case req.kind == requestHello, req.kind == requestFetch:
 		l.reply = payload
-		if l == p.move.next {
+		if l == p.move.next { // the target of a move has accepted, and can now be recorded
 			signal(p.wakeConfig)
 		}
-	case req.kind == requestSync:
-		l.phase, l.covered, l.marked, l.markSize, l.refused = synced, l.marked, nil, 0, nil
+	case req.kind == requestSync: // the replica has verified the ledger of the last mark
+		l.phase = synced
+		l.covered = l.marked
+		l.marked, l.markSize = nil, 0
+		l.refused = nil
 		p.linkSynced(l)
 	case l.phase == synced && l.provisional == wasProvisional:
-		return
+		return // the usual acknowledgement, which gives Work nothing to do
 	}
 	signal(l.workable)
 }
@@ -189,23 +204,31 @@ func (l *Link) recorded() bool {
 	return l.assigned || l.p.records(l.holder.ID)
 }
 
-// Tick detects an unresponsive holder, and queues heartbeats.
+// Tick ends the link if the holder is unresponsive or far behind, and queues heartbeats.
 func (l *Link) Tick() {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
 	now := l.p.o.Now()
+	unanswered := len(l.out.sent) > 0
+	newlyOverdue := unanswered && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting)
+	// Only a response brings news of the holder's import or disk, so each Tick asks while such news is awaited.
+	polling := l.provisional || l.handOver != nil || l.p.hasStalled(now)
+	heartbeatDue := polling || now.Sub(l.heard) >= heartbeatInterval
+
 	switch {
 	case l.phase == ended:
-	case len(l.out.sent) > 0 && l.silence(now) > responseTimeout:
+	case unanswered && l.silence(now) > responseTimeout:
 		l.end(errNoResponse)
-	case l.out.bytes-l.out.bodies > maxBehind+l.markSize:
+	case l.out.bytes-l.out.bodies > maxBehind+l.markSize: // the bodies need no bound, because their writers wait
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
-	case len(l.out.sent) > 0 && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting):
-		// A member may have failed with the holder. This read finds a working one before the link times out.
-		l.suspected, l.p.registry.refreshed = l.waiting, time.Time{}
+	case newlyOverdue:
+		// An nsqlookupd may have failed together with the holder. A read of the record finds a working one before
+		// the link times out, and StepLinks may select a spare.
+		l.suspected = l.waiting
+		l.p.registry.refreshed = time.Time{}
 		signal(l.p.wakeConfig)
 		signal(l.p.wakeLinks)
-	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil || l.p.hasStalled(now)):
+	case heartbeatDue && l.out.bytes == 0: // any other request serves as a heartbeat too
 		l.send(requestRecords, nil)
 	}
 	if l.reverificationDue() {
@@ -219,7 +242,9 @@ func (l *Link) Tick() {
 // be the last to notice a lost zone, and that zone's publishers would wait for it. This applies only to a
 // holder that syncs each message, because no other reports its progress.
 func (l *Link) silence(now time.Time) time.Duration {
-	if p := l.p; p.o.Required && l == p.streaming() && l.out.groupCommit && l.position < p.position {
+	p := l.p
+	publishesWait := p.o.Required && l == p.streaming() && l.position < p.position
+	if publishesWait && l.out.groupCommit {
 		return now.Sub(l.waiting) + l.idleBefore
 	}
 	return now.Sub(l.waiting)

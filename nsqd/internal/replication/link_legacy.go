@@ -119,8 +119,10 @@ func (l *Link) Translate(s Stream) error {
 	}
 }
 
+// translate passes the records of one request to s, and then the meaning of the request itself. It omits
+// recordUnfinished, because the first protocol cannot verify a copy.
 func translate(s Stream, kind requestKind, payload []byte) error {
-	records, err := decodeRecords(payload)
+	records, err := decodeRecords(payload) // after an error, there are no records
 	for _, r := range records {
 		switch queue := r.queues[0]; {
 		case r.kind == recordPut:
@@ -131,7 +133,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 			s.Requeue(queue, r.keys[0].First, r.attempts, r.until)
 		case r.kind == recordQueue && r.flags&flagDeleted != 0:
 			s.Delete(queue)
-		case r.kind == recordQueue:
+		case r.kind == recordQueue: // the first protocol has no pauses
 			s.Create(queue)
 		}
 		if err != nil {
@@ -140,7 +142,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 	}
 
 	switch kind {
-	case requestSync:
+	case requestSync: // it follows the last message of the backlog
 		s.Complete()
 	case requestLeave, requestHandOff:
 		s.Leave(kind == requestHandOff)

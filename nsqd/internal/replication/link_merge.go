@@ -12,6 +12,13 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
+// A merge gives each side what only the other has. The ledgers tell which messages these are, but the primary's
+// ledger can itself be wrong after a crash or damage. The first scan of a process, and the first after damage,
+// therefore reads all queues and verifies the ledger. Other scans read only the queues from which the holder lacks
+// messages.
+//
+// Publishes and finishes continue during the merge. A step releases p.mu for its I/O, and must therefore expect
+// that the link has ended, or that messages were finished meanwhile.
 // A merge is the progress of a Link through its phases. Only Work and resend change it, with p.mu held.
 type merge struct {
 	remote   summary // as of the greeting
@@ -56,14 +63,16 @@ func (l *Link) Work() bool {
 	return true
 }
 
-// nextStep returns the step that is due, or nil. p.mu is held, but not when the step is called.
+// nextStep returns the step of the merge that is due, or nil. It performs a step itself if that only queues a
+// request. p.mu is held, but not when the returned step is called.
 func (l *Link) nextStep() func() error {
-	if l == l.p.move.next && !l.recorded() { // see primary_move.go
+	if l == l.p.move.next && !l.recorded() { // the reply waits until the move can be completed; see primary_move.go
 		return nil
 	}
 	reply := l.reply
 	l.reply = nil
 
+	// A reply comes first. It answers the greeting, or else a requestFetch.
 	switch {
 	case l.phase == ended, l.phase == greeting && reply == nil:
 		return nil
@@ -71,22 +80,29 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.accept(reply) }
 	case reply != nil:
 		return func() error { return l.restore(reply) }
+	}
+
+	switch {
 	case l.merge.verifies && !l.merge.distrusted:
-		return l.distrust
+		return l.distrust // before applyFinishes, which can start delivery
 	case !l.merge.applied && !l.provisional:
+		// Delivery may be waiting for this step. Provisional finishes wait instead, in any phase, because this
+		// nsqd has the only second copy of those messages (invariant 1).
 		return l.applyFinishes
 	case l.phase == scanning && l.out.admitsBacklog():
 		return l.scanSome
 	case l.phase == repairing && l.merge.fetching == nil:
+		// If nothing more is wanted, fetch ends the repair, and may then release the copy.
 		if l.mayRelease() && !l.merge.diskTested && l.merge.want.count() == 0 {
 			return l.testDisk
 		}
 		l.fetch()
-	case l.handOver != nil:
+	case l.handOver != nil: // the copy no longer changes, so it is not verified again
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
 			return l.endHandOver
 		}
 	case l.phase == synced && l.marked == nil && !l.coversMerged(), l.reverificationDue():
+		// Another copy becomes obsolete only through a verification that follows its merge (invariant 2).
 		l.mark()
 	}
 	return nil
@@ -99,7 +115,8 @@ func (l *Link) Release() {
 	}
 }
 
-// accept handles the holder's summary, and starts the stream.
+// accept handles the holder's summary, and starts the stream and the scan. Both begin under one lock, so every
+// unfinished message is in the holder's copy, in the stream, or due to be sent by the scan.
 func (l *Link) accept(reply []byte) (err error) {
 	var remote summary
 	if remote.ledger, err = decodeWithHeader(reply, &remote); err != nil {
@@ -110,10 +127,10 @@ func (l *Link) accept(reply []byte) (err error) {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
 	}
 
+	// Lost queues are created first. One that only nsqd.dat has lost still has its files, which the scan must see.
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
-	// A queue that only nsqd.dat has lost still has its files, which the scan must see.
 	maps.DeleteFunc(own, func(_ string, a *account) bool { return a.unfinished.Empty() })
 	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {
 		return p.repairFailed(fmt.Errorf("create the queues that the replica lists: %w", err))
@@ -124,31 +141,60 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
-	if l == p.move.next {
+	if l == p.move.next { // the target of a move replaces the main link now
 		if err := p.completeMove(remote.Revision); err != nil {
 			return err
 		}
 	}
 
-	l.merge.remote, l.out.groupCommit = remote, remote.SyncWrites
+	l.merge.remote = remote
+	l.out.groupCommit = remote.SyncWrites
+	if err := l.decideVerification(); err != nil {
+		return err
+	}
+
+	l.phase = scanning
+	l.holder.ID = remote.Holder
+	p.placement.alone = p.placement.alone && l.readOnly // only the main link provides a replica
+	delete(p.merged, l.holder.ID)                       // an earlier merge no longer describes the copy
+	l.planScan()
+
+	l.start, l.position = p.position, p.position
+	p.advanceSwitchover()
+	signal(l.urgent)
+	signal(p.wakeConfig)
+	return nil
+}
+
+// decideVerification decides whether the link's scan verifies the ledger. Such a scan adds messages to the ledger
+// that no stream has carried, so it must be the only one, and the main link takes precedence. p.mu is held.
+func (l *Link) decideVerification() error {
+	p := l.p
 	if l.mayRelease() { // only a scan shows that the copy is not needed
 		p.verified = false
 	}
 	l.merge.verifies = !p.verified
-	if l.merge.verifies { // one link at a time may add messages to the ledger
-		if l.readOnly && p.streaming() != nil {
-			return errMergeLater
-		} else if other := p.side; !l.readOnly && other != nil && other.phase != greeting {
-			other.end(errMergeLater)
-		}
+	if !l.merge.verifies {
+		return nil
 	}
 
-	l.phase, l.holder.ID, l.merge.need = scanning, remote.Holder, make(map[string]*idset.Set)
-	p.placement.alone = p.placement.alone && l.readOnly
-	delete(p.merged, l.holder.ID)
-	toScan := make(map[string]int64)
+	if l.readOnly && p.streaming() != nil {
+		return errMergeLater
+	}
+	if other := p.side; !l.readOnly && other != nil && other.phase != greeting {
+		other.end(errMergeLater)
+	}
+	return nil
+}
+
+// planScan compares the ledgers, and selects the queues to scan. The main link also sends the holder the state of
+// each queue and the finishes that it lacks. p.mu is held.
+func (l *Link) planScan() {
+	p := l.p
+	l.merge.need = make(map[string]*idset.Set)
+	toScan := make(map[string]int64) // the number of messages, by queue
 	for _, queue := range p.ledger.names() {
-		own, theirs := p.ledger[queue], remote.ledger.account(queue)
+		own, theirs := p.ledger[queue], l.merge.remote.ledger.account(queue)
 		if !l.readOnly {
 			l.merge.need[queue] = theirs.unknown(&own.unfinished)
 			l.out.add(record{kind: recordQueue, queues: []string{queue}, flags: own.flags})
@@ -161,12 +207,6 @@ func (l *Link) accept(reply []byte) (err error) {
 		}
 	}
 	l.merge.toScan = scanOrder(toScan)
-
-	l.start, l.position = p.position, p.position
-	p.advanceSwitchover()
-	signal(l.urgent)
-	signal(p.wakeConfig)
-	return nil
 }
 
 var errMergeLater = errors.New("another copy is being merged")
@@ -197,7 +237,9 @@ func (l *Link) distrust() error {
 	return nil
 }
 
-// applyFinishes drops the messages here that the holder knows to be finished or has taken over.
+// applyFinishes drops the messages here that the holder knows to be finished or has taken over. It works in three
+// stages: it records the finishes in the ledger, prevents the delivery of those messages, and removes them from
+// the queues. A held delivery can start after the second stage.
 func (l *Link) applyFinishes() error {
 	p := l.p
 	finished := make(map[string]*idset.Set)
@@ -205,7 +247,7 @@ func (l *Link) applyFinishes() error {
 	p.mu.Lock()
 	for _, queue := range l.merge.remote.ledger.names() {
 		// After a power failure on both sides, the topic may have the last copy of a message that
-		// it has passed on. A duplicate is the lesser evil.
+		// it has passed on. A topic's finishes therefore apply only if the holder has taken messages over.
 		if isTopic(queue) && !l.merge.remote.Taken {
 			continue
 		}
@@ -218,7 +260,7 @@ func (l *Link) applyFinishes() error {
 	if l.merge.remote.Taken {
 		l.repeatDiscards(finished)
 	}
-	p.discarding++
+	p.discarding++ // keeps a held delivery waiting, even if the link ends
 	holder := l.holder.Address
 	p.mu.Unlock()
 
@@ -234,7 +276,7 @@ func (l *Link) applyFinishes() error {
 	p.mu.Lock()
 	p.discarding--
 	l.merge.applied, p.greeted[l.holder.ID] = true, true
-	if l.phase == scanning {
+	if l.phase == scanning { // the remaining scans check the result; see discardAgain
 		l.merge.discards = finished
 	}
 	p.mu.Unlock()
@@ -271,7 +313,8 @@ func (l *Link) repeatDiscards(discards map[string]*idset.Set) {
 	}
 }
 
-// scanSome takes the snapshot of the next queue, or reads a part of it.
+// scanSome reads and examines a part of the next queue, and takes its snapshot first if necessary. It ends the phase
+// after the last queue.
 func (l *Link) scanSome() error {
 	p := l.p
 	if len(l.merge.toScan) == 0 {
@@ -281,18 +324,7 @@ func (l *Link) scanSome() error {
 	queue := l.merge.toScan[0]
 
 	if l.merge.scan == nil {
-		p.mu.Lock()
-		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), discarded: l.merge.discards[queue], empties: p.empties[queue]}
-		recent := !l.merge.verifies && l.merge.need[queue].Count() < s.expected.Count()/2
-		p.mu.Unlock()
-		for _, other := range l.merge.toScan[1:] {
-			if isTopic(queue) || topicOf(other) != topicOf(queue) { // see scanOrder
-				break
-			}
-			s.siblings = append(s.siblings, other)
-		}
-		s.cursor = p.o.Queues.Snapshot(queue, recent)
-		l.merge.scan = s
+		l.merge.scan = l.beginScan(queue)
 	}
 
 	batches, err := l.merge.scan.cursor.Next()
@@ -314,6 +346,26 @@ func (l *Link) scanSome() error {
 	return nil
 }
 
+// beginScan takes the snapshot of a queue. It reads the ledger first, so that the snapshot has every expected
+// message that is neither finished nor lost. p.mu is not held.
+func (l *Link) beginScan(queue string) *scan {
+	p := l.p
+	p.mu.Lock()
+	s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), discarded: l.merge.discards[queue], empties: p.empties[queue]}
+	// A holder that lacks few messages has probably missed the newest, and the scan ends when it has sent those.
+	newestFirst := !l.merge.verifies && l.merge.need[queue].Count() < s.expected.Count()/2
+	p.mu.Unlock()
+
+	for _, other := range l.merge.toScan[1:] {
+		if isTopic(queue) || topicOf(other) != topicOf(queue) { // the channels of a topic are adjacent; see scanOrder
+			break
+		}
+		s.siblings = append(s.siblings, other)
+	}
+	s.cursor = p.o.Queues.Snapshot(queue, newestFirst)
+	return s
+}
+
 // discardAgain drops the discarded messages that the scan has still found in the queue. The first attempt stops at
 // a read error, and no further merge follows a successful scan.
 func (l *Link) discardAgain(queue string) {
@@ -324,8 +376,9 @@ func (l *Link) discardAgain(queue string) {
 	}
 }
 
-// examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of
-// the queue is over. keys[i] are the keys of batches[i].
+// examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of the queue is over.
+// keys[i] are the keys of batches[i], and atEnd means that the snapshot has no more. It also corrects the ledger: a
+// verifying scan adds the messages that the ledger lacks, and any complete scan reports those that the queue lacks.
 func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
 	p, s := l.p, l.merge.scan
 	p.mu.Lock()
@@ -334,14 +387,15 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		return true
 	}
 
-	own, need := p.ledger.account(queue), l.merge.need[queue]
+	own := p.ledger.account(queue)
+	need := l.merge.need[queue] // nil on a read-only link, which sends no messages
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
 		found := own.unknown(keys[i]) // queued after the ledger was saved
 		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
 			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
-				p.finish(queue, slices.Collect(found.All()))
+				p.finish(queue, slices.Collect(found.All())) // Empty could finish only the messages in the ledger
 				continue
 			}
 			own.unfinished.AddAll(found)
@@ -349,14 +403,14 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 				need.AddAll(l.merge.remote.ledger.account(queue).unknown(found))
 			}
 		}
-		if l.merge.verifies {
+		if l.merge.verifies { // the saved ledger has no attempt counts
 			own.noteAttempts(b)
 		}
 
 		if need == nil {
 			continue
 		}
-		wanted := keys[i].Intersect(need).Intersect(&own.unfinished)
+		wanted := keys[i].Intersect(need).Intersect(&own.unfinished) // some were finished since the snapshot
 		b.Frames = selectFrames(b.Frames, keys[i], wanted)
 		if len(b.Frames) > 0 {
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
@@ -373,7 +427,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		}
 	}
 
-	mayEndEarly := !atEnd && !l.merge.verifies
+	mayEndEarly := !atEnd && !l.merge.verifies // a verification must read every message
 	sentAllNeeded := mayEndEarly && need.Intersect(&own.unfinished).Empty()
 	over = atEnd || sentAllNeeded
 	if over {

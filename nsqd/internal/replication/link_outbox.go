@@ -80,7 +80,7 @@ type outbox struct {
 	backlog  int // the part of bodies from addBacklog
 	number   uint64
 	writing  *request // the last result of next, whose data the connection may still use
-	spare    []byte
+	spare    []byte   // the buffer of an answered request, which the next one reuses
 
 	// groupCommit keeps a request open while an earlier one with messages is unanswered, so that all the
 	// publishes during one fsync of the holder share the next.
@@ -174,6 +174,7 @@ func (o *outbox) seal() {
 // next returns the bytes of the next command, or nil if there is none or too many are in flight.
 // They are valid until the request is answered and next is called again.
 func (o *outbox) next(now time.Time) []byte {
+	// answered has left this buffer alone, because the response can arrive before the write has returned.
 	if o.writing != nil && len(o.sent) == 0 {
 		o.recycle(o.writing)
 	}
@@ -181,19 +182,25 @@ func (o *outbox) next(now time.Time) []byte {
 	if len(o.sent) >= maxInFlight {
 		return nil
 	}
+
+	// The open request collects records until it is next in line. With groupCommit, it also waits for the
+	// holder's current fsync, unless it is full.
 	syncing := o.groupCommit && slices.ContainsFunc(o.sent, func(r *request) bool { return r.bodies > 0 })
-	if len(o.full) == 0 && (!syncing || (o.open != nil && o.open.size >= requestSize)) {
+	openIsFull := o.open != nil && o.open.size >= requestSize
+	if len(o.full) == 0 && (!syncing || openIsFull) {
 		o.flushFinishes()
 		o.seal()
 	}
 	if len(o.full) == 0 {
 		return nil
 	}
+
 	req := o.full[0]
 	o.full, o.sent = o.full[1:], append(o.sent, req)
-	o.writing, req.sent = req, now
+	o.writing = req
+	req.sent = now
 	data := req.data
-	binary.BigEndian.PutUint32(data[len(Command):], uint32(len(data)-commandHeader))
+	binary.BigEndian.PutUint32(data[len(Command):], uint32(len(data)-commandHeader)) // the size is final only now
 	return data
 }
 
@@ -213,7 +220,11 @@ func (o *outbox) answered(number uint64) *request {
 
 // heartbeatDelaysMessages reports whether messages wait behind an unanswered heartbeat.
 func (o *outbox) heartbeatDelaysMessages() bool {
-	return o.bodies > 0 && len(o.sent) > 0 && o.sent[0].kind == requestRecords && o.sent[0].size == commandHeader+requestHeader
+	if o.bodies == 0 || len(o.sent) == 0 {
+		return false
+	}
+	oldest := o.sent[0]
+	return oldest.kind == requestRecords && oldest.size == commandHeader+requestHeader
 }
 
 func (o *outbox) recycle(req *request) {

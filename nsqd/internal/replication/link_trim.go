@@ -13,7 +13,9 @@ import (
 // mayRelease reports whether the holder of a read-only link asks to delete its copy, no other nsqd can
 // replace it, and this nsqd's disk is fit to have the only one. p.mu is held.
 func (l *Link) mayRelease() bool {
-	return l.readOnly && l.merge.remote.Surplus && l.p.placement.alone && l.p.streaming() == nil && l.p.diskReliable()
+	asked := l.readOnly && l.merge.remote.Surplus
+	irreplaceable := l.p.placement.alone && l.p.streaming() == nil
+	return asked && irreplaceable && l.p.diskReliable()
 }
 
 // testDisk is the last step before a release. A read-only disk passes the scan, so this step writes to
@@ -26,13 +28,19 @@ func (l *Link) testDisk() error {
 	return nil
 }
 
-// trim ends a read-only link that has merged the copy. p.mu is held.
+// trim ends a read-only link that has merged the copy. If the holder lacks disk space, it first sends the finishes
+// that shrink the copy or the request that releases it, and the response then ends the link. p.mu is held.
 func (l *Link) trim() {
 	p := l.p
 	var finishes []record
 	switch {
-	case !l.merge.applied || !l.merge.remote.Full || p.streaming() != nil:
-	case l.mayRelease() && l.merge.verifies && l.merge.diskTested: // this nsqd has just read all of its messages
+	case !l.merge.applied:
+		// The holder's finishes are provisional, so the merge is not complete.
+	case !l.merge.remote.Full, p.streaming() != nil:
+		// The holder needs no space, or the replica will make the whole copy obsolete.
+	case l.mayRelease() && l.merge.verifies && l.merge.diskTested:
+		// This nsqd has just read all of its messages and written to its disk, so it does not need the copy
+		// (an exception in invariant 2).
 		l.last = l.send(requestRelease, nil)
 	default:
 		finishes = p.ledger.finishesFor(l.merge.remote.ledger, p.forwards.needed(p.ledger, l.merge.remote.ledger))
@@ -40,7 +48,7 @@ func (l *Link) trim() {
 	for _, r := range finishes {
 		l.out.add(r)
 	}
-	if len(finishes) > 0 {
+	if len(finishes) > 0 { // the response to an empty request confirms everything before it
 		l.last = l.send(requestRecords, nil)
 	}
 	l.noteMerged()
@@ -59,17 +67,19 @@ func (l *Link) trimmed() {
 	l.end(errMerged)
 }
 
-// finishesFor returns the records that finish the messages of a copy which are no longer needed. A
-// topic's message is needed while one of its channels has not finished it, because the copy may have it
-// only in the topic. The originals of moved messages, by queue, count as unfinished.
+// finishesFor returns the records that finish those messages of the copy remote which the primary's ledger l no
+// longer needs. That copy receives no new messages, so it must keep a finished message whose successor it may lack.
+// originals lists, by source queue, the messages that were moved to another topic; see forwards.
 func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (records []record) {
 	for _, queue := range remote.names() {
 		keys := l.account(queue).finished.Intersect(&remote[queue].unfinished)
+		// The original of a moved message stays. The copy has it in its source queue, or still in that queue's topic.
 		for source, moved := range originals {
 			if source == queue || topicOf(source) == queue {
 				keys = keys.Without(moved)
 			}
 		}
+		// A topic finishes a message when it passes it on. The message stays while a channel needs it or has lost it.
 		if isTopic(queue) && !keys.Empty() {
 			for name, a := range l {
 				if topicOf(name) == queue {
@@ -78,7 +88,8 @@ func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (rec
 			}
 		}
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, slices.Collect(keys.All())))
-		if l[queue].deleted() && !remote[queue].deleted() {
+
+		if l[queue].deleted() && !remote[queue].deleted() { // otherwise a failover could create the queue again
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
 		}
 	}

@@ -69,13 +69,16 @@ func (n *tcpNetwork) watch(l *Link, conn *Conn) {
 	}
 }
 
+// writeRequests writes the link's commands to conn until the link ends or a write fails.
 func writeRequests(l *Link, conn *Conn) error {
 	lingering := time.NewTimer(linger)
 	defer lingering.Stop()
 	for {
 		for data := l.Next(); data != nil; data = l.Next() {
 			if _, err := conn.Write(data); err != nil {
-				select { // the replica's error frame is the better explanation
+				// A replica closes the connection after an error frame. That frame is the better explanation,
+				// so readResponses gets a moment to end the link with it.
+				select {
 				case <-l.done:
 				case <-time.After(tickInterval):
 				}
@@ -83,6 +86,8 @@ func writeRequests(l *Link, conn *Conn) error {
 			}
 		}
 
+		// An urgent request is written at once. Other records wait for linger or the next urgent request, so
+		// that several share one.
 		select {
 		case <-l.urgent:
 			continue

@@ -41,12 +41,15 @@ func (n *tcpNetwork) load(ctx context.Context, p Probe) int {
 	return load
 }
 
-// gatherLoads implements Network.Loads with concurrent calls of ask, which must return when its context ends.
+// gatherLoads implements Network.Loads with concurrent calls of ask, which must return when its context ends. An
+// answer is suitable if it is below math.MaxInt. Each such answer shortens the wait for the others, so that a dead
+// candidate delays the choice only a little.
 func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(context.Context, Probe) int) []int {
 	slack, timeout := probeSlack, probeTimeout
 	if urgent {
 		slack, timeout = urgentProbeSlack, urgentProbeTimeout
 	}
+	// Primaries that have lost the same replica would otherwise all see the same loads, and choose alike.
 	select {
 	case <-time.After(rand.N(slack)):
 	case <-ctx.Done():
@@ -55,21 +58,21 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	defer cancel() // ends the unanswered probes before the wait for them
 
 	type answer struct{ index, load int }
 	answers := make(chan answer, len(probes))
-	preferred := 0 // that have not answered
+	preferredPending := 0 // the preferred candidates that have not answered
 	for i, p := range probes {
 		asking.Go(func() { answers <- answer{i, ask(ctx, p)} })
 		if p.Preferred {
-			preferred++
+			preferredPending++
 		}
 	}
 
 	loads := slices.Repeat([]int{math.MaxInt}, len(probes))
 	began := time.Now()
-	found, foundPreferred := false, false
+	found, foundPreferred := false, false // any candidate, or a preferred one, is suitable
 	for range probes {
 		select {
 		case <-time.After(timeout - time.Since(began)):
@@ -78,17 +81,17 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 			loads[a.index] = a.load
 			found = found || a.load < math.MaxInt
 			if probes[a.index].Preferred {
-				preferred--
+				preferredPending--
 				foundPreferred = foundPreferred || a.load < math.MaxInt
 			}
 		}
 
 		switch {
-		case foundPreferred && preferred == 0:
+		case foundPreferred && preferredPending == 0: // no further answer can change the choice
 			return loads
-		case foundPreferred, found && preferred == 0:
+		case foundPreferred, found && preferredPending == 0: // a further answer may still have a lower load
 			timeout = min(timeout, time.Since(began)+slack)
-		case found:
+		case found: // a preferred candidate may still answer, and is worth a longer wait
 			timeout = min(timeout, time.Since(began)+distantSlack)
 		}
 	}

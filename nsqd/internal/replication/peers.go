@@ -76,6 +76,8 @@ func (p Peers) Dial(ctx context.Context, address string) (*Conn, error) {
 	return c, nil
 }
 
+// negotiate sends IDENTIFY, and then starts TLS and authenticates as far as the other nsqd offers and requires that.
+// If this nsqd is configured for TLS, it never sends the secret without it.
 func (p Peers) negotiate(c *Conn, address string) error {
 	identity, _ := json.Marshal(struct { // cannot fail
 		ClientID  string `json:"client_id"`
@@ -178,7 +180,7 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 		if _, err := io.ReadFull(c.in, head[:]); err != nil {
 			return nil, err
 		}
-		size := int64(binary.BigEndian.Uint32(head[:])) - 4
+		size := int64(binary.BigEndian.Uint32(head[:])) - 4 // a frame's size includes its type
 		if size < 0 || size > int64(limit) {
 			return nil, fmt.Errorf("invalid response size of %d bytes", size)
 		}
@@ -190,9 +192,10 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 
 		switch kind := binary.BigEndian.Uint32(head[4:]); {
 		case kind == frameResponse && string(body) == "_heartbeat_":
+			// It answers no command, and needs no NOP, because a link sends a request every second.
 		case kind == frameResponse:
 			return body, nil
-		case kind != frameError:
+		case kind != frameError: // this client never subscribes, so it expects no message
 			return nil, fmt.Errorf("unexpected frame type %d", kind)
 		case bytes.HasPrefix(body, []byte("E_INVALID invalid command ")): // upstream has no code for this
 			return nil, ErrUnknownCommand

@@ -286,7 +286,7 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 
 	switch {
 	case targetGreeted:
-		// A move comes first, because promoting the old replica again would remove the target from the record.
+		// A move comes first, because promoting the old replica again would undo the target's Join.
 		if !p.move.next.recorded() {
 			next.Kind, next.Member = replicaset.Join, p.move.next.holder
 		}

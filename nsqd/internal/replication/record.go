@@ -159,33 +159,51 @@ func decodeRecords(b []byte) ([]record, error) {
 	return all, nil
 }
 
-func decodeRecord(kind recordKind, b []byte) (r record, err error) {
-	if kind == recordPutOrigins {
-		kind, r.origins = recordPut, true
-	}
-	r.kind = kind
-
+// decodeQueues decodes the queue names that begin a record of the given kind, and returns the bytes after them.
+func decodeQueues(kind recordKind, b []byte) (queues []string, rest []byte, err error) {
 	count, n := binary.Uvarint(b)
-	if n <= 0 || count == 0 || (count > 1 && kind != recordPut) {
-		return r, errRecord
+	validCount := count == 1 || (count > 1 && kind == recordPut) // only bodies are shared between queues
+	if n <= 0 || !validCount {
+		return nil, nil, errRecord
 	}
 	for b = b[n:]; count > 0; count-- {
 		if len(b) == 0 || len(b) <= int(b[0]) {
-			return r, errRecord
+			return nil, nil, errRecord
 		}
 		end := 1 + int(b[0])
 		name := string(b[1:end])
+		// A failover creates queues and files with these names.
 		if topic, channel, isChannel := strings.Cut(name, ":"); !wire.ValidTopic(topic) || (isChannel && !wire.ValidChannel(channel)) {
-			return r, fmt.Errorf("%q is not a valid topic or channel name", name)
+			return nil, nil, fmt.Errorf("%q is not a valid topic or channel name", name)
 		}
-		r.queues, b = append(r.queues, name), b[end:]
+		queues = append(queues, name)
+		b = b[end:]
+	}
+	return queues, b, nil
+}
+
+// decodeRecord decodes the bytes that follow a record's kind and length. They may come from the network, and the
+// users of a record check nothing again. The queue names are followed by these fields:
+//
+//	recordPut        the deferral deadline, and the frames
+//	recordRequeue    the deferral deadline, the attempts, and the message's key as one range
+//	recordQueue      one byte of flags
+//	the other kinds  ranges of keys
+func decodeRecord(kind recordKind, b []byte) (r record, err error) {
+	if kind == recordPutOrigins { // only the encoding has this kind
+		kind, r.origins = recordPut, true
+	}
+	r.kind = kind
+	if r.queues, b, err = decodeQueues(kind, b); err != nil {
+		return r, err
 	}
 
 	if kind == recordPut || kind == recordRequeue {
-		r.until, n = binary.Varint(b)
+		until, n := binary.Varint(b)
 		if n <= 0 {
 			return r, errRecord
 		}
+		r.until = until
 		b = b[n:]
 	}
 

@@ -261,7 +261,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 
 	empty := c.store.ledger.count() == 0
 	noRecord := s.Epoch == 0
-	silence := now.Sub(c.heard) // at most the age of this process
+	silence := now.Sub(c.heard) // it counts from this nsqd's start, so a primary that starts with it has time to connect
 	superseded := obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session
 	abandoned := !s.Running && now.Sub(f.Changed) > replicaset.Retention && silence > idlePollInterval
 	switch {

@@ -58,38 +58,51 @@ type facts struct {
 	older    bool              // the nsqlookupds have no replication records
 }
 
-// decide applies the rules in the package comment. due means that a failover should be attempted.
-// With wait, the error explains why it is blocked.
+// decide applies the rules in the package comment to the copy k, and changes nothing. due means that a failover
+// should be attempted. With wait, the error explains why it is blocked. Only discard drops messages, so the
+// other verdicts can at worst cause duplicates.
 func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
-	a := f.assigned
+	a := f.assigned // its NSQD is the primary's address, and its Keeper the replica's
+	assigned := a.Keeper != ""
 	running := a.Owner == cluster.OwnerThere
+	upgraded := f.record.Epoch > 0
+	superseded := running && f.other // the primary has its messages, and another nsqd has a complete copy
+	disabled := a.Keeper == a.NSQD   // a primary with --copies=1 assigns itself
 	switch {
-	case a.Keeper != "" && !a.Taken && (running && f.other || a.Keeper == a.NSQD):
+	case assigned && !a.Taken && (superseded || disabled):
+		// After a failover, the assignment no longer shows that another nsqd has a complete copy.
 		return discard, nil
-	case f.record.Epoch > 0 && k.HandedOver && !running && a.Keeper == "":
+
+	case upgraded && k.HandedOver && !running && !assigned:
+		// The primary has handed over on a relayed link, and there is no assignment in which to record that.
 		return deliver, nil
-	case f.record.Epoch > 0 && (f.record.Running || !running && !k.HandedOver): // not after a rollback
+	case upgraded && (f.record.Running || (!running && !k.HandedOver)):
+		// The rules of format 2 then apply to the copy. A primary that runs without its record was rolled back,
+		// and needs format 1. A copy that was handed over is delivered below.
 		return convert, nil
-	case !due && a.Owner != cluster.OwnerReplaced:
+
+	case !due && a.Owner != cluster.OwnerReplaced: // a replaced primary is not expected back, so no delay applies
 		return wait, nil
-	case a.Keeper == "" && f.older:
+	case !assigned && f.older:
 		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
-	case a.Keeper == "":
+	case !assigned:
 		return wait, errNoAssignment
 	case running && !a.Taken:
 		return wait, errRegistered
 	case f.other:
+		// The failover is the assigned replica's to record, but this copy may have messages that its copy lacks.
 		return deliver, nil
 	}
 	return failOver, nil // under the assigned address, which this nsqd may have had before
 }
 
+// run supervises the copies and the lists of taken messages until ctx is done.
 func (r *Replica) run(ctx context.Context) {
-	var takenAt time.Time
-	salvageProblem := ""
+	var takenAt time.Time // when the lists were last checked; zero if that is due at once
+	salvageProblem := ""  // the last logged error, which is not logged again
 	for ctx.Err() == nil {
 		for _, k := range r.keeper.List() {
-			if !k.Connected {
+			if !k.Connected { // a connected primary delivers its own messages
 				r.explain(k, r.supervise(ctx, k))
 			}
 		}
@@ -99,6 +112,7 @@ func (r *Replica) run(ctx context.Context) {
 			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
 		}
 
+		// The messages in these lists are already being delivered, so the lists are checked less often.
 		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
 			takenAt = now
 			for _, primary := range r.keeper.Given() {
@@ -144,30 +158,34 @@ func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) 
 	return f, err
 }
 
-// supervise deletes, converts or delivers the copy of a disconnected primary when that is due.
+// supervise deletes, converts or delivers the copy of a disconnected primary when that is due. The error explains
+// why a failover is blocked.
 func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
-	orphaned := r.orphanedSince(k)
-	due := copies.Due(k, r.o.Now()) || !orphaned.IsZero()
+	leavingSince := r.orphanedSince(k)
+	orphaned := !leavingSince.IsZero() // this nsqd is leaving, and may have the last copy
+	due := copies.Due(k, r.o.Now()) || orphaned
 
 	f, err := r.ask(ctx, k.ID)
 	v := wait
 	if err == nil {
 		v, err = decide(k, f, due)
-	} else if !due {
+	} else if !due { // the unavailable registry blocks nothing yet
 		return nil
 	}
-	if v == failOver {
+	if v == failOver { // the registry can still refuse, for example if the primary has returned
 		err = r.recordFailover(ctx, k.ID, f.assigned.Keeper, false)
 	}
 
+	permitted := v == deliver || (v == failOver && err == nil)
 	switch {
 	case v == discard:
-		if err = r.keeper.ForgetListed(k); err == nil {
+		if err = r.keeper.ForgetListed(k); err == nil { // it fails if the primary has connected since k was listed
 			r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "primary", k.Owner)
 		}
 	case v == convert:
 		err = r.convert(ctx, k)
-	case v != wait && err == nil, !orphaned.IsZero() && r.o.Now().Sub(orphaned) > inheritTimeout:
+	case permitted, orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout:
+		// A leaving nsqd eventually delivers without permission, because duplicates are better than a loss.
 		_, err = r.deliver(k.ID)
 	}
 	return err
@@ -192,6 +210,8 @@ func (r *Replica) deliver(primary string) (int, error) {
 	return messages, err
 }
 
+// salvage delivers the messages of an older copy that its primary has neither sent again nor finished, and so may
+// have lost.
 func (r *Replica) salvage() error {
 	messages, err := r.keeper.Salvage(r.give)
 	if messages > 0 {
@@ -212,7 +232,8 @@ func (r *Replica) give(queue string, messages []copies.Message) error {
 // appendMessage appends a copy of m to the last batch, or to a new one.
 func appendMessage(batches []replication.Batch, queue string, m copies.Message) []replication.Batch {
 	n := len(batches) - 1
-	if n < 0 || batches[n].Queues[0] != queue || batches[n].Until != m.Until || len(batches[n].Frames) >= commandSize {
+	sameKind := n >= 0 && batches[n].Queues[0] == queue && batches[n].Until == m.Until
+	if !sameKind || len(batches[n].Frames) >= commandSize {
 		batches = append(batches, replication.Batch{Queues: []string{queue}, Until: m.Until})
 	}
 	last := &batches[len(batches)-1]
@@ -263,21 +284,26 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	if self := r.o.Self().HTTP; !r.recorded[primary] && !f.assigned.Taken && f.assigned.Keeper == self && !r.Holds(primary) {
+	// The registry has missed the failover if it still relies on a copy that this nsqd no longer has.
+	self := r.o.Self().HTTP
+	reliedOn := f.assigned.Keeper == self && !f.assigned.Taken
+	if reliedOn && !r.recorded[primary] && !r.Holds(primary) {
 		if err := r.recordFailover(ctx, primary, self, false); !final(err) {
 			return err
 		}
 		r.recorded[primary] = true
 	}
 
-	if f.record.Epoch == 0 || !r.replicated() {
+	// The list becomes finishes in format 2, for which an upgraded primary drops its own copies of the messages.
+	// They must therefore have a second copy first.
+	if upgraded := f.record.Epoch > 0; !upgraded || !r.replicated() {
 		return nil
 	}
 	list, err := r.keeper.Taken(primary)
 	if err != nil {
 		return err
 	}
-	if r.adopted[primary] != len(list) {
+	if r.adopted[primary] != len(list) { // only a changed list, because Adopt ends the primary's session
 		err := r.node.Replica.Adopt(replication.Adoption{
 			Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter,
 			Taken: parseTaken(list),

@@ -108,5 +108,5 @@ func (o *Options) post(ctx context.Context, path string, query url.Values) error
 // it is useless.
 func final(err error) bool {
 	refused, ok := errors.AsType[*lookup.StatusError](err)
-	return err == nil || ok && refused.Status < http.StatusInternalServerError
+	return err == nil || (ok && refused.Status < http.StatusInternalServerError)
 }

@@ -45,20 +45,31 @@ type Primary struct {
 	marked  bool         // bootFile exists and is to be emptied at a graceful exit
 
 	mu       sync.Mutex
-	previous string
-	recalled bool
+	previous string // the HTTP address of the replica in format 1; empty if none is known
+	recalled bool   // the outcome of any failover in format 1 is known, or no longer awaited
 }
 
+// openPrimary finds out from bootFile whether a copy in format 1 may exist, and whether the host has lost power
+// since the last run. The package comment describes that file.
 func openPrimary(o *Options) (*Primary, error) {
 	p := &Primary{o: o}
 	p.boot, _ = os.ReadFile(bootIDPath) // without it, a power failure looks like a crash
-	before, err := datadir.ReadFile(o.Disk.FS, o.path(bootFile))
+	lastBoot, err := datadir.ReadFile(o.Disk.FS, o.path(bootFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("check for a power failure: %w", err)
 	}
-	p.powerLost = len(p.boot) > 0 && len(before) > 0 && string(before) != string(p.boot) && !o.SyncWrites
+	hasBootFile := err == nil
+
+	// A graceful exit empties the file, so another ID in it means that the host has restarted under a running nsqd.
+	hostRestarted := len(p.boot) > 0 && len(lastBoot) > 0 && string(lastBoot) != string(p.boot)
+	p.powerLost = hostRestarted && !o.SyncWrites
+
+	// A used directory without the files of format 2 may come from an earlier version.
 	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
-	p.recalled = o.Copies < 2 || err != nil && !upgraded
+	mayHaveCopy := hasBootFile || upgraded
+	p.recalled = o.Copies < 2 || !mayHaveCopy
+
+	// After a power failure, the old ID stays until recall has ended, so that another restart repeats the recovery.
 	if p.recalled || p.powerLost {
 		return p, nil
 	}
@@ -140,7 +151,7 @@ func (p *Primary) finishTaken(list []byte) (needed bool) {
 		if keys.Empty() {
 			continue
 		}
-		needed = needed || queue == topic && p.o.Queues.Unfinished() > 0
+		needed = needed || (queue == topic && p.o.Queues.Unfinished() > 0)
 		p.own.Finish(queue, slices.Collect(keys.All()))
 		p.o.Queues.Discard(queue, keys)
 	}

@@ -108,6 +108,8 @@ func (s *keepStream) idOf(key uint64) copies.ID {
 	return idset.ID(key)
 }
 
+// Finish sends the IDs of those finished messages that the replica has. The first protocol has no ranges, so a
+// large number of IDs takes several commands.
 func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	unfinished := s.unfinished[queue]
 	if unfinished == nil {
@@ -115,8 +117,9 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	}
 
 	finished := idset.Of(keys...).Intersect(unfinished)
-	// During the resend, recordEmptied would also drop the queue from the replica's older copy.
 	unfinished.RemoveAll(finished)
+	// If many finishes leave the queue empty, one record replaces their IDs. During the resend, that record
+	// would also drop the queue from the replica's older copy.
 	if s.complete && unfinished.Empty() && finished.Count() > int64(idsPerRecord) {
 		s.add(recordEmptied, appendName(nil, queue))
 		return nil
@@ -131,7 +134,7 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 				continue
 			}
 			s.add(recordFinished, appendName(nil, queue), ids)
-			if err := s.Flush(); err != nil {
+			if err := s.Flush(); err != nil { // keeps each command at about commandSize
 				return err
 			}
 			ids = ids[:0]
