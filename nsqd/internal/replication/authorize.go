@@ -64,7 +64,8 @@ func (l *Link) noteRefusals(req *request, payload []byte) {
 		l.marked, l.markSize = nil, 0
 	}
 	if l.phase == synced || req.kind == requestSync {
-		l.phase, l.reverifyAt = verifying, l.p.o.Now().Add(reverifyInterval)
+		l.phase = verifying
+		l.reverifyAt = l.p.o.Now().Add(reverifyInterval)
 		signal(l.p.wakeConfig)
 	}
 	if len(l.refused) > 0 {

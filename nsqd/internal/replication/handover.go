@@ -103,7 +103,8 @@ func (s *Session) acceptHandOver(response []byte) error {
 	if err := c.update(func(f *copyFacts) { f.HandedOver, f.Whole = true, whole }); err != nil {
 		return err
 	}
-	s.handedOver, s.handedNothing = c.facts.Session, c.store.ledger.count() == 0 && !c.facts.Provisional
+	s.handedOver = c.facts.Session
+	s.handedNothing = c.store.ledger.count() == 0 && !c.facts.Provisional
 	c.endSession(true)
 	c.expectBatch()
 	return s.reportHandOver(response)
@@ -123,7 +124,8 @@ func (s *Session) awaitsImport(now time.Time) bool {
 
 // reportHandOver sets the flags of a response after a hand-over. copy.mu is held.
 func (s *Session) reportHandOver(response []byte) error {
-	c, own := s.copy, s.r.own
+	c := s.copy
+	own := s.r.own
 	f := &c.facts
 	switch {
 	case s.hello.Revision == 0, s.handedNothing: // that primary cannot wait, or has nothing to wait for

@@ -43,7 +43,8 @@ type lineage []idRange
 
 // beginIDs moves the message IDs past those of the earlier processes, and adds this process to the lineage.
 func (p *Primary) beginIDs() {
-	ids, now := p.o.Queues.IDs(), p.o.Now()
+	ids := p.o.Queues.IDs()
+	now := p.o.Now()
 	used := p.highestNumber()
 
 	// After the clock was set back, a holder may know IDs that a restored ledger lacks. A random leap avoids them,

@@ -68,7 +68,8 @@ func (l *Link) Assign(problem error) {
 		p.explain("all messages are replicated to " + l.node.TCP +
 			", but failover is not possible until the registry records that replica: " + problem.Error())
 	default:
-		l.assigned, p.placement.linkProblem = true, ""
+		l.assigned = true
+		p.placement.linkProblem = ""
 		p.advanceSwitchover()
 	}
 }

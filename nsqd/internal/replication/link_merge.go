@@ -275,7 +275,8 @@ func (l *Link) applyFinishes() error {
 	}
 	p.mu.Lock()
 	p.discarding--
-	l.merge.applied, p.greeted[l.holder.ID] = true, true
+	l.merge.applied = true
+	p.greeted[l.holder.ID] = true
 	if l.phase == scanning { // the remaining scans check the result; see discardAgain
 		l.merge.discards = finished
 	}
@@ -341,7 +342,8 @@ func (l *Link) scanSome() error {
 	if l.examine(queue, batches, keys, err == io.EOF) {
 		l.merge.scan.cursor.Close()
 		l.discardAgain(queue)
-		l.merge.scan, l.merge.toScan = nil, l.merge.toScan[1:]
+		l.merge.scan = nil
+		l.merge.toScan = l.merge.toScan[1:]
 	}
 	return nil
 }
@@ -380,7 +382,8 @@ func (l *Link) discardAgain(queue string) {
 // keys[i] are the keys of batches[i], and atEnd means that the snapshot has no more. It also corrects the ledger: a
 // verifying scan adds the messages that the ledger lacks, and any complete scan reports those that the queue lacks.
 func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
-	p, s := l.p, l.merge.scan
+	p := l.p
+	s := l.merge.scan
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.phase == ended {
@@ -451,7 +454,8 @@ func (l *Link) share(frames []byte, keys *idset.Set) (channels []string) {
 		if need := l.merge.need[other]; len(channels) < maxShared &&
 			keys.Intersect(need).Intersect(&l.p.ledger.account(other).unfinished).Count() == keys.Count() {
 			need.RemoveAll(keys)
-			channels, l.merge.shared = append(channels, other), true
+			channels = append(channels, other)
+			l.merge.shared = true
 		}
 	}
 	return channels
@@ -469,7 +473,10 @@ func (l *Link) endScan() {
 		return
 	}
 
-	l.phase, l.merge.want, l.merge.need, l.merge.discards = repairing, make(ledger), nil, nil
+	l.phase = repairing
+	l.merge.want = make(ledger)
+	l.merge.need = nil
+	l.merge.discards = nil
 	p.verified = p.verified || l.merge.verifies
 	for queue, theirs := range l.merge.remote.ledger {
 		keys := p.ledger.account(queue).unknown(&theirs.unfinished)
@@ -507,7 +514,8 @@ func (l *Link) fetch() {
 		return
 	}
 
-	l.phase, l.merge.repaired = verifying, true
+	l.phase = verifying
+	l.merge.repaired = true
 	if l.readOnly {
 		l.trim()
 	} else {
@@ -574,7 +582,8 @@ func (l *Link) selectMissing(records []record) (batches []Batch) {
 	lost := make(map[string]map[string]*idset.Set) // by topic
 	selected := make(ledger)                       // p.ledger lists these messages only once they are queued
 	for _, r := range append(ofChannels, ofTopics...) {
-		queue, keys := r.queues[0], idset.Of(r.keys...)
+		queue := r.queues[0]
+		keys := idset.Of(r.keys...)
 		l.merge.want.account(queue).unfinished.RemoveAll(keys)
 		missing := map[string]*idset.Set{queue: p.ledger.account(queue).unknown(keys)}
 		if isTopic(queue) {
@@ -610,7 +619,8 @@ func (p *Primary) closedQueues(batches []Batch) (closed []Queue) {
 // held.
 func (l *Link) noteMerged() {
 	if p := l.p; l.phase != ended && l.merge.applied && l.merge.repaired {
-		p.merged[l.holder.ID], l.merge.remote.ledger = l.merge.remote.Session, nil
+		p.merged[l.holder.ID] = l.merge.remote.Session
+		l.merge.remote.ledger = nil
 		signal(p.wakeConfig)
 		if main := p.streaming(); main != nil {
 			signal(main.workable)

@@ -102,11 +102,14 @@ func (o *outbox) add(r record) *request {
 	if o.open == nil || len(o.open.data) >= requestSize {
 		o.begin(requestRecords)
 	}
-	req, before := o.open, o.open.size
+	req := o.open
+	before := o.open.size
 	req.data = r.appendTo(req.data)
-	o.bytes, req.size = o.bytes+len(req.data)-req.size, len(req.data)
+	o.bytes += len(req.data) - req.size
+	req.size = len(req.data)
 	if r.kind == recordPut {
-		req.bodies, o.bodies = req.bodies+req.size-before, o.bodies+req.size-before
+		req.bodies += req.size - before
+		o.bodies += req.size - before
 	}
 	return req
 }
@@ -135,7 +138,8 @@ func (o *outbox) finish(queue string, keys []idset.Range) {
 	}
 	held := o.finishes[queue]
 	if n := len(held); n > 0 && keys[0].First > 0 && held[n-1].Last == keys[0].First-1 {
-		held[n-1].Last, keys = keys[0].Last, keys[1:]
+		held[n-1].Last = keys[0].Last
+		keys = keys[1:]
 	}
 	o.finishes[queue] = append(held, keys...)
 	if len(held) > rangesPerRecord {
@@ -160,7 +164,8 @@ func (o *outbox) send(kind requestKind, payload []byte) *request {
 	o.flushFinishes()
 	req := o.begin(kind)
 	req.data = append(req.data, payload...)
-	o.bytes, req.size = o.bytes+len(req.data), len(req.data)
+	o.bytes += len(req.data)
+	req.size = len(req.data)
 	o.seal()
 	return req
 }
@@ -210,7 +215,9 @@ func (o *outbox) answered(number uint64) *request {
 		return nil
 	}
 	req := o.sent[0]
-	o.sent, o.bytes, o.bodies = o.sent[1:], o.bytes-req.size, o.bodies-req.bodies
+	o.sent = o.sent[1:]
+	o.bytes -= req.size
+	o.bodies -= req.bodies
 	o.backlog -= req.backlog
 	if req != o.writing {
 		o.recycle(req)
@@ -251,8 +258,12 @@ func (o *outbox) takeAppended() (taken []*request) {
 // resend queues a request from takeAppended with some of its records.
 func (o *outbox) resend(req *request, records []record) {
 	empty := o.begin(requestRecords)
-	req.number, req.data, req.resent = empty.number, empty.data, true
-	req.size, req.bodies, req.backlog = 0, 0, 0
+	req.number = empty.number
+	req.data = empty.data
+	req.resent = true
+	req.size = 0
+	req.bodies = 0
+	req.backlog = 0
 	o.open = req
 	for _, r := range records { // they have fitted into one request before
 		o.add(r)

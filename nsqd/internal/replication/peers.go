@@ -130,7 +130,9 @@ func (p Peers) upgrade(c *Conn, address string) (err error) {
 	if err := secure.Handshake(); err != nil {
 		return err
 	}
-	c.Conn, c.in, c.verify = secure, bufio.NewReader(secure), p.Watch(secure.ConnectionState())
+	c.Conn = secure
+	c.in = bufio.NewReader(secure)
+	c.verify = p.Watch(secure.ConnectionState())
 	_, err = c.Response(maxControl)
 	return err
 }

@@ -130,7 +130,8 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	for _, queue := range b.Queues {
 		p.ledger.account(queue).add(keys)
 		for _, r := range keys {
-			p.position, p.highest = p.position+int64(r.Last-r.First)+1, max(p.highest, idset.Number(r.Last))
+			p.position += int64(r.Last-r.First) + 1
+			p.highest = max(p.highest, idset.Number(r.Last))
 		}
 	}
 	p.dirty = true
@@ -211,7 +212,8 @@ func (p *Primary) Open(q Queue) {
 		flags |= flagPaused
 	}
 	if !p.open[q.Name] || known != flags {
-		p.open[q.Name], p.dirty = true, true
+		p.open[q.Name] = true
+		p.dirty = true
 		p.record(record{kind: recordQueue, queues: []string{q.Name}, flags: flags})
 	}
 }
@@ -273,7 +275,8 @@ var errRescan = errors.New("this nsqd found damage on its disk and compares its 
 func (p *Primary) Damaged() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.verified, p.dirty = false, true // the save tests the disk
+	p.verified = false
+	p.dirty = true // the save tests the disk
 	p.invalidateMerges(nil)
 }
 
@@ -284,7 +287,8 @@ func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 		"they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
 	p.ledger[queue].unfinished.RemoveAll(keys)
 	p.ledger[queue].lost.AddAll(keys)
-	p.dirty, p.intact = true, p.o.Random()
+	p.dirty = true
+	p.intact = p.o.Random()
 	if finder.merge.shared { // its replica may have received them through another channel or a switchover
 		finder = nil
 	}
@@ -390,7 +394,9 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	defer p.mu.Unlock()
 	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.registry.config.Epoch, Refusing: p.refusing()}
 	s.Missing, s.MissingOn = p.missing()
-	s.PrefersOwnRegion, s.Move, s.Stopping = p.o.OwnRegion, p.moveStatus(), p.stopping
+	s.PrefersOwnRegion = p.o.OwnRegion
+	s.Move = p.moveStatus()
+	s.Stopping = p.stopping
 
 	if l := p.streaming(); l != nil {
 		l.describe(s)

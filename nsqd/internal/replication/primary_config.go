@@ -196,7 +196,8 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.confirm(asked)
-	p.registry.seenEpoch, p.registry.refreshed = c.Epoch, p.o.Now()
+	p.registry.seenEpoch = c.Epoch
+	p.registry.refreshed = p.o.Now()
 	// An older record means that the registry was restored or rebuilt. This nsqd keeps its own version, from which
 	// the next Start restores the holders.
 	if accepted == nil && c.Epoch < p.registry.config.Epoch {

@@ -151,7 +151,9 @@ func (p *Primary) untilHealthCheck(stall datadir.Stall, now time.Time) time.Dura
 func (p *Primary) giveWay(failure error) {
 	p.mu.Lock()
 	hold := p.inSync() != nil && p.o.TakeoverAfter > 0
-	p.disk.failure, p.disk.failedAt, p.holding = failure, p.o.Now(), p.holding || hold
+	p.disk.failure = failure
+	p.disk.failedAt = p.o.Now()
+	p.holding = p.holding || hold
 	p.verified = p.verified && errors.Is(failure, datadir.ErrHung) // a hang loses nothing, and a scan would add to its cause
 	p.fence.fenced = false
 	p.failed.Store(true)
@@ -172,7 +174,10 @@ func (p *Primary) comeBack() {
 	p.o.Queues.SetFailure(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.disk.failure, p.opened, p.placement.lostAt, p.registry.refreshed = nil, p.o.Now(), p.o.Now(), time.Time{}
+	p.disk.failure = nil
+	p.opened = p.o.Now()
+	p.placement.lostAt = p.o.Now()
+	p.registry.refreshed = time.Time{}
 	p.failed.Store(false)
 	clear(p.greeted)
 	signal(p.wakeConfig)

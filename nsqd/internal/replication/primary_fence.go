@@ -71,7 +71,8 @@ func (p *Primary) checkFence() {
 		p.beginFence()
 		signal(p.wakeConfig) // an answer of the registry ends the fence
 	}
-	p.fence.checked, p.fence.appended = now, p.position
+	p.fence.checked = now
+	p.fence.appended = p.position
 	p.mu.Unlock()
 
 	// The hold precedes the renewal, so that no message is delivered in between.
@@ -98,17 +99,21 @@ func (p *Primary) noteDemand(now time.Time, frozen, inDoubt, active bool) {
 
 // beginFence makes the next updateDelivery stop delivery, unless a start or a disk failure controls it. mu is held.
 func (p *Primary) beginFence() {
-	p.fence.doubted, p.fence.merging = p.o.Now(), time.Time{}
+	p.fence.doubted = p.o.Now()
+	p.fence.merging = time.Time{}
 	delivering := !p.holding && p.disk.failure == nil && !p.left
 	if delivering && len(p.registry.config.Holders()) > 0 {
-		p.holding, p.fence.fenced, p.heir = true, true, ""
+		p.holding = true
+		p.fence.fenced = true
+		p.heir = ""
 	}
 }
 
 // fenceAfterFailover makes delivery wait for the finishes of heir. mu is held.
 func (p *Primary) fenceAfterFailover(heir string) {
 	p.beginFence()
-	p.heir, p.placement.sideAfter = heir, time.Time{}
+	p.heir = heir
+	p.placement.sideAfter = time.Time{}
 	delete(p.greeted, heir)
 	if l := p.streaming(); l != nil { // see confirmLink
 		l.send(requestRecords, nil)

@@ -32,9 +32,13 @@ func assumeForwards(saved ledger, highest uint64) forwards {
 // announce records a move from a queue to a topic or its channels. No appended message has a higher number.
 func (f *forwards) announce(queue, to string, number uint64, position int64) {
 	if f.upTo == nil {
-		f.announced, f.originals, f.upTo = make(map[string]bool), make(map[string]*idset.Set), make(map[string]uint64)
+		f.announced = make(map[string]bool)
+		f.originals = make(map[string]*idset.Set)
+		f.upTo = make(map[string]uint64)
 	}
-	f.announced[queue], f.upTo[to], f.position = true, number, position
+	f.announced[queue] = true
+	f.upTo[to] = number
+	f.position = position
 }
 
 // finish records the originals of an announced move. Beyond the bound, it keeps the oldest, which a holder is

@@ -56,7 +56,9 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		ledger: make(ledger), open: make(map[string]bool), empties: make(map[string]int),
 		merged: make(map[string]uint64), greeted: make(map[string]bool),
 	}
-	p.placement.lostAt, p.placement.failures, p.move.backoffs = p.opened, make(map[string]failure), make(map[string]backoff)
+	p.placement.lostAt = p.opened
+	p.placement.failures = make(map[string]failure)
+	p.move.backoffs = make(map[string]backoff)
 
 	key, err := o.Disk.ReadFile(keyFile)
 	key = bytes.TrimSpace(key)
@@ -98,7 +100,10 @@ func (p *Primary) loadLedger() error {
 	case err != nil:
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
-		p.ledger, p.intact, p.registry.config, p.placement.lastReplica = saved, header.Intact, header.Config, header.Replica
+		p.ledger = saved
+		p.intact = header.Intact
+		p.registry.config = header.Config
+		p.placement.lastReplica = header.Replica
 		p.lineage = header.Lineage
 		p.forwards = assumeForwards(saved, p.highestNumber())
 	}
@@ -165,7 +170,8 @@ func (p *Primary) updateDelivery() {
 	}
 	// A failed disk keeps the hold, whatever is known about the holders.
 	if p.disk.failure == nil && (known || expired) {
-		p.holding, p.fence.fenced = false, false
+		p.holding = false
+		p.fence.fenced = false
 	}
 	deliver, fenced := !p.holding, p.fence.fenced
 	p.mu.Unlock()
@@ -272,7 +278,8 @@ func (p *Primary) save() int {
 	now := p.o.Now()
 	header := ledgerHeader{Format: format, ID: p.o.ID, Intact: p.intact, Config: p.registry.config, Replica: p.placement.lastReplica}
 	sets := p.ledger.cloneSets()
-	p.dirty, p.disk.saved = false, now
+	p.dirty = false
+	p.disk.saved = now
 	p.mu.Unlock()
 
 	// The saved range also covers the IDs until the next save, which a crash keeps out of the ledger. That save can be
@@ -308,7 +315,9 @@ func (p *Primary) retire() {
 	p.saving.Lock()
 	defer p.saving.Unlock()
 	p.mu.Lock()
-	p.retired, p.left, p.ledger = true, true, make(ledger)
+	p.retired = true
+	p.left = true
+	p.ledger = make(ledger)
 	p.mu.Unlock()
 	p.o.Queues.IDs().FollowClockUntil(time.Time{})
 	if err := errors.Join(p.o.Disk.Remove(ledgerFile), p.o.Disk.Remove(keyFile)); err != nil {

@@ -70,7 +70,8 @@ func (p *Primary) moveStatus() *cluster.MoveSearch {
 	if l == nil || l.search.began.IsZero() || p.registryFails() {
 		return nil
 	}
-	now, target := p.o.Now(), l.search.target
+	now := p.o.Now()
+	target := l.search.target
 	return &cluster.MoveSearch{Age: now.Sub(l.search.began), To: target.HTTP, In: max(0, p.move.backoffs[target.ID].until.Sub(now))}
 }
 
@@ -177,7 +178,8 @@ func (p *Primary) probeTargets(ctx context.Context, targets []candidate) (replic
 // completeMove makes p.next the main link, whose holder has the given revision. The caller then starts its
 // stream without releasing mu, which sends the unacknowledged publishes again. mu is held.
 func (p *Primary) completeMove(revision int) error {
-	l, old := p.move.next, p.movable()
+	l := p.move.next
+	old := p.movable()
 	switch {
 	case old == nil, !l.recorded(), p.switchover != nil:
 		return errMoveAbandoned

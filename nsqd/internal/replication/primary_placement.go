@@ -178,7 +178,9 @@ func (p *Primary) checkListed(ctx context.Context, l *Link) {
 	}
 	if unlisted && l.unlisted && l.phase != ended {
 		l.end(errUnlisted)
-		p.placement.lostAt, p.placement.lastReplica, p.dirty = time.Time{}, replicaset.Node{}, true
+		p.placement.lostAt = time.Time{}
+		p.placement.lastReplica = replicaset.Node{}
+		p.dirty = true
 	}
 	l.unlisted = unlisted
 }
@@ -266,7 +268,8 @@ func (p *Primary) connect(self, node replicaset.Node, bytes int64) {
 	if l.sameDomain && !p.placement.warnedNear {
 		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
 	}
-	p.main, p.placement.warnedNear = l, l.sameDomain
+	p.main = l
+	p.placement.warnedNear = l.sameDomain
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
 }
@@ -344,7 +347,10 @@ func (p *Primary) linkSynced(l *Link) {
 	}
 	l.syncedAt = cmp.Or(l.syncedAt, p.o.Now())
 	clear(p.placement.failures)
-	p.placement.linkProblem, p.dirty, p.placement.outgrown, p.placement.separateUntil = "", true, 0, time.Time{}
+	p.placement.linkProblem = ""
+	p.dirty = true
+	p.placement.outgrown = 0
+	p.placement.separateUntil = time.Time{}
 	p.rememberReplica()
 	signal(p.wakeConfig)
 }
@@ -354,7 +360,8 @@ func (p *Primary) linkSynced(l *Link) {
 func (p *Primary) rememberReplica() {
 	if l := p.inSync(); l != nil && !l.relayed && (l.recorded() || !p.records(p.placement.lastReplica.ID)) {
 		p.placement.lastReplica = l.node
-		p.placement.lastReplica.ID, p.placement.lastReplica.Region = l.holder.ID, "" // the format of the ledger has no region
+		p.placement.lastReplica.ID = l.holder.ID
+		p.placement.lastReplica.Region = "" // the format of the ledger has no region
 	}
 }
 

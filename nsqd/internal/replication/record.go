@@ -154,7 +154,8 @@ func decodeRecords(b []byte) ([]record, error) {
 		if err != nil {
 			return nil, err
 		}
-		all, b = append(all, r), b[end:]
+		all = append(all, r)
+		b = b[end:]
 	}
 	return all, nil
 }
@@ -245,7 +246,8 @@ func keysOf(keys []idset.Range, frames []byte) ([]idset.Range, bool) {
 		if size < frameHeader || size > uint64(len(frames)) {
 			return keys, false
 		}
-		keys, frames = idset.Append(keys, frameKey(frames)), frames[size:]
+		keys = idset.Append(keys, frameKey(frames))
+		frames = frames[size:]
 	}
 	return keys, true
 }

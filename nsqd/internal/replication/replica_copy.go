@@ -140,7 +140,9 @@ func (c *heldCopy) create(change func(*copyFacts)) error {
 		err = c.update(change)
 	}
 	if err == nil {
-		c.store, c.deleted, c.supervision = s, false, supervision{}
+		c.store = s
+		c.deleted = false
+		c.supervision = supervision{}
 	}
 	return err
 }
@@ -237,7 +239,8 @@ func (c *heldCopy) endSession(clean bool) {
 	if broken && mayContinueAlone && c.completeness == replicaset.Complete {
 		c.completeness = replicaset.Unknown
 	}
-	c.session, c.supervision.pollAt = nil, time.Time{}
+	c.session = nil
+	c.supervision.pollAt = time.Time{}
 	c.granted.Store(0)
 	c.publish()
 	signal(c.r.wakeFailover)
@@ -268,7 +271,8 @@ func (c *heldCopy) load() {
 		}
 	}
 
-	c.store, c.diskProblem = s, ""
+	c.store = s
+	c.diskProblem = ""
 	signal(c.r.wakeFailover)
 }
 

@@ -416,7 +416,9 @@ func (c *heldCopy) delete(reason string) error {
 	if err := c.r.o.Disk.SyncDir(path.Dir(c.dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	c.deleted, c.facts, c.diskProblem = true, copyFacts{}, ""
+	c.deleted = true
+	c.facts = copyFacts{}
+	c.diskProblem = ""
 	c.size.Store(0)
 	return nil
 }
@@ -426,7 +428,8 @@ func (c *heldCopy) delete(reason string) error {
 func (c *heldCopy) release(reason string) error {
 	c.endSession(false)
 	err := c.delete(reason)
-	c.supervision.released, c.supervision.pollAt = err == nil, time.Time{}
+	c.supervision.released = err == nil
+	c.supervision.pollAt = time.Time{}
 	signal(c.r.wakeFailover)
 	return err
 }

@@ -46,13 +46,18 @@ type importFailure struct {
 
 // beginImport records the decision to take over the copy. mu is held.
 func (c *heldCopy) beginImport() error {
-	c.importing, c.supervision.stranger = importState{}, ""
+	c.importing = importState{}
+	c.supervision.stranger = ""
 	moved := c.facts.Moved
 	if c.r.own != nil && !c.facts.Provisional {
 		moved = c.r.own.watermark()
 	}
 	return c.update(func(f *copyFacts) {
-		f.Importing, f.Imported, f.Taken, f.Provisional, f.Moved = true, false, true, true, moved
+		f.Importing = true
+		f.Imported = false
+		f.Taken = true
+		f.Provisional = true
+		f.Moved = moved
 	})
 }
 
@@ -223,7 +228,9 @@ func (c *heldCopy) endImport() error {
 	if err := c.update(func(f *copyFacts) { f.Importing, f.Imported = false, true }); err != nil {
 		return err
 	}
-	c.supervision.reclaimAll, c.supervision.pollAt, c.supervision.problem = true, time.Time{}, ""
+	c.supervision.reclaimAll = true
+	c.supervision.pollAt = time.Time{}
+	c.supervision.problem = ""
 	signal(c.r.wakeDisk)
 	signal(c.r.wakeFailover)
 	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd",

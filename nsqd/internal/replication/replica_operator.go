@@ -51,7 +51,8 @@ func (r *Replica) Discard(m Removal) cluster.Discarded {
 				"primary", c.facts.Address, "queue", m.Queue, "err", err)
 			result.Unreached = append(result.Unreached, c.facts.Address)
 		case found:
-			result.Messages, result.Primaries = result.Messages+messages, append(result.Primaries, c.facts.Address)
+			result.Messages += messages
+			result.Primaries = append(result.Primaries, c.facts.Address)
 		}
 		c.mu.Unlock()
 	}

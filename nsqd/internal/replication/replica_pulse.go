@@ -38,7 +38,8 @@ func (s *Session) Receiving() {
 // Progress returns a response that tells the primary to keep waiting, or nil if none is due. It may be
 // called concurrently with the session's other methods.
 func (s *Session) Progress() []byte {
-	p, now := &s.pulse, s.r.o.Now()
+	p := &s.pulse
+	now := s.r.o.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	arriving := p.receiving && now.Sub(p.heard) < receiveTime
@@ -52,7 +53,10 @@ func (s *Session) Progress() []byte {
 func (p *pulse) beat(h *hello, now, until time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.enabled, p.heard, p.receiving, p.handling = h.Revision > 0, now, false, until
+	p.enabled = h.Revision > 0
+	p.heard = now
+	p.receiving = false
+	p.handling = until
 }
 
 // silence returns the time since the last activity. A request that waits for the disk is one.

@@ -117,7 +117,9 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 
 	s.pulse.beat(h, o.Now(), time.Time{})
 	s.copy, c.session = c, s
-	c.heard, c.supervision.problem, c.supervision.primaryDown = o.Now(), "", false
+	c.heard = o.Now()
+	c.supervision.problem = ""
+	c.supervision.primaryDown = false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
 	return s.appendSummary(response, errFull != nil), nil
@@ -144,7 +146,8 @@ func (s *Session) readHello(kind requestKind, payload []byte) error {
 // appendSummary appends the summary of the copy to response. full means that the copy has no room for the stream,
 // which only a read-only session survives. copy.mu is held.
 func (s *Session) appendSummary(response []byte, full bool) []byte {
-	c, o := s.copy, s.r.o
+	c := s.copy
+	o := s.r.o
 	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
 	if c.store == nil { // a read-only session without a copy
 		c.supervision.released = full // no new copy fits, so decide removes this nsqd from the record
@@ -166,7 +169,8 @@ func (s *Session) appendSummary(response []byte, full bool) []byte {
 
 // checkRoom returns an error unless the copy can hold the primary's messages. c.mu is held.
 func (s *Session) checkRoom(c *heldCopy) error {
-	size, bytes := c.size.Load(), s.hello.Bytes
+	size := c.size.Load()
+	bytes := s.hello.Bytes
 	if s.hello.Revision > 0 { // an earlier version sends its finishes only with the stream
 		bytes = max(bytes, size)
 	}
@@ -226,7 +230,9 @@ func (s *Session) beginWriting(c *heldCopy) error {
 		}
 	})
 	if err == nil {
-		c.completeness, c.began, c.supervision = replicaset.Incomplete, s.r.o.Now(), supervision{}
+		c.completeness = replicaset.Incomplete
+		c.began = s.r.o.Now()
+		c.supervision = supervision{}
 	}
 	return err
 }

@@ -86,7 +86,7 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 			if c.want == "" && (err != nil || kept.Messages != 0) {
 				t.Errorf("error %v with %d messages left, want neither", err, kept.Messages)
 			}
-			if c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || kept.HandedOver || kept.Messages != 1 && c.want != "missing") {
+			if c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || kept.HandedOver || (kept.Messages != 1 && c.want != "missing")) {
 				t.Errorf("error %v and status %+v, want an error with %q and an unchanged copy", err, kept, c.want)
 			}
 		})

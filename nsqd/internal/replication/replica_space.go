@@ -82,7 +82,8 @@ func (c *heldCopy) reserve(n int64) error {
 	if n <= c.granted.Load() {
 		return nil
 	}
-	s, size := c.r.o.space(), c.size.Load()
+	s := c.r.o.space()
+	size := c.size.Load()
 	c.r.granting.Lock()
 	defer c.r.granting.Unlock()
 	c.granted.Store(0)

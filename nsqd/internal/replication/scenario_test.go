@@ -492,7 +492,7 @@ func TestCandidatesAreOrderedByFailureDomain(t *testing.T) {
 	for i := range 6 {
 		best, _ := p.candidates(self, nodes[i:], false)
 		best = slices.DeleteFunc(best, func(c candidate) bool { return c.tier > 0 })
-		if i < 5 && (len(best) != 1 || best[0].Node != nodes[i]) || i == 5 && len(best) > 0 {
+		if (i < 5 && (len(best) != 1 || best[0].Node != nodes[i])) || (i == 5 && len(best) > 0) {
 			t.Errorf("without the first %d nodes, the candidates are %v, want only the best remaining one", i, best)
 		}
 	}

@@ -150,7 +150,7 @@ func (s *simulation) destroy(noticed time.Duration) bool {
 	settled := s.settled()
 	for _, m := range s.messages {
 		acknowledged := answered(m.receipt) && m.receipt.Wait()
-		m.protected = m.protected || acknowledged || settled && answered(m.receipt) && s.now.Sub(m.published) > time.Second
+		m.protected = m.protected || acknowledged || (settled && answered(m.receipt) && s.now.Sub(m.published) > time.Second)
 		m.excused = m.excused || !m.protected
 	}
 	s.wounded = s.now.Add(noticed)

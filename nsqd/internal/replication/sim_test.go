@@ -155,7 +155,10 @@ func newSimulation(seed uint64, p profile, hosts int) *simulation {
 
 func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s := newSimulation(seed, profiles[seed%uint64(len(profiles))], 2+int(seed/7%3))
-	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
+	s.verbose = verbose
+	s.required = s.rng.IntN(3) == 0
+	s.lossy = s.window < 0 && s.rng.IntN(2) == 0
+	s.publishing = true
 	s.syncWrites = seed%5 < 2
 	s.sparseIDs = seed%13 < 6
 	s.slowProbes = true
@@ -304,7 +307,7 @@ func (s *simulation) consume(p *process, channel int, finish bool) {
 	if !c.finished.IsZero() {
 		s.tally.duplicates++
 		faults := len(s.faultTimes) - slices.IndexFunc(append(s.faultTimes, s.now), func(t time.Time) bool { return !t.Before(s.messages[m.body].published) })
-		if s.window >= 0 && !s.faultSoonAfter(c.finished) && !s.faultWithin(3*s.window, s.messages[m.body].moved) || c.deliveries > 3+faults {
+		if (s.window >= 0 && !s.faultSoonAfter(c.finished) && !s.faultWithin(3*s.window, s.messages[m.body].moved)) || c.deliveries > 3+faults {
 			s.fail("message %d was delivered %d times from %s; it was finished at %v", m.body, c.deliveries, name, c.finished.Sub(simStart))
 		}
 	}
@@ -377,7 +380,7 @@ func (s *simulation) settled() bool {
 			return false
 		}
 		for _, c := range p.replica.sorted() {
-			if !c.hidden && (!c.status.Connected || s.host(c.primary).gone || c.facts.Instance != s.record(c.primary).Instance) || c.facts.Provisional {
+			if (!c.hidden && (!c.status.Connected || s.host(c.primary).gone || c.facts.Instance != s.record(c.primary).Instance)) || c.facts.Provisional {
 				return false
 			}
 		}

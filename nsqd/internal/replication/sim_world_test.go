@@ -69,7 +69,7 @@ type eventHeap []event
 
 func (h eventHeap) Len() int { return len(h) }
 func (h eventHeap) Less(i, j int) bool {
-	return h[i].at.Before(h[j].at) || h[i].at.Equal(h[j].at) && h[i].sequence < h[j].sequence
+	return h[i].at.Before(h[j].at) || (h[i].at.Equal(h[j].at) && h[i].sequence < h[j].sequence)
 }
 func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h *eventHeap) Push(e any)   { *h = append(*h, e.(event)) }
@@ -146,7 +146,7 @@ type task struct {
 func (t *task) schedule(d time.Duration) {
 	w := t.process.world
 	at := w.now.Add(d)
-	if d < 0 || !t.due.IsZero() && !at.Before(t.due) {
+	if d < 0 || (!t.due.IsZero() && !at.Before(t.due)) {
 		return
 	}
 	t.due = at
@@ -500,7 +500,7 @@ func (w *world) mayWait(d time.Duration) {
 func (p *process) roundTrip(needsQuorum bool) error {
 	w := p.world
 	w.mayWait(200 * time.Millisecond)
-	if p.dead || p.host.offline || needsQuorum && w.noQuorum || w.lossy && w.rng.IntN(5) == 0 {
+	if p.dead || p.host.offline || (needsQuorum && w.noQuorum) || (w.lossy && w.rng.IntN(5) == 0) {
 		return errUnavailable
 	}
 	return nil

@@ -47,13 +47,15 @@ func (s *Session) flagStall(response []byte) []byte {
 
 // holderHangs handles flagHung. p.mu is not held.
 func (l *Link) holderHangs() {
-	p, own := l.p, l.p.o.stall()
+	p := l.p
+	own := l.p.o.stall()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.o.Now()
 	p.noteStall(own, now)
 	if now.Sub(p.disk.holderHung) > sharedStallGrace {
-		p.disk.holderHungSince, p.dirty = now, true // saving the ledger tests the disk of an idle primary
+		p.disk.holderHungSince = now
+		p.dirty = true // saving the ledger tests the disk of an idle primary
 	}
 	p.disk.holderHung = now
 

@@ -79,7 +79,8 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		}
 
 		seg := &segment{name: f.Name, size: int64(len(content)), queues: make(map[string]*extent)}
-		s.segments, s.next = append(s.segments, seg), max(s.next, number+1)
+		s.segments = append(s.segments, seg)
+		s.next = max(s.next, number+1)
 		var offset int64
 		for records, err := range entries(content) {
 			if errors.Is(err, errDamaged) { // the ledger then lacks the rest, so the primary sends it again
@@ -199,7 +200,8 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 
 	seg := s.segments[len(s.segments)-1]
 	n, err := s.file.Write(b)
-	seg.size, s.unsynced = seg.size+int64(n), s.unsynced+int64(n)
+	seg.size += int64(n)
+	s.unsynced += int64(n)
 	partial := err != nil && n > 0 // a reader stops at such an entry, so nothing may follow it
 	if partial || seg.size >= s.segmentSize {
 		s.seal()
@@ -233,11 +235,15 @@ func (s *store) seal() {
 // concurrently with the store's methods, except close and another such function. After an error,
 // the store must be opened again.
 func (s *store) beginSync() func() error {
-	sealed, open, created := s.sealed, s.file, s.created
+	sealed := s.sealed
+	open := s.file
+	created := s.created
 	if s.unsynced == 0 {
 		open = nil
 	}
-	s.sealed, s.created, s.unsynced = nil, false, 0
+	s.sealed = nil
+	s.created = false
+	s.unsynced = 0
 	return func() (err error) {
 		for _, f := range sealed {
 			err = errors.Join(err, f.Sync(), f.Close())

@@ -66,7 +66,8 @@ func (p *Primary) keepAssigned(ctx context.Context, l *replication.Link) {
 			if !assigned {
 				p.o.Log.Info("all messages are replicated to " + l.Address() + ", in the protocol of version 0.4.0")
 			}
-			assigned, pause = true, reassignInterval
+			assigned = true
+			pause = reassignInterval
 		}
 		if !sleep(ctx, pause) {
 			return

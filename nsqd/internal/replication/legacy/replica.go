@@ -239,7 +239,8 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (int64, error) {
 // Converting implements replication.Legacy. A primary waits up to convertTimeout for the conversion
 // to begin, and then sends its backlog again instead.
 func (r *Replica) Converting(primary string) bool {
-	held, now := r.Holds(primary), r.o.Now()
+	held := r.Holds(primary)
+	now := r.o.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !held {

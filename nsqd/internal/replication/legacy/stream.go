@@ -61,7 +61,8 @@ func (s *keepStream) add(kind byte, parts ...[]byte) {
 }
 
 func (s *keepStream) Begin(queues []string) {
-	s.unfinished, s.irregular = make(map[string]*idset.Set), make(map[uint64]copies.ID)
+	s.unfinished = make(map[string]*idset.Set)
+	s.irregular = make(map[uint64]copies.ID)
 	b := binary.BigEndian.AppendUint64(appendName(nil, s.address), uint64(s.takeoverAfter))
 	for _, queue := range queues {
 		b = appendName(b, queue)
@@ -78,7 +79,8 @@ func (s *keepStream) Put(b replication.Batch) error {
 		if idset.ID(key) != id {
 			s.irregular[key] = id
 		}
-		keys, count = idset.Append(keys, key), count+1
+		keys = idset.Append(keys, key)
+		count++
 	}
 	if count == 0 {
 		return nil
