@@ -176,6 +176,38 @@ func TestRestoredBackupIsMergedAfterManyRestarts(t *testing.T) {
 	}
 }
 
+// The holder cannot tell the state before a restore from the original of a copy. It may repeat messages, but loses none.
+func TestUndoneRestoreLosesNoMessage(t *testing.T) {
+	s := newScenario(t, 2)
+	s.window, s.sparseIDs = -1, true
+	s.faultTimes = append(s.faultTimes, s.now.Add(time.Hour)) // duplicates are allowed
+	s.fill(s.a, 10)
+	s.advance(2 * time.Second)
+	disk, storage := cloneDisk(s.a.disk, s.rng), s.a.storage.clone()
+	s.advance(20 * time.Second)
+
+	// The first round restores the backup, and the second one returns to the replaced disk.
+	for range 2 {
+		s.fill(s.a, 10)
+		s.advance(3 * time.Second)
+		s.shutDown(s.a)
+		s.advance(5 * time.Second)
+		s.a.disk, disk = disk, s.a.disk
+		s.a.storage, storage = storage, s.a.storage
+		s.boot(s.a)
+		s.until("the nsqds are in sync", s.settled)
+	}
+
+	for _, h := range s.hosts {
+		h.process.queues.ensureAll()
+		s.drain(h, 0)
+		s.drain(h, 1)
+	}
+	if err := s.missing(); err != nil {
+		t.Error(err)
+	}
+}
+
 // Version 0.12.0 added the lineage to ledgerFile and factsFile. In the fixture, the primary N0 has run twice.
 func TestLineageFixtureIsRestored(t *testing.T) {
 	const fixture = "testdata/format2-lineage"

@@ -240,7 +240,10 @@ func (s *simulation) restoreDisk() {
 	for _, p := range s.running() {
 		h, backup := p.host, s.backups[p.host]
 		s.backups[h] = &host{disk: cloneDisk(h.disk, s.rng), storage: h.storage.clone()}
-		if backup != nil && s.rng.IntN(2) == 0 && s.destroy(0) {
+		undoes := s.undone[h]
+		s.undone[h] = backup != nil && s.rng.IntN(2) == 0 && s.destroy(0)
+		if s.undone[h] {
+			s.forked = s.forked || undoes
 			s.kill(p, false)
 			s.logf("%s is restored from a backup", h.id)
 			h.disk, h.storage = backup.disk, backup.storage

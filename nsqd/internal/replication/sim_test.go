@@ -140,12 +140,14 @@ type simulation struct {
 	backups    map[*host]*host
 	records    []replicaset.Config // a backup of the registry
 	publishing bool
+	undone     map[*host]bool // the host's backup is a state that a restore has replaced
+	forked     bool           // such a backup was restored
 	tally      tally
 	err        error
 }
 
 func newSimulation(seed uint64, p profile, hosts int) *simulation {
-	s := &simulation{world: newWorld(seed), profile: p, backups: make(map[*host]*host)}
+	s := &simulation{world: newWorld(seed), profile: p, backups: make(map[*host]*host), undone: make(map[*host]bool)}
 	s.world.takeover = p.takeover
 	for i := range hosts {
 		s.addHost(fmt.Sprint("a", i))
@@ -184,7 +186,7 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 		return s, fmt.Errorf("the nsqds did not get in sync: %s", s.describe())
 	}
 	s.await(func() bool { return s.missing() == nil })
-	if s.disputes > 0 {
+	if s.disputes > 0 && !s.forked { // undoing a restore counts as a copy; see "Copied data paths" in nsqd/DESIGN.md
 		s.fail("a holder took its primary for a copy, although no two processes have run on one data directory at once")
 	}
 	return s, errors.Join(s.err, s.missing(), s.leftovers())
