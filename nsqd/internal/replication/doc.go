@@ -17,6 +17,10 @@
 // In a failover, a holder imports its copy: it moves the messages into its own queues, under new IDs.
 // A hand-over is a failover that a leaving primary requests.
 //
+// A primary holds back delivery while a failover may have taken over its messages: after a start, after a
+// disk failure, and in a fence (primary_fence.go). The finishes of a failover are provisional until the
+// holder has replicated the imported messages itself. Only then does a returning primary drop them.
+//
 // "Required" refers to --copies-required=2, with which a publish fails unless a replica that the record
 // names has acknowledged it.
 //

@@ -72,7 +72,7 @@ func (l *Link) nextStep() func() error {
 	reply := l.reply
 	l.reply = nil
 
-	// A reply comes first. It answers the greeting, or else a requestFetch.
+	// A reply comes first. It answers the greeting, or else a requestFetch. The package comment describes the phases.
 	switch {
 	case l.phase == ended, l.phase == greeting && reply == nil:
 		return nil

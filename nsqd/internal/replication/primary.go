@@ -38,7 +38,7 @@ type Primary struct {
 	open     map[string]bool // the queues that exist in this process
 	empties  map[string]int  // how often each queue was emptied before the ledger was verified
 	dirty    bool            // the ledger or config has changed since it was saved
-	verified bool            // the ledger was compared with the queues, and no damage was found since
+	verified bool            // a scan has compared the ledger with the queues, and no damage was found since
 	intact   uint64          // a random number that changes whenever messages or the ledger are lost
 	position int64           // the number of messages appended, counted per channel
 	highest  uint64          // their highest idset.Number

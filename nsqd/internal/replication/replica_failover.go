@@ -309,7 +309,8 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	sameProcess := f.Instance == s.Instance || f.Instance == "" // a converted or damaged copy names no process
 	primaryGone := c.supervision.primaryDown || f.HandedOver
 	recorded := s.Failover
-	recordLags := f.Imported && (!recorded.Imported || recorded.Replicated != !f.Provisional)
+	replicated := !f.Provisional
+	recordLags := f.Imported && (!recorded.Imported || recorded.Replicated != replicated)
 	switch {
 	case s.Epoch == 0:
 		return wait // only a primary can create a record
