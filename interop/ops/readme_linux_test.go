@@ -27,6 +27,9 @@ func readREADME(t *testing.T) readme {
 	if len(page) != 7 || len(page[1]) != 3 {
 		t.Fatalf("README.md shows %q; want 7 blocks, the second with a publish, a lookup and a consumer", page)
 	}
+	if !slices.Equal(page[0], []string{"make run"}) {
+		t.Errorf("the first block is %q; want only make run, which reads any further pasted line as keys", page[0])
+	}
 	for _, line := range slices.Concat(page...) {
 		if strings.Contains(line, " # ") {
 			t.Errorf("an interactive zsh does not accept the comment in %q", line)
@@ -39,7 +42,7 @@ func readREADME(t *testing.T) readme {
 
 	return readme{
 		publish: page[1][0], lookup: page[1][1], consume: page[1][2], response: page[2][0],
-		drill: page[3][0], verdict: page[4],
+		drill: page[4][0], verdict: page[5],
 		start: strings.Join(page[6], "\n"), stop: string(regexp.MustCompile(`kill "[^"]+"`).Find(text)),
 	}
 }
