@@ -113,6 +113,9 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	case applied && !followsDeferred:
 		return true, nil
 	case !deferrable || s.sessions.left(): // the overlay of a stopping member is about to be lost
+		if err == nil { // the mutation itself has a result
+			return false, errNotCommitted
+		}
 		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
 	}
 	s.round.deferred = true
