@@ -2,7 +2,7 @@
 
 .DEFAULT_GOAL := build
 
-GO_DIRS  := . interop deploy/kubernetes/check
+GO_DIRS  := . interop nsqadmin/browser deploy/kubernetes/check
 FUZZTIME ?= 10s
 # The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
@@ -22,10 +22,9 @@ build: ## build static binaries into bin/
 test test-system test-stressed stress simulate replay vet lint vulncheck: export CGO_ENABLED := 0
 test test-system test-stressed race stress simulate replay vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
-# Many tests wait, so several packages run at once, the slowest first. The browser tests have
-# their own target.
+# Many tests wait, so several packages run at once, the slowest first.
 SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
-PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
+PACKAGES ?= $(SLOWEST) ./...
 
 # The tests build the programs that they start into a temporary directory. They have small heaps,
 # so a larger GOGC saves CPU time for little memory. Vet has its own target. The timeout only ends a
@@ -104,10 +103,10 @@ vulncheck: ## check the programs for known vulnerabilities (needs access to vuln
 	go tool -modfile=tools/go.mod govulncheck ./cmd/...
 
 browser: ## test nsqadmin in a browser, with screenshots in artefacts/browser (needs Chromium)
-	go test $(TESTFLAGS) -count=1 -timeout 10m ./nsqadmin/browser -must
+	go test -C nsqadmin/browser $(TESTFLAGS) -count=1 -timeout 10m . -must
 
 pictures: ## refresh the screenshots in docs/pictures (needs Chromium)
-	go test -count=1 -timeout 10m ./nsqadmin/browser -run '^TestPictures$$' -must -pictures=$(CURDIR)/docs/pictures
+	go test -C nsqadmin/browser -count=1 -timeout 10m . -run '^TestPictures$$' -must -pictures=$(CURDIR)/docs/pictures
 
 # A comparison with upstream NSQ needs its programs in bin/stock.
 DRILL_STOCK := $(filter --against=both --against=stock,$(DRILL))

@@ -5,6 +5,17 @@ go 1.26.0
 // Running drills remove directories here, which would make a concurrent search for packages fail.
 ignore ./artefacts
 
+// The core libraries: HTTP routing, logging, consensus, and the store of Raft's term and vote.
+require (
+	github.com/go-chi/chi/v5 v5.5.0
+	github.com/hashicorp/go-hclog v1.6.3
+	// Before an upgrade, review the changes to Raft's behaviour that lookupd/raftguard/doc.go lists.
+	// v1.8.0 requires a go-metrics without the package compat, which raft-boltdb v2.3.1 imports.
+	github.com/hashicorp/raft v1.7.3
+	github.com/hashicorp/raft-boltdb/v2 v2.3.1
+)
+
+// The other libraries of the daemons, the tools and the tests.
 require (
 	charm.land/bubbletea/v2 v2.1.1
 	charm.land/lipgloss/v2 v2.0.6
@@ -15,16 +26,9 @@ require (
 	github.com/bitly/go-hostpool v0.1.0
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/charmbracelet/x/ansi v0.11.9
-	github.com/chromedp/cdproto v0.159.0
-	github.com/chromedp/chromedp v0.23.0
 	github.com/dustin/go-humanize v1.1.0
-	github.com/go-chi/chi/v5 v5.5.0
 	github.com/google/go-cmp v0.7.0
 	github.com/google/nftables v0.3.0
-	github.com/hashicorp/go-hclog v1.6.3
-	// v1.8.0 requires a go-metrics without the package compat, which raft-boltdb v2.3.1 imports.
-	github.com/hashicorp/raft v1.7.3
-	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/klauspost/compress v1.20.4
 	github.com/muesli/cancelreader v0.2.2
 	github.com/nsqio/go-diskqueue v1.1.0
@@ -64,7 +68,6 @@ require (
 	github.com/clipperhouse/uax29/v2 v2.7.0 // indirect
 	github.com/cpuguy83/go-md2man/v2 v2.0.6 // indirect
 	github.com/fatih/color v1.13.0 // indirect
-	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/golang/snappy v0.0.4 // indirect
 	github.com/hashicorp/go-immutable-radix v1.0.0 // indirect
 	github.com/hashicorp/go-metrics v0.5.4 // indirect

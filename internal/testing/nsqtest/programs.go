@@ -1,6 +1,7 @@
 package nsqtest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -39,30 +40,26 @@ func Programs(t testing.TB, names ...string) string {
 	return dir
 }
 
-// buildDir creates and returns the directory of the programs.
-func buildDir() (string, error) {
-	dir := os.Getenv(buildDirVariable)
-	if dir == "" {
-		module, err := exec.Command("go", "env", "GOMOD").Output()
-		if err != nil {
-			return "", fmt.Errorf("find the module: %w", err)
-		}
-		dir = filepath.Join(filepath.Dir(string(module)), "bin", "test")
-	}
-	return dir, os.MkdirAll(dir, 0o755)
-}
-
 // buildPrograms builds the named programs and returns their directory.
 func buildPrograms(names []string) (dir string, err error) {
-	if dir, err = buildDir(); err != nil {
+	// The test may belong to another module, but the programs need the main module's dependencies.
+	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "nsqraft").Output()
+	if err != nil {
+		return "", fmt.Errorf("find the main module: %w", err)
+	}
+	root := strings.TrimSpace(string(out))
+	dir = cmp.Or(os.Getenv(buildDirVariable), filepath.Join(root, "bin", "test"))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
+
 	// Omitting the debug information halves the link time. Stack traces do not need it.
 	args := []string{"build", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
 	for _, name := range names {
 		args = append(args, "nsqraft/cmd/"+name)
 	}
 	cmd := exec.Command("go", args...)
+	cmd.Dir = root
 	// With the temporary directory on the same file system, a binary is installed by an atomic
 	// rename, so that a concurrent test never starts a partial file.
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOTMPDIR="+dir)
