@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -24,7 +25,7 @@ const (
 	secondOfIDs = 1 << 22
 	// idHeadroom is how many IDs a process can assign after a save of its ledger, before it leaves the saved range.
 	idHeadroom = secondOfIDs
-	// clockSlack is how far IDs can run ahead of a correct clock: each start skips the headroom of the last process.
+	// clockSlack is how far IDs can run ahead of a correct clock: a start after a crash skips the saved headroom.
 	clockSlack = 8 * idHeadroom
 	// idLeap is the least distance that IDs skip after the clock was set back, about an hour.
 	idLeap = 1 << 34
@@ -41,11 +42,12 @@ type idRange struct {
 // that of a running process has no end. Version 0.11.0 and earlier record none.
 type lineage []idRange
 
-// beginIDs moves the message IDs past those of the earlier processes, and adds this process to the lineage.
+// beginIDs moves the message IDs past those of the earlier processes, and adds this process to the lineage. The
+// Primary is not in use yet.
 func (p *Primary) beginIDs() {
 	ids := p.o.Queues.IDs()
 	now := p.o.Now()
-	used := p.highestNumber()
+	used := p.ledger.highestNumber()
 
 	// After the clock was set back, a holder may know IDs that a restored ledger lacks. A random leap avoids them,
 	// also after a repeated restore. It spares the duplicates of a conflict, which an old holder would not detect.
@@ -77,19 +79,54 @@ func (l lineage) disputed(primary lineage) *idset.Set {
 		return disputed
 	}
 	for _, claimed := range primary {
-		first := max(claimed.First, l[0].First)
-		if i := slices.IndexFunc(l, func(r idRange) bool { return r.Instance == claimed.Instance }); i >= 0 {
-			// Both sides have the same start for one process, but may have saved different ends.
-			if l[i].Last >= claimed.Last {
-				continue
-			}
-			first = l[i].Last + 1
-		}
-		if first <= claimed.Last {
+		if first := max(claimed.First, l[0].First); first <= claimed.Last {
 			disputed.Add(idset.Range{First: first, Last: claimed.Last})
+		}
+		for _, known := range l {
+			agreed := idset.Range{First: max(known.First, claimed.First), Last: min(known.Last, claimed.Last)}
+			if known.Instance == claimed.Instance && agreed.First <= agreed.Last {
+				disputed.Remove(agreed)
+			}
 		}
 	}
 	return disputed
+}
+
+// extend returns the lineage of a copy that an admitted primary begins to write. highest is the highest number in
+// the copy. A restored primary does not list the processes that ran after its backup. The copy keeps their ranges,
+// so that the operator can undo the restore without a conflict.
+func (l lineage) extend(primary lineage, highest uint64) lineage {
+	if len(primary) == 0 { // an old primary can assign any ID
+		return nil
+	}
+	claimed := new(idset.Set)
+	for _, r := range primary {
+		claimed.Add(idset.Range{First: r.First, Last: r.Last})
+	}
+
+	all := slices.Clone(primary)
+	for _, r := range l {
+		if r.First > highest { // the copy has no message of that process
+			continue
+		}
+		for rest := range idset.Of(idset.Range{First: r.First, Last: min(r.Last, highest)}).Without(claimed).All() {
+			all = append(all, idRange{Instance: r.Instance, First: rest.First, Last: rest.Last})
+		}
+	}
+	slices.SortFunc(all, func(a, b idRange) int { return cmp.Compare(a.First, b.First) })
+	return all[max(0, len(all)-2*maxLineage):]
+}
+
+// highestNumber returns the highest number of any unfinished or finished message, or 0.
+func (l ledger) highestNumber() (highest uint64) {
+	for _, a := range l {
+		for _, keys := range []*idset.Set{&a.unfinished, &a.finished} {
+			for r := range keys.All() {
+				highest = max(highest, idset.Number(r.Last))
+			}
+		}
+	}
+	return highest
 }
 
 // hasNumberIn reports whether the number of any unfinished or finished message is in numbers. It ignores the node

@@ -41,6 +41,26 @@ func TestDisputedNumbers(t *testing.T) {
 	}
 }
 
+func TestExtendedLineageAttributesEachNumberOnce(t *testing.T) {
+	const open = math.MaxUint64
+	for _, c := range []struct {
+		name                  string
+		holder, primary, want lineage
+		highest               uint64
+	}{
+		{"a restart", lineage{{"a", 10, open}}, lineage{{"a", 10, 19}, {"b", 30, open}}, lineage{{"a", 10, 19}, {"b", 30, open}}, 15},
+		{"a restored backup", lineage{{"a", 10, 19}, {"b", 30, open}}, lineage{{"a", 10, 15}, {"c", 50, open}},
+			lineage{{"a", 10, 15}, {"a", 16, 19}, {"b", 30, 35}, {"c", 50, open}}, 35},
+		{"a process inside the range of another", lineage{{"a", 10, open}}, lineage{{"x", 20, 29}, {"y", 50, open}},
+			lineage{{"a", 10, 19}, {"x", 20, 29}, {"a", 30, 40}, {"y", 50, open}}, 40},
+		{"an old primary", lineage{{"a", 10, open}}, nil, nil, 15},
+	} {
+		if got := c.holder.extend(c.primary, c.highest); !slices.Equal(got, c.want) {
+			t.Errorf("%s: the lineage is %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
 func TestLongestGreetingFitsMaxHello(t *testing.T) {
 	name := strings.Repeat("x", 64)
 	h := hello{
@@ -176,11 +196,9 @@ func TestRestoredBackupIsMergedAfterManyRestarts(t *testing.T) {
 	}
 }
 
-// The holder cannot tell the state before a restore from the original of a copy. It may repeat messages, but loses none.
-func TestUndoneRestoreLosesNoMessage(t *testing.T) {
+func TestUndoneRestoreRepeatsNoMessage(t *testing.T) {
 	s := newScenario(t, 2)
-	s.window, s.sparseIDs = -1, true
-	s.faultTimes = append(s.faultTimes, s.now.Add(time.Hour)) // duplicates are allowed
+	s.sparseIDs = true
 	s.fill(s.a, 10)
 	s.advance(2 * time.Second)
 	disk, storage := cloneDisk(s.a.disk, s.rng), s.a.storage.clone()
@@ -197,14 +215,30 @@ func TestUndoneRestoreLosesNoMessage(t *testing.T) {
 		s.boot(s.a)
 		s.until("the nsqds are in sync", s.settled)
 	}
-
-	for _, h := range s.hosts {
-		h.process.queues.ensureAll()
-		s.drain(h, 0)
-		s.drain(h, 1)
+	if s.queued() != 30 || s.disputes > 0 {
+		t.Errorf("%d messages are queued after %d disputes, want 30 and no dispute", s.queued(), s.disputes)
 	}
-	if err := s.missing(); err != nil {
-		t.Error(err)
+}
+
+// A script takes a backup, starts the nsqd, and restores the backup within a fraction of a second.
+func TestQuickRestoreRepeatsNoMessage(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.close(s.a.process, func() {})
+	disk, storage := cloneDisk(s.a.disk, s.rng), s.a.storage.clone()
+	s.advance(10 * time.Millisecond)
+	s.boot(s.a)
+	s.advance(600 * time.Millisecond)
+	s.publish(s.a.process)
+	s.advance(100 * time.Millisecond)
+	s.close(s.a.process, func() {})
+
+	s.a.disk, s.a.storage = disk, storage
+	s.advance(10 * time.Millisecond)
+	s.boot(s.a)
+	s.until("the nsqds are in sync", s.settled)
+	if s.queued() != 11 || s.disputes > 0 {
+		t.Errorf("%d messages are queued after %d disputes, want 11 and no dispute", s.queued(), s.disputes)
 	}
 }
 

@@ -131,7 +131,7 @@ func (n *Node) Stop() {
 // sessions are closed.
 func (n *Node) Close() error {
 	if n.Primary != nil {
-		n.Primary.Save()
+		n.Primary.Close()
 	}
 	return n.Replica.Close()
 }

@@ -57,6 +57,7 @@ type Primary struct {
 	left       bool // the nsqd is exiting, or needs no Primary any more; it starts no link and proposes nothing
 	handedOver bool // the replica delivers the messages; see HandOver
 	retired    bool // the ledger is removed, and records no more changes; see retire
+	closed     bool // the queues assign no more IDs; see Close
 
 	registry  configState
 	disk      diskState

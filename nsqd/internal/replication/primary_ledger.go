@@ -105,7 +105,7 @@ func (p *Primary) loadLedger() error {
 		p.registry.config = header.Config
 		p.placement.lastReplica = header.Replica
 		p.lineage = header.Lineage
-		p.forwards = assumeForwards(saved, p.highestNumber())
+		p.forwards = assumeForwards(saved, saved.highestNumber())
 	}
 	return nil
 }
@@ -115,20 +115,6 @@ func (p *Primary) HasHolders() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.registry.config.Holders()) > 0
-}
-
-// highestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
-func (p *Primary) highestNumber() (highest uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, a := range p.ledger {
-		for _, keys := range []*idset.Set{&a.unfinished, &a.finished} {
-			for r := range keys.All() {
-				highest = max(highest, idset.Number(r.Last))
-			}
-		}
-	}
-	return highest
 }
 
 // Start is called once the queues are loaded. It drops the finished messages that a crash has left
@@ -264,6 +250,16 @@ func (p *Primary) forgetHistory() {
 // Save implements Log.
 func (p *Primary) Save() { p.save() }
 
+// Close saves the ledger after the queues have closed. No more IDs are assigned, so the saved range ends exactly,
+// and the next process need not run ahead of the clock. Its IDs could otherwise conflict with a quick restore's.
+func (p *Primary) Close() {
+	p.mu.Lock()
+	p.closed = true
+	p.dirty = true
+	p.mu.Unlock()
+	p.save()
+}
+
 // save writes the ledger if it has changed, and returns its size in bytes.
 func (p *Primary) save() int {
 	p.saving.Lock()
@@ -280,12 +276,16 @@ func (p *Primary) save() int {
 	sets := p.ledger.cloneSets()
 	p.dirty = false
 	p.disk.saved = now
+	headroom := uint64(idHeadroom)
+	if p.closed {
+		headroom = 0
+	}
 	p.mu.Unlock()
 
 	// The saved range also covers the IDs until the next save, which a crash keeps out of the ledger. That save can be
 	// far away on an idle nsqd, so the IDs follow the clock only as far as a saved range permits.
 	ids := p.o.Queues.IDs()
-	header.Lineage = p.lineage.until(ids.Peek(now) + idHeadroom)
+	header.Lineage = p.lineage.until(ids.Peek(now) + headroom)
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
 	err := p.o.Disk.WriteFile(ledgerFile, b)

@@ -221,12 +221,16 @@ func hashKey(key string) string {
 // it. c.mu is held.
 func (s *Session) beginWriting(c *heldCopy) error {
 	h := &s.hello
+	var highest uint64
+	if c.store != nil {
+		highest = c.store.ledger.highestNumber()
+	}
 	err := c.create(func(f *copyFacts) {
 		*f = copyFacts{
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
 			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional, Moved: f.Moved,
 			TakeoverAfterStop: h.TakeoverAfterStop, Renews: h.Revision > 0, Partial: (c.deleted || f.Partial) && !h.Required,
-			Lineage: h.Lineage,
+			Lineage: f.Lineage.extend(h.Lineage, highest),
 		}
 	})
 	if err == nil {

@@ -186,7 +186,7 @@ func simulate(seed uint64, verbose bool) (*simulation, error) {
 		return s, fmt.Errorf("the nsqds did not get in sync: %s", s.describe())
 	}
 	s.await(func() bool { return s.missing() == nil })
-	if s.disputes > 0 && !s.forked { // undoing a restore counts as a copy; see "Copied data paths" in nsqd/DESIGN.md
+	if s.disputes > 0 && !s.forked { // a new holder takes an undone restore for a copy; see "Copied data paths" in nsqd/DESIGN.md
 		s.fail("a holder took its primary for a copy, although no two processes have run on one data directory at once")
 	}
 	return s, errors.Join(s.err, s.missing(), s.leftovers())

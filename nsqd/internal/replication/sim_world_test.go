@@ -340,7 +340,7 @@ func (w *world) stop(p *process, then func()) {
 
 func (w *world) close(p *process, then func()) {
 	p.host.storage.sync()
-	p.primary.Save()
+	p.primary.Close()
 	p.replica.Close()
 	if !p.dead {
 		p.host.stopped = true
