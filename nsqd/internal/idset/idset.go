@@ -236,7 +236,8 @@ func Decode(b []byte) (ranges []Range, ok bool) {
 		if m <= 0 || first+span < first {
 			return nil, false
 		}
-		b, previous = b[n+m:], first+span
+		b = b[n+m:]
+		previous = first + span
 		ranges = append(ranges, Range{first, previous})
 	}
 	return ranges, true

@@ -120,7 +120,8 @@ func (g gatherer) topicRefusals(t *stats.Topic) {
 }
 
 func (g gatherer) channelProgress(t *stats.Topic, c *stats.Channel) {
-	topic, state := t.Name, stateOf(t, c, time.Now().Unix())
+	topic := t.Name
+	state := stateOf(t, c, time.Now().Unix())
 	trouble, _ := state.Diagnose()
 	g.gauge(descChannelProblem, boolValue(trouble != progress.None), topic, c.Name, cmp.Or(string(trouble), "none"))
 	condition := func(holds bool, kind, deadLetterTopic string) {

@@ -43,8 +43,11 @@ func (p *Statsd) Open(opts *options.Options, log hclog.Logger, snapshot func(sta
 	if opts.StatsdAddress == "" {
 		return
 	}
-	p.opts, p.log, p.prefix = opts, log, StatsdPrefix(opts, httpAddr)
-	p.stats, p.memory = func() stats.Stats { return snapshot(stats.Filter{}) }, stats.ReadMemory
+	p.opts = opts
+	p.log = log
+	p.prefix = StatsdPrefix(opts, httpAddr)
+	p.stats = func() stats.Stats { return snapshot(stats.Filter{}) }
+	p.memory = stats.ReadMemory
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	p.wg.Go(func() { p.run(ctx) })

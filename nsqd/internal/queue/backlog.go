@@ -74,7 +74,10 @@ type backlog struct {
 }
 
 func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
-	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
+	b.mu = mu
+	b.store = s
+	b.limit = int(limit)
+	b.compactThreshold = compactThreshold
 	b.parkThreshold = parkThreshold
 	b.diskFree = sync.NewCond(mu)
 	b.moves = outgoingMoves{ended: sync.NewCond(mu)}
@@ -282,7 +285,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			known.Body = m.Body // gives the record its weight
 		}
 		known.readAttempts, known.recordSum, known.holdsDeadline = m.readAttempts, m.recordSum, m.holdsDeadline
-		known.ticket, known.unreadable = b.held.add(known), false
+		known.ticket = b.held.add(known)
+		known.unreadable = false
 		clear(b.state.reads[:]) // the message's changes are older than this read
 		b.noteStateChangeLocked()
 
@@ -341,7 +345,8 @@ func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqu
 			b.unreserveLocked(m)
 			b.finishRecordLocked(m)
 		}
-		m.ticket, m.readAttempts = 0, rewrites[i].Attempts
+		m.ticket = 0
+		m.readAttempts = rewrites[i].Attempts
 		b.rewrites.add(m, rewrites[i].frameSize(), span)
 		b.known[m.ID] = m
 	}
@@ -576,7 +581,8 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.held.forget() // emptying the disk queue drops its held records too
 	b.parked.clear()
 	clear(b.known)
-	b.suspects, b.retries = nil, retries{}
+	b.suspects = nil
+	b.retries = retries{}
 	b.borrowed.repayAll()
 	b.share.Clear()
 	b.releaseFinishedLocked()

@@ -81,7 +81,8 @@ type budgetShare struct {
 
 // limitMemory subjects a backlog to memory pressure and, if it is durable, to the budget. It is not in use yet.
 func (b *backlog) limitMemory(env *queueEnv, channel *Channel) {
-	b.pressure, b.owner = &env.pressure, channel
+	b.pressure = &env.pressure
+	b.owner = channel
 	if budget := &env.budget; b.store != nil && budget.limit > 0 {
 		b.budget = budgetShare{budget: budget, memory: &b.memory, channel: channel}
 		b.mu.share = &b.budget

@@ -66,7 +66,8 @@ func (b *backlog) skipRecordLocked(m *Message) {
 // beginSyncLocked precedes a write of the positions. That alone stores the finishes if none is behind an unfinished
 // record. The result is called with its outcome, and with whether a channel's complete state was stored too.
 func (b *backlog) beginSyncLocked() (end func(synced diskqueue.SyncResult, withState bool)) {
-	durable, gaps := b.store.deadlines.BeginSync(), b.held.finished > 0
+	durable := b.store.deadlines.BeginSync()
+	gaps := b.held.finished > 0
 	return func(synced diskqueue.SyncResult, withState bool) {
 		if synced.Positions && (withState || !gaps) {
 			durable()

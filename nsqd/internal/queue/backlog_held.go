@@ -105,7 +105,8 @@ func (h *held) detach(ticket int64) {
 // add returns the ticket of the next message read.
 func (h *held) add(m *Message) int64 {
 	h.first = max(h.first, 1)
-	ticket, weight := h.first+h.count, weightOf(1, int64(m.bodySize()))
+	ticket := h.first + h.count
+	weight := weightOf(1, int64(m.bodySize()))
 	if len(h.blocks) == 0 || ticket%blockTickets == 0 {
 		h.blocks = append(h.blocks, new(heldBlock))
 	}

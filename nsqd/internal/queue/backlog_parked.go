@@ -145,7 +145,8 @@ func (b *backlog) restoreLocked(p parkindex.Entry, m *Message) bool {
 
 	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
 	m.Attempts, m.due, m.ticket = p.Attempts, p.Due, p.Ticket
-	m.notBefore, m.holdsDeadline = b.store.deadlines.Unpark(id), true
+	m.notBefore = b.store.deadlines.Unpark(id)
+	m.holdsDeadline = true
 	b.known[id] = m
 	b.held.attach(p.Ticket, m)
 	return true
@@ -374,7 +375,8 @@ func (c *Channel) unparkOldestUnlocking() bool {
 	if c.closing || c.env.clock() < c.readAfter {
 		return false
 	}
-	weight, loaded := 0, c.oldestLoadedLocked()
+	weight := 0
+	loaded := c.oldestLoadedLocked()
 	messages, err := c.unparkUnlocking(b.parked.OldestFirst(func(p parkindex.Entry) bool {
 		accepted := weight < readMessages && idset.Number(p.Key) < loaded
 		weight += b.held.at(p.Ticket).weight

@@ -17,7 +17,8 @@ import (
 
 // dropBody frees the body of a finished or unloaded message, and keeps its checksum for hasBody.
 func (m *Message) dropBody() {
-	m.bodySum, m.Body = m.bodyChecksum(), nil
+	m.bodySum = m.bodyChecksum()
+	m.Body = nil
 }
 
 // bodyChecksum returns the CRC-32 (IEEE) of the body, also after dropBody, or 0 if it is unknown.

@@ -104,19 +104,25 @@ func New(c Config) *Broker {
 		HasDeadLetterTopics: func() bool { return b.env.policies.Load().HasDeadLetterTopics() },
 		NoReserve:           volume.large,
 	})
-	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
-	b.env.disk, b.env.health, b.env.reserve, b.env.moveReserve = b.disk, b.health, b.reserve, b.disk.MoveReserve()
+	b.health = b.disk.Health()
+	b.reserve = b.disk.Reserve()
+	b.env.disk = b.disk
+	b.env.health = b.health
+	b.env.reserve = b.reserve
+	b.env.moveReserve = b.disk.MoveReserve()
 
 	b.env.dir = datapath.New(datapath.Config{
 		FS: c.FS, Options: opts, Log: log, Disk: b.disk, Topics: b.topics,
 		Notify: b.register, ApplyPolicies: b.topics.applyPolicies,
 	})
-	b.metadata, b.policies = b.env.dir.Metadata(), b.env.dir.Policies()
+	b.metadata = b.env.dir.Metadata()
+	b.policies = b.env.dir.Policies()
 
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
 	b.trend = diskspace.NewTrend(b.topics.diskBytes)
 	b.replication = &replicationQueues{env: b.env, topics: b.topics, trend: b.trend}
-	b.env.metadata, b.env.lookupd = b.metadata, c.NewLookupClient(b)
+	b.env.metadata = b.metadata
+	b.env.lookupd = c.NewLookupClient(b)
 	return b
 }
 

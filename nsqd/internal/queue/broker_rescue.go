@@ -58,7 +58,8 @@ func batchOfRescued(q diskspace.RescuedQueue) []chunk {
 	for i, rescued := range q.Messages {
 		m := &Message{notBefore: rescued.Until}
 		m.decode(rescued.Header) // cannot fail for a whole header
-		m.Body, messages[i] = rescued.Body, m
+		m.Body = rescued.Body
+		messages[i] = m
 	}
 	return singles(messages)
 }

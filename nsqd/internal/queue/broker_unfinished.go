@@ -5,7 +5,8 @@ package queue
 // there was no such message at some instant of the call, so a shutdown may rely on it.
 func (tt *topicTable) unfinishedCount() int {
 	for {
-		moves, messages := tt.env.moves.Load(), int64(0)
+		moves := tt.env.moves.Load()
+		var messages int64
 		for _, t := range tt.sorted() {
 			// The topic comes first, so that a message cannot pass to a channel that was already counted.
 			messages += t.unfinished()

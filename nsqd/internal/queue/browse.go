@@ -77,7 +77,8 @@ func (br browser) eachOnDisk(from diskqueue.Position, visit func(diskqueue.Posit
 	if s == nil {
 		return false, nil
 	}
-	anyDeferred, wall := br.channel != nil && s.deadlines.Len() > 0, time.Now().UnixNano()
+	anyDeferred := br.channel != nil && s.deadlines.Len() > 0
+	wall := time.Now().UnixNano()
 	var view WaitingMessage
 	var m Message
 	return s.queue.Peek(from, func(at diskqueue.Position, record []byte) bool {

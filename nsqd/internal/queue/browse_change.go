@@ -46,7 +46,8 @@ type messageChange struct {
 // change applies op to the queued or deferred messages with the given IDs, in memory or on disk.
 // The result is valid after an error too.
 func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange) (result wire.Changed, err error) {
-	br, wanted := c.browser(), newIDSet(ids)
+	br := c.browser()
+	wanted := newIDSet(ids)
 	inMemory := func() error {
 		idle := make(idSet)
 		for _, m := range br.findInMemory(wanted) {

@@ -103,7 +103,8 @@ func (br browser) likelyStart(id MessageID) (start diskqueue.Position, err error
 
 // find returns the unfinished messages with the given IDs, with up to maxBody bytes of each body.
 func (br browser) find(ctx context.Context, ids []MessageID, maxBody int) ([]wire.Message, error) {
-	wanted, found := newIDSet(ids), []wire.Message{}
+	wanted := newIDSet(ids)
+	found := []wire.Message{}
 	inMemory := func() {
 		for _, m := range br.findInMemory(wanted) {
 			found = append(found, m.describe(maxBody))

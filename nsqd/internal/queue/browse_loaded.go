@@ -106,7 +106,8 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 			if !m.unloaded() {
 				add(m, stateInFlight)
 			} else if !m.unreadable && size < maxFetchedBytes {
-				unloaded, size = append(unloaded, m.entry()), size+m.frameSize()
+				unloaded = append(unloaded, m.entry())
+				size += m.frameSize()
 			}
 		}
 	}
@@ -227,7 +228,8 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	defer c.mu.Unlock()
 	found, _ := partition(c.Ref().loadedLocked(), newIDSet(ids).has)
 	found = inOrderOf(ids, slices.DeleteFunc(found, func(m *Message) bool { return m.consumer != nil }))
-	bodies, moved := bodiesOf(found), make([]MessageID, len(found))
+	bodies := bodiesOf(found)
+	moved := make([]MessageID, len(found))
 	for i, m := range found {
 		moved[i] = m.ID
 	}

@@ -19,7 +19,8 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	// The mutex is released between batches, and a finished message must not be reused meanwhile.
 	b.browsers++
 	defer func() { b.browsers-- }()
-	places, emptied := Ref(br).places(), b.emptied
+	places := Ref(br).places()
+	emptied := b.emptied
 	loaded := make([][]chunk, len(places))
 	for i, p := range places {
 		loaded[i] = p.loadedLocked(Ref(br))

@@ -20,7 +20,8 @@ func (c *Channel) viewParkedUnlocking(list []parkindex.Entry) (views []parkedVie
 	messages, records, err := c.backlog.readParkedUnlocking(list)
 	for i, m := range messages {
 		if flying := c.backlog.unloadedAtLocked(list[i].Ticket); m == nil && flying != nil {
-			flying.unreadable, damaged = true, true
+			flying.unreadable = true
+			damaged = true
 		} else if m == nil && c.dropDamagedParkedUnlocking(list[i]) {
 			damaged = true
 		}

@@ -272,7 +272,8 @@ func (c *Channel) onTimer() {
 		return
 	}
 	now := c.env.clock()
-	c.armed, c.fired = 0, now
+	c.armed = 0
+	c.fired = now
 
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
@@ -320,7 +321,9 @@ func (c *Channel) subscribe(co *Consumer, limit int) error {
 	}
 	c.consumers = append(c.consumers, co)
 	co.flightList = c.flights.join(co.timeout)
-	co.channel, co.distance, co.subscribed = c, c.env.distance(co), c.env.clock()
+	co.channel = c
+	co.distance = c.env.distance(co)
+	co.subscribed = c.env.clock()
 	c.noteServiceLocked()
 	return nil
 }

@@ -144,7 +144,8 @@ func (c *Channel) close() error {
 	b.memory.clear()
 	for _, p := range left {
 		if p.single != nil {
-			p.single.notBefore, p.single.Attempts = c.deferralDeadlineLocked(p.single), b.storedAttemptsLocked(p.single)
+			p.single.notBefore = c.deferralDeadlineLocked(p.single)
+			p.single.Attempts = b.storedAttemptsLocked(p.single)
 		}
 	}
 	c.mu.Unlock()

@@ -101,7 +101,8 @@ func (d *deferred) remove(node int) (deepest int) {
 	h := *d
 	last := h[len(h)-1]
 	h[len(h)-1] = nil
-	h, deepest = h[:len(h)-1], node
+	h = h[:len(h)-1]
+	deepest = node
 	if node < len(h) {
 		deepest = max(node, h.place(last, node))
 	}

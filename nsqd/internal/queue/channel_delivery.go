@@ -40,7 +40,9 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
+	co.sending = 0
+	co.retryAfter = 0
+	co.rivals = len(c.consumers) > 1
 	woken := co.waits == waitWoken
 	c.endWaitLocked(co)
 
@@ -134,10 +136,12 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	}
 
 	co.isolation = notIsolated // it has a free slot, so this changes no total
-	queued, awaits := memory.len(), false
+	queued := memory.len()
+	awaits := false
 	now := c.env.clock()
 	due := now + co.timeout
-	e, wall := c.backlog.enforcer.Load(), int64(0)
+	e := c.backlog.enforcer.Load()
+	var wall int64
 	if e != nil && e.policy.MaxAge > 0 {
 		wall = time.Now().UnixNano()
 	}
@@ -188,7 +192,9 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	}
 
 	if len(batch) > 0 {
-		co.sending, co.alone, co.behind = now, co.inFlight == 1, false
+		co.sending = now
+		co.alone = co.inFlight == 1
+		co.behind = false
 		if memory.len() == 0 {
 			co.caughtUp = now
 		}
@@ -302,7 +308,8 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		wall = time.Now().UnixNano()
 	}
 	now := c.env.clock()
-	meter, limited := c.meterAtLocked(now, 0), c.backlog.limitsAttemptsLocked()
+	meter := c.meterAtLocked(now, 0)
+	limited := c.backlog.limitsAttemptsLocked()
 
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)

@@ -63,7 +63,9 @@ func (c *Channel) briefGap() int64 { return int64(c.env.opts.SyncTimeout) / brie
 
 // noteReadLocked precedes the hold of records that were just read.
 func (c *Channel) noteReadLocked() {
-	reads, h, now := &c.backlog.state.reads, &c.backlog.held, c.env.clock()
+	reads := &c.backlog.state.reads
+	h := &c.backlog.held
+	now := c.env.clock()
 	if reads[0].ticket == 0 || now-reads[0].at > c.briefGap()/2 {
 		reads[0], reads[1] = readTime{max(h.first, 1) + h.count, now}, reads[0]
 	}
@@ -156,7 +158,8 @@ func (t stateClock) retried(attempts uint16, due int64) chanstate.Change {
 
 // captureStateLocked returns the current state, within the bounds of maxStateWeight.
 func (c *Channel) captureStateLocked() chanstate.State {
-	b, t := &c.backlog, stateClock{c.env.clock(), time.Now().UnixNano()}
+	b := &c.backlog
+	t := stateClock{c.env.clock(), time.Now().UnixNano()}
 	s := chanstate.State{Tail: b.store.queue.Tail()}
 	s.Start, s.Ranges = c.captureRangesLocked(t)
 	for m, r := range b.rewrites.records {
@@ -184,7 +187,8 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 		state := c.heldStateLocked(ticket, r, t)
 		if state.Kind != chanstate.Unchanged {
 			if state != previous {
-				ranges, firsts = append(ranges, chanstate.Range{Change: state}), append(firsts, int(ticket-b.held.first))
+				ranges = append(ranges, chanstate.Range{Change: state})
+				firsts = append(firsts, int(ticket-b.held.first))
 			}
 			ranges[len(ranges)-1].Extend(b.held.sum(ticket))
 		}

@@ -46,7 +46,8 @@ func (c *Channel) openState() {
 	}
 	if c.env.dir.MayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
 		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.queue.Tail())
-		plan.Unread, err = append(plan.Unread, obsolete...), errors.Join(err, errObsolete)
+		plan.Unread = append(plan.Unread, obsolete...)
+		err = errors.Join(err, errObsolete)
 	}
 
 	if err = errors.Join(err, c.restoreState(plan)); err != nil {

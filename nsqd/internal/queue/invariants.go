@@ -205,7 +205,8 @@ func (t *loadedTotals) addRing(r *ring) {
 		if p := r.at(i); p.single != nil {
 			t.addMessage(p.single)
 		} else {
-			t.count, t.volatile = t.count+p.count, t.volatile+p.diskSize()
+			t.count += p.count
+			t.volatile += p.diskSize()
 		}
 	}
 }
@@ -262,7 +263,8 @@ func (b *backlog) checkParkedLocked() error {
 		if _, ok := b.parked.Get(ticket); !ok {
 			return fmt.Errorf("parked record %d is not in the index", ticket)
 		}
-		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
+		count++
+		bytes += int64(4 + b.recordOfLocked(ticket).Length)
 	}
 	if count != b.parked.Len() || bytes != b.parked.bytes {
 		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.Len(), b.parked.bytes)

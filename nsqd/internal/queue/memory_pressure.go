@@ -67,7 +67,8 @@ type memoryPressure struct {
 
 // watch sets the gauge.
 func (p *memoryPressure) watch(g MemoryGauge) {
-	p.gauge, p.marks = g, marksFor(g.Limit())
+	p.gauge = g
+	p.marks = marksFor(g.Limit())
 	p.small = min(readSizeLimit, g.Limit()/256)
 	p.turns = make(chan struct{}, max(1, g.Limit()/memoryPerTurn))
 }

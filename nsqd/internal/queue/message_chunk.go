@@ -103,7 +103,8 @@ func (ck chunk) unpacked() []*Message {
 	if ck.single != nil {
 		return []*Message{ck.single}
 	}
-	messages, rest := make([]*Message, ck.count), ck.frames
+	messages := make([]*Message, ck.count)
+	rest := ck.frames
 	for i := range messages {
 		messages[i] = newMessage()
 		rest = messages[i].unpack(rest)

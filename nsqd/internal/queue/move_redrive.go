@@ -103,7 +103,8 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 		var n int
 		n, batch, err = q.moveQueuedUnlocking(batch, to, nil)
 		q.putBackLocked(batch)
-		result.Moved, limit = result.Moved+int64(n), limit-n
+		result.Moved += int64(n)
+		limit -= n
 	}
 
 	result.Remaining = ready()

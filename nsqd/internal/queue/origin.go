@@ -87,7 +87,8 @@ func (t *Topic) withOrigins(batch []chunk, origins [][]byte, queues int, queue f
 	if size == 0 || t.dead.origins == nil {
 		return queue()
 	}
-	entries, i := make([]origin.Entry, 0, len(origins)), 0
+	entries := make([]origin.Entry, 0, len(origins))
+	i := 0
 	eachMessage(batch, func(m *Message) {
 		if len(origins[i]) > 0 {
 			entries = append(entries, origin.Entry{Key: originKey(m.ID, m.Timestamp), Origin: origins[i]})
@@ -148,7 +149,8 @@ func toBatchesWithOrigins(queues []string, batch []chunk, origins [][]byte) (all
 		}
 		b := &all[len(all)-1]
 		frame = m.appendFrame(frame[:0])
-		b.Frames, origins = replication.AppendWithOrigin(b.Frames, frame, origins[0]), origins[1:]
+		b.Frames = replication.AppendWithOrigin(b.Frames, frame, origins[0])
+		origins = origins[1:]
 	})
 	return all
 }
@@ -225,7 +227,8 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 	}
 
 	// The count precedes the scan, because the scan may miss the messages of later origins.
-	queued, needed := log.Queued(), newIDFilter(records)
+	queued := log.Queued()
+	needed := newIDFilter(records)
 	for q := range t.eachDurableQueue {
 		if err := q.addRecords(ctx, needed); err != nil {
 			return err

@@ -37,7 +37,8 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	for e.running {
 		e.runEnded.Wait()
 	}
-	p, emptied := e.policy, e.emptied
+	p := e.policy
+	emptied := e.emptied
 	if (!e.diskFull && !e.targetFull) || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
 		return 0
 	}
@@ -46,14 +47,19 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	for e.pending.len() > 0 {
 		pending = append(pending, e.pending.pop())
 	}
-	bodies, origins := bodiesOf(pending), make([]wire.Origin, len(pending))
+	bodies := bodiesOf(pending)
+	origins := make([]wire.Origin, len(pending))
 	for i, m := range pending {
 		origins[i] = e.originLocked(p, m)
 	}
 
 	// Searching the bodies may take long, so it runs without the mutex.
 	selected := make([]bool, len(pending))
-	e.armed, e.running, e.sending = 0, true, len(pending) // as in run
+
+	// As in run, the enforcer is disarmed while it is running.
+	e.armed = 0
+	e.running = true
+	e.sending = len(pending)
 	e.moves.begin(queueSize{})
 	e.mu.Unlock()
 	for i := range pending {
@@ -61,7 +67,8 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	}
 	e.mu.Lock()
 	e.moves.end(queueSize{})
-	e.running, e.sending = false, 0
+	e.running = false
+	e.sending = 0
 	e.runEnded.Broadcast()
 	defer e.scheduleLocked()
 	if e.emptied != emptied {

@@ -129,7 +129,8 @@ func (r *remover) run() (complete bool, err error) {
 		if p.Pending <= 0 || p.Refused || p.Rescans >= maxRescans {
 			return true, nil
 		}
-		r.From.Scan, *p = scanCursor{}, removalCursor{Began: p.Began, Number: p.Number, Rescans: p.Rescans + 1}
+		r.From.Scan = scanCursor{}
+		*p = removalCursor{Began: p.Began, Number: p.Number, Rescans: p.Rescans + 1}
 	}
 	return false, nil
 }
@@ -254,7 +255,8 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 	var size queueSize
 	candidates := make([]candidate, len(taken))
 	for i, m := range taken {
-		candidates[i], size = candidate{message: m, view: viewOf(m, stateWaiting)}, size.plus(queueSize{1, m.frameSize()})
+		candidates[i] = candidate{message: m, view: viewOf(m, stateWaiting)}
+		size = size.plus(queueSize{1, m.frameSize()})
 	}
 	emptied := q.emptied
 	q.moves.begin(size)
@@ -346,7 +348,8 @@ type removalGroup struct {
 // group selects messages up to the limit, and returns the number of candidates that it has examined. mu is
 // not held.
 func (r *remover) group(candidates []candidate) (groups []*removalGroup, examined int) {
-	byDestination, room := make(map[*destination]*removalGroup), int64(r.Limit)-r.result.Done
+	byDestination := make(map[*destination]*removalGroup)
+	room := int64(r.Limit) - r.result.Done
 	for i := range candidates {
 		c := &candidates[i]
 		o, selected := r.selector.selects(&c.view)
@@ -366,7 +369,8 @@ func (r *remover) group(candidates []candidate) (groups []*removalGroup, examine
 		g := byDestination[to]
 		if g == nil {
 			g = &removalGroup{to: to}
-			byDestination[to], groups = g, append(groups, g)
+			byDestination[to] = g
+			groups = append(groups, g)
 		}
 		g.candidates = append(g.candidates, c)
 	}
@@ -376,12 +380,14 @@ func (r *remover) group(candidates []candidate) (groups []*removalGroup, examine
 // removeUnlocking moves or deletes the messages of a group. The refusal of one source is no error, because the
 // others can continue.
 func (r *remover) removeUnlocking(g *removalGroup) (err error) {
-	q, emptied := r.q, r.q.emptied
+	q := r.q
+	emptied := r.q.emptied
 	for rest := g.candidates; len(rest) > 0 && err == nil && q.emptied == emptied; {
 		var batch []*Message
 		for size := int64(0); len(batch) < min(len(rest), moveMessages) && size < moveBytes; {
 			m := rest[len(batch)].message
-			batch, size = append(batch, m), size+m.frameSize()
+			batch = append(batch, m)
+			size += m.frameSize()
 		}
 
 		n := len(batch)
@@ -404,7 +410,9 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 	if err == nil || r.To != nil {
 		return err
 	}
-	r.refusing[g.to], r.progress.Refused, r.result.Blocked = true, true, cmp.Or(r.result.Blocked, err.Error())
+	r.refusing[g.to] = true
+	r.progress.Refused = true
+	r.result.Blocked = cmp.Or(r.result.Blocked, err.Error())
 	return nil
 }
 

@@ -48,7 +48,8 @@ func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 
 // selectsOrigin applies the filter's reason, source and IDs to the dead letter with the given ID. o may be nil.
 func (s *selector) selectsOrigin(id string, o *wire.Origin) bool {
-	f, g := &s.filter, groupOf(o)
+	f := &s.filter
+	g := groupOf(o)
 	return (f.Reason == "" || f.Reason == g.Reason) &&
 		(f.SourceTopic == "" || f.SourceTopic == g.Topic) && (f.SourceChannel == "" || f.SourceChannel == g.Channel) &&
 		(len(s.ids) == 0 || s.ids[id] || (o != nil && !f.OwnIDs && s.ids[o.ID]))
@@ -70,9 +71,12 @@ func (t tally) add(o *wire.Origin, at time.Time) {
 	g := t[key]
 	if g == nil {
 		g = new(key)
-		g.Oldest, g.Newest, t[key] = at.UnixNano(), at.UnixNano(), g
+		g.Oldest, g.Newest = at.UnixNano(), at.UnixNano()
+		t[key] = g
 	}
-	g.Count, g.Oldest, g.Newest = g.Count+1, min(g.Oldest, at.UnixNano()), max(g.Newest, at.UnixNano())
+	g.Count++
+	g.Oldest = min(g.Oldest, at.UnixNano())
+	g.Newest = max(g.Newest, at.UnixNano())
 }
 
 func (t tally) sorted() []wire.DeadLetterGroup {

@@ -44,7 +44,9 @@ func (q Ref) followPolicy() {
 	if q.channel != nil && e.policy.MaxIdle != p.MaxIdle {
 		q.channel.lastUse = q.topic.env.clock()
 	}
-	e.policy, e.refused, e.retryAt = p, queueSize{}, 0
+	e.policy = p
+	e.refused = queueSize{}
+	e.retryAt = 0
 	e.shared.Store(&p)
 	e.rejects.Store(p.Overflow == policy.Reject)
 	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
@@ -125,7 +127,8 @@ func (e *enforcer) run() {
 	if e.stopped || e.running {
 		return
 	}
-	e.armed, e.running = 0, true
+	e.armed = 0
+	e.running = true
 	if e.unmarked {
 		e.unmarked = false
 		e.mu.Unlock()
@@ -262,8 +265,10 @@ func (b *backlog) policyStatusLocked() *policy.Status {
 	if e == nil {
 		return nil
 	}
-	status, size := e.counts, e.sizeLocked()
-	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.fullLocked(e.countedLocked())
+	status := e.counts
+	size := e.sizeLocked()
+	status.Depth, status.Bytes = size.messages, size.bytes
+	status.Full = e.fullLocked(e.countedLocked())
 	status.Pending = int64(e.pending.len() + e.sending)
 	if e.policy != (policy.Policy{}) {
 		status.Applied = new(e.policy)

@@ -98,7 +98,8 @@ func (t *Topic) checkPossible(channels []*Channel, b *Batch, delay time.Duration
 // is nil. It appends nil for a queue without one. No mutex is held.
 func (t *Topic) appendEnforcers(queues []*enforcer, channels []*Channel) []*enforcer {
 	if channels == nil {
-		queues, channels = append(queues, t.backlog.enforcer.Load()), t.sorted()
+		queues = append(queues, t.backlog.enforcer.Load())
+		channels = t.sorted()
 	}
 	for _, c := range channels {
 		queues = append(queues, c.backlog.enforcer.Load())

@@ -155,7 +155,8 @@ func (e *enforcer) discardExpiredLocked(messages ...*Message) {
 // expireUnlocking removes one batch of expired messages from the head of the queue. Messages that the
 // dead-letter topic does not accept stay there.
 func (e *enforcer) expireUnlocking() {
-	p, now := e.policy, time.Now().UnixNano()
+	p := e.policy
+	now := time.Now().UnixNano()
 	published, ok := e.oldestPublishedLocked()
 	if !ok || !p.Expired(published, now) || e.suspendedLocked() || now < e.retryAt {
 		return
@@ -227,7 +228,8 @@ func (e *enforcer) movePendingUnlocking() {
 	}
 	defer e.pressure.endMove(copies)
 
-	p, to := e.policy, e.deadLetterTopicUnlocking()
+	p := e.policy
+	to := e.deadLetterTopicUnlocking()
 	if to == nil {
 		return
 	}
@@ -235,10 +237,12 @@ func (e *enforcer) movePendingUnlocking() {
 	var batch []*Message
 	for size := int64(0); e.pending.len() > 0 && len(batch) < moveMessages && size < moveBytes; {
 		m := e.pending.pop()
-		batch, size = append(batch, m), size+m.frameSize()
+		batch = append(batch, m)
+		size += m.frameSize()
 	}
 	target := e.deadLettersLocked(to, p, batch)
-	target.overLimit, e.sending = overLimit, len(batch)
+	target.overLimit = overLimit
+	e.sending = len(batch)
 	_, left, err := e.moveUnlocking(batch, queueSize{}, target, e.countMovedLocked(p))
 	e.sending = 0
 	if e.policy != p {

@@ -158,7 +158,9 @@ func (r *idleReporter) poll(ctx context.Context) {
 		r.conclude(latest)
 	}
 	if r.check.Index == 0 && !latest.Finished && latest.Revision == enforced.Revision {
-		r.check, r.cluster, r.began = latest, enforced.Cluster, r.env.clock()
+		r.check = latest
+		r.cluster = enforced.Cluster
+		r.began = r.env.clock()
 	}
 	r.expireUnlisted()
 }

@@ -243,7 +243,8 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		}
 
 		var buffer [16]*Message
-		dropped, spared := buffer[:0], e.sparedLocked()
+		dropped := buffer[:0]
+		spared := e.sparedLocked()
 		for len(dropped) < n && e.exceeds(size.minus(spared)) {
 			m := e.popOldestOrDeferredLocked()
 			if m == nil {

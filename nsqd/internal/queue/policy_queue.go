@@ -198,7 +198,8 @@ func (q Ref) takeOldestUnlocking(n int, limit int64) (batch []*Message) {
 		if m == nil {
 			break
 		}
-		batch, size = append(batch, m), size+m.frameSize()
+		batch = append(batch, m)
+		size += m.frameSize()
 	}
 	return batch
 }

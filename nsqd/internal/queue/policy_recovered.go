@@ -73,14 +73,16 @@ func (r *recovered) subtract(m *Message) { r.size = r.size.minus(queueSize{1, m.
 // queue's size then omits it until comeBack.
 func (r *recovered) leave(m *Message) {
 	if !m.away && r.upTo.Load() != 0 && r.includes(m.ID) {
-		m.away, r.away = true, r.away.plus(queueSize{1, m.frameSize()})
+		m.away = true
+		r.away = r.away.plus(queueSize{1, m.frameSize()})
 	}
 }
 
 // comeBack undoes leave, if that has applied to the message.
 func (r *recovered) comeBack(m *Message) {
 	if m.away {
-		m.away, r.away = false, r.away.minus(queueSize{1, m.frameSize()}).orZero()
+		m.away = false
+		r.away = r.away.minus(queueSize{1, m.frameSize()}).orZero()
 	}
 }
 
@@ -197,7 +199,8 @@ func (q Ref) recountUnlocking() {
 
 	// The scan runs without the mutex, and so needs copies of the indexes.
 	r.setMeasured(q.loadedRecoveredLocked())
-	rewrites, discarded := make(idSet), new(idset.Set)
+	rewrites := make(idSet)
+	discarded := new(idset.Set)
 	for id, m := range q.known {
 		if m.hasUnreadRewrite {
 			rewrites[id] = true

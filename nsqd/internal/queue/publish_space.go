@@ -10,7 +10,8 @@ import (
 // claimSpace claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
 func (t *Topic) claimSpace(channels []*Channel, batch []chunk, deferred bool) (diskspace.Admission, error) {
-	to, r := destinations{t, channels}, t.env.reserve
+	to := destinations{t, channels}
+	r := t.env.reserve
 	if m := t.env.moveReserve; m.LimitsPublishes() && to.Len() > 0 {
 		if err := m.AdmitPublish(); err != nil {
 			return diskspace.Admission{}, err

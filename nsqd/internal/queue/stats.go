@@ -74,7 +74,8 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 		if c := t.channels[stats.Name]; c != nil && c.copied {
 			stats.Copied = true
 			if keeps {
-				stats.Depth, stats.TopicDepth = stats.Depth+depth, depth
+				stats.Depth += depth
+				stats.TopicDepth = depth
 			}
 		}
 	}
@@ -103,7 +104,8 @@ func (t *Topic) reportedDepthLocked() int64 {
 
 // stats returns the channel's statistics, and merges its latency samples into topic.
 func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
-	own, inTopic := newStream(c.env.opts), c.topic.dueSince()
+	own := newStream(c.env.opts)
+	inTopic := c.topic.dueSince()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)

@@ -106,7 +106,8 @@ func newTopic(table *topicTable, name string, pauses initialPauses, starting boo
 		t.backlog.replication = queueLog{log: env.replication, queue: name}
 	}
 	if starting {
-		t.starting, t.backlog.startingSlots = 1, startingCapacity
+		t.starting = 1
+		t.backlog.startingSlots = startingCapacity
 	}
 	if st != nil {
 		st.queue.Observe(t.observeSync)

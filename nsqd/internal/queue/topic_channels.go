@@ -97,7 +97,8 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if version := t.noteUnsaved(); t.env.metadata.IsLoaded() {
 		c.listedFrom = version
 	}
-	t.channels[name], c.copied = c, copied
+	t.channels[name] = c
+	c.copied = copied
 	delete(t.startPaused, name)
 	if origin == byRequest { // the topic's first answer may have arrived while the files were opened
 		t.subscription.ChannelRequested(name)

@@ -123,7 +123,8 @@ func (b *borrowed) add(m *Message, l *loan) {
 	if b.loans == nil {
 		b.loans = make(map[*Message]*loan)
 	}
-	m.borrowed, b.loans[m] = true, l
+	m.borrowed = true
+	b.loans[m] = l
 }
 
 // repay ends the loan of m, if m is borrowed.
@@ -158,7 +159,8 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		return
 	}
 
-	b, e := &c.backlog, c.backlog.enforcer.Load()
+	b := &c.backlog
+	e := c.backlog.enforcer.Load()
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.

@@ -136,7 +136,8 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	defer claim.Release()
 
 	// A message that was on disk must stay on disk, or a crash would lose it.
-	given, stored := slices.Clone(batch), false
+	given := slices.Clone(batch)
+	stored := false
 	for i := range given {
 		if m := given[i].single; m != nil {
 			stored = stored || m.ticket != 0

@@ -176,12 +176,14 @@ func (t *Topic) removeCopy(c *Channel) {
 func (t *Topic) followPauseLocked(channel string, paused bool) (changed bool) {
 	t.invalidateSaved()
 	if channel == "" {
-		changed, t.paused, t.pausedAt = t.paused != paused, paused, t.pausedAt.after(paused)
+		changed = t.paused != paused
+		t.paused, t.pausedAt = paused, t.pausedAt.after(paused)
 		t.updateDestinationsLocked()
 	} else if c := t.channels[channel]; c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		changed, c.paused, c.pausedAt = c.paused != paused, paused, c.pausedAt.after(paused)
+		changed = c.paused != paused
+		c.paused, c.pausedAt = paused, c.pausedAt.after(paused)
 		c.noteServiceLocked()
 		c.wakeForBacklogLocked()
 	}

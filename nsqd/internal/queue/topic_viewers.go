@@ -114,7 +114,8 @@ func (t *Topic) showNewLocked(batch []chunk) {
 // showLocked queues a copy of the topic's message in a viewer that has not received it. It reports false if
 // the channel is full. The topic's mutex is held.
 func (c *Channel) showLocked(m *Message) bool {
-	v, key := c.viewer, idset.Key(m.ID)
+	v := c.viewer
+	key := idset.Key(m.ID)
 	if v.shown.Has(key) {
 		return true
 	}

@@ -181,7 +181,8 @@ func (c *client) applyIdentify(f *features) {
 	if f.MsgTimeout != 0 {
 		c.timeout = time.Duration(f.MsgTimeout) * time.Millisecond
 	}
-	c.sampleRate, c.outputBuffer = f.SampleRate, f.outputBuffer(c.srv.opts)
+	c.sampleRate = f.SampleRate
+	c.outputBuffer = f.outputBuffer(c.srv.opts)
 	c.matchesInOrder = f.matchesInOrder()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -81,7 +81,8 @@ func (c *client) flushResponses() {
 	default:
 		c.sendResponses(c.responses)
 	}
-	c.responses, c.lastFlush = c.responses[:0], c.lastCommand
+	c.responses = c.responses[:0]
+	c.lastFlush = c.lastCommand
 }
 
 // sendResponses writes whole frames. After SUB, it only passes them to the outbox. The pipeline calls it while it has

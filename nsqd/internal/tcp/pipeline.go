@@ -120,7 +120,9 @@ func (c *client) stopPipeline() {
 	p.changed.Signal()
 
 	p.stages.Wait()
-	c.pipeline, c.nextBeat, c.deadline = nil, p.nextBeat, staleDeadline
+	c.pipeline = nil
+	c.nextBeat = p.nextBeat
+	c.deadline = staleDeadline
 }
 
 // add appends a reply whose use of the window was claimed.

@@ -67,7 +67,8 @@ func (c *client) authorizeSubscription(topic, channel string) error {
 func (s *Server) DisconnectDenied() {
 	for _, c := range s.clients.list() {
 		c.mu.Lock()
-		sub, presented := c.info.subscription, c.info.credentials()
+		sub := c.info.subscription
+		presented := c.info.credentials()
 		c.mu.Unlock()
 		if sub == (subscription{}) {
 			continue

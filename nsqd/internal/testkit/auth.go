@@ -23,7 +23,8 @@ type FakeAuth struct {
 func (f *FakeAuth) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	f.Queried = append(f.Queried, r.URL.Host)
-	f.Values, f.Path = r.URL.Query(), r.Method+" "+r.URL.Path
+	f.Values = r.URL.Query()
+	f.Path = r.Method + " " + r.URL.Path
 	if r.Body != nil {
 		f.Values = nil
 		json.NewDecoder(r.Body).Decode(&f.Values)

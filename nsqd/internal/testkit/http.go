@@ -31,8 +31,10 @@ func NewHTTPClient(t testing.TB, s *Server) *HTTPClient {
 type directTransport struct{ http.Handler }
 
 func (d directTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	received, w := httptest.NewRequest(r.Method, r.URL.RequestURI(), r.Body), httptest.NewRecorder()
-	received.RemoteAddr, received.Header = "127.0.0.1:49152", r.Header
+	received := httptest.NewRequest(r.Method, r.URL.RequestURI(), r.Body)
+	w := httptest.NewRecorder()
+	received.RemoteAddr = "127.0.0.1:49152"
+	received.Header = r.Header
 	d.ServeHTTP(w, received)
 	return w.Result(), nil
 }

@@ -68,7 +68,8 @@ func (d *Disk) storeLocked(n *inode) {
 func (n *inode) failSync() (lost bool) {
 	for i, b := range n.blocks {
 		if b.dirty {
-			n.blocks[i], lost = block{written: b.written, dead: !b.written}, true
+			n.blocks[i] = block{written: b.written, dead: !b.written}
+			lost = true
 		}
 	}
 	return lost

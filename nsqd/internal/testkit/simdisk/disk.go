@@ -184,7 +184,8 @@ func (d *Disk) await(ctx context.Context, a access) error {
 // resizeLocked accounts for a new size of n. The caller has checked the free space.
 func (d *Disk) resizeLocked(n *inode, size int64) {
 	d.used += d.inBlocks(size) - d.inBlocks(n.content.size)
-	n.dirtyFrom, n.modified = min(n.dirtyFrom, n.content.size, size), time.Now()
+	n.dirtyFrom = min(n.dirtyFrom, n.content.size, size)
+	n.modified = time.Now()
 	if size < int64(len(n.content.data)) {
 		n.blocks = n.blocks[:d.inBlocks(size)/d.blockSize]
 		d.dirtyLocked(n, size, size) // the rest of a partial block is zeroed
@@ -231,7 +232,8 @@ func (d *Disk) SetCondition(c Condition) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	close(d.changed)
-	d.condition, d.changed = c, make(chan struct{})
+	d.condition = c
+	d.changed = make(chan struct{})
 }
 
 // Size returns the size of the file system in bytes.

@@ -102,7 +102,8 @@ func (m *Mount) createLocked(name string, n *inode) error {
 
 // OpenFile implements datadir.FS.
 func (m *Mount) OpenFile(name string, flag int) (datadir.File, error) {
-	f, a := &file{mount: m, name: name, appends: flag&os.O_APPEND != 0}, reading
+	f := &file{mount: m, name: name, appends: flag&os.O_APPEND != 0}
+	a := reading
 	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
 		a = writing
 	}

@@ -25,7 +25,8 @@ func (d *Disk) revertLocked(n *inode, seen map[*inode]bool) {
 		n.references++
 		return
 	}
-	seen[n], n.references = true, 1
+	seen[n] = true
+	n.references = 1
 	if n.entries == nil {
 		d.revertFileLocked(n)
 		d.storeLocked(n)

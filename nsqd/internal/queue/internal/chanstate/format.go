@@ -138,7 +138,8 @@ func decodeState(file []byte) (State, error) {
 	if file[0] != stateFormat {
 		return State{}, fmt.Errorf("unknown format %d", file[0])
 	}
-	content, length := file[stateHeaderSize:], int64(binary.BigEndian.Uint32(file[1:]))
+	content := file[stateHeaderSize:]
+	length := int64(binary.BigEndian.Uint32(file[1:]))
 	if length > int64(len(content)) || crc32.Checksum(content[:length], castagnoli) != binary.BigEndian.Uint32(file[5:]) {
 		return State{}, errStateDamaged
 	}

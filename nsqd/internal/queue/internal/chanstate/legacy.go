@@ -53,7 +53,8 @@ func TakeObsoleteFile(fsys datadir.FS, base string, tail diskqueue.Position) ([]
 		return nil, ErrMismatch
 	}
 
-	records, anywhere := make([]Unread, len(file.IDs)), Span{To: tail}
+	records := make([]Unread, len(file.IDs))
+	anywhere := Span{To: tail}
 	for i, id := range file.IDs {
 		if len(id) != len(protocol.MessageID{}) {
 			return nil, fmt.Errorf("invalid message ID %q", id)

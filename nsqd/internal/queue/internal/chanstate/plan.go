@@ -52,7 +52,8 @@ func (s State) Verify(queue *diskqueue.Queue, mayPrecede func(record []byte) boo
 			return found.count < r.count
 		}
 		plan.ranges = append(plan.ranges, verifiedRange{Span{r.At, SpanAt(at).To}, r.Change})
-		found, rest = Range{}, rest[1:]
+		found = Range{}
+		rest = rest[1:]
 		return len(rest) > 0
 	})
 	if err != nil || damaged || len(rest) > 0 {
@@ -71,7 +72,8 @@ func MergedSpans(records []Unread, gap int64) (merged []Span) {
 		return cmp.Or(cmp.Compare(a.From.Segment, b.From.Segment), cmp.Compare(a.From.Offset, b.From.Offset))
 	})
 	for _, s := range spans {
-		last, near := len(merged)-1, diskqueue.Position{Segment: s.From.Segment, Offset: s.From.Offset - gap}
+		last := len(merged) - 1
+		near := diskqueue.Position{Segment: s.From.Segment, Offset: s.From.Offset - gap}
 		if last < 0 || merged[last].To.Before(near) {
 			merged = append(merged, s)
 		} else if merged[last].To.Before(s.To) {

@@ -32,7 +32,8 @@ func hasCrashFile(fsys datadir.FS, dir string) bool {
 // recordStart updates crashFile in dir for a start at now, and returns its new content. The record is
 // valid even if it could not be written.
 func recordStart(fsys datadir.FS, dir string, now time.Time) (crashRecord, error) {
-	path, r := filepath.Join(dir, crashFile), crashRecord{Format: 1}
+	path := filepath.Join(dir, crashFile)
+	r := crashRecord{Format: 1}
 	if text, err := datadir.ReadFile(fsys, path); err == nil {
 		// A power failure may leave the file empty or damaged, which is still a crash.
 		if json.Unmarshal(text, &r) != nil || r.Format != 1 || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {

@@ -45,7 +45,8 @@ func (r *damageReport) skipped(queue string, messages int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.totals.Messages += messages
-	r.totals.LastQueue, r.lastSkip = queue, time.Now()
+	r.totals.LastQueue = queue
+	r.lastSkip = time.Now()
 }
 
 // preserved makes run look for new .bad files.

@@ -137,7 +137,8 @@ func (f *Metadata) read() ([]SavedTopic, error) {
 	if !f.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
 		f.claim = saved.redoClaim
 	}
-	f.found, f.checksums.found = true, f.checksumStateOf(saved)
+	f.found = true
+	f.checksums.found = f.checksumStateOf(saved)
 	return saved.Topics, nil
 }
 

@@ -77,7 +77,8 @@ func (c *metadataCache) apply(changes []encodedTopic) {
 	removed := false
 	for _, e := range changes {
 		if i, found := searchEncoded(c.entries, e.name); found {
-			c.entries[i], removed = e, removed || e.json == nil
+			c.entries[i] = e
+			removed = removed || e.json == nil
 		} else if e.json != nil {
 			added = append(added, e)
 		}
@@ -90,7 +91,8 @@ func (c *metadataCache) apply(changes []encodedTopic) {
 	for before, e := range slices.Backward(added) {
 		i, _ := searchEncoded(c.entries[:unmoved], e.name)
 		copy(c.entries[i+before+1:], c.entries[i:unmoved])
-		c.entries[i+before], unmoved = e, i
+		c.entries[i+before] = e
+		unmoved = i
 	}
 }
 

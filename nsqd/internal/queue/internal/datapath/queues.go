@@ -62,7 +62,8 @@ type QueueHooks struct {
 func (d *Directory) OpenQueue(name string, hooks QueueHooks) (*diskqueue.Queue, error) {
 	settings := d.diskQueueOptions(name)
 	if d.redo != nil { // a commit replaces the fsync of each put
-		settings.SyncEvery, settings.Announce = -1, d.redo.Announce
+		settings.SyncEvery = -1
+		settings.Announce = d.redo.Announce
 
 		// A change can just miss a round. That round and the next each linger for the positions and the channel state.
 		settings.SyncTimeout -= 4 * d.linger()

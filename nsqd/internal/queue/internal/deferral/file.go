@@ -119,7 +119,8 @@ func (f *file) resume() error {
 	if err != nil {
 		return errors.Join(err, handle.Close())
 	}
-	f.handle, f.entries = handle, 0 // the earlier entries must not cause a rewrite
+	f.handle = handle
+	f.entries = 0 // the earlier entries must not cause a rewrite
 	return nil
 }
 

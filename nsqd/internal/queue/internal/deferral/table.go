@@ -100,7 +100,8 @@ func (t *Table) countLocked(until, n int64) {
 // the record is now held, and the caller must call Release when it is finished.
 func (t *Table) Read(id protocol.MessageID) (until int64) {
 	return t.update(id, func(e entry) entry {
-		e.unread, e.presumed = max(0, e.unread-1), false // the record may be older than the deadline
+		e.unread = max(0, e.unread-1) // the record may be older than the deadline
+		e.presumed = false
 		e.held++
 		return e
 	}).until
@@ -116,7 +117,8 @@ func (t *Table) Release(id protocol.MessageID) {
 func (t *Table) releaseLocked(key uint64) {
 	var until int64
 	left := t.updateLocked(key, func(e entry) entry {
-		until, e.held = e.until, max(0, e.held-1) // the queue may have been emptied
+		until = e.until
+		e.held = max(0, e.held-1) // the queue may have been emptied
 		return e
 	})
 	if left.unread+left.held == 0 && until > time.Now().UnixNano() {
@@ -146,7 +148,8 @@ func (t *Table) Rename(from, to protocol.MessageID) {
 // record is already held; afterwards it is. The file receives the deadline when it is next rewritten.
 func (t *Table) Park(id protocol.MessageID, until int64, held bool) {
 	t.update(id, func(e entry) entry {
-		e.until, e.parked = until, true
+		e.until = until
+		e.parked = true
 		if !held {
 			e.held++
 		}

@@ -122,7 +122,8 @@ func (t *Table) encode() (entries []byte, latest int64) {
 	entries = make([]byte, 0, t.entries.len()*EntrySize+len(t.syncing)+len(t.ended))
 	entries = append(append(entries, t.syncing...), t.ended...)
 	for key, e := range t.entries.all() {
-		entries, latest = appendEntry(entries, idset.ID(key), e.until), max(latest, e.until)
+		entries = appendEntry(entries, idset.ID(key), e.until)
+		latest = max(latest, e.until)
 	}
 	return entries, latest
 }
@@ -165,7 +166,9 @@ func (t *Table) Empty(drop func() error) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	t.mu.Lock()
-	t.entries, t.unread, t.recounting, t.storedAs, t.unsaved = entries{}, 0, false, nil, nil
+	t.entries, t.unread = entries{}, 0
+	t.recounting = false
+	t.storedAs, t.unsaved = nil, nil
 	t.ended, t.syncing = nil, nil
 	clear(t.due)
 	t.mu.Unlock()

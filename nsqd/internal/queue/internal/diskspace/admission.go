@@ -145,8 +145,10 @@ func checkSpace[D Destinations](r *Reserve, to D, n int64, request Request) erro
 // preallocate makes the file cover pending more bytes, if the destinations may keep the batch in memory. It returns
 // false if the file lacked the free space for that. The file normally grows in the background, ahead of the messages.
 func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) bool {
-	f, needed := &r.file, r.needed()
-	unused, growth := f.usable()-needed, f.growth()
+	f := &r.file
+	needed := r.needed()
+	unused := f.usable() - needed
+	growth := f.growth()
 	if unused < pending && !f.filled.Load() { // filling is too slow to wait for
 		_, slots := to.FreeSlots(0)
 		mayStay := slots > 0 || request.Deferred
@@ -169,7 +171,8 @@ func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) boo
 
 // Serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.
 func (r *Reserve) Serves(to Destinations, size int64) bool {
-	queues, backlog := int64(to.Len()), to.Backlog()
+	queues := int64(to.Len())
+	backlog := to.Backlog()
 	if queues == 0 || backlog >= r.maxBacklogMargin() {
 		return false
 	}

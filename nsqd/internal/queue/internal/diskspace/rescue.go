@@ -195,7 +195,8 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 			break
 		}
 
-		deadline, content := int64(binary.BigEndian.Uint64(b[8:])), b[16:8+n]
+		deadline := int64(binary.BigEndian.Uint64(b[8:]))
+		content := b[16 : 8+n]
 		b = b[8+n:]
 		switch {
 		case deadline == queueRecord:
@@ -203,7 +204,8 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 		case len(queues) == 0 || len(content) < 4+protocol.HeaderSize || int(binary.BigEndian.Uint32(content)) != len(content)-4:
 			ok = false
 		default:
-			record, q := bytes.Clone(content[4:]), &queues[len(queues)-1]
+			record := bytes.Clone(content[4:])
+			q := &queues[len(queues)-1]
 			q.Messages = append(q.Messages, RescuedMessage{record[:protocol.HeaderSize], record[protocol.HeaderSize:], deadline})
 		}
 	}
@@ -235,7 +237,8 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 
 	// In reverse order, each channel exists before its topic has messages to pass on.
 	slices.SortStableFunc(queues, func(a, b RescuedQueue) int { return strings.Compare(b.Name, a.Name) })
-	total, volatile := 0, false
+	total := 0
+	volatile := false
 	for _, q := range queues {
 		inMemory, err := requeue(q)
 		if err != nil {
@@ -244,7 +247,8 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 			}
 			return fmt.Errorf("load the messages in %s: %w", path, err)
 		}
-		total, volatile = total+len(q.Messages), volatile || inMemory
+		total += len(q.Messages)
+		volatile = volatile || inMemory
 	}
 	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
 

@@ -109,9 +109,11 @@ func (r *Reserve) resize(wanted int64) error {
 	defer r.measure()
 
 	// The gap between growing and shrinking keeps steady traffic from resizing the file.
-	need, headroom := max(wanted, r.needed()), f.headroom.Load()
-	var err error
-	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)
+	need := max(wanted, r.needed())
+	headroom := f.headroom.Load()
+	size := f.stat()
+	target := RoundUp(need + headroom)
+	blocking := f.blocking.Swap(false)
 	sufficientSize := target - headroom/8
 
 	// A flush needs the space that it frees. But a batch that was admitted before the flush must still be covered.
@@ -119,6 +121,7 @@ func (r *Reserve) resize(wanted int64) error {
 		return nil
 	}
 
+	var err error
 	refused := false
 	hasSurplus := size > target+headroom && r.freeBytes() > headroom // on a full disk, the space would not return
 	mustYield := blocking && size > target

@@ -95,7 +95,8 @@ func (x *Index) Add(m Entry) {
 		return
 	}
 
-	first, oldest := m.Due < p.due[p.first] || (m.Due == p.due[p.first] && slot < p.first), p.older(slot)
+	first := m.Due < p.due[p.first] || (m.Due == p.due[p.first] && slot < p.first)
+	oldest := p.older(slot)
 	if first {
 		p.first = slot
 	}
