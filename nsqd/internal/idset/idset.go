@@ -126,7 +126,7 @@ func (s *Set) delete(r Range) {
 func (s *Set) Add(r Range) {
 	for {
 		next, ok := s.from(max(r.First, 1) - 1)
-		if !ok || next.First > 0 && next.First-1 > r.Last {
+		if !ok || (next.First > 0 && next.First-1 > r.Last) {
 			break
 		}
 		s.delete(next)

@@ -23,7 +23,7 @@ type waiter struct {
 }
 
 func (m *RWMutex) admitsLocked(weight int) bool {
-	return m.holders == 0 || m.holders > 0 && weight != writer
+	return m.holders == 0 || (m.holders > 0 && weight != writer)
 }
 
 // acquire takes the lock and returns true, unless it would have to wait and may not.

@@ -95,7 +95,7 @@ func TestEveryNumberHasBounds(t *testing.T) {
 	for i := range fields.NumField() {
 		field := fields.Field(i)
 		name := field.Tag.Get("flag")
-		if k := field.Type.Kind(); k != reflect.Int && k != reflect.Int64 || name == "tls-required" || name == "log-level" || slices.Contains(noEffect, name) {
+		if k := field.Type.Kind(); (k != reflect.Int && k != reflect.Int64) || name == "tls-required" || name == "log-level" || slices.Contains(noEffect, name) {
 			continue
 		}
 		for _, n := range []int64{math.MinInt64, -1, math.MaxInt64} {

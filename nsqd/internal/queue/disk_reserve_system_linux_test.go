@@ -275,7 +275,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 						}
 					}
 					deliveries += finishUpTo(2*n, rigs, seen)
-					if len(seen) != want || (event == "none" || event == "space returns") && deliveries != want {
+					if len(seen) != want || ((event == "none" || event == "space returns") && deliveries != want) {
 						l.T.Errorf("%d deliveries of %d distinct messages, want %d", deliveries, len(seen), want)
 					}
 					r.sleep(3 * diskspace.ProbeInterval)

@@ -129,7 +129,7 @@ func (m *policyModel) changePolicy() {
 		Selector: testkit.On("t", "c"), MaxAttempts: oneOf("max-attempts", 0, 1, 2), MaxAge: policy.Duration(oneOf("max-age", 0, 5, 30)) * policy.Duration(time.Second),
 		MaxDepth: int64(oneOf("max-depth", 0, 4, 20)), MaxBytes: int64(oneOf("max-bytes", 0, 0, 700)),
 	}
-	if p.MaxAttempts > 0 || p.MaxAge > 0 && rapid.Bool().Draw(m.rt, "dead letters") {
+	if p.MaxAttempts > 0 || (p.MaxAge > 0 && rapid.Bool().Draw(m.rt, "dead letters")) {
 		p.DeadLetterTopic = "dead"
 	}
 	if m.crashing && !p.Limited() {
@@ -211,7 +211,7 @@ func (m *policyModel) boundedSize() queueSize {
 // sizeOf returns the size of the source's distinct messages that keep selects.
 func (m *policyModel) sizeOf(keep func(int) bool, inFlight bool) (size queueSize) {
 	visitUnfinished(m.source, func(w *WaitingMessage, pending bool) {
-		if keep(numberOf(w.Body)) && (inFlight || !pending && w.State != stateInFlight) {
+		if keep(numberOf(w.Body)) && (inFlight || (!pending && w.State != stateInFlight)) {
 			size = size.plus(sizeOfBodies([][]byte{w.Body}))
 		}
 	})
@@ -379,7 +379,7 @@ func (m *policyModel) check() {
 			m.rt.Fatalf("message %d is in %d places", n, places[n])
 		}
 	}
-	if counted := m.counted(); missing > counted || missing < counted && !m.killed {
+	if counted := m.counted(); missing > counted || (missing < counted && !m.killed) {
 		m.rt.Fatalf("%d messages are missing, and %d were counted as discarded", missing, counted)
 	}
 	if s := statusOf(m.source); s.Applied != nil && m.exact() && (queueSize{s.Depth, s.Bytes}) != size {

@@ -48,7 +48,7 @@ func FuzzMPUBBody(f *testing.F) {
 		const most = 1 << 10
 		got, err := ReadBatch(bufio.NewReader(bytes.NewReader(body)), &options.Options{MaxBodySize: 1 << 20, MaxMsgSize: most})
 		if err != nil {
-			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != "E_BAD_BODY" && e.Code != "E_BAD_MESSAGE" {
+			if e, ok := errors.AsType[*wire.Error](err); !ok || (e.Code != "E_BAD_BODY" && e.Code != "E_BAD_MESSAGE") {
 				t.Fatalf("got the error %v, want E_BAD_BODY or E_BAD_MESSAGE", err)
 			}
 			return
@@ -80,7 +80,7 @@ func TestSplitLinesSkipsEmptyLinesAndLimitsTheirSize(t *testing.T) {
 	}
 	for _, tt := range tests {
 		got, err := SplitLines([]byte(tt.body), 10)
-		if err != error(tt.err) && (err != nil || tt.err != nil) || !slices.Equal(testkit.Texts(bodies(got)), tt.want) {
+		if (err != error(tt.err) && (err != nil || tt.err != nil)) || !slices.Equal(testkit.Texts(bodies(got)), tt.want) {
 			t.Errorf("%q: got %q, %v, want %q, %v", tt.body, bodies(got), err, tt.want, tt.err)
 		}
 	}
@@ -100,7 +100,7 @@ func TestLinesShareChunks(t *testing.T) {
 			t.Errorf("lines of %d bytes: got %d, %v, want %d", line, got.count, err, len(want))
 		}
 		for _, p := range got.chunks {
-			if size := cap(p.frames); size > max(protocol.BodyChunk, frameHeader+line) || len(p.frames) < size*7/8 && len(p.frames) < size-frameHeader-line {
+			if size := cap(p.frames); size > max(protocol.BodyChunk, frameHeader+line) || (len(p.frames) < size*7/8 && len(p.frames) < size-frameHeader-line) {
 				t.Errorf("lines of %d bytes: a chunk uses %d of %d bytes, want a bounded and mostly full chunk", line, len(p.frames), size)
 			}
 		}

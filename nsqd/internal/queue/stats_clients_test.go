@@ -104,7 +104,7 @@ func (a *application) handle(t testing.TB, m Delivery, broken bool) {
 	case a.maxAttempts > 0 && m.Attempts > a.maxAttempts:
 	case broken && a.fault == exceedsTime:
 		return
-	case a.fault == needsRetries && m.Attempts < 3, broken && (a.fault == alwaysFails || a.fault == failsHalf && m.Body[0] == '0'):
+	case a.fault == needsRetries && m.Attempts < 3, broken && (a.fault == alwaysFails || (a.fault == failsHalf && m.Body[0] == '0')):
 		a.level = min(a.level+1, a.maxLevel)
 		if err := a.target.requeue(a.co, m.ID, min(a.requeueDelay*time.Duration(m.Attempts), 15*time.Minute)); err != nil {
 			t.Fatal(err)

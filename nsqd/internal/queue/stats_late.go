@@ -26,7 +26,7 @@ type timeliness struct {
 // timedOut records a timeout. idle states that the consumer has finished nothing since that delivery.
 func (t *timeliness) timedOut(now int64, idle bool) {
 	t.unanswered++
-	if idle || t.late > 0 && t.missedAt != 0 {
+	if idle || (t.late > 0 && t.missedAt != 0) {
 		t.missedAt = now
 	}
 }

@@ -156,7 +156,7 @@ func (s *service) answer(m Delivery) {
 	j := s.jobOf(m)
 	j.held = false
 	rare := s.rule.MaxAttempts > 0 && j.number%50 == 0 // a bad message, which needs no attention
-	fails := rare || s.current == failingAll || s.current == failingSome && j.number%10 < 3
+	fails := rare || s.current == failingAll || (s.current == failingSome && j.number%10 < 3)
 	switch {
 	case fails:
 		j.fails = true
@@ -243,7 +243,7 @@ func (s *service) harm() string {
 
 // well reports whether an alarm would be false.
 func (s *service) well() bool {
-	return time.Since(s.suspicious) > 10*time.Minute && (s.lost.IsZero() || time.Since(s.lost) > 30*time.Minute && s.finished >= 40)
+	return time.Since(s.suspicious) > 10*time.Minute && (s.lost.IsZero() || (time.Since(s.lost) > 30*time.Minute && s.finished >= 40))
 }
 
 // TestOutcomesMatchLedger runs generated services for two simulated days. Whenever a service's ledger

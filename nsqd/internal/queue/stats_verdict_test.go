@@ -88,7 +88,7 @@ func (w *workload) step(b behaviour) {
 		w.unfinished, w.refused = w.unfinished+n, 0
 	}
 	restart := b == working && w.second%97 >= 94 // a deployment of the consumers
-	if b == absent || restart || b == crashing && w.second%3 == 0 {
+	if b == absent || restart || (b == crashing && w.second%3 == 0) {
 		w.setConsumers(0)
 	} else {
 		w.setConsumers(2)
@@ -128,7 +128,7 @@ func (w *workload) consume(co *Consumer, b behaviour, capacity int) int {
 		switch m := batch[0]; {
 		case b == hanging || b == crashing:
 			return capacity
-		case b == requeuingAll || m.Attempts == 1 && w.rand.Float64() < w.retries:
+		case b == requeuingAll || (m.Attempts == 1 && w.rand.Float64() < w.retries):
 			if err := w.target.requeue(co, m.ID, w.retryDelay); err != nil {
 				w.T.Fatal(err)
 			}
@@ -171,7 +171,7 @@ func (w *workload) exported(kind string) bool {
 	answer := httptest.NewRecorder()
 	w.routes.ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
 	return strings.Contains(answer.Body.String(), fmt.Sprintf(`nsqd_channel_problem{channel="c",kind=%q,topic="t"} 1`, kind)) ||
-		kind == "publishes-refused" && strings.Contains(answer.Body.String(), `nsqd_publishes_failing{reason="too_large"} 2`)
+		(kind == "publishes-refused" && strings.Contains(answer.Body.String(), `nsqd_publishes_failing{reason="too_large"} 2`))
 }
 
 // TestVerdictMatchesLedger generates workloads and faults, and compares the health verdict with a ledger.

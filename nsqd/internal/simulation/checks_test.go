@@ -165,7 +165,7 @@ func (w *world) checkRecovered() error {
 // removes the .bad files, because they can fill a small disk. See badFile and lostUncommitted.
 func (h *host) checkBadFiles() error {
 	d := h.currentDisk()
-	if h.is(&h.corrupted) || h.is(&h.failedReads) || h.w.SyncEvery > 1 && h.is(&h.failedDisk) {
+	if h.is(&h.corrupted) || h.is(&h.failedReads) || (h.w.SyncEvery > 1 && h.is(&h.failedDisk)) {
 		d.RemoveFiles(preservesDamage)
 		return nil
 	}
@@ -190,7 +190,7 @@ func (w *world) checkFreed(h *host) error {
 	segments := make(map[string]int)
 	for path, size := range d.Files() {
 		// A deletion on a failing disk reports an error, and leaves the files.
-		if size == 0 || w.oldState.Load() == oldMayReturn && strings.HasPrefix(path, "orders:old.") {
+		if size == 0 || (w.oldState.Load() == oldMayReturn && strings.HasPrefix(path, "orders:old.")) {
 			continue
 		}
 		if queue, rest, _ := strings.Cut(path, ".diskqueue."); len(rest) == len("000000.dat") && strings.HasSuffix(rest, ".dat") {

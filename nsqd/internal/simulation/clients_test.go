@@ -40,7 +40,7 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
-			if c == ordersOld || c == ordersB && w.Backlog || c == w.deadLetters() && (w.Backlog || w.Abandoned) {
+			if c == ordersOld || (c == ordersB && w.Backlog) || (c == w.deadLetters() && (w.Backlog || w.Abandoned)) {
 				<-w.backlog.Done()
 			}
 			if w.Flood && c.topic == ordersA.topic {

@@ -26,12 +26,12 @@ import (
 
 // hasDeadLetters reports whether the dead-letter topic may receive messages of c.
 func (w *world) hasDeadLetters(c channel) bool {
-	return c == ordersA || c == ordersB && w.Shared || w.production() && c.name != deadLetterChannel
+	return c == ordersA || (c == ordersB && w.Shared) || (w.production() && c.name != deadLetterChannel)
 }
 
 // fails reports whether the consumers of c requeue the message until it becomes a dead letter.
 func (w *world) fails(c channel, m *message) bool {
-	return c == ordersA && w.MaxAttempts && m.serial%7 == 0 || c == ordersB && w.Shared && m.serial%5 == 0
+	return (c == ordersA && w.MaxAttempts && m.serial%7 == 0) || (c == ordersB && w.Shared && m.serial%5 == 0)
 }
 
 // deadLetterPages repeats a request to a dead-letter queue of a host until its last page. visit returns the
@@ -171,7 +171,7 @@ func (w *world) excuseUnknownOrigin(h *host, dead wire.Message) error {
 	switch intact := m != nil && bytes.Equal(dead.Body, m.body()); {
 	case !intact && l.mayTearLocked(h) && l.looksTornLocked(ordersA, dead.Body):
 	case intact && (damaged || m.moved):
-		l.excuseLocked(removed, func(other *message, c channel) bool { return other == m && (c == ordersA || damaged && c == ordersB) })
+		l.excuseLocked(removed, func(other *message, c channel) bool { return other == m && (c == ordersA || (damaged && c == ordersB)) })
 	default:
 		return fmt.Errorf("origin: the dead letter %s of %v has no origin", dead.ID, m)
 	}

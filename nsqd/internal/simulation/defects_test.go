@@ -89,7 +89,7 @@ func (c config) mayShowDefect() bool {
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
-		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
+		return c.Opening == "commits" || (!c.Replicated && slices.Contains(c.Actions, redoActions[0].name))
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
 		return c.Opening == "commits"
 	case defect.On(defect.UnverifiedPages), defect.On(defect.KeepTornWrite), defect.On(defect.SkipLoneMessage):

@@ -167,7 +167,7 @@ func (l *ledger) requeue(p *process, c channel, m *message, attempts uint16, del
 	f.requeue, f.delay = response{p, time.Now()}, delay
 	f.pending--
 	timedOut := f.pending > 0 || attempts > f.attempts+1 // an earlier attempt ended without a REQ
-	if w := p.host.w; c.topic != ordersA.topic || !w.MaxAttempts && !w.MaxAge {
+	if w := p.host.w; c.topic != ordersA.topic || (!w.MaxAttempts && !w.MaxAge) {
 		f.attempts = attempts
 	}
 

@@ -147,7 +147,7 @@ func (l *ledger) noteDurable(from, to time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
-		m.durable = m.durable || !m.origin.volatile() && m.acknowledgedIn(from, to)
+		m.durable = m.durable || (!m.origin.volatile() && m.acknowledgedIn(from, to))
 	}
 }
 

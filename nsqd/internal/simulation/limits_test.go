@@ -208,6 +208,6 @@ func (l *ledger) noteFlushed(h *host) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
-		m.durable = m.durable || m.origin == h && m.acknowledgedIn(time.Time{}, time.Now())
+		m.durable = m.durable || (m.origin == h && m.acknowledgedIn(time.Time{}, time.Now()))
 	}
 }

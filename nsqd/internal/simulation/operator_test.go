@@ -184,7 +184,7 @@ func (w *world) excuseRemovals() {
 		w.ledger.excuse(dropped, func(_ *message, c channel) bool { return c == eventsIdle })
 	}
 	if emptying, deleted := w.emptying.Load() > 0, w.oldState.Load() != oldExists; emptying || deleted {
-		w.ledger.excuse(removed, func(_ *message, c channel) bool { return emptying && c == ordersB || deleted && c == ordersOld })
+		w.ledger.excuse(removed, func(_ *message, c channel) bool { return (emptying && c == ordersB) || (deleted && c == ordersOld) })
 	}
 }
 
@@ -220,7 +220,7 @@ func (w *world) deleteChannel(*host, *rand.Rand) bool {
 func (w *world) watchFaults() (quiet func() bool) {
 	begun, calm := w.ledger.begun(), w.temporary.Load() == 0
 	for _, h := range w.hosts {
-		calm = calm && (h.serving() != nil && !h.is(&h.damaged) || h.is(&h.retired))
+		calm = calm && ((h.serving() != nil && !h.is(&h.damaged)) || h.is(&h.retired))
 	}
 	return func() bool { return calm && w.ledger.begun() == begun }
 }

@@ -159,7 +159,7 @@ func (w *world) newPublication(p *process, topic string, count int, delay time.D
 // acknowledge checks and records the OK for a command.
 func (w *world) acknowledge(p *process, c *publication) {
 	h := p.host
-	protected := h.replicates && (w.Required || p.alive.Err() == nil && p.server.Replication.Status().Complete)
+	protected := h.replicates && (w.Required || (p.alive.Err() == nil && p.server.Replication.Status().Complete))
 	for _, m := range c.messages {
 		if err := w.ledger.checkStored(m); err != nil {
 			w.fail(fmt.Errorf("acknowledgement: %v answered %v with OK, but %w", h, c, err))

@@ -14,7 +14,7 @@ var redoActions = []action{
 		return w.cutPowerAtSync(h, rng, func(s syncCall) bool { return isRedoLog(s.path) })
 	}},
 	{"power failure in a checkpoint", false, func(w *world, h *host, rng *rand.Rand) bool {
-		return w.cutPowerAtSync(h, rng, func(s syncCall) bool { return s.beginsFile && isRedoLog(s.path) || isSegment(s.path) })
+		return w.cutPowerAtSync(h, rng, func(s syncCall) bool { return (s.beginsFile && isRedoLog(s.path)) || isSegment(s.path) })
 	}},
 	{"power failure in a recovery", false, func(w *world, h *host, rng *rand.Rand) bool {
 		return w.cutPower(h, rng) && w.cutPowerAtSync(h, rng, func(s syncCall) bool { return !s.serving })

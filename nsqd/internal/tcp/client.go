@@ -337,7 +337,7 @@ func (c *client) armRead() error {
 	}
 	// Keep a deadline that is too early. It costs one more iteration of the loop in read, which is
 	// cheaper than moving the deadline for every command. read replaces a deadline that has passed.
-	if c.deadline.Equal(want) || interval > 0 && c.deadline.After(c.lastCommand) && c.deadline.Before(want) {
+	if c.deadline.Equal(want) || (interval > 0 && c.deadline.After(c.lastCommand) && c.deadline.Before(want)) {
 		return nil
 	}
 	c.deadline = want

@@ -78,7 +78,7 @@ func (c *client) serve() error {
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.countAuthFailure(refused.Code, err)
 			c.respond(protocol.FrameError, []byte(refused.Error()))
-			if isNonFatal(refused.Code) || errors.As(err, new(topicRefusal)) && c.toleratesRefusals() {
+			if isNonFatal(refused.Code) || (errors.As(err, new(topicRefusal)) && c.toleratesRefusals()) {
 				c.logProtocolError(refused)
 				continue
 			}

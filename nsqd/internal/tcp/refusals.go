@@ -22,7 +22,7 @@ func violatesPolicy(err error) bool {
 // isShutdown reports whether err ends a connection because nsqd is draining or exiting.
 func isShutdown(err error) bool {
 	marked, ok := errors.AsType[queue.Refusal](err)
-	return ok && marked.Reason == progress.Closing || errors.Is(err, queue.ErrClosing)
+	return (ok && marked.Reason == progress.Closing) || errors.Is(err, queue.ErrClosing)
 }
 
 // authReasons maps the protocol's error codes to the reasons for failed authentications.

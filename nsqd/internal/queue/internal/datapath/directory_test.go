@@ -63,7 +63,7 @@ func TestMetadataInALaterFormatIsRefused(t *testing.T) {
 		if err := os.WriteFile(d.metadata.path(), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.Prepare(0); (err != nil) != refused || refused && !strings.Contains(err.Error(), "later version") {
+		if err := d.Prepare(0); (err != nil) != refused || (refused && !strings.Contains(err.Error(), "later version")) {
 			t.Errorf("nsqd.dat is %s: %v, want it refused: %v", content, err, refused)
 		}
 	}

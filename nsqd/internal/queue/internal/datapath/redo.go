@@ -69,7 +69,7 @@ const (
 // isLogged reports whether the named file has messages, or their checksums, deadlines or origins.
 func isLogged(name string) bool {
 	return strings.HasSuffix(name, deferral.Suffix) || strings.HasSuffix(name, origin.Suffix) ||
-		!strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name)
+		(!strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name))
 }
 
 // linger returns how long a periodic write waits for the commit of a publish.

@@ -173,7 +173,7 @@ func (h *Health) disprove(f *failure) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	latest := h.failures[f.name]
-	if latest == nil || latest != f && !latest.concernsWholeDisk() {
+	if latest == nil || (latest != f && !latest.concernsWholeDisk()) {
 		return false
 	}
 	delete(h.failures, f.name)
