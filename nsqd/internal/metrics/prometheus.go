@@ -76,22 +76,22 @@ func NewRegistry(sources Sources) *Registry {
 
 // ExportReadiness adds the gauge nsqd_publish_ready, which calls ready at each scrape. It must be called
 // at most once.
-func (m *Registry) ExportReadiness(ready func() bool) {
-	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+func (r *Registry) ExportReadiness(ready func() bool) {
+	r.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "nsqd_publish_ready",
 		Help: "1 while /readyz?publish=true succeeds. At 0, a proxy sends this nsqd no publishes.",
 	}, func() float64 { return boolValue(ready()) }))
 }
 
 // Timed returns a handler that records the durations of h under the given route and method.
-func (m *Registry) Timed(route, method string, h httpapi.Handler) httpapi.Handler {
-	return httpapi.Timed(m.requests, route, method, h)
+func (r *Registry) Timed(route, method string, h httpapi.Handler) httpapi.Handler {
+	return httpapi.Timed(r.requests, route, method, h)
 }
 
 // Handler serves /metrics. A scrape reads all queues, so scrapes beyond two concurrent ones are
 // rejected with 503.
-func (m *Registry) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 2})
+func (r *Registry) Handler() http.Handler {
+	return promhttp.HandlerFor(r.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 2})
 }
 
 func describe(name, help string, labels ...string) *prometheus.Desc {

@@ -39,56 +39,56 @@ type Statsd struct {
 }
 
 // Open starts pushing if --statsd-address is set. The port of httpAddr is part of the keys.
-func (p *Statsd) Open(opts *options.Options, log hclog.Logger, snapshot func(stats.Filter) stats.Stats, httpAddr net.Addr) {
+func (s *Statsd) Open(opts *options.Options, log hclog.Logger, snapshot func(stats.Filter) stats.Stats, httpAddr net.Addr) {
 	if opts.StatsdAddress == "" {
 		return
 	}
-	p.opts = opts
-	p.log = log
-	p.prefix = StatsdPrefix(opts, httpAddr)
-	p.stats = func() stats.Stats { return snapshot(stats.Filter{}) }
-	p.memory = stats.ReadMemory
+	s.opts = opts
+	s.log = log
+	s.prefix = StatsdPrefix(opts, httpAddr)
+	s.stats = func() stats.Stats { return snapshot(stats.Filter{}) }
+	s.memory = stats.ReadMemory
 	ctx, cancel := context.WithCancel(context.Background())
-	p.cancel = cancel
-	p.wg.Go(func() { p.run(ctx) })
+	s.cancel = cancel
+	s.wg.Go(func() { s.run(ctx) })
 }
 
 // Close stops pushing. A push in progress sends its remaining packets immediately. It may be called
 // twice, and without Open.
-func (p *Statsd) Close() {
-	if p.cancel != nil {
-		p.cancel()
+func (s *Statsd) Close() {
+	if s.cancel != nil {
+		s.cancel()
 	}
-	p.wg.Wait()
+	s.wg.Wait()
 }
 
 // run pushes until ctx ends.
-func (p *Statsd) run(ctx context.Context) {
-	ticker := time.NewTicker(p.opts.StatsdInterval)
+func (s *Statsd) run(ctx context.Context) {
+	ticker := time.NewTicker(s.opts.StatsdInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			p.log.Info("STATSD: closing")
+			s.log.Info("STATSD: closing")
 			return
 		case <-ticker.C:
-			p.push(ctx)
+			s.push(ctx)
 		}
 	}
 }
 
 // push sends the current gauges and the counters of the past interval. The packets are spread over
 // the next interval: see statsdSpread.
-func (p *Statsd) push(ctx context.Context) {
+func (s *Statsd) push(ctx context.Context) {
 	dialer := net.Dialer{Timeout: statsdDial}
-	conn, err := dialer.DialContext(ctx, "udp", p.opts.StatsdAddress)
+	conn, err := dialer.DialContext(ctx, "udp", s.opts.StatsdAddress)
 	if err != nil {
-		p.log.Error("failed to create UDP socket to statsd", "address", p.opts.StatsdAddress, "err", err)
+		s.log.Error("failed to create UDP socket to statsd", "address", s.opts.StatsdAddress, "err", err)
 		return
 	}
 	defer conn.Close()
-	p.log.Info("STATSD: pushing stats to " + p.opts.StatsdAddress)
-	spread(ctx, p.packets(), statsdSpread(p.opts.StatsdInterval), func(packet []byte) {
+	s.log.Info("STATSD: pushing stats to " + s.opts.StatsdAddress)
+	spread(ctx, s.packets(), statsdSpread(s.opts.StatsdInterval), func(packet []byte) {
 		conn.Write(packet) // UDP is best effort, so errors are ignored
 	})
 }
@@ -116,15 +116,15 @@ func spread(ctx context.Context, packets [][]byte, d time.Duration, send func([]
 }
 
 // packets returns the packets of one push, and saves the counters as the baseline for the next.
-func (p *Statsd) packets() [][]byte {
-	lines := statsdLines{prefix: p.prefix, size: p.opts.StatsdUDPPacketSize}
-	stats := p.stats()
-	lines.queues(stats.Topics, p.last.Topics, p.opts.StatsdExcludeEphemeral)
-	p.last = stats
-	if p.opts.StatsdMemStats {
-		m := p.memory()
-		lines.memory(&m, p.lastCount)
-		p.lastCount = m.GCTotalRuns
+func (s *Statsd) packets() [][]byte {
+	lines := statsdLines{prefix: s.prefix, size: s.opts.StatsdUDPPacketSize}
+	stats := s.stats()
+	lines.queues(stats.Topics, s.last.Topics, s.opts.StatsdExcludeEphemeral)
+	s.last = stats
+	if s.opts.StatsdMemStats {
+		m := s.memory()
+		lines.memory(&m, s.lastCount)
+		s.lastCount = m.GCTotalRuns
 	}
 	return lines.packets
 }

@@ -28,16 +28,16 @@ type packer struct {
 
 // packLocked copies a single small message into the current buffer, directly after the previous one. It
 // does nothing unless a channel is backlogged. The topic's mutex is held.
-func (k *packer) packLocked(b *Batch) {
-	if b.count != 1 || !k.backlogged.Load() || len(b.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
+func (p *packer) packLocked(b *Batch) {
+	if b.count != 1 || !p.backlogged.Load() || len(b.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
 		return
 	}
 	frame := b.chunks[0].frames
-	c := k.buffer.Value()
+	c := p.buffer.Value()
 	if c == nil || len(c.bytes)-c.used < len(frame) {
-		k.backlogged.Store(false) // a channel that is still backlogged sets it again
+		p.backlogged.Store(false) // a channel that is still backlogged sets it again
 		c = new(packBuffer)
-		k.buffer = weak.Make(c)
+		p.buffer = weak.Make(c)
 	}
 	from := c.used
 	c.used += copy(c.bytes[from:], frame)

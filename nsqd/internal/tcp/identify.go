@@ -340,32 +340,32 @@ func (c *client) stack(in io.Reader, out io.Writer, flush func() error) {
 // client that has stopped reading.
 type baseConn struct{ c *client }
 
-func (l baseConn) Read(p []byte) (int, error) { return l.c.read(p) }
+func (b baseConn) Read(p []byte) (int, error) { return b.c.read(p) }
 
-func (l baseConn) Write(p []byte) (int, error) {
-	patience := time.Duration(l.c.heartbeat.Load())
+func (b baseConn) Write(p []byte) (int, error) {
+	patience := time.Duration(b.c.heartbeat.Load())
 	if patience == 0 {
 		patience = unlimitedWrite
 	}
-	if err := l.c.conn.SetWriteDeadline(time.Now().Add(patience)); err != nil {
+	if err := b.c.conn.SetWriteDeadline(time.Now().Add(patience)); err != nil {
 		return 0, err
 	}
-	if last := l.c.disconnecting.Load(); last != nil {
+	if last := b.c.disconnecting.Load(); last != nil {
 		until := last.until
-		if late := l.c.lastAnswer().Add(l.c.grace); late.After(until) { // the disk or the replica was slow
+		if late := b.c.lastAnswer().Add(b.c.grace); late.After(until) { // the disk or the replica was slow
 			until = late
 		}
-		l.c.conn.SetWriteDeadline(until)
+		b.c.conn.SetWriteDeadline(until)
 	}
-	return l.c.conn.Write(p)
+	return b.c.conn.Write(p)
 }
 
-func (l baseConn) Close() error                       { return l.c.conn.Close() }
-func (l baseConn) LocalAddr() net.Addr                { return l.c.conn.LocalAddr() }
-func (l baseConn) RemoteAddr() net.Addr               { return l.c.conn.RemoteAddr() }
-func (l baseConn) SetDeadline(t time.Time) error      { return l.c.conn.SetDeadline(t) }
-func (l baseConn) SetReadDeadline(t time.Time) error  { return l.c.conn.SetReadDeadline(t) }
-func (l baseConn) SetWriteDeadline(t time.Time) error { return l.c.conn.SetWriteDeadline(t) }
+func (b baseConn) Close() error                       { return b.c.conn.Close() }
+func (b baseConn) LocalAddr() net.Addr                { return b.c.conn.LocalAddr() }
+func (b baseConn) RemoteAddr() net.Addr               { return b.c.conn.RemoteAddr() }
+func (b baseConn) SetDeadline(t time.Time) error      { return b.c.conn.SetDeadline(t) }
+func (b baseConn) SetReadDeadline(t time.Time) error  { return b.c.conn.SetReadDeadline(t) }
+func (b baseConn) SetWriteDeadline(t time.Time) error { return b.c.conn.SetWriteDeadline(t) }
 
 // outputBuffer returns the requested output buffer, with defaults for the omitted settings. Its timeout is 0
 // if the client has disabled output buffering.

@@ -108,21 +108,21 @@ func claimOf(b []byte) (named redoClaim) {
 // maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
 const maxMetadata = 256 << 20
 
-func (f *Metadata) path() string { return filepath.Join(f.opts.DataPath, "nsqd.dat") }
+func (m *Metadata) path() string { return filepath.Join(m.opts.DataPath, "nsqd.dat") }
 
 // read returns the topics listed in nsqd.dat, or none if the file does not exist.
-func (f *Metadata) read() ([]SavedTopic, error) {
-	path := f.path()
-	if info, err := f.fs.Stat(path); err == nil && info.Size() > maxMetadata {
+func (m *Metadata) read() ([]SavedTopic, error) {
+	path := m.path()
+	if info, err := m.fs.Stat(path); err == nil && info.Size() > maxMetadata {
 		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
 	}
-	b, err := datadir.ReadFile(f.fs, path)
+	b, err := datadir.ReadFile(m.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.checksums.found = checksumsKept // every version writes the file, so there is no sign of another one
+		m.checksums.found = checksumsKept // every version writes the file, so there is no sign of another one
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, f.opts.DataPath))
+		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, m.opts.DataPath))
 	}
 
 	if named := claimOf(b); named.Format > dataFormat && !named.needsRecovery() {
@@ -134,11 +134,11 @@ func (f *Metadata) read() ([]SavedTopic, error) {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
 
-	if !f.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
-		f.claim = saved.redoClaim
+	if !m.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
+		m.claim = saved.redoClaim
 	}
-	f.found = true
-	f.checksums.found = f.checksumStateOf(saved)
+	m.found = true
+	m.checksums.found = m.checksumStateOf(saved)
 	return saved.Topics, nil
 }
 
@@ -157,79 +157,79 @@ func decodeMetadata(b []byte) (saved savedMetadata, err error) {
 
 // Persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
 // and is retried in the background.
-func (f *Metadata) Persist() error {
-	if f.saved.Load() >= f.version.Load() && f.written.Load() {
+func (m *Metadata) Persist() error {
+	if m.saved.Load() >= m.version.Load() && m.written.Load() {
 		return nil
 	}
-	err := f.Save()
+	err := m.Save()
 	if err != nil {
-		if f.health.DataPathError() == nil { // a lost directory was already logged, and this repeats every second
-			f.log.Error("failed to persist metadata - " + err.Error())
+		if m.health.DataPathError() == nil { // a lost directory was already logged, and this repeats every second
+			m.log.Error("failed to persist metadata - " + err.Error())
 		}
-		f.schedule()
+		m.schedule()
 	}
 	return err
 }
 
 // Save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
 // does nothing if that write included all earlier changes.
-func (f *Metadata) Save() error {
-	wanted := f.version.Load()
-	f.writing.Lock()
-	defer f.writing.Unlock()
-	if f.written.Load() && f.saved.Load() >= wanted {
+func (m *Metadata) Save() error {
+	wanted := m.version.Load()
+	m.writing.Lock()
+	defer m.writing.Unlock()
+	if m.written.Load() && m.saved.Load() >= wanted {
 		return nil
 	}
 	// The health changes under the lock. Nothing would clear a failure that is recorded after a later success.
-	if err := f.write(); err != nil {
-		f.health.FailedUntilSuccess(diskspace.MetadataName, err)
+	if err := m.write(); err != nil {
+		m.health.FailedUntilSuccess(diskspace.MetadataName, err)
 		return err
 	}
-	f.health.Succeeded(diskspace.MetadataName)
+	m.health.Succeeded(diskspace.MetadataName)
 	return nil
 }
 
-// write replaces nsqd.dat. f.writing is held.
-func (f *Metadata) write() error {
-	current := f.version.Load()
-	path := f.path()
-	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
+// write replaces nsqd.dat. m.writing is held.
+func (m *Metadata) write() error {
+	current := m.version.Load()
+	path := m.path()
+	m.log.Debug("NSQ: persisting topic/channel metadata to " + path)
 	buffer := metadataBuffers.Get().(*[]byte)
 	defer metadataBuffers.Put(buffer)
-	b, err := f.encode((*buffer)[:0])
+	b, err := m.encode((*buffer)[:0])
 	if err != nil {
 		return err
 	}
 	*buffer = b
-	if err := f.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil &&
-		!(diskspace.IsFull(err) && hasContent(f.fs, path, b)) {
-		return fsutil.ExplainPermission(err, f.opts.DataPath)
+	if err := m.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(m.fs, path, b) }); err != nil &&
+		!(diskspace.IsFull(err) && hasContent(m.fs, path, b)) {
+		return fsutil.ExplainPermission(err, m.opts.DataPath)
 	}
-	if f.checksums.key() != nil {
-		if err := f.mark(); err != nil {
+	if m.checksums.key() != nil {
+		if err := m.mark(); err != nil {
 			return err
 		}
 	}
-	f.saved.Store(current)
-	f.written.Store(true)
+	m.saved.Store(current)
+	m.written.Store(true)
 	return nil
 }
 
 // metadataBuffers lets consecutive writes share a buffer, which an idle server does not keep.
 var metadataBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// encode appends the JSON encoding of the current savedMetadata to b. f.writing is held.
-func (f *Metadata) encode(b []byte) ([]byte, error) {
-	if err := f.topics.refresh(); err != nil {
+// encode appends the JSON encoding of the current savedMetadata to b. m.writing is held.
+func (m *Metadata) encode(b []byte) ([]byte, error) {
+	if err := m.topics.refresh(); err != nil {
 		return nil, err
 	}
-	checksums := f.checksums.key()
-	rest, err := json.Marshal(savedMetadata{redoClaim: f.claim, Version: version.Version, Checksums: checksums, Marker: checksums != nil})
+	checksums := m.checksums.key()
+	rest, err := json.Marshal(savedMetadata{redoClaim: m.claim, Version: version.Version, Checksums: checksums, Marker: checksums != nil})
 	if err != nil {
 		return nil, err
 	}
 	before, after, _ := bytes.Cut(rest, []byte("null")) // the value of Topics
-	return append(f.topics.appendArray(append(b, before...)), after...), nil
+	return append(m.topics.appendArray(append(b, before...)), after...), nil
 }
 
 // hasContent reports whether the file at path holds exactly b, apart from a blanked claim.
@@ -240,44 +240,44 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 
 // PersistSetting is Persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
-func (f *Metadata) PersistSetting() error {
-	if err := f.Persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(f.opts) {
+func (m *Metadata) PersistSetting() error {
+	if err := m.Persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(m.opts) {
 		return err
 	}
 	return nil
 }
 
 // IsLoaded reports whether the file was loaded or is absent, so that it may be overwritten.
-func (f *Metadata) IsLoaded() bool { return f.loaded.Load() }
+func (m *Metadata) IsLoaded() bool { return m.loaded.Load() }
 
 // Invalidate records that the named durable topic was created, changed or deleted. The next write encodes it again.
-func (f *Metadata) Invalidate(topic string) { f.topics.invalidate(topic) }
+func (m *Metadata) Invalidate(topic string) { m.topics.invalidate(topic) }
 
 // NextVersion makes the next Persist write the file, and returns the version of the changes so far.
-func (f *Metadata) NextVersion() int64 { return f.version.Add(1) }
+func (m *Metadata) NextVersion() int64 { return m.version.Add(1) }
 
 // HasVersion reports whether the file includes a result of NextVersion.
-func (f *Metadata) HasVersion(version int64) bool { return f.saved.Load() >= version }
+func (m *Metadata) HasVersion(version int64) bool { return m.saved.Load() >= version }
 
 // Changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
 // then reported to the nsqlookupds, in this order. It does not block.
-func (f *Metadata) Changed(topic, channel string, exists bool) {
-	f.mu.Lock()
-	f.events = append(f.events, Event{topic, channel, exists})
-	f.mu.Unlock()
-	f.schedule()
+func (m *Metadata) Changed(topic, channel string, exists bool) {
+	m.mu.Lock()
+	m.events = append(m.events, Event{topic, channel, exists})
+	m.mu.Unlock()
+	m.schedule()
 }
 
 // SaveSoon schedules a write of nsqd.dat in the background.
-func (f *Metadata) SaveSoon() {
-	f.version.Add(1)
-	f.schedule()
+func (m *Metadata) SaveSoon() {
+	m.version.Add(1)
+	m.schedule()
 }
 
 // schedule wakes run.
-func (f *Metadata) schedule() {
+func (m *Metadata) schedule() {
 	select {
-	case f.wake <- struct{}{}:
+	case m.wake <- struct{}{}:
 	default:
 	}
 }
@@ -287,21 +287,21 @@ const metadataRetry = time.Second
 
 // run writes changes to nsqd.dat and passes their events to notify until ctx is done.
 // Changes that arrive during a write are batched into the next one.
-func (f *Metadata) run(ctx context.Context) {
+func (m *Metadata) run(ctx context.Context) {
 	for {
 		select {
-		case <-f.wake:
+		case <-m.wake:
 		case <-ctx.Done():
 			return // Close does the final write
 		}
 
-		f.mu.Lock()
-		events := f.events
-		f.events = nil
-		f.mu.Unlock()
-		err := f.Persist()
+		m.mu.Lock()
+		events := m.events
+		m.events = nil
+		m.mu.Unlock()
+		err := m.Persist()
 		for _, e := range events { // even after an error, because the topic or channel exists regardless
-			f.notify(e)
+			m.notify(e)
 		}
 		if err == nil {
 			continue
@@ -316,11 +316,11 @@ func (f *Metadata) run(ctx context.Context) {
 }
 
 // watching returns checkDataPath, but also notes the loss of the directory, whose replacement needs nsqd.dat too.
-func (f *Metadata) watching(checkDataPath func() error) func() error {
+func (m *Metadata) watching(checkDataPath func() error) func() error {
 	return func() error {
 		err := checkDataPath()
-		if errors.Is(err, fsutil.ErrLost) && f.health.DataPathError() == nil {
-			f.written.Store(false)
+		if errors.Is(err, fsutil.ErrLost) && m.health.DataPathError() == nil {
+			m.written.Store(false)
 		}
 		return err
 	}

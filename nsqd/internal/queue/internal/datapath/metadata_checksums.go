@@ -43,9 +43,9 @@ const (
 	checksumsWritten
 )
 
-func (f *Metadata) checksumStateOf(saved savedMetadata) checksumState {
+func (m *Metadata) checksumStateOf(saved savedMetadata) checksumState {
 	switch {
-	case saved.Checksums == nil, saved.Marker && f.lacksMarker():
+	case saved.Checksums == nil, saved.Marker && m.lacksMarker():
 		return checksumsUnknown
 	case *saved.Checksums:
 		return checksumsWritten
@@ -53,18 +53,18 @@ func (f *Metadata) checksumStateOf(saved savedMetadata) checksumState {
 	return checksumsKept
 }
 
-func (f *Metadata) lacksMarker() bool {
-	_, err := f.fs.Stat(filepath.Join(f.opts.DataPath, markerFile))
+func (m *Metadata) lacksMarker() bool {
+	_, err := m.fs.Stat(filepath.Join(m.opts.DataPath, markerFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // mark creates markerFile if it is missing. It must follow a write of nsqd.dat, because it would otherwise
 // confirm an outdated key.
-func (f *Metadata) mark() error {
-	if !f.lacksMarker() {
+func (m *Metadata) mark() error {
+	if !m.lacksMarker() {
 		return nil
 	}
-	return datadir.ReplaceFile(f.fs, filepath.Join(f.opts.DataPath, markerFile), nil)
+	return datadir.ReplaceFile(m.fs, filepath.Join(m.opts.DataPath, markerFile), nil)
 }
 
 // A checksumRecord is the checksumState in nsqd.dat.
@@ -83,20 +83,20 @@ func (r *checksumRecord) key() *bool {
 
 // endChecksums changes the stored state from checksumsWritten to checksumsKept. A server without replication
 // must not open a queue until that has succeeded. topics is the result of read.
-func (f *Metadata) endChecksums(topics []SavedTopic) error {
-	if f.checksums.found != checksumsWritten {
+func (m *Metadata) endChecksums(topics []SavedTopic) error {
+	if m.checksums.found != checksumsWritten {
 		return nil
 	}
 	b, err := json.Marshal(savedMetadata{
-		redoClaim: f.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker(),
+		redoClaim: m.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !m.lacksMarker(),
 	})
 	if err == nil {
-		err = datadir.ReplaceFile(f.fs, f.path(), b)
+		err = datadir.ReplaceFile(m.fs, m.path(), b)
 	}
 	if err != nil {
 		return fmt.Errorf("failed to persist metadata - %w (disabling replication requires this write; "+
 			"fix the disk, or start with --copies=2)",
-			fsutil.ExplainPermission(err, f.opts.DataPath))
+			fsutil.ExplainPermission(err, m.opts.DataPath))
 	}
 	return nil
 }

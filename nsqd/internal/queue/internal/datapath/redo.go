@@ -182,12 +182,12 @@ func (d *Directory) removeRedo() error {
 
 // setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are
 // closed. Removing the claim needs no disk space.
-func (f *Metadata) setClaim(claim redoClaim) error {
-	f.writing.Lock()
-	defer f.writing.Unlock()
+func (m *Metadata) setClaim(claim redoClaim) error {
+	m.writing.Lock()
+	defer m.writing.Unlock()
 
 	saved := savedMetadata{Topics: []SavedTopic{}, Version: version.Version, Checksums: new(false)} // as read treats a missing file
-	stored, err := datadir.ReadFile(f.fs, f.path())
+	stored, err := datadir.ReadFile(m.fs, m.path())
 	if err == nil {
 		saved, err = decodeMetadata(stored)
 	}
@@ -199,30 +199,30 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 		saved.redoClaim = claim
 		b, err := json.Marshal(saved)
 		if err == nil {
-			err = datadir.ReplaceFile(f.fs, f.path(), b)
+			err = datadir.ReplaceFile(m.fs, m.path(), b)
 		}
 		if diskspace.IsFull(err) && !claim.needsRecovery() && bytes.HasPrefix(stored, claimOf(stored).text()) {
-			err = f.overwriteClaim(claim)
+			err = m.overwriteClaim(claim)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	f.claim = claim
+	m.claim = claim
 	return nil
 }
 
 // overwriteClaim replaces the claim in place. That is atomic, because the claim lies within one sector.
-func (f *Metadata) overwriteClaim(claim redoClaim) error {
+func (m *Metadata) overwriteClaim(claim redoClaim) error {
 	text := claim.text()
 	if claim == (redoClaim{}) {
 		text = blankClaim
 	}
 
-	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimOf(stored).text()) {
+	if stored, err := datadir.ReadFile(m.fs, m.path()); err != nil || !bytes.HasPrefix(stored, claimOf(stored).text()) {
 		return err // a failed replacement may have renamed its file
 	}
-	file, err := f.fs.OpenFile(f.path(), os.O_WRONLY)
+	file, err := m.fs.OpenFile(m.path(), os.O_WRONLY)
 	if err != nil {
 		return err
 	}

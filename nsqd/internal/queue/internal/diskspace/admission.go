@@ -193,7 +193,7 @@ type Refusal struct {
 
 // spared reports whether the refusal concerns only a backlog, while other consumers still receive new messages.
 // The server then stays healthy, so that publishers still reach their topics.
-func (f *Refusal) spared() bool { return errors.Is(f.Err, errBacklogged) && f.ServesAny() }
+func (r *Refusal) spared() bool { return errors.Is(r.Err, errBacklogged) && r.ServesAny() }
 
 // Refused makes the server unhealthy until such a publish would succeed, unless it still serves other topics.
 func (r *Reserve) Refused(refusal Refusal) {

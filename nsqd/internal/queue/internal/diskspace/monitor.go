@@ -64,54 +64,54 @@ func New(c Config) *Monitor {
 }
 
 // Health returns the record of the current failures.
-func (d *Monitor) Health() *Health { return d.health }
+func (m *Monitor) Health() *Health { return m.health }
 
 // Reserve returns the disk reserve, which is nil if it is turned off or not needed.
-func (d *Monitor) Reserve() *Reserve { return d.reserve }
+func (m *Monitor) Reserve() *Reserve { return m.reserve }
 
 // MoveReserve returns the reserve for moves, which is nil if the options turn it off.
-func (d *Monitor) MoveReserve() *MoveReserve { return d.moveReserve }
+func (m *Monitor) MoveReserve() *MoveReserve { return m.moveReserve }
 
 // Budget returns the budget for the finished messages in all disk queues, which follows the free space.
-func (d *Monitor) Budget() *diskqueue.Budget { return &d.finished }
+func (m *Monitor) Budget() *diskqueue.Budget { return &m.finished }
 
 // Free returns the free bytes at the last check.
-func (d *Monitor) Free() (bytes int64, known bool) {
-	if free := d.free.Load(); free != nil {
+func (m *Monitor) Free() (bytes int64, known bool) {
+	if free := m.free.Load(); free != nil {
 		return *free, true
 	}
 	return 0, false
 }
 
 // IsLow reports whether the last check found less than 1 MiB free.
-func (d *Monitor) IsLow() bool {
-	free, known := d.Free()
+func (m *Monitor) IsLow() bool {
+	free, known := m.Free()
 	return known && free < lowSpace
 }
 
 // Open preallocates the reserves, and logs a failure. The policies must be loaded.
-func (d *Monitor) Open() {
-	if err := d.reserve.open(d.fs, d.opts); err != nil {
-		d.log.Warn(reserveWarning, "err", err)
-		d.reserveFailed = true
+func (m *Monitor) Open() {
+	if err := m.reserve.open(m.fs, m.opts); err != nil {
+		m.log.Warn(reserveWarning, "err", err)
+		m.reserveFailed = true
 	}
-	d.noteMoveReserve(d.moveReserve.open(d.fs, d.opts.DataPath))
+	m.noteMoveReserve(m.moveReserve.open(m.fs, m.opts.DataPath))
 }
 
 // Run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called at
 // least once per WatchInterval, also while the disk hangs.
-func (d *Monitor) Run(ctx context.Context, checkDataPath func() error, reportState func()) {
+func (m *Monitor) Run(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
-	probing.Go(func() { d.watchHealth(ctx) })
-	probing.Go(func() { d.watchStalls(ctx, reportState) })
-	d.watchDisk(ctx, checkDataPath)
+	probing.Go(func() { m.watchHealth(ctx) })
+	probing.Go(func() { m.watchStalls(ctx, reportState) })
+	m.watchDisk(ctx, checkDataPath)
 }
 
 // Close releases the reserves after the last write, and logs a failure.
-func (d *Monitor) Close() {
-	if err := errors.Join(d.reserve.close(), d.moveReserve.close()); err != nil {
-		d.log.Warn("cannot release the disk reserve", "err", err)
+func (m *Monitor) Close() {
+	if err := errors.Join(m.reserve.close(), m.moveReserve.close()); err != nil {
+		m.log.Warn("cannot release the disk reserve", "err", err)
 	}
 }
 
@@ -130,25 +130,25 @@ const (
 )
 
 // exhausted reports whether the last measurement found less than probeSize bytes free.
-func (d *Monitor) exhausted() bool {
-	free := d.free.Load()
+func (m *Monitor) exhausted() bool {
+	free := m.free.Load()
 	return free != nil && *free < probeSize
 }
 
 // Full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
-func (d *Monitor) Full() bool {
-	if d.reserve == nil {
-		return d.exhausted() && !options.KeepsMessagesInMemory(d.opts)
+func (m *Monitor) Full() bool {
+	if m.reserve == nil {
+		return m.exhausted() && !options.KeepsMessagesInMemory(m.opts)
 	}
-	_, inMemory := d.reserve.spare()
-	return d.exhausted() && inMemory < publishMargin+QueueOverhead
+	_, inMemory := m.reserve.spare()
+	return m.exhausted() && inMemory < publishMargin+QueueOverhead
 }
 
 // survivesFullDisk implements health.survivesFullDisk. With a reserve, only a refused publish counts.
 // Without one, failed writes of messages count, as in upstream nsqd.
-func (d *Monitor) survivesFullDisk(name string) bool {
-	if d.reserve == nil {
-		return name == MetadataName && options.KeepsMessagesInMemory(d.opts)
+func (m *Monitor) survivesFullDisk(name string) bool {
+	if m.reserve == nil {
+		return name == MetadataName && options.KeepsMessagesInMemory(m.opts)
 	}
 	return name != reserveName
 }
@@ -159,32 +159,32 @@ const WatchInterval = time.Second
 
 // SetWatchInterval replaces WatchInterval after the next check. It is for tests that simulate hours of a working disk,
 // which would otherwise spend most of their time in these checks.
-func (d *Monitor) SetWatchInterval(interval time.Duration) { d.interval.Store(int64(interval)) }
+func (m *Monitor) SetWatchInterval(interval time.Duration) { m.interval.Store(int64(interval)) }
 
-func (d *Monitor) watchInterval() time.Duration {
-	return cmp.Or(time.Duration(d.interval.Load()), WatchInterval)
+func (m *Monitor) watchInterval() time.Duration {
+	return cmp.Or(time.Duration(m.interval.Load()), WatchInterval)
 }
 
 // watchDisk periodically checks that the data directory still exists, maintains the reserve and measures
 // the free space. It runs in its own goroutine, because a hung disk blocks the caller of these checks.
-func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
+func (m *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
 	var growth <-chan struct{}
-	if d.reserve != nil {
-		growth = d.reserve.file.wake
+	if m.reserve != nil {
+		growth = m.reserve.file.wake
 	}
 	for {
 		err := checkDataPath()
-		switch known := d.health.DataPathError() != nil; {
+		switch known := m.health.DataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:
-			d.health.FailedUntilSuccess(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
-			d.health.Damaged()
+			m.health.FailedUntilSuccess(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
+			m.health.Damaged()
 		case err == nil && known:
-			d.health.dataPathRestored()
-			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
+			m.health.dataPathRestored()
+			m.log.Info("the data directory is available again", "path", m.opts.DataPath)
 		}
-		d.checkSpace()
+		m.checkSpace()
 		select {
-		case <-time.After(d.watchInterval()):
+		case <-time.After(m.watchInterval()):
 		case <-growth:
 		case <-ctx.Done():
 			return
@@ -193,37 +193,37 @@ func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
 }
 
 // checkSpace adjusts the reserves and measures the free space.
-func (d *Monitor) checkSpace() {
-	wasExhausted := d.exhausted()
-	d.noteMoveReserve(d.moveReserve.adjust()) // first, because only a move may be able to free more space
-	if r := d.reserve; r != nil {
+func (m *Monitor) checkSpace() {
+	wasExhausted := m.exhausted()
+	m.noteMoveReserve(m.moveReserve.adjust()) // first, because only a move may be able to free more space
+	if r := m.reserve; r != nil {
 		r.setSearched(wasExhausted)
 		if wasExhausted {
-			d.reclaimSpace()
+			m.reclaimSpace()
 		}
 		err := r.adjust()
-		if err != nil && !d.reserveFailed && d.health.DataPathError() == nil {
-			d.log.Warn(reserveWarning, "err", err)
+		if err != nil && !m.reserveFailed && m.health.DataPathError() == nil {
+			m.log.Warn(reserveWarning, "err", err)
 		}
-		d.reserveFailed = err != nil
+		m.reserveFailed = err != nil
 	}
-	if free, err := d.fs.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
-		d.free.Store(&free)
-		d.finished.SetLimit(free / finishedDivisor)
+	if free, err := m.fs.FreeSpace(filepath.Clean(m.opts.DataPath)); err == nil {
+		m.free.Store(&free)
+		m.finished.SetLimit(free / finishedDivisor)
 	} else {
-		d.free.Store(nil)
+		m.free.Store(nil)
 	}
-	if d.exhausted() && !wasExhausted && d.reserve != nil {
-		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
+	if m.exhausted() && !wasExhausted && m.reserve != nil {
+		m.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", m.opts.DataPath)
 	}
 }
 
 // noteMoveReserve logs the first of a series of failed adjustments.
-func (d *Monitor) noteMoveReserve(err error) {
-	if err != nil && !d.moveReserveFailed && d.health.DataPathError() == nil {
-		d.log.Warn("cannot preallocate disk space for moving dead letters; a full disk can block them", "err", err)
+func (m *Monitor) noteMoveReserve(err error) {
+	if err != nil && !m.moveReserveFailed && m.health.DataPathError() == nil {
+		m.log.Warn("cannot preallocate disk space for moving dead letters; a full disk can block them", "err", err)
 	}
-	d.moveReserveFailed = err != nil
+	m.moveReserveFailed = err != nil
 }
 
 const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"

@@ -81,14 +81,14 @@ func (r *Reserve) Rescue(q RescuedQueue) {
 
 // SaveRescued stores the messages that were passed to Rescue. The error reports the number lost. All queues must
 // be closed.
-func (d *Monitor) SaveRescued() error {
-	saved, err := d.reserve.storeRescued()
+func (m *Monitor) SaveRescued() error {
+	saved, err := m.reserve.storeRescued()
 	if saved > 0 {
 		name := rescueFileName
-		if d.reserve.file.rescued.Load() {
+		if m.reserve.file.rescued.Load() {
 			name = reserveFileName
 		}
-		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+name+
+		m.log.Warn("another program took the disk space for the queue files, so messages were saved in "+name+
 			"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
 	}
 	return err
@@ -214,13 +214,13 @@ func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 
 // LoadRescued passes the messages of the last shutdown to requeue, which stores them durably. If it can keep them
 // only in memory, the file becomes the reserve again. The queues must be loaded.
-func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err error)) error {
-	path := filepath.Join(d.opts.DataPath, rescueFileName)
-	b, err := datadir.ReadFile(d.fs, path)
-	inReserve := errors.Is(err, fs.ErrNotExist) && hasRescued(d.fs, reservePath(d.opts))
+func (m *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err error)) error {
+	path := filepath.Join(m.opts.DataPath, rescueFileName)
+	b, err := datadir.ReadFile(m.fs, path)
+	inReserve := errors.Is(err, fs.ErrNotExist) && hasRescued(m.fs, reservePath(m.opts))
 	if inReserve {
-		path = reservePath(d.opts)
-		b, err = datadir.ReadFile(d.fs, path)
+		path = reservePath(m.opts)
+		b, err = datadir.ReadFile(m.fs, path)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -242,26 +242,26 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 	for _, q := range queues {
 		inMemory, err := requeue(q)
 		if err != nil {
-			if d.reserve != nil {
-				d.reserve.rescue.loadFailed = true
+			if m.reserve != nil {
+				m.reserve.rescue.loadFailed = true
 			}
 			return fmt.Errorf("load the messages in %s: %w", path, err)
 		}
 		total += len(q.Messages)
 		volatile = volatile || inMemory
 	}
-	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
+	m.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
 
 	switch {
 	case inReserve: // a crash may have interrupted its write, which is no damage
-		return d.reuseReserve()
+		return m.reuseReserve()
 	case damaged:
-		d.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
-		return d.fs.Rename(path, path+".bad")
+		m.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
+		return m.fs.Rename(path, path+".bad")
 	case volatile:
-		return errors.Join(renameDurably(d.fs, path, reservePath(d.opts)), d.reuseReserve())
+		return errors.Join(renameDurably(m.fs, path, reservePath(m.opts)), m.reuseReserve())
 	}
-	return d.fs.Remove(path)
+	return m.fs.Remove(path)
 }
 
 // hasRescued reports whether the file at path starts like a rescue file.
@@ -277,20 +277,20 @@ func hasRescued(fsys datadir.FS, path string) bool {
 }
 
 // reuseReserve makes the reserve's file ordinary space again, after its messages were loaded.
-func (d *Monitor) reuseReserve() error {
-	path := reservePath(d.opts)
-	if d.reserve == nil {
-		return d.fs.Remove(path)
+func (m *Monitor) reuseReserve() error {
+	path := reservePath(m.opts)
+	if m.reserve == nil {
+		return m.fs.Remove(path)
 	}
 
-	file, err := d.fs.OpenFile(path, os.O_WRONLY)
+	file, err := m.fs.OpenFile(path, os.O_WRONLY)
 	if err == nil {
 		_, err = file.WriteAt(make([]byte, len(rescueMagic)), 0)
 		err = errors.Join(err, file.Sync(), file.Close())
 	}
 	if err != nil {
-		d.log.Warn("cannot mark the rescued messages as loaded; a restart may deliver them again", "err", err)
+		m.log.Warn("cannot mark the rescued messages as loaded; a restart may deliver them again", "err", err)
 	}
-	d.reserve.file.rescued.Store(false)
-	return d.reserve.adjust()
+	m.reserve.file.rescued.Store(false)
+	return m.reserve.adjust()
 }

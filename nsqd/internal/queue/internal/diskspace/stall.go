@@ -19,43 +19,43 @@ const (
 
 // Stall returns the current stall of the disk. It does no I/O. A stall is reported only once watchStalls
 // has seen it twice, because every running call looks old when a frozen process continues.
-func (d *Monitor) Stall() datadir.Stall {
-	if !d.stalled.Load() {
+func (m *Monitor) Stall() datadir.Stall {
+	if !m.stalled.Load() {
 		return datadir.Stall{}
 	}
-	s := datadir.Stall{For: d.measureStall()}
+	s := datadir.Stall{For: m.measureStall()}
 	switch {
 	case !s.Hung():
-	case options.SyncsPublishes(d.opts), d.health.Storing.Stall() >= blockedTime:
+	case options.SyncsPublishes(m.opts), m.health.Storing.Stall() >= blockedTime:
 		s.Failing = true
-	case !options.KeepsMessagesInMemory(d.opts):
+	case !options.KeepsMessagesInMemory(m.opts):
 		s.Failing = s.For >= datadir.LongHangTime
 	}
 	return s
 }
 
 // watchStalls confirms and logs stalls, and calls reportState after each check. It does not use the disk.
-func (d *Monitor) watchStalls(ctx context.Context, reportState func()) {
+func (m *Monitor) watchStalls(ctx context.Context, reportState func()) {
 	// The log may be on the same disk.
 	var logging sync.WaitGroup
 	defer logging.Wait()
 
 	var suspected, logged bool
 	for {
-		stall := d.measureStall()
-		d.stalled.Store(suspected && stall >= stallInterval)
+		stall := m.measureStall()
+		m.stalled.Store(suspected && stall >= stallInterval)
 		suspected = stall >= stallInterval
 		reportState()
 
-		hung := d.Stall().Hung()
+		hung := m.Stall().Hung()
 		if hung && !logged {
-			logging.Go(func() { d.log.Error(datadir.ErrHung.Error(), "path", d.opts.DataPath) })
+			logging.Go(func() { m.log.Error(datadir.ErrHung.Error(), "path", m.opts.DataPath) })
 		} else if logged && !hung {
-			logging.Go(func() { d.log.Info("the disk completes operations again", "path", d.opts.DataPath) })
+			logging.Go(func() { m.log.Info("the disk completes operations again", "path", m.opts.DataPath) })
 		}
 		logged = hung
 
-		interval := d.watchInterval()
+		interval := m.watchInterval()
 		if suspected {
 			interval = stallInterval
 		}

@@ -27,11 +27,11 @@ type Trend struct {
 func NewTrend(size func() int64) *Trend { return &Trend{size: size} }
 
 // Run samples the size until ctx is done.
-func (d *Trend) Run(ctx context.Context) {
+func (t *Trend) Run(ctx context.Context) {
 	tick := time.NewTicker(trendInterval)
 	defer tick.Stop()
 	for {
-		d.sample()
+		t.sample()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -40,45 +40,45 @@ func (d *Trend) Run(ctx context.Context) {
 	}
 }
 
-func (d *Trend) sample() {
-	d.mu.Lock()
-	restarts := d.restarts
-	d.mu.Unlock()
-	size := d.size()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.imports > 0 || d.restarts != restarts {
+func (t *Trend) sample() {
+	t.mu.Lock()
+	restarts := t.restarts
+	t.mu.Unlock()
+	size := t.size()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.imports > 0 || t.restarts != restarts {
 		return
 	}
-	d.sizes = append(d.sizes, size)
-	if len(d.sizes) > int(trendSpan/trendInterval) {
-		d.sizes = d.sizes[1:]
+	t.sizes = append(t.sizes, size)
+	if len(t.sizes) > int(trendSpan/trendInterval) {
+		t.sizes = t.sizes[1:]
 	}
 }
 
 // Exclude discards the measurement, which starts again after end is called. A failover or a restore
 // writes a backlog once, which is no trend.
-func (d *Trend) Exclude() (end func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.imports++
-	d.sizes = nil
+func (t *Trend) Exclude() (end func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.imports++
+	t.sizes = nil
 	return func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.imports--
-		d.restarts++
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.imports--
+		t.restarts++
 	}
 }
 
 // Rate returns the growth during the last trendSpan, in bytes per second, or 0 if there was none. The
 // time before the first sample counts as a time without growth.
-func (d *Trend) Rate() int64 {
-	size := d.size()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.sizes) == 0 {
+func (t *Trend) Rate() int64 {
+	size := t.size()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.sizes) == 0 {
 		return 0
 	}
-	return max(0, size-d.sizes[0]) / int64(trendSpan/time.Second)
+	return max(0, size-t.sizes[0]) / int64(trendSpan/time.Second)
 }
