@@ -470,8 +470,12 @@ func (b *backlog) releaseFinishedLocked() {
 	b.replication.flush()
 	b.share.Settle()
 	b.known = shrunk(b.known, &b.knownPeak)
+
+	// A queue without messages has no recovered ones, whatever their count says.
 	r := &b.recovered
-	if (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
+	countsRecovered := r.stale || r.size != queueSize{}
+	noneTaken := !b.diskInUse && b.held.count == 0 && len(b.known) == 0
+	if countsRecovered && noneTaken && b.depthLocked() == 0 {
 		r.setMeasured(queueSize{})
 	}
 	if b.held.releasable > 0 {

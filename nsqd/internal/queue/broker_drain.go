@@ -84,5 +84,6 @@ func (c *Channel) active(feeding bool) bool {
 	defer c.mu.Unlock()
 	due := c.backlog.parked.FirstDue() <= c.env.clock()
 	delivers := len(c.consumers) > 0 && !c.paused && !c.env.gate.quiesced.Load()
-	return c.flights.count > 0 || (delivers && (feeding || due || c.backlog.depthLocked() > 0 || c.backlog.diskInUse))
+	arriving := feeding || due || c.backlog.diskInUse // the depth omits these messages
+	return c.flights.count > 0 || (delivers && (arriving || c.backlog.depthLocked() > 0))
 }

@@ -161,8 +161,13 @@ func (c *Channel) close() error {
 func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
-	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold &&
-		b.held.unfinished < maxWeight && !b.pressure.critical() {
+	for b.rewrites.obsolete > 0 {
+		unread := b.onDisk()
+		nearHead := unread > 0 && unread <= compactThreshold
+		readTooMuch := b.held.unfinished >= maxWeight
+		if !nearHead || readTooMuch || b.pressure.critical() {
+			return
+		}
 		if c.readAheadUnlocking() != nil {
 			return // the state file covers the rest
 		}

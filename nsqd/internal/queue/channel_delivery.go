@@ -51,7 +51,8 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			return batch
 		}
 		e := c.backlog.enforcer.Load()
-		if c.closing || c.paused || c.env.gate.closedTo(c) || (e != nil && e.saturatedLocked()) {
+		stopped := c.closing || c.paused || c.env.gate.closedTo(c)
+		if stopped || (e != nil && e.saturatedLocked()) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}

@@ -127,7 +127,8 @@ func (c *Channel) queueRestoredLocked(m *Message, state chanstate.Change) {
 	// Any number of parked messages may have become due, so the excess is parked again.
 	delay := until - time.Now().UnixNano()
 	short := m.ticket != 0 && !c.backlog.pressure.allowsCopy(c.backlog.residentBytesLocked(), m.frameSize())
-	if delay > 0 || short || ((until != 0 || m.Attempts > 0) && c.crowdedLocked()) {
+	deferredOrRetried := until != 0 || m.Attempts > 0
+	if delay > 0 || short || (deferredOrRetried && c.crowdedLocked()) {
 		c.deferUntilLocked(m, c.env.clock()+max(delay, 1))
 		return
 	}

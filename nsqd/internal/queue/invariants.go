@@ -108,7 +108,9 @@ func (u *unreadRewrites) check(known map[MessageID]*Message) error {
 func (s queueSize) negative() bool { return s != s.orZero() }
 
 func (o *outgoingMoves) check() error {
-	if o.active < 0 || o.pauses < 0 || o.queued.negative() || (o.active == 0 && o.queued != (queueSize{})) {
+	negative := o.active < 0 || o.pauses < 0 || o.queued.negative()
+	queuedWithoutMove := o.active == 0 && o.queued != queueSize{}
+	if negative || queuedWithoutMove {
 		return fmt.Errorf("%d moves with %+v are active, and there are %d pauses", o.active, o.queued, o.pauses)
 	}
 	return nil

@@ -181,9 +181,12 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	commit := t.env.dir.BeginCommit()
 	s, receipt, err := d.write(channels, bodies)
 
-	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
-	// written the messages.
-	for diskspace.IsFull(err) && !d.likePublish && len(bodies) > 1 && (len(channels) < 2 || errors.Is(err, diskspace.ErrReserved)) {
+	// On a full disk, only a move that fits can free the source's space.
+	for diskspace.IsFull(err) && !d.likePublish && len(bodies) > 1 {
+		mayBePartlyWritten := len(channels) > 1 && !errors.Is(err, diskspace.ErrReserved)
+		if mayBePartlyWritten { // another attempt would repeat the messages in the channels that have them
+			break
+		}
 		receipt.Wait()
 		bodies = bodies[:len(bodies)/2]
 		s, receipt, err = d.write(channels, bodies)

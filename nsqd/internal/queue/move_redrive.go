@@ -55,8 +55,10 @@ func (q Ref) redriveToSource(ctx context.Context, to *Channel, limit int) (resul
 		return result, false
 	}
 
-	for ended := r.progress.Pending == 0; err == nil && !ended && r.result.Done < int64(limit) &&
-		(r.result.Done == 0 || ctx.Err() == nil); {
+	for ended := r.progress.Pending == 0; err == nil && !ended && r.result.Done < int64(limit); {
+		if r.result.Done > 0 && ctx.Err() != nil { // as in redrive, each request makes progress
+			break
+		}
 		ended, err = r.step()
 	}
 
@@ -87,9 +89,12 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 		}
 	}
 
-	// An expired context still permits one batch, so that each request makes progress.
 	var err error
-	for err == nil && limit > 0 && q.depthLocked() > 0 && (result.Moved == 0 || ctx.Err() == nil) {
+	for err == nil && limit > 0 && q.depthLocked() > 0 {
+		// An expired context still permits one batch, so that each request makes progress.
+		if result.Moved > 0 && ctx.Err() != nil {
+			break
+		}
 		batch := q.takeOldestUnlocking(limit, math.MaxInt64)
 		if len(batch) == 0 {
 			if !q.mayRemoveLocked() || time.Now().UnixNano() < q.readRetryAt {

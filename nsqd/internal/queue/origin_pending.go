@@ -39,7 +39,8 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	}
 	p := e.policy
 	emptied := e.emptied
-	if (!e.diskFull && !e.targetFull) || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
+	blockedFromTopic := (e.diskFull || e.targetFull) && p.DeadLetterTopic == topic
+	if !blockedFromTopic || e.stopped || e.suspendedLocked() {
 		return 0
 	}
 

@@ -287,7 +287,9 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 
 	// A rotation that has begun must be completed to restore the order.
 	passed = passed && examined == len(candidates)
-	if err == nil && (p.Rotated || (p.Pending > 0 && !passed) || q.held.finished > 0) {
+	moreToRemove := p.Pending > 0 && !passed
+	retainsFinished := q.held.finished > 0 // a queue can release only its oldest part
+	if err == nil && (p.Rotated || moreToRemove || retainsFinished) {
 		p.Rotated = p.Rotated || len(staying) > 0
 		staying, err = q.appendToTailUnlocking(staying, emptied)
 	}

@@ -34,7 +34,8 @@ func (t *Topic) newSelector(f wire.DeadLetterFilter) *selector {
 // selects reports whether the filter selects m. The origin is nil if it is unknown.
 func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 	f := &s.filter
-	if s.err != nil || m.Time.Before(f.Since) || (!f.Until.IsZero() && !m.Time.Before(f.Until)) || !bytes.Contains(m.Body, s.contains) {
+	inPeriod := !m.Time.Before(f.Since) && (f.Until.IsZero() || m.Time.Before(f.Until))
+	if s.err != nil || !inPeriod || !bytes.Contains(m.Body, s.contains) {
 		return nil, false
 	}
 	var encoded []byte
@@ -50,9 +51,16 @@ func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 func (s *selector) selectsOrigin(id string, o *wire.Origin) bool {
 	f := &s.filter
 	g := groupOf(o)
-	return (f.Reason == "" || f.Reason == g.Reason) &&
-		(f.SourceTopic == "" || f.SourceTopic == g.Topic) && (f.SourceChannel == "" || f.SourceChannel == g.Channel) &&
-		(len(s.ids) == 0 || s.ids[id] || (o != nil && !f.OwnIDs && s.ids[o.ID]))
+	reasonMatches := f.Reason == "" || f.Reason == g.Reason
+	topicMatches := f.SourceTopic == "" || f.SourceTopic == g.Topic
+	channelMatches := f.SourceChannel == "" || f.SourceChannel == g.Channel
+	if !reasonMatches || !topicMatches || !channelMatches {
+		return false
+	}
+	if len(s.ids) == 0 || s.ids[id] {
+		return true
+	}
+	return o != nil && !f.OwnIDs && s.ids[o.ID] // its ID in the source
 }
 
 // groupOf returns the empty group of the dead letters with this origin, which may be nil.

@@ -29,7 +29,9 @@ const (
 // receive, and the size of all messages that are not deferred. Both include the arriving messages.
 func (e *enforcer) deliverableLocked(arriving queueSize) (n int64, ready queueSize) {
 	c := e.channel
-	if c == nil || e.ready.slots == 0 || c.paused || c.closing || c.env.gate.closed() || e.saturatedLocked() {
+	hasReadyConsumers := c != nil && e.ready.slots != 0
+	delivers := hasReadyConsumers && !c.paused && !c.closing && !c.env.gate.closed()
+	if !delivers || e.saturatedLocked() {
 		return 0, queueSize{}
 	}
 	now := c.env.clock()

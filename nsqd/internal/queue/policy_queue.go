@@ -95,7 +95,11 @@ func (q Ref) closingLocked() bool {
 // have all its queues, and to know which messages were finished elsewhere.
 func (q Ref) mayRemoveLocked() bool {
 	env := q.topic.env
-	return !q.closingLocked() && q.moves.pauses == 0 && env.metadata.IsLoaded() && !env.gate.closed() && env.stopping.Err() == nil
+	if q.closingLocked() || q.moves.pauses != 0 {
+		return false
+	}
+	knowsMessages := env.metadata.IsLoaded() && !env.gate.closed()
+	return knowsMessages && env.stopping.Err() == nil
 }
 
 // headsLocked returns the publish time of the first message in memory, and an estimate of that of the

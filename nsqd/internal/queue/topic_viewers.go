@@ -44,8 +44,8 @@ func (t *Topic) followDeadLetterPolicies() {
 // topic stays a dead-letter topic until its queue is empty.
 func (t *Topic) updateDeadLettersLocked() {
 	b := &t.backlog
-	marked := t.env.policies.Load().IsDeadLetterTopic(t.name) ||
-		(t.deadLetters && (b.depthLocked() > 0 || b.held.count > 0 || b.diskInUse || b.moves.active > 0 || t.receiving > 0))
+	mayHaveMore := b.held.count > 0 || b.diskInUse || b.moves.active > 0 || t.receiving > 0 // than its depth shows
+	marked := t.env.policies.Load().IsDeadLetterTopic(t.name) || (t.deadLetters && (b.depthLocked() > 0 || mayHaveMore))
 	if marked != t.deadLetters {
 		t.deadLetters = marked
 		t.noteUnsaved() // a move writes nsqd.dat before it releases its source

@@ -40,7 +40,9 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
-			if c == ordersOld || (c == ordersB && w.Backlog) || (c == w.deadLetters() && (w.Backlog || w.Abandoned)) {
+			keepsBacklog := c == ordersB && w.Backlog
+			keepsDeadLetters := c == w.deadLetters() && (w.Backlog || w.Abandoned)
+			if c == ordersOld || keepsBacklog || keepsDeadLetters {
 				<-w.backlog.Done()
 			}
 			if w.Flood && c.topic == ordersA.topic {

@@ -31,7 +31,9 @@ func (w *world) hasDeadLetters(c channel) bool {
 
 // fails reports whether the consumers of c requeue the message until it becomes a dead letter.
 func (w *world) fails(c channel, m *message) bool {
-	return (c == ordersA && w.MaxAttempts && m.serial%7 == 0) || (c == ordersB && w.Shared && m.serial%5 == 0)
+	failsInA := w.MaxAttempts && m.serial%7 == 0
+	failsInB := w.Shared && m.serial%5 == 0
+	return (c == ordersA && failsInA) || (c == ordersB && failsInB)
 }
 
 // deadLetterPages repeats a request to a dead-letter queue of a host until its last page. visit returns the

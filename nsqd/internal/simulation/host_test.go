@@ -295,7 +295,8 @@ func (h *host) respondingIn(v *clusterinfo.View) *process {
 	h.mu.Lock()
 	p, retired := h.process, h.retired
 	h.mu.Unlock()
-	if !retired && p != nil && p.alive.Err() == nil && p.stopped.Load() != nil && v.Responding("", h.httpAddress()) != nil {
+	stopping := p != nil && p.alive.Err() == nil && p.stopped.Load() != nil
+	if !retired && stopping && v.Responding("", h.httpAddress()) != nil {
 		return p
 	}
 	return h.serving()

@@ -183,7 +183,8 @@ func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
 	covered := replicaSurvives && !l.degraded
 	l.degraded = true
 	l.excuseLocked(unsynced, func(m *message, _ channel) bool {
-		return held(m) && !m.durable && !(covered && m.protected && !m.released)
+		onReplica := covered && m.protected && !m.released
+		return held(m) && !m.durable && !onReplica
 	})
 	for _, m := range l.messages {
 		if held(m) && h.w.SyncEvery > 1 { // see lostDeadline

@@ -182,7 +182,8 @@ func (l *ledger) untouched(p *process, since time.Time) map[channel]queueState {
 	defer l.mu.Unlock()
 	counts := make(map[channel]queueState)
 	for _, m := range l.messages {
-		if m.disk != p.mount.Disk() || !m.durable || m.mayNeedRepair || m.failedOver() || m.moved || !m.acknowledgedIn(time.Time{}, since) {
+		intactOnDisk := m.disk == p.mount.Disk() && m.durable && !m.mayNeedRepair
+		if !intactOnDisk || m.failedOver() || m.moved || !m.acknowledgedIn(time.Time{}, since) {
 			continue
 		}
 		latestDue := m.acknowledged.Add(m.due.Sub(m.published))
