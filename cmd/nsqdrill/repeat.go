@@ -15,7 +15,9 @@ import (
 // not repeat an upgrade either, which needs a new cluster for each repetition.
 func (p *program) repeatNarrowMisses(ctx context.Context, t *runFlags, r *report.Report) error {
 	drills := r.NarrowMisses()
-	if len(drills) == 0 || !t.place.local() || t.opts.Custom != nil || t.place.olderBinDir != "" || ctx.Err() != nil {
+	userChoseFaults := !t.place.local() || t.opts.Custom != nil
+	upgrades := t.place.olderBinDir != ""
+	if len(drills) == 0 || userChoseFaults || upgrades || ctx.Err() != nil {
 		return nil
 	}
 	names := strings.Join(drills, ", ")

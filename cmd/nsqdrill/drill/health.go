@@ -100,7 +100,8 @@ func (h *health) voters(ctx context.Context) int {
 func (h *health) promoted(ctx context.Context, node string) bool {
 	all := len(h.env.Nodes())
 	c := h.ask(ctx)[node]
-	return c != nil && c.Ready && c.Role != "nonvoter" && c.Voters >= all && h.voters(ctx) >= all
+	votes := c != nil && c.Ready && c.Role != "nonvoter"
+	return votes && c.Voters >= all && h.voters(ctx) >= all
 }
 
 // await polls ok until it returns true, ctx is done or limit has passed. It reports whether ok

@@ -355,7 +355,7 @@ func (inj *injector) awaitRecovery() {
 // registrations, so that its effect is not attributed to the next drill. Upstream nsqlookupds lose
 // registrations at every restart, and nsqraft only in a rollback.
 func (inj *injector) awaitReconnections(d *Drill) {
-	if inj.stopped() || !inj.health.stock && !d.rollsBack() {
+	if inj.stopped() || (!inj.health.stock && !d.rollsBack()) {
 		return
 	}
 	var asked time.Time

@@ -88,7 +88,7 @@ func (n *containerNetwork) cut(to string, from map[string]effect) error {
 		wall = nil
 	}
 
-	if pid == 0 || wall == nil && len(from) == 0 {
+	if pid == 0 || (wall == nil && len(from) == 0) {
 		return nil
 	}
 	if wall == nil {

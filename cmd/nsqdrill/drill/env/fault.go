@@ -105,6 +105,8 @@ func (f Fault) check(nodes, nsqds []string) error {
 		}
 	}
 
+	needsAmount := slices.Contains([]Kind{Drain, Delay, SlowFsync, Throttle}, f.Kind) || f.ofClock()
+	needsPercent := f.Kind == Loss || f.Kind == Reorder || f.Kind == Throttle
 	switch {
 	case !slices.Contains(Kinds(), f.Kind):
 		return fmt.Errorf("unknown fault kind %q", f.Kind)
@@ -116,13 +118,13 @@ func (f Fault) check(nodes, nsqds []string) error {
 		return fmt.Errorf("%s: the targets must include all members", f)
 	case (f.Kind == Split || f.Kind == Recover) && len(f.Targets) >= len(nodes):
 		return fmt.Errorf("%s: at least one member must not be a target", f)
-	case (f.Kind == Drain || f.Kind == Delay || f.Kind == SlowFsync || f.Kind == Throttle || f.ofClock()) && f.Amount == 0:
+	case needsAmount && f.Amount == 0:
 		return fmt.Errorf("%s: requires a duration", f)
 	case f.Kind == Thin && f.Rate <= 0:
 		return fmt.Errorf("%s: requires a positive bit rate", f)
-	case f.Amount < 0 && !f.ofClock() || f.Jitter < 0:
+	case (f.Amount < 0 && !f.ofClock()) || f.Jitter < 0:
 		return fmt.Errorf("%s: the duration and jitter must not be negative", f)
-	case (f.Kind == Loss || f.Kind == Reorder || f.Kind == Throttle) && (f.Percent < 1 || f.Percent > 100):
+	case needsPercent && (f.Percent < 1 || f.Percent > 100):
 		return fmt.Errorf("%s: the percentage must be between 1 and 100, not %d", f, f.Percent)
 	}
 	return nil

@@ -253,7 +253,7 @@ func executes(pid int, function span) bool {
 			continue // the thread has exited
 		}
 		var pc int64
-		if _, err := fmt.Sscanf(fields[len(fields)-1], "0x%x", &pc); err != nil || function.from <= pc && pc < function.to {
+		if _, err := fmt.Sscanf(fields[len(fields)-1], "0x%x", &pc); err != nil || (function.from <= pc && pc < function.to) {
 			return true // also if the thread has not stopped yet
 		}
 	}

@@ -60,7 +60,7 @@ func (e *Processes) Unfinished(node string) (size int64) {
 // ignored.
 func bytesIn(dir string) (size int64) {
 	filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error { // after an error, the size is a lower bound
-		if errors.Is(err, fs.ErrNotExist) || err == nil && entry.IsDir() {
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && entry.IsDir()) {
 			return nil
 		}
 		if err != nil {

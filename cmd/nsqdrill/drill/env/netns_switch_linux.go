@@ -183,7 +183,7 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 
 // drops reports whether e blocks the given IPv4 packet.
 func (e effect) drops(packet []byte) bool {
-	return e.Cut || e.NoLarge && len(packet) >= largePacket || e.NoConnections && tcpDestination(packet) == raftPort
+	return e.Cut || (e.NoLarge && len(packet) >= largePacket) || (e.NoConnections && tcpDestination(packet) == raftPort)
 }
 
 // tcpDestination returns the destination port of an IPv4 packet, or 0 if it is not TCP.

@@ -182,7 +182,8 @@ func (e *evidence) checkStaysListed(t *topic, producer string, p *presence, firs
 		switch {
 		case l.Answer.shows(producer):
 			stale := time.Duration(l.Answer.StaleMS) * time.Millisecond
-			if !e.ours || first || stale >= 0 && l.Call-stale > p.from {
+			newerThanRegistration := stale >= 0 && l.Call-stale > p.from
+			if !e.ours || first || newerThanRegistration {
 				shownBy = min(shownBy, l.Return)
 			}
 			kept.seen++

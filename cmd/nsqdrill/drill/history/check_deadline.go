@@ -110,8 +110,9 @@ func (e *evidence) sessionLossTolerated(s *session, b time.Duration) bool {
 // The machine was paused, or writes had stopped (see stopped). Packet reordering and clock
 // jumps do not count.
 func (e *evidence) delays(node string, a, b time.Duration) bool {
-	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) ||
-		e.elections(a, b) > 0 || e.writesStopped(a, b)
+	memberIsSlow := e.hampered[node].overlap(a, b)
+	leaderIsSlow := e.loses.overlap(a, b) || e.slowed.overlap(a, b)
+	return memberIsSlow || leaderIsSlow || e.elections(a, b) > 0 || e.writesStopped(a, b)
 }
 
 // writesStopped reports whether the time from a to b overlaps a write outage that lasted at least

@@ -393,7 +393,9 @@ func (e *evidence) draw(t *task, f *finding) {
 // fileSafe replaces the characters of name that are unsafe in a file name with '_'.
 func fileSafe(name string) string {
 	return strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_' {
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		digit := r >= '0' && r <= '9'
+		if letter || digit || strings.ContainsRune(".-_", r) {
 			return r
 		}
 		return '_'

@@ -24,7 +24,7 @@ func (e *evidence) connected(ep *episode) []string {
 // eachMember checks that no member of a connected majority goes longer than limit without an
 // acknowledged write, or without a consistent read. The write outage of a drill does not show
 // this, because a write on any surviving member ends it.
-func (e *evidence) eachMember(name string, limit time.Duration, times []int, episodes []*episode) *finding {
+func (e *evidence) eachMember(name string, limit time.Duration, episodes []measuredEpisode) *finding {
 	each := newFinding("drill/"+name+"/members", false, "Each member of a connected majority commits writes and serves consistent reads.")
 	services := []struct {
 		name string
@@ -35,13 +35,12 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 	}
 
 	var outages spread
-	for _, i := range times {
-		ep := episodes[i]
+	for _, ep := range episodes {
 		if !ep.verified || ep.end == 0 {
 			each.markInconclusive("%s had no observable effect, or was not undone", ep)
 			continue
 		}
-		for _, node := range e.connected(ep) {
+		for _, node := range e.connected(ep.episode) {
 			for _, service := range services {
 				gaps, tried := e.withoutSuccess(interval{ep.begin, ep.end}, func(op *Op) bool { return op.Node == node && service.is(op) })
 				if tried == 0 {
@@ -64,7 +63,7 @@ func (e *evidence) eachMember(name string, limit time.Duration, times []int, epi
 	}
 
 	each.Observed = outages.String()
-	each.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
+	each.setEvidence("ran %s%s", numbered(len(episodes), "time"), e.pauseNote())
 	e.setBound(each, true, bound(limit))
 	return each
 }

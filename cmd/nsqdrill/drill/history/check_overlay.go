@@ -19,7 +19,7 @@ func checkOverlay(e *evidence) []*finding {
 	unmarked := newFinding("overlay/consistent-unmarked", true, "A consistent lookup never contains uncommitted state.")
 	all := []*finding{visible, kept, genuine, committed, unmarked}
 
-	if !slices.ContainsFunc(e.run.Ops, func(op Op) bool { return op.Pending || op.Answer != nil && op.Answer.Uncommitted }) {
+	if !slices.ContainsFunc(e.run.Ops, func(op Op) bool { return op.Pending || (op.Answer != nil && op.Answer.Uncommitted) }) {
 		for _, f := range all {
 			f.untested = "no member answered with PENDING or with uncommitted state"
 		}
@@ -31,7 +31,7 @@ func checkOverlay(e *evidence) []*finding {
 			for i, p := range ps {
 				// After an OK, a lagging member may still show an earlier registration and its removal.
 				first := !slices.ContainsFunc(ps[:i], func(q *presence) bool { return q.session.node == p.session.node })
-				if !p.again && (p.register.Pending || first && p.register.Outcome == Done) {
+				if !p.again && (p.register.Pending || (first && p.register.Outcome == Done)) {
 					e.listedWhileConnected(t, p, visible, kept)
 				}
 				if !p.again && p.register.Pending {
@@ -172,18 +172,20 @@ func nothingInvented(t *topic, f *finding) {
 	}
 }
 
-// marks checks which answers carry X-Nsq-Uncommitted. A member that marked all its default
-// answers would escape reads/equal-index, so each must stop after the last fault.
+// marks checks which answers carry X-Nsq-Uncommitted. No consistent answer may. A member that marked
+// all its default answers would escape reads/equal-index, so each must stop after the last fault.
 func (e *evidence) marks(unmarked, committed *finding) {
-	healed := time.Duration(0)
+	healed := time.Duration(0) // never if a fault did not heal; no default lookup is checked then
 	for i := range e.run.Faults {
 		healed = max(healed, e.run.Faults[i].lasted().to)
 	}
 
-	last, emptied := make(map[string]time.Duration), make(map[string]bool)
+	// By member, for the default lookups after healed. One unmarked answer shows that the overlay emptied.
+	last := make(map[string]time.Duration)
+	emptied := make(map[string]bool)
 	for i := range e.run.Ops {
 		switch l := &e.run.Ops[i]; {
-		case l.Answer == nil:
+		case l.Answer == nil: // not an answered lookup
 		case l.Consistent:
 			unmarked.seen++
 			if l.Answer.Uncommitted {
@@ -196,7 +198,10 @@ func (e *evidence) marks(unmarked, committed *finding) {
 	}
 
 	for _, node := range e.run.Header.Nodes {
-		if deadline := e.afterStalls(max(healed, e.confirmedBy(node)), sessionEndDeadline); !emptied[node] && last[node] > deadline {
+		// The overlay may keep a session until its nsqd's next command, and cannot commit during a write outage.
+		deadline := e.afterStalls(max(healed, e.confirmedBy(node)), sessionEndDeadline)
+		observedAfterDeadline := last[node] > deadline
+		if observedAfterDeadline && !emptied[node] {
 			committed.exceed(!e.overdue(deadline, last[node]), e.starvedChange(deadline, last[node]),
 				"overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state",
 				node, seconds(healed), seconds(last[node]))
@@ -221,7 +226,9 @@ func (e *evidence) confirmedBy(node string) (by time.Duration) {
 		dropped := away.to-away.from > e.run.Header.Grace-earlyGrace
 		for i := 0; i < len(e.run.Ops) && !dropped; i++ {
 			op := &e.run.Ops[i]
-			dropped = op.Kind == Ping && op.Node != node && op.Call <= away.to && op.Return >= away.from && connected(op)
+			pingsAnotherMember := op.Kind == Ping && op.Node != node
+			whileAway := op.Call <= away.to && op.Return >= away.from
+			dropped = pingsAnotherMember && whileAway && connected(op)
 		}
 		if dropped {
 			by = min(away.to, never-pingInterval) + pingInterval

@@ -106,9 +106,16 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		}
 
 		heard := time.Duration(l.Answer.ContactMS) * time.Millisecond
-		if heard >= 0 && heard <= contact && l.Answer.KnownLeader && since > replication+tolerance &&
-			!e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return) && !e.loses.overlap(l.Call-2*Aftermath, l.Return) &&
-			(shown || !e.leaderOut(interval{l.Call - heard, l.Return})) {
+		inContact := heard >= 0 && heard <= contact && l.Answer.KnownLeader
+		if !inContact || since <= replication+tolerance {
+			continue
+		}
+		mayCatchUp := e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return)
+		mayAwaitRetransmission := e.loses.overlap(l.Call-2*Aftermath, l.Return)
+		if mayCatchUp || mayAwaitRetransmission {
+			continue
+		}
+		if shown || !e.leaderOut(interval{l.Call - heard, l.Return}) {
 			fresh.seen++
 			if !shown {
 				oldest.add(since)

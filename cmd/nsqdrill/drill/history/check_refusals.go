@@ -55,7 +55,7 @@ func checkRefusals(e *evidence) []*finding {
 
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
-		if storms.overlap(op.Call, op.Return) || h.Interrupted && op.Return >= h.Length-reconnected {
+		if storms.overlap(op.Call, op.Return) || (h.Interrupted && op.Return >= h.Length-reconnected) {
 			continue
 		}
 		c, checked := e.classify(op, exempt[op.Node])
@@ -173,8 +173,9 @@ func (e *evidence) quorumCause(op *Op) cause {
 // discarded, writes had stopped or the leader changed.
 func (e *evidence) lossCause(s *session, t time.Duration) cause {
 	from := min(s.lastDone, max(0, t-2*deadline))
-	if s.late || s.waited >= closesAfter || s.rejected <= t ||
-		e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
+	delayed := s.late || s.waited >= closesAfter
+	discarded := s.rejected <= t
+	if delayed || discarded || e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
 		return tolerated
 	}
 	return dropped

@@ -55,7 +55,9 @@ func (e *evidence) effectsOf(f *Fault) (effects []string) {
 
 	for _, node := range f.Targets() {
 		leaderless := func(s Sample) bool {
-			return s.Node == node && f.lasts(s.At) && s.Answered && s.Leader == "" && e.starvedElection(s.At) == nil
+			ofTargetDuringFault := s.Node == node && f.lasts(s.At)
+			reportsNoLeader := s.Answered && s.Leader == ""
+			return ofTargetDuringFault && reportsNoLeader && e.starvedElection(s.At) == nil
 		}
 		if e.ours && slices.ContainsFunc(e.run.Samples, leaderless) {
 			effects = append(effects, node+" had no leader")

@@ -163,7 +163,7 @@ var hides = map[string]bool{"unreach": true, "loss": true}
 // stopsPart reports whether f keeps its targets, or the targets that exited because of it, from
 // taking part in the cluster.
 func (f *Fault) stopsPart() bool {
-	return takesDown[f.Kind] && f.Kind != "unreach" || cutsOff[f.Kind] || f.Ended != ""
+	return (takesDown[f.Kind] && f.Kind != "unreach") || cutsOff[f.Kind] || f.Ended != ""
 }
 
 // storm is the kind of a reconnect storm, in which many clients connect at once. It is recorded
@@ -350,7 +350,9 @@ func (e *evidence) readLookup(t *topic, op *Op) {
 	}
 }
 
-func (e *evidence) readSession(op *Op, of func(string) *topic) {
+// readSession adds op to its session, which it creates at the session's first call. It also adds a
+// registration or its removal to its topic, which topicOf returns or creates.
+func (e *evidence) readSession(op *Op, topicOf func(string) *topic) {
 	s := e.sessions[op.Session]
 	if s == nil {
 		s = &session{id: op.Session, node: op.Node, producer: op.Producer, topics: make(map[string]bool), first: op.Call, rejected: never}
@@ -359,13 +361,13 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 
 	switch op.Kind {
 	case Disconnect, Vanish, Lost:
-		if s.end == nil {
+		if s.end == nil { // operations are sorted by Call, so this is the earliest end
 			s.end = op
 		}
 		return
 	case Register, Unregister:
-		t := of(op.Topic)
-		if op.Outcome == Refused {
+		t := topicOf(op.Topic)
+		if op.Outcome == Refused { // it had no effect, so it is no write of the topic
 			if op.Kind == Register {
 				t.refused[op.Producer] = true
 			}
@@ -373,7 +375,7 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 		}
 		t.ops = append(t.ops, op)
 		s.topics[op.Topic] = true
-		if op.Outcome == Done {
+		if op.Outcome == Done { // an OK also acknowledges the session's earlier PENDING commands
 			s.uncommitted = nil
 		} else if op.Kind == Register && op.Pending {
 			s.uncommitted = append(s.uncommitted, op)
@@ -383,9 +385,12 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 	if s.producer == "" {
 		s.producer = op.Producer
 	}
+
+	// Record what can explain a later loss of the session; see lossCause and sessionLossTolerated.
 	switch {
 	case op.accepted():
-		s.lastDone, s.late = max(s.lastDone, op.Call), op.Return-op.Call >= deadline
+		s.lastDone = max(s.lastDone, op.Call)
+		s.late = op.Return-op.Call >= deadline
 	case op.Outcome == Unknown:
 		s.waited = max(s.waited, op.Return-op.Call)
 	}

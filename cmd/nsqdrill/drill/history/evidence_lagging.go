@@ -54,5 +54,7 @@ func (lag *lagEvidence) explains(l *Op) bool {
 		return false
 	}
 	known, deleted := lag.known[memberTopic{l.Node, l.Topic}], lag.deleted[l.Topic]
-	return known == nil || known.Return >= l.Call || ephemeral(l.Topic) || deleted != nil && deleted.Call <= l.Return
+	knewTopic := known != nil && known.Return < l.Call
+	mayBeRemoved := ephemeral(l.Topic) || (deleted != nil && deleted.Call <= l.Return)
+	return !knewTopic || mayBeRemoved
 }

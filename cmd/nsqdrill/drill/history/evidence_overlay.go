@@ -20,7 +20,7 @@ func (e *evidence) rejectedFrom(t *topic, op *Op) time.Duration {
 
 // deletes reports whether op deletes a name that other, a write to the same topic, creates.
 func (op *Op) deletes(other *Op) bool {
-	return op.Kind == DeleteTopic || op.Kind == DeleteChannel && op.Channel == other.Channel
+	return op.Kind == DeleteTopic || (op.Kind == DeleteChannel && op.Channel == other.Channel)
 }
 
 // appliedBefore returns a time such that op's member had applied all writes acknowledged before it

@@ -209,7 +209,7 @@ func (e *evidence) replaced(p *presence, ps presences) time.Duration {
 		if s.first >= until { // it cannot improve on the time already found
 			continue
 		}
-		if s.first <= p.begin || s == p.session || !e.hit[p.session.node].overlap(p.begin, s.first) && s.node != p.session.node {
+		if s.first <= p.begin || s == p.session || (!e.hit[p.session.node].overlap(p.begin, s.first) && s.node != p.session.node) {
 			continue
 		}
 		from := s.first

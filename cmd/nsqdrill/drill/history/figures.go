@@ -209,7 +209,7 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 	var failing lookupStreaks
 	for _, op := range within(c.lookups, ep.begin, over) {
 		restarting := e.forcing.overlap(op.Call, op.Return)
-		if !survives[op.Node] || !restarting && !e.reachable(op.Node, op.Call, op.Return) {
+		if !survives[op.Node] || (!restarting && !e.reachable(op.Node, op.Call, op.Return)) {
 			continue
 		}
 		fig.Lookups++
@@ -314,7 +314,7 @@ func tryingSince(tried []*Op, from, to time.Duration) time.Duration {
 	since := never
 	for _, op := range tried[i:] {
 		switch {
-		case op.Call >= to || since < never && op.Call > since:
+		case op.Call >= to || (since < never && op.Call > since):
 			return since
 		case op.Return > from:
 			since = min(since, max(op.Call, from))

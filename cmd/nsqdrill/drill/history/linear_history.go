@@ -123,7 +123,8 @@ func (h *linearHistory) add(in *step, call, ret time.Duration) {
 // members may disagree until it has expired on all of them.
 func (h *linearHistory) endTombstone(e *evidence, in *step) {
 	life := e.run.Header.Tombstone
-	if life == 0 || in.op.Call+life-time.Second > e.run.Header.Length && e.run.Header.Length > 0 {
+	outlastsRun := e.run.Header.Length > 0 && in.op.Call+life-time.Second > e.run.Header.Length
+	if life == 0 || outlastsRun {
 		return
 	}
 	to := returned(in.op)

@@ -125,9 +125,11 @@ func (f *finder) about(sentence string, cluster bool) *excerpt {
 	var writes, lookups []*history.Op
 	for i := range f.run.Ops {
 		op := &f.run.Ops[i]
+		atOtherNode := len(m.nodes) > 0 && !slices.Contains(m.nodes, op.Node)
+		inOtherMode := m.consistent && !op.Consistent
 		switch {
 		case !m.concerns(op):
-		case op.Kind == history.Lookup && (len(m.nodes) > 0 && !slices.Contains(m.nodes, op.Node) || m.consistent && !op.Consistent):
+		case op.Kind == history.Lookup && (atOtherNode || inOtherMode):
 		case op.Kind == history.Lookup:
 			lookups = append(lookups, op)
 		default:

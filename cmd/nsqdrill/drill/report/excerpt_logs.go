@@ -136,7 +136,8 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 			d := distance(t)
 			names := slices.ContainsFunc(names, func(name string) bool { return bytes.Contains(text, []byte(name)) })
 			client := slices.ContainsFunc(ofClients, func(word []byte) bool { return bytes.Contains(text, word) })
-			if !ok || d > mentionedLogWindow || !names && (client || d > otherLogWindow) {
+			relevant := names || (!client && d <= otherLogWindow)
+			if !ok || d > mentionedLogWindow || !relevant {
 				continue
 			}
 			_, rest, _ := strings.Cut(string(text), "] ")

@@ -70,7 +70,8 @@ func presences(run *history.Run) *presence {
 // within the fault. Counting the resulting omissions would make a comparison depend on chance.
 func unreachable(run *history.Run, op *history.Op) bool {
 	return slices.ContainsFunc(run.Faults, func(f history.Fault) bool {
-		return f.Kind == "unreach" && slices.Contains(f.Targets(), op.Node) && f.Begin <= op.Return && (f.End == 0 || op.Call <= f.End)
+		overlaps := f.Begin <= op.Return && (f.End == 0 || op.Call <= f.End)
+		return f.Kind == "unreach" && overlaps && slices.Contains(f.Targets(), op.Node)
 	})
 }
 
@@ -115,7 +116,7 @@ func (p *presence) take(op *history.Op) {
 			}
 		}
 	case history.Register:
-		if op.Outcome != history.Done && !op.Pending || p.tombs[[2]string{op.Topic, op.Producer}] {
+		if (op.Outcome != history.Done && !op.Pending) || p.tombs[[2]string{op.Topic, op.Producer}] {
 			return
 		}
 		s := registrationKey{op.Topic, op.Producer, op.Node}
@@ -202,7 +203,9 @@ func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing
 	since := make(map[place]time.Duration)
 	for i := range run.Ops {
 		op := &run.Ops[i]
-		if op.Kind != history.Lookup || op.Consistent || op.Outcome != history.Done || op.Answer == nil || isStale(op) || down.during(op) {
+		defaultLookup := op.Kind == history.Lookup && !op.Consistent
+		answered := op.Outcome == history.Done && op.Answer != nil
+		if !defaultLookup || !answered || isStale(op) || down.during(op) {
 			continue
 		}
 		at := place{op.Topic, op.Node}

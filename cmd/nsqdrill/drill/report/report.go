@@ -48,7 +48,10 @@ func (r *Report) ExitCode() int {
 	undecided := false // a safety invariant, or the recovery from a fault, is inconclusive
 	for _, c := range r.Claims {
 		count[c.Status]++
-		undecided = undecided || (c.Safety || c.ID == "faults/healed") && c.Status == history.Inconclusive && !starved(c)
+		essential := c.Safety || c.ID == "faults/healed"
+		if essential && c.Status == history.Inconclusive && !starved(c) {
+			undecided = true
+		}
 	}
 	switch {
 	case count[history.Violated] > 0:

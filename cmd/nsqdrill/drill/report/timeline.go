@@ -188,7 +188,8 @@ func (t *timeline) named() (all []label, rows int) {
 	last := ""
 	for _, ep := range t.episodes {
 		begin := dur(ep.Begin)
-		if begin > t.to || ep.Healed > 0 && dur(ep.Healed) < t.from || ep.Drill == last {
+		outside := begin > t.to || (ep.Healed > 0 && dur(ep.Healed) < t.from)
+		if outside || ep.Drill == last {
 			continue
 		}
 		last = ep.Drill
