@@ -23,7 +23,8 @@ func (p *program) repeatNarrowMisses(ctx context.Context, t *runFlags, r *report
 	names := strings.Join(drills, ", ")
 	p.say(fmt.Sprintf("a time bound was missed narrowly or on a busy machine; repeating %s %d times", names, report.Repetitions))
 	again := *t
-	again.opts.Drills, again.opts.Times = drills, report.Repetitions
+	again.opts.Drills = drills
+	again.opts.Times = report.Repetitions
 	dir := filepath.Join(t.out, report.RepetitionDir)
 	repetition, err := p.runOnCluster(ctx, &again, dir, false, nil)
 	if err == nil {

@@ -231,12 +231,17 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 
 	opts := t.opts
 	opts.Copies = t.place.copies && t.place.local()
-	opts.Dir, opts.Stock, opts.GoesOn, opts.Screen = dir, stock, t.place.external(), p.stderr
+	opts.Dir = dir
+	opts.Stock = stock
+	opts.GoesOn = t.place.external()
+	opts.Screen = p.stderr
 	if f, ok := p.stderr.(*os.File); ok {
 		opts.Terminal = term.IsTerminal(int(f.Fd()))
 	}
 	opts.Watch = opts.GoesOn && !t.place.consent
-	opts.Load.Grace, opts.Load.Tombstone, opts.Like = t.place.grace, t.place.tombstone, like
+	opts.Load.Grace = t.place.grace
+	opts.Load.Tombstone = t.place.tombstone
+	opts.Like = like
 	opts.Header = p.header(t, dir, fsync)
 	opts.Runnable = runnable
 
@@ -251,7 +256,8 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 			err = nil // the error only reports the interrupt
 		}
 		p.interrupted(err)
-		ctx, limits.Total = context.WithoutCancel(ctx), interruptedCheckLimit
+		ctx = context.WithoutCancel(ctx)
+		limits.Total = interruptedCheckLimit
 	}
 	fmt.Fprintln(p.stderr, "checking the recorded history")
 	return checkRun(ctx, run, dir, limits, err), nil

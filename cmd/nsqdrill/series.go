@@ -26,7 +26,8 @@ func (p *program) runSeries(ctx context.Context, t *runFlags) (*report.Report, e
 	digits := len(fmt.Sprint(t.opts.Times))
 	for i := 0; i < t.opts.Times && ctx.Err() == nil; i++ {
 		one := *t
-		one.opts.Times, one.opts.Seed = 1, t.opts.Seed+uint64(i)
+		one.opts.Times = 1
+		one.opts.Seed = t.opts.Seed + uint64(i)
 		dir := filepath.Join(t.out, fmt.Sprintf("upgrade-%0*d", digits, i+1))
 		fmt.Fprintf(p.stderr, "upgrade %d of %d: starting a new cluster with the older version\n", i+1, t.opts.Times)
 		r, err := p.runOnCluster(ctx, &one, dir, false, nil)

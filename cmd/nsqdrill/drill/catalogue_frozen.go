@@ -19,7 +19,8 @@ const (
 // frozenNSQD pauses the first nsqd of a topic, and measures how soon each member lists it last.
 // go-nsq connects in the listed order, and waits a minute for a frozen nsqd.
 func frozenNSQD(inj *injector) {
-	topic, nsqds := inj.load.NewTopic(), names(inj.env.NSQDs())
+	topic := inj.load.NewTopic()
+	nsqds := names(inj.env.NSQDs())
 	first, address := inj.createOnEach(nsqds, topic)
 	x := inj.begin(env.Fault{Kind: env.Pause}, first)
 	frozen, cancel := context.WithTimeout(inj.ctx, frozenAtMost)
@@ -51,7 +52,8 @@ func (inj *injector) createOnEach(nsqds []string, topic string) (first, address 
 			return inj.load.AwaitProducers(limited, inj.nodes()[0], topic, func(listed []string) bool {
 				i := slices.IndexFunc(listed, func(a string) bool { return byAddress[a] == "" })
 				if i >= 0 {
-					byAddress[listed[i]], address = nsqd, listed[0]
+					byAddress[listed[i]] = nsqd
+					address = listed[0]
 				}
 				return i >= 0
 			})

@@ -22,7 +22,8 @@ func lateClock(inj *injector) {
 // deletedTopics removes an nsqd's topics while one of its members is down. It deletes one
 // topic immediately and one later; the rest are unregistered when the nsqd stops.
 func deletedTopics(inj *injector) {
-	node, nsqd := inj.follower(), inj.nsqd()
+	node := inj.follower()
+	nsqd := inj.nsqd()
 	var topics []string
 	inj.do(func(ctx context.Context) (err error) {
 		topics, err = inj.load.MakeTopics(ctx, nsqd, 4)

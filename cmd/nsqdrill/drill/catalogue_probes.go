@@ -116,7 +116,8 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 			p.await("running nsqd listed after the restart", x.record.End, serveStaleAfter+discoverWithin, known, anyProducer)
 		}
 
-		fresh, begin := inj.load.NewTopic(), inj.rec.Now()
+		fresh := inj.load.NewTopic()
+		begin := inj.rec.Now()
 		inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, fresh) })
 		p.await("new topic listed", begin, discoverWithin, fresh, anyProducer)
 
@@ -147,7 +148,9 @@ func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
 func singleAddress(inj *injector) {
 	inj.hold(learnMembersWithin) // a member may have joined just before the drill
 	leader, others := inj.leaderAndOthers()
-	nsqd, known, fresh := inj.nsqd(), inj.load.NewTopic(), inj.load.NewTopic()
+	nsqd := inj.nsqd()
+	known := inj.load.NewTopic()
+	fresh := inj.load.NewTopic()
 	defer func() { inj.err = errors.Join(inj.err, inj.load.SetLookupds(inj.ctx, nsqd, inj.nodes()...)) }()
 	inj.do(func(ctx context.Context) error { return inj.load.SetLookupds(ctx, nsqd, others[0]) })
 	inj.do(func(ctx context.Context) error { return inj.load.CreateTopic(ctx, nsqd, known) })
@@ -206,7 +209,8 @@ func poisonMessage(inj *injector) {
 		probe, err := inj.load.Poison(ctx, nsqd)
 		x.record.End = inj.rec.Now()
 		if err == nil {
-			x.record.Verified, x.record.Probes = true, []history.Probe{probe}
+			x.record.Verified = true
+			x.record.Probes = []history.Probe{probe}
 		}
 		inj.rec.Fault(x.record)
 		return err

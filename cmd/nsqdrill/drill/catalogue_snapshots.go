@@ -141,7 +141,8 @@ func interruptedSnapshot(inj *injector) {
 	dead := inj.begin(env.Fault{Kind: env.Kill}, node)
 	defer inj.compactLogs(defaultCrowd, node)()
 
-	leader, links := inj.leader(), inj.env.(localCluster)
+	leader := inj.leader()
+	links := inj.env.(localCluster)
 	before := links.BytesSent(leader, node)
 	inj.end(dead)
 	inj.await("the leader to send a snapshot", func(context.Context) bool {

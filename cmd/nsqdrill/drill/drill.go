@@ -76,7 +76,8 @@ var ErrLeft = errors.New("cleanup failed")
 // undoes all faults before returning, even if ctx is canceled. If the run ends early, Run
 // returns the partial history with the error, and the header records the reason.
 func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
-	o.Load.Seed, o.Load.Stock = o.Seed, o.Stock
+	o.Load.Seed = o.Seed
+	o.Load.Stock = o.Stock
 	if o.Watch {
 		o.Load.Sessions, o.Load.Unique, o.Load.Mutators, o.Load.Messages = -1, -1, -1, -1
 	}
@@ -250,7 +251,9 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return err
 	})
 	stopContention()
-	head.Runnable, head.Ran, head.Starts = meanRunnable(), inj.ran, inj.starts
+	head.Runnable = meanRunnable()
+	head.Ran = inj.ran
+	head.Starts = inj.starts
 
 	if o.GoesOn && !o.Watch {
 		runErr = errors.Join(runErr, inj.cleanUp(ctx, problems))
@@ -264,10 +267,16 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	if len(o.Drills) > 0 {
 		o.Profile = "" // the drills were selected by name
 	}
-	head.Seed, head.Profile, head.Env, head.Skipped = o.Seed, o.Profile, e.Name(), p.skipped
-	head.Failed, head.Copies = inj.failed, o.Copies
+	head.Seed = o.Seed
+	head.Profile = o.Profile
+	head.Env = e.Name()
+	head.Skipped = p.skipped
+	head.Failed = inj.failed
+	head.Copies = o.Copies
 	head.Against = map[bool]string{false: "ours", true: "stock"}[o.Stock]
-	head.Nodes, head.NSQDs, head.Length = names(e.Nodes()), names(e.NSQDs()), rec.Now()
+	head.Nodes = names(e.Nodes())
+	head.NSQDs = names(e.NSQDs())
+	head.Length = rec.Now()
 
 	run, err := rec.Close(head)
 	return run, errors.Join(runErr, err)
@@ -356,7 +365,8 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 func runDrills(ctx context.Context, p *plan, rng *rand.Rand, inj *injector, after func()) error {
 	inj.hold(warmUp)
 	for d := p.next(); d != nil && !inj.stopped(); d = p.next() {
-		inj.drill, inj.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
+		inj.drill = d.Name
+		inj.rng = rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		inj.screen.drill(d)
 		inj.ran[d.Name]++
 		inj.starts = append(inj.starts, history.Start{Drill: d.Name, At: inj.rec.Now()})

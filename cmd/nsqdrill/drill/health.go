@@ -148,7 +148,8 @@ func (h *health) healthy(ctx context.Context) bool {
 
 // membersHealthy is like healthy, but ignores the nsqds.
 func (h *health) membersHealthy(ctx context.Context) bool {
-	leader, committed := "", uint64(0)
+	leader := ""
+	committed := uint64(0)
 	for _, c := range h.ask(ctx) {
 		switch {
 		case c == nil || !c.Ready || !c.Whole() || c.Voters < len(h.env.Nodes()):
@@ -156,7 +157,8 @@ func (h *health) membersHealthy(ctx context.Context) bool {
 		case leader != "" && c.Leader != leader:
 			return false
 		}
-		leader, committed = c.Leader, max(committed, c.CommitIndex)
+		leader = c.Leader
+		committed = max(committed, c.CommitIndex)
 	}
 	return h.awaitApplied(ctx, committed)
 }

@@ -154,7 +154,8 @@ func (inj *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	inj.screen.begins(x.record)
 
 	verified, err := inj.env.Begin(inj.ctx, f)
-	x.record.Began, x.record.Verified = inj.rec.Now(), verified
+	x.record.Began = inj.rec.Now()
+	x.record.Verified = verified
 	if err != nil {
 		x.record.Note = err.Error()
 		inj.err = fmt.Errorf("%s %s: %w", f.Kind, x.record.Target, err)
@@ -278,7 +279,9 @@ func (inj *injector) hold(d time.Duration) {
 // awaitStableLeader waits until one member has been the leader for d without interruption. It gives up
 // after a minute.
 func (inj *injector) awaitStableLeader(d time.Duration) {
-	begun, since, term := time.Now(), time.Now(), uint64(0)
+	begun := time.Now()
+	since := time.Now()
+	term := uint64(0)
 	for time.Since(since) < d && time.Since(begun) < time.Minute && !inj.stopped() {
 		if _, now := inj.health.leads(inj.ctx); now != term || now == 0 {
 			since, term = time.Now(), now
@@ -386,7 +389,8 @@ func (inj *injector) undo(ctx context.Context) error {
 	err := inj.env.Heal(ctx)
 	inj.undoFailed = err != nil
 	for _, x := range inj.open {
-		x.record.End, x.record.Ended = now, inj.ended(x)
+		x.record.End = now
+		x.record.Ended = inj.ended(x)
 		inj.rec.Fault(x.record)
 	}
 	inj.done = append(inj.done, inj.open...)

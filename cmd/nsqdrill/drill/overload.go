@@ -24,7 +24,8 @@ func sampleRunnable(runnable func() int) (mean func() float64) {
 	ctx, stop := context.WithCancel(context.Background())
 	result := make(chan float64)
 	go func() {
-		sum, samples := runnable(), 1
+		sum := runnable()
+		samples := 1
 		for ; ctxtime.Sleep(ctx, runnableInterval); samples++ {
 			sum += runnable()
 		}

@@ -87,7 +87,8 @@ func (s *screen) write(text string, over bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	stamp, width := fmt.Sprintf("%7.1fs  ", s.rec.Now().Seconds()), wrap.Width(s.out)
+	stamp := fmt.Sprintf("%7.1fs  ", s.rec.Now().Seconds())
+	width := wrap.Width(s.out)
 	if over && width > 0 {
 		text = firstClauses(text, width-len(stamp)) // only one row of the terminal can be overwritten
 	}

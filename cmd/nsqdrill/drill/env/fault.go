@@ -151,7 +151,9 @@ func (f Fault) betweenNodes() bool {
 // every effect was verified. If any call fails, each undoes the others. The undo returned with
 // an error is nil unless that cleanup failed too; the caller must then keep it.
 func each(ctx context.Context, targets []string, do func(target string) (undo, bool, error)) (undo, bool, error) {
-	undos, seen, errs := make([]undo, len(targets)), make([]bool, len(targets)), make([]error, len(targets))
+	undos := make([]undo, len(targets))
+	seen := make([]bool, len(targets))
+	errs := make([]error, len(targets))
 	var wg sync.WaitGroup
 	for i, t := range targets {
 		wg.Go(func() { undos[i], seen[i], errs[i] = do(t) })

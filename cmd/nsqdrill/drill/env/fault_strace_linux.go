@@ -68,7 +68,8 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 		return nil, false, err
 	}
 
-	shown, over := make(chan struct{}), make(chan string, 1)
+	shown := make(chan struct{})
+	over := make(chan string, 1)
 	go func() { over <- m.listen(out, shown) }()
 	end := func(context.Context) error {
 		cmd.Process.Signal(syscall.SIGTERM) // fails if strace exited with the traced process

@@ -50,7 +50,8 @@ func newGuardian(dir string) (*guardian, error) {
 		return nil, err
 	}
 	defer r.Close()
-	g.cmd.Stdin, g.input = r, w
+	g.cmd.Stdin = r
+	g.input = w
 	if err := g.cmd.Start(); err != nil {
 		w.Close()
 		return nil, fmt.Errorf("start the cleanup watchdog: %w", err)

@@ -145,7 +145,8 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 	now := time.Now()
 	s.mu.Lock()
 	p := path{from.name, to.name}
-	e, r := s.effects[p], s.of(p)
+	e := s.effects[p]
+	r := s.of(p)
 	r.sent++
 	f := frame{to: to, route: r, number: r.sent, due: now}
 
@@ -159,7 +160,8 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 		r.Lost++
 	default:
 		passes = true
-		f.due, f.late = f.due.Add(queued+e.late()), e.Delay > 0 || queued > 0
+		f.due = f.due.Add(queued + e.late())
+		f.late = e.Delay > 0 || queued > 0
 		if hit(e.Reorder) {
 			f.due = f.due.Add(e.Behind)
 		} else if f.due.Before(r.due) {

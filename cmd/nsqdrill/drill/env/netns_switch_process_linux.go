@@ -110,7 +110,8 @@ func runSwitch(described string) error {
 
 // connect adds a port and takes ownership of tap. It must be called before start.
 func (s *switchProcess) connect(name string, mac net.HardwareAddr, tap *os.File) {
-	s.ports, s.taps = append(s.ports, switchPort{name, mac}), append(s.taps, tap)
+	s.ports = append(s.ports, switchPort{name, mac})
+	s.taps = append(s.taps, tap)
 }
 
 // start starts the switch process. It does nothing if there are no ports.
@@ -139,7 +140,9 @@ func (s *switchProcess) start() error {
 		own.Close()
 		return err
 	}
-	s.control, s.enc, s.dec = own, gob.NewEncoder(own), gob.NewDecoder(own)
+	s.control = own
+	s.enc = gob.NewEncoder(own)
+	s.dec = gob.NewDecoder(own)
 	s.closeTaps()
 
 	if _, err := s.ask(switchOrder{}); err != nil { // wait until it is forwarding

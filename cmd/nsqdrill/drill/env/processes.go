@@ -55,7 +55,8 @@ type Processes struct {
 // OpenProcesses starts a cluster on loopback. It does not wait until it is ready.
 func OpenProcesses(o ProcessesOptions) (*Processes, error) {
 	e, cfg := newProcesses("processes", o)
-	cfg.ClientProxies, cfg.FreePorts = true, true
+	cfg.ClientProxies = true
+	cfg.FreePorts = true
 	e.cluster = localcluster.New(cfg)
 	e.net = proxies{e.cluster, o.Stock}
 	return e, e.open()
@@ -279,7 +280,8 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 	}
 
 	return each(ctx, f.Targets, func(target string) (undo, bool, error) {
-		p, disk := e.cluster.Process(target), e.disks[target]
+		p := e.cluster.Process(target)
+		disk := e.disks[target]
 		switch f.Kind {
 		case Kill:
 			return e.kill(ctx, p)

@@ -151,7 +151,11 @@ func (f *finding) markInconclusive(format string, args ...any) {
 // onlyMeasure marks f as not tested for the given reason, and discards its violations.
 func (f *finding) onlyMeasure(why string) {
 	f.untested = why
-	f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
+	f.violations = 0
+	f.missed = 0
+	f.Violations = nil
+	f.late = nil
+	f.Narrow = false
 	f.starved, f.Starved = 0, nil
 }
 

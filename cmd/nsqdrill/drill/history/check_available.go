@@ -22,7 +22,10 @@ func checkAvailable(e *evidence) []*finding {
 
 	var longest lookupStreaks
 	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
-	failed, outages, unknown, lag := 0, 0, 0, newLagEvidence(e.run)
+	failed := 0
+	outages := 0
+	unknown := 0
+	lag := newLagEvidence(e.run)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if op.Kind != Lookup || op.Consistent || !e.reachable(op.Node, op.Call, op.Return) {
@@ -88,7 +91,8 @@ type lookupStreaks struct {
 // each streak, when the streak first exceeds maxLookupOutage.
 func (f *lookupStreaks) addFailure(op *Op) (since time.Duration, out bool) {
 	if f.since == nil {
-		f.since, f.reported = make(map[string]time.Duration), make(map[string]bool)
+		f.since = make(map[string]time.Duration)
+		f.reported = make(map[string]bool)
 	}
 	since, ok := f.since[op.Node]
 	if !ok {

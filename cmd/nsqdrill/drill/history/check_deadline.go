@@ -29,7 +29,8 @@ func checkDeadline(e *evidence) []*finding {
 	stays.Bound = "0 sessions"
 
 	var took spread
-	excused, sessions := 0, make(map[int64]bool)
+	excused := 0
+	sessions := make(map[int64]bool)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		switch op.Kind {

@@ -207,7 +207,8 @@ func (e *evidence) searchAll(ctx context.Context, tasks []*task) {
 // deadline because it makes the search much shorter.
 func (e *evidence) allowLateCommits(ctx context.Context, tasks []*task) {
 	lenient := *e
-	lenient.lateCommits, lenient.topics = true, nil
+	lenient.lateCommits = true
+	lenient.topics = nil
 	failed := make(map[string]*task)
 	for _, t := range tasks {
 		if t.result != notLinear || !slices.ContainsFunc(t.topic.ops, func(op *Op) bool { return op.Pending }) {
@@ -226,7 +227,8 @@ func (e *evidence) allowLateCommits(ctx context.Context, tasks []*task) {
 
 	for _, second := range again {
 		if t := failed[second.what]; second.result == linear {
-			t.result, t.late = notLinear, true
+			t.result = notLinear
+			t.late = true
 		} else {
 			*t = *second
 		}
@@ -363,7 +365,8 @@ func (e *evidence) shorten(ctx context.Context, t *task) {
 	limit := min(e.limits.Time, 10*time.Second)
 	few := shortest(ctx, t.model, t.calls, limit, e.limits.Memory)
 	if result, info := search(ctx, t.model, few, limit, e.limits.Memory); result == notLinear {
-		t.calls, t.info = few, info
+		t.calls = few
+		t.info = info
 	}
 }
 

@@ -113,7 +113,8 @@ func (e *evidence) expectCommit(f *finding, t *topic, op *Op, until time.Duratio
 
 // listedWhileConnected checks the default lookups at the member that accepted p.
 func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *finding) {
-	producer, shown := p.session.producer, never
+	producer := p.session.producer
+	shown := never
 	for _, l := range t.lookupsAfter(p.register, p.held) {
 		listed := l.Answer.shows(producer)
 		if shown < l.Call {

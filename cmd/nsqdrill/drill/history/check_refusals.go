@@ -46,7 +46,8 @@ func checkRefusals(e *evidence) []*finding {
 			"only timeouts are tolerated, and failed writes and consistent lookups while the quorum is not healthy.")
 	f.Bound = "0 refusals"
 
-	exempt, storms := e.rejectionAllowed(), e.storms()
+	exempt := e.rejectionAllowed()
+	storms := e.storms()
 	h := &e.run.Header
 	drops := make(map[string][]*Op) // by daemon
 	refuse := func(op *Op) {

@@ -90,7 +90,8 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 	slices.SortStableFunc(tries, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 
 	rows := make(map[[2]string]*failureStreak) // by member and producer; "": all producers
-	failed, longest := 0, time.Duration(0)
+	failed := 0
+	longest := time.Duration(0)
 	for _, op := range tries {
 		if closed[op.Node].overlap(op.Call, op.Return) {
 			continue

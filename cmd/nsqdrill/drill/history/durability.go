@@ -48,7 +48,8 @@ func (e *evidence) exposures(f *Fault, op *Op, held Held) []exposure {
 	if e.run.Header.Copies || !f.mayLoseMemory(op.Node, op.Call) {
 		return nil
 	}
-	d, disk := e.run.Header.Durability[op.Node], e.diskLoss(f, op, held)
+	d := e.run.Header.Durability[op.Node]
+	disk := e.diskLoss(f, op, held)
 	switch {
 	case d.Written && disk == "":
 		return nil

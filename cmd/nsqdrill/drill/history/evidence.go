@@ -219,7 +219,11 @@ func (e *evidence) readFaults() {
 		}
 	}
 
-	e.down, e.hit, e.out, e.hampered, e.hidden = mergeEach(down), mergeEach(hit), mergeEach(out), mergeEach(hampered), mergeEach(hidden)
+	e.down = mergeEach(down)
+	e.hit = mergeEach(hit)
+	e.out = mergeEach(out)
+	e.hampered = mergeEach(hampered)
+	e.hidden = mergeEach(hidden)
 	e.noQuorum = e.withoutQuorum(out)
 }
 

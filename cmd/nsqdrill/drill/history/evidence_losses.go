@@ -59,7 +59,8 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 		}
 
 		for _, x := range e.exposures(f, op, report) {
-			name, place := fmt.Sprintf("%s in fault %d", op.Node, f.ID), reportedPlace{held, x.from}
+			name := fmt.Sprintf("%s in fault %d", op.Node, f.ID)
+			place := reportedPlace{held, x.from}
 			switch {
 			case held != nil && op.Return < held.At-inTransit:
 				if l.attributed[place] == x.limit {

@@ -100,7 +100,8 @@ func (e *evidence) presences(t *topic) map[string]presences {
 				ends[p.session.id] = end
 			}
 			p.held = min(p.until, e.openUntil(p.session), e.nextRollback(p.begin))
-			p.until, p.gone = min(p.until, end.from), min(p.gone, end.to)
+			p.until = min(p.until, end.from)
+			p.gone = min(p.gone, end.to)
 			if left := p.session.end; left != nil && left.Kind == Disconnect && left.Outcome == Done {
 				p.removed = min(p.removed, left.Return)
 			}
@@ -142,7 +143,8 @@ func (e *evidence) tombstoned(ps presences, op *Op) presences {
 		}
 		if p.from < op.Call && op.Call < p.until && over < e.run.Header.Quiet {
 			later := *p
-			later.from, later.again = over, true
+			later.from = over
+			later.again = true
 			back = append(back, &later)
 		}
 		p.until = min(p.until, op.Call)
@@ -183,7 +185,8 @@ func (e *evidence) unregistered(ps presences, op *Op) {
 func (p *presence) endBy(op *Op) {
 	p.until = min(p.until, op.Call)
 	if op.Outcome == Done {
-		p.gone, p.removed = min(p.gone, op.Return), min(p.removed, op.Return)
+		p.gone = min(p.gone, op.Return)
+		p.removed = min(p.removed, op.Return)
 	}
 }
 

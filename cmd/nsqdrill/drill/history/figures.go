@@ -86,7 +86,8 @@ func (e *evidence) episodes() []*episode {
 	}
 
 	for i, ep := range all {
-		ep.end, ep.over = e.episodeEnd(ep), ep.healed
+		ep.end = e.episodeEnd(ep)
+		ep.over = ep.healed
 		if ep.over < never {
 			ep.over += Aftermath
 		}

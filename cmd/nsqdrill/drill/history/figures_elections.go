@@ -38,7 +38,8 @@ func ElectionTimes(run *Run) map[Sample]time.Duration {
 					times[s] = endOfLongestPause(acknowledged, interval{m.requested, s.At})
 				}
 			}
-			m.last, m.requested = s, m.ended
+			m.last = s
+			m.requested = m.ended
 		}
 		m.ended = s.At
 		members[s.Node] = m

@@ -192,7 +192,8 @@ func (s *topicState) clear() {
 // client that retries after a lost response learns that the call succeeded.
 func (s topicState) deleteChannel(in *step) (bool, topicState) {
 	c, node := uint8(1)<<in.channel, uint16(1)<<in.node
-	unknown, notFound := in.op.Outcome == Unknown, in.op.Status == 404
+	unknown := in.op.Outcome == Unknown
+	notFound := in.op.Status == 404
 	switch {
 	case s.channels&c != 0:
 		s.channels &^= c

@@ -18,8 +18,11 @@ func (e *evidence) reducePending(t *topic) (reduced []*Op) {
 	created := make(map[string]bool)
 	create := func(op Op, kind Kind, channel string) {
 		if deletions || !created[channel] {
-			op.Kind, op.Channel, op.Pending = kind, channel, false
-			created[channel], reduced = true, append(reduced, &op)
+			op.Kind = kind
+			op.Channel = channel
+			op.Pending = false
+			created[channel] = true
+			reduced = append(reduced, &op)
 		}
 	}
 

@@ -104,7 +104,8 @@ func read(r io.Reader) (*Run, error) {
 		case l.Fault != nil:
 			run.Faults = latest(run.Faults, *l.Fault)
 		case l.Header != nil:
-			run.Header, complete = *l.Header, true
+			run.Header = *l.Header
+			complete = true
 		}
 	}
 

@@ -69,7 +69,8 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 	defer f.Close()
 
 	r := bufio.NewReaderSize(f, 64<<10)
-	last, offset := "", int64(0)
+	last := ""
+	offset := int64(0)
 	for {
 		line, err := r.ReadSlice('\n')
 		begins := err == nil || errors.Is(err, io.EOF)

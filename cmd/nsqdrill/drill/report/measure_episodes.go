@@ -29,7 +29,8 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 
 	var targets []string
 	lasted := window{from: -1}
-	ended, healed := time.Duration(0), true
+	ended := time.Duration(0)
+	healed := true
 	for i := range c.run.Faults {
 		f := &c.run.Faults[i]
 		if !slices.Contains(fig.Faults, f.ID) {
@@ -41,17 +42,22 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 			}
 		}
 		if lasted.from < 0 {
-			lasted.from, ep.Kind, ep.OldLeader = f.Begin, f.Kind, f.OldLeader
+			lasted.from = f.Begin
+			ep.Kind = f.Kind
+			ep.OldLeader = f.OldLeader
 		}
 		ep.Verified = ep.Verified && f.Verified
 		ep.Note = cmp.Or(ep.Note, f.Note)
 		ep.NewLeaderName = cmp.Or(f.NewLeader, ep.NewLeaderName)
-		ended, lasted.to = max(ended, f.End), max(lasted.to, f.Healed)
+		ended = max(ended, f.End)
+		lasted.to = max(lasted.to, f.Healed)
 		healed = healed && f.Healed > 0
 	}
 
 	slices.Sort(targets)
-	ep.Target, ep.Begin, ep.End = strings.Join(targets, ","), sec(lasted.from), sec(ended)
+	ep.Target = strings.Join(targets, ",")
+	ep.Begin = sec(lasted.from)
+	ep.End = sec(ended)
 	if healed {
 		ep.Healed = sec(lasted.to)
 		lasted.to += history.Aftermath
@@ -171,8 +177,11 @@ func drillsOf(episodes []Episode) []Drill {
 			d.SessionsLost += ep.SessionsLost
 		}
 
-		d.WriteGap, d.NoLeader, d.NewLeader = spread(gaps), spread(none), spread(leaders)
-		d.Recovery, d.Healing = spread(recoveries), spread(healing)
+		d.WriteGap = spread(gaps)
+		d.NoLeader = spread(none)
+		d.NewLeader = spread(leaders)
+		d.Recovery = spread(recoveries)
+		d.Healing = spread(healing)
 		drills = append(drills, d)
 	}
 	slices.SortFunc(drills, func(a, b Drill) int { return strings.Compare(a.Name, b.Name) })

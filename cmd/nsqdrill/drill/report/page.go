@@ -115,9 +115,12 @@ func (r *Report) page() *page {
 	}
 
 	if b := r.Baseline; b != nil {
-		p.Stock, p.Compared, p.Caveats = r.stockFacts(), comparisons(j), caveats(j)
+		p.Stock = r.stockFacts()
+		p.Compared = comparisons(j)
+		p.Caveats = caveats(j)
 		p.Common = r.commonFacts()
-		p.Results, p.Comparison = j.Versus, r.versusSentence()
+		p.Results = j.Versus
+		p.Comparison = r.versusSentence()
 		p.StockLine = newScene(b.Run, j.Baseline.Episodes).timeline(window{0, b.Run.Header.Length})
 	}
 	return p

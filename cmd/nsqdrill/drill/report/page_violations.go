@@ -101,7 +101,8 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 	}
 
 	if s.finder == nil {
-		s.finder, s.drawn = newFinder(s.run, newNodeLogs(s.dir, s.run.Header.Started)), make(map[int]bool)
+		s.finder = newFinder(s.run, newNodeLogs(s.dir, s.run.Header.Started))
+		s.drawn = make(map[int]bool)
 	}
 	t.Excerpt = s.finder.about(text, cluster)
 	if t.Excerpt != nil {

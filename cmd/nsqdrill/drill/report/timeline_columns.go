@@ -80,7 +80,8 @@ func (s *scene) columns(w window) *columns {
 			c.received[p] += 1 / point.Seconds()
 		}
 
-		node, lists := c.nodes[op.Node], took[op.Node]
+		node := c.nodes[op.Node]
+		lists := took[op.Node]
 		if node == nil {
 			continue
 		}

@@ -28,7 +28,8 @@ func versus(r *Report, j *JSON) (all []Result) {
 			continue
 		}
 
-		s, name := j.Baseline.Drills[i], oneLine(d.Name)
+		s := j.Baseline.Drills[i]
+		name := oneLine(d.Name)
 		stockProbes := worstProbes(r.Baseline.Run, d.Name)
 		for _, p := range worstProbes(r.Run, d.Name) {
 			if k := indexOfProbe(stockProbes, p.Name); k >= 0 {

@@ -96,7 +96,8 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 		return nil
 	}
 
-	s.heard, s.ping = op.Return, time.Now().Add(w.tick())
+	s.heard = op.Return
+	s.ping = time.Now().Add(w.tick())
 	s.release = context.AfterFunc(w.run, func() {
 		s.cut.Store(int64(w.rec.Now()))
 		s.conn.Close()
@@ -122,7 +123,8 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	if err != nil {
 		return err
 	}
-	s.conn, op.Dialed = conn, s.w.rec.Now()
+	s.conn = conn
+	op.Dialed = s.w.rec.Now()
 	s.in = bufio.NewReaderSize(conn, answerSize)
 	conn.SetDeadline(time.Now().Add(s.timeout)) // first, so that it cannot replace the deadline of a cancellation
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
@@ -235,7 +237,9 @@ func (s *session) pipeline(commands []command, clients []int) bool {
 	var lines []byte
 	for i, c := range commands {
 		ops[i] = s.op(c.kind)
-		ops[i].Client, ops[i].Topic, ops[i].Channel = clients[i], c.topic, c.channel
+		ops[i].Client = clients[i]
+		ops[i].Topic = c.topic
+		ops[i].Channel = c.channel
 		lines = append(append(lines, c.line()...), '\n')
 	}
 	s.conn.SetDeadline(time.Now().Add(s.timeout))
@@ -266,12 +270,16 @@ func (s *session) readResponse(op *history.Op, c command, err error) error {
 	case err != nil:
 		op.Outcome, op.Error = history.Unknown, err.Error()
 	case string(answer) == wire.Pending:
-		op.Outcome, op.Pending, op.Error, s.heard = history.Unknown, true, wire.Pending, op.Return
+		op.Outcome = history.Unknown
+		op.Pending = true
+		op.Error = wire.Pending
+		s.heard = op.Return
 	case string(answer) != "OK":
 		err = fmt.Errorf("%s: %s", c.line(), answer)
 		op.Outcome, op.Error = history.Refused, string(answer)
 	default:
-		op.Outcome, s.heard = history.Done, op.Return
+		op.Outcome = history.Done
+		s.heard = op.Return
 	}
 
 	if op.Writes() {
@@ -337,7 +345,8 @@ func (s *session) lose(err error) {
 	}
 	op := s.op(history.Lost)
 	// The loss is not a client call: it may have happened at any time since the last response.
-	op.Client, op.Call = 0, s.heard
+	op.Client = 0
+	op.Call = s.heard
 	op.Outcome, op.Error = history.Unknown, err.Error()
 	s.end(op, true)
 }

@@ -159,7 +159,10 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 			ctxtime.Sleep(w.run, slowConsumerDelay)
 		}
 
-		op.Kind, op.Error, op.Call, op.Return = history.Finish, "", w.rec.Now(), 0
+		op.Kind = history.Finish
+		op.Error = ""
+		op.Call = w.rec.Now()
+		op.Return = 0
 		if err = q.send(nsq.Finish(m.ID)); err != nil {
 			op.Outcome, op.Error = history.Unknown, err.Error()
 		}
@@ -197,13 +200,17 @@ func (w *Workload) publishedTo(name string) string {
 // discovery. go-nsq does not report whether a FIN was written, so no Finish is recorded.
 func (w *Workload) consumeWithGoNSQ() {
 	config := nsq.NewConfig()
-	config.UserAgent, config.MaxInFlight = "nsqdrill", maxInFlight
+	config.UserAgent = "nsqdrill"
+	config.MaxInFlight = maxInFlight
 	config.LookupdPollInterval = findInterval
 	config.LookupdPollTimeout = timelimit.Of(w.run, requestTimeout)
 	config.DialTimeout = timelimit.Of(w.run, dialTimeout)
 	interval := heartbeatOf(w.run)
-	config.HeartbeatInterval, config.ReadTimeout, config.WriteTimeout = interval, interval*3/2, interval
-	config.MsgTimeout, config.MaxAttempts = messageTimeout, 0
+	config.HeartbeatInterval = interval
+	config.ReadTimeout = interval * 3 / 2
+	config.WriteTimeout = interval
+	config.MsgTimeout = messageTimeout
+	config.MaxAttempts = 0
 	config.TlsConfig = w.consumerTLS()
 	config.TlsV1 = config.TlsConfig != nil
 

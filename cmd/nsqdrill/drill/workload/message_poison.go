@@ -59,7 +59,8 @@ func (w *Workload) publishBacklog(ctx context.Context, d *daemon, topic string) 
 	for bodies := [][]byte{[]byte(poisonBody)}; len(healthy) < maxBacklog; bodies = nil {
 		for range diskBacklog {
 			body := strconv.Itoa(len(healthy))
-			healthy[body], bodies = true, append(bodies, []byte(body))
+			healthy[body] = true
+			bodies = append(bodies, []byte(body))
 		}
 		command, err := nsq.MultiPublish(topic, bodies)
 		if err != nil {
@@ -96,7 +97,9 @@ func (w *Workload) consumeBacklog(ctx context.Context, d *daemon, topic string, 
 
 	starved := time.AfterFunc(starvedAfter, giveUp)
 	defer starved.Stop()
-	total, requeues, last := len(missing), 0, w.rec.Now()
+	total := len(missing)
+	requeues := 0
+	last := w.rec.Now()
 	for err = q.send(nsq.Ready(1)); err == nil && len(missing) > 0; {
 		var m *nsq.Message
 		if m, err = q.nextMessage(); err != nil {

@@ -152,7 +152,8 @@ func (p *publisher) disconnect() {
 
 // publish publishes n new messages at once and records them.
 func (p *publisher) publish(n int, by func(op *history.Op, bodies [][]byte)) {
-	names, bodies := make([]string, n), make([][]byte, n)
+	names := make([]string, n)
+	bodies := make([][]byte, n)
 	for i := range n {
 		p.count++
 		names[i] = fmt.Sprintf("%s-%d", p.name, p.count)
@@ -162,7 +163,8 @@ func (p *publisher) publish(n int, by func(op *history.Op, bodies [][]byte)) {
 	by(&op, bodies)
 	op.Return = p.w.rec.Now()
 	for i, name := range names {
-		op.Client, op.Message = p.clients[i], name
+		op.Client = p.clients[i]
+		op.Message = name
 		p.w.record(op)
 	}
 }

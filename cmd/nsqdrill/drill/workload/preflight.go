@@ -99,7 +99,8 @@ func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 // roundTrip publishes one message to n by TCP and one by HTTP, and consumes both. This also shows
 // that n's two addresses belong to the same nsqd.
 func (w *Workload) roundTrip(ctx context.Context, n *daemon) error {
-	topic, body := w.names.messages(), messageBody("preflight")
+	topic := w.names.messages()
+	body := messageBody("preflight")
 	q, err := dialQueue(ctx, n.TCP, true, w.consumerTLS())
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w; %s", n.TCP, err, fixTCP)

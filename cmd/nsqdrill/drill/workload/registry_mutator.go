@@ -120,7 +120,8 @@ func (w *Workload) post(ctx context.Context, n *daemon, path string, op history.
 	if op.Channel != "" {
 		path += "&channel=" + url.QueryEscape(op.Channel)
 	}
-	op.Node, op.Call = n.Name, w.rec.Now()
+	op.Node = n.Name
+	op.Call = w.rec.Now()
 	r, err := n.api.do(ctx, http.MethodPost, path+more, "")
 	op.Return = w.rec.Now()
 	setOutcome(&op, r, err)

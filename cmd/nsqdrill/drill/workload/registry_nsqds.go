@@ -231,7 +231,8 @@ const (
 // leave is never nil.
 func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err error) {
 	w.mu.Lock()
-	run, runs := w.run, w.state == running
+	run := w.run
+	runs := w.state == running
 	w.mu.Unlock()
 	if !runs {
 		return func() {}, ErrNotRunning
@@ -248,7 +249,8 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 		guests.Wait()
 	}
 
-	window, registered := make(chan struct{}, stormWindow), make(chan struct{}, max(0, n))
+	window := make(chan struct{}, stormWindow)
+	registered := make(chan struct{}, max(0, n))
 	in := 0
 	for i := 0; in < n; {
 		let := window
@@ -259,8 +261,10 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 		case let <- struct{}{}:
 			here, end := context.WithCancel(run)
 			ends = append(ends, end)
-			s, stock := w.stormNSQD(here, storm, i, topics), i%2 == 0
-			s.tried, s.ready = func() { <-window }, func() { registered <- struct{}{} }
+			s := w.stormNSQD(here, storm, i, topics)
+			stock := i%2 == 0
+			s.tried = func() { <-window }
+			s.ready = func() { registered <- struct{}{} }
 			guests.Add(1)
 			if !w.goRun(func() { defer guests.Done(); s.start(stock) }) {
 				guests.Done()

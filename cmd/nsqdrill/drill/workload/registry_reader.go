@@ -28,7 +28,8 @@ const (
 
 // startReaders starts the readers for each member and read mode, staggered evenly in time.
 func (w *Workload) startReaders() {
-	number, each := 0, w.opts.Readers
+	number := 0
+	each := w.opts.Readers
 	for _, n := range w.nodes {
 		for _, consistent := range []bool{false, true} {
 			if consistent && w.opts.Stock {
@@ -36,7 +37,8 @@ func (w *Workload) startReaders() {
 			}
 			for i := range each {
 				number++
-				rng, delay := w.rng(kindReader, number), readInterval*time.Duration(i)/time.Duration(each)
+				rng := w.rng(kindReader, number)
+				delay := readInterval * time.Duration(i) / time.Duration(each)
 				w.goLoad(func() {
 					if ctxtime.Sleep(w.load, delay) {
 						w.read(n, consistent, func() string { return w.names.lookup(rng) })

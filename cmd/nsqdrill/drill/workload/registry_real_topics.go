@@ -22,7 +22,8 @@ func (w *Workload) MakeTopics(ctx context.Context, nsqd string, n int) ([]string
 		return nil, err
 	}
 
-	number, client := w.made.Add(1), w.rec.Client()
+	number := w.made.Add(1)
+	client := w.rec.Client()
 	var topics []string
 	for i := range n {
 		topic := w.names.use(fmt.Sprintf("%sm%d.%d", w.names.tag, number, i))

@@ -48,7 +48,12 @@ func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
 		s.Answered = false
 		return s, true
 	}
-	s.Role, s.Leader, s.Term, s.Ready = status.Role, status.Leader, status.Term, status.Ready
-	s.Committed, s.Applied, s.Hash = status.CommitIndex, status.AppliedIndex, status.RegistryHash
+	s.Role = status.Role
+	s.Leader = status.Leader
+	s.Term = status.Term
+	s.Ready = status.Ready
+	s.Committed = status.CommitIndex
+	s.Applied = status.AppliedIndex
+	s.Hash = status.RegistryHash
 	return s, true
 }
