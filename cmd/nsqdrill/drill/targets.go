@@ -20,13 +20,13 @@ func faultTargetsOf(faults []history.Fault) *faultTargets {
 }
 
 // targetsFor returns the targets for f. They are the targets of the drill's next fault in the
-// other run if that fault has the same kind, and f.Targets otherwise. v may be nil.
-func (v *faultTargets) targetsFor(drill string, f env.Fault) []string {
-	if v == nil || len(v.left[drill]) == 0 {
+// other run if that fault has the same kind, and f.Targets otherwise. t may be nil.
+func (t *faultTargets) targetsFor(drill string, f env.Fault) []string {
+	if t == nil || len(t.left[drill]) == 0 {
 		return f.Targets
 	}
-	next := v.left[drill][0]
-	v.left[drill] = v.left[drill][1:]
+	next := t.left[drill][0]
+	t.left[drill] = t.left[drill][1:]
 	if next.Kind != string(f.Kind) {
 		return f.Targets
 	}

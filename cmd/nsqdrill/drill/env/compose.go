@@ -86,23 +86,23 @@ func OpenCompose(ctx context.Context, o ComposeOptions) (*Compose, error) {
 }
 
 // up starts a new project, after registering its removal with the guardian.
-func (e *Compose) up(ctx context.Context) (err error) {
-	if e.compose, err = e.composeTool(ctx); err != nil {
+func (c *Compose) up(ctx context.Context) (err error) {
+	if c.compose, err = c.composeTool(ctx); err != nil {
 		return err
 	}
-	words, err := e.toolWords(downWords...)
+	words, err := c.toolWords(downWords...)
 	if err != nil {
 		return err
 	}
 	for i, w := range words {
 		words[i] = quote(w)
 	}
-	e.down = fmt.Sprintf("ids=$(docker ps --quiet --filter status=paused --filter label=%s=%s)\n[ -z \"$ids\" ] || docker unpause $ids\n%s",
-		labelProject, e.opts.Project, strings.Join(words, " "))
-	if err := e.guard.expect(e.down); err != nil {
+	c.down = fmt.Sprintf("ids=$(docker ps --quiet --filter status=paused --filter label=%s=%s)\n[ -z \"$ids\" ] || docker unpause $ids\n%s",
+		labelProject, c.opts.Project, strings.Join(words, " "))
+	if err := c.guard.expect(c.down); err != nil {
 		return err
 	}
-	_, err = e.tool(ctx, "up", "-d")
+	_, err = c.tool(ctx, "up", "-d")
 	return err
 }
 
@@ -110,8 +110,8 @@ func (e *Compose) up(ctx context.Context) (err error) {
 var downWords = []string{"down", "--volumes", "--timeout", "5"}
 
 // composeTool returns the compose command that is installed.
-func (e *Compose) composeTool(ctx context.Context) ([]string, error) {
-	if _, err := e.docker(ctx, dockerWithin, "compose", "version"); err == nil {
+func (c *Compose) composeTool(ctx context.Context) ([]string, error) {
+	if _, err := c.docker(ctx, dockerWithin, "compose", "version"); err == nil {
 		return []string{"docker", "compose"}, nil
 	}
 	if _, err := exec.LookPath("docker-compose"); err == nil {
@@ -120,22 +120,22 @@ func (e *Compose) composeTool(ctx context.Context) ([]string, error) {
 	return nil, errors.New("neither 'docker compose' nor docker-compose is installed")
 }
 
-func (e *Compose) tool(ctx context.Context, args ...string) (string, error) {
-	words, err := e.toolWords(args...)
+func (c *Compose) tool(ctx context.Context, args ...string) (string, error) {
+	words, err := c.toolWords(args...)
 	if err != nil {
 		return "", err
 	}
-	return e.program(ctx, upWithin, words...)
+	return c.program(ctx, upWithin, words...)
 }
 
 // toolWords returns the Compose command line that runs args on this project.
-func (e *Compose) toolWords(args ...string) ([]string, error) {
-	file, err := filepath.Abs(e.opts.File)
+func (c *Compose) toolWords(args ...string) ([]string, error) {
+	file, err := filepath.Abs(c.opts.File)
 	if err != nil {
 		return nil, err
 	}
-	project := []string{"--project-name", e.opts.Project, "--project-directory", filepath.Dir(file), "--file", file}
-	return slices.Concat(e.compose, project, args), nil
+	project := []string{"--project-name", c.opts.Project, "--project-directory", filepath.Dir(file), "--file", file}
+	return slices.Concat(c.compose, project, args), nil
 }
 
 // A container holds the used fields of docker inspect's output.
@@ -162,16 +162,16 @@ type container struct {
 
 // containers returns the project's containers, sorted by service name. A non-empty service
 // selects only that service.
-func (e *Compose) containers(ctx context.Context, service string) ([]container, error) {
-	args := []string{"ps", "--all", "--quiet", "--no-trunc", "--filter", "label=" + labelProject + "=" + e.opts.Project}
+func (c *Compose) containers(ctx context.Context, service string) ([]container, error) {
+	args := []string{"ps", "--all", "--quiet", "--no-trunc", "--filter", "label=" + labelProject + "=" + c.opts.Project}
 	if service != "" {
 		args = append(args, "--filter", "label="+labelService+"="+service)
 	}
-	ids, err := e.docker(ctx, dockerWithin, args...)
+	ids, err := c.docker(ctx, dockerWithin, args...)
 	if err != nil || strings.TrimSpace(ids) == "" {
 		return nil, err
 	}
-	text, err := e.docker(ctx, dockerWithin, append([]string{"inspect"}, strings.Fields(ids)...)...)
+	text, err := c.docker(ctx, dockerWithin, append([]string{"inspect"}, strings.Fields(ids)...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -186,59 +186,59 @@ func (e *Compose) containers(ctx context.Context, service string) ([]container, 
 func (c container) service() string { return c.Config.Labels[labelService] }
 
 // find discovers the project's nsqlookupds and nsqds.
-func (e *Compose) find(ctx context.Context) error {
-	all, err := e.containers(ctx, "")
+func (c *Compose) find(ctx context.Context) error {
+	all, err := c.containers(ctx, "")
 	if err != nil {
 		return err
 	}
-	for _, c := range all {
-		if err := e.addContainer(c); err != nil {
-			return fmt.Errorf("service %s: %w", c.service(), err)
+	for _, ctr := range all {
+		if err := c.addContainer(ctr); err != nil {
+			return fmt.Errorf("service %s: %w", ctr.service(), err)
 		}
 	}
-	if len(e.nodes) == 0 {
-		return fmt.Errorf("no container of project %s runs an nsqlookupd", e.opts.Project)
+	if len(c.nodes) == 0 {
+		return fmt.Errorf("no container of project %s runs an nsqlookupd", c.opts.Project)
 	}
 	return nil
 }
 
-// addContainer adds c as a node if it runs an nsqlookupd or nsqd, and ignores it otherwise.
-func (e *Compose) addContainer(c container) error {
-	command := slices.Concat(c.Config.Entrypoint, c.Config.Cmd)
+// addContainer adds ctr as a node if it runs an nsqlookupd or nsqd, and ignores it otherwise.
+func (c *Compose) addContainer(ctr container) error {
+	command := slices.Concat(ctr.Config.Entrypoint, ctr.Config.Cmd)
 	if len(command) == 0 {
 		return nil
 	}
 
-	n := Node{Name: c.service()}
-	list, tcp, http := &e.nodes, "4160", "4161"
+	n := Node{Name: ctr.service()}
+	list, tcp, http := &c.nodes, "4160", "4161"
 	switch slashed.Base(command[0]) {
 	case "nsqlookupd":
 		n.Name = cmp.Or(flagOf(command, "node-id"), n.Name)
 	case "nsqd":
-		list, tcp, http = &e.nsqds, "4150", "4151"
+		list, tcp, http = &c.nsqds, "4150", "4151"
 	default:
 		return nil
 	}
 
 	var err error
-	if n.TCP, err = c.published(listens(command, "tcp-address", tcp)); err != nil {
+	if n.TCP, err = ctr.published(listens(command, "tcp-address", tcp)); err != nil {
 		return err
 	}
-	if n.HTTP, err = c.published(listens(command, "http-address", http)); err != nil {
+	if n.HTTP, err = ctr.published(listens(command, "http-address", http)); err != nil {
 		return err
 	}
-	if list == &e.nodes {
-		n.Shown = e.opts.Shown
+	if list == &c.nodes {
+		n.Shown = c.opts.Shown
 		if requiresTLS(command) {
 			n.HTTP = "https://" + n.HTTP
 		}
 	}
 
-	if e.services[n.Name] != "" {
+	if c.services[n.Name] != "" {
 		return fmt.Errorf("the name %s is already used by service %s; each service must have exactly one container",
-			n.Name, e.services[n.Name])
+			n.Name, c.services[n.Name])
 	}
-	e.services[n.Name] = c.service()
+	c.services[n.Name] = ctr.service()
 	*list = append(*list, n)
 	return nil
 }
@@ -281,28 +281,28 @@ func (c container) published(port string) (string, error) {
 }
 
 // Name returns "compose".
-func (e *Compose) Name() string { return "compose" }
+func (c *Compose) Name() string { return "compose" }
 
-func (e *Compose) Nodes() []Node { return slices.Clone(e.nodes) }
+func (c *Compose) Nodes() []Node { return slices.Clone(c.nodes) }
 
-func (e *Compose) NSQDs() []Node { return slices.Clone(e.nsqds) }
+func (c *Compose) NSQDs() []Node { return slices.Clone(c.nsqds) }
 
 // Missing implements Env.
-func (e *Compose) Missing(k Kind) string {
+func (c *Compose) Missing(k Kind) string {
 	switch k {
 	case Kill, Stop, Pause:
 		return ""
 	case Unreach:
 		return "Docker cannot disconnect a container from clients only"
 	case Wipe:
-		if !e.own {
+		if !c.own {
 			return "nsqdrill wipes volumes only in a Compose project that it started"
 		}
 		return ""
 	}
 
 	if ofNetwork(k) {
-		return e.net.missing(k)
+		return c.net.missing(k)
 	}
 
 	switch k {
@@ -317,55 +317,55 @@ func (e *Compose) Missing(k Kind) string {
 }
 
 // Begin implements Env.
-func (e *Compose) Begin(ctx context.Context, f Fault) (verified bool, err error) {
-	if err := f.check(namesOf(e.nodes), namesOf(e.nsqds)); err != nil {
+func (c *Compose) Begin(ctx context.Context, f Fault) (verified bool, err error) {
+	if err := f.check(namesOf(c.nodes), namesOf(c.nsqds)); err != nil {
 		return false, err
 	}
-	if why := e.Missing(f.Kind); why != "" {
+	if why := c.Missing(f.Kind); why != "" {
 		return false, fmt.Errorf("%s: %s", f, why)
 	}
 	if ofNetwork(f.Kind) {
-		e.breakages.add(f, nil)
-		if err := e.setNetwork(); err != nil {
-			e.breakages.take(f)
-			return false, fmt.Errorf("%s: %w", f, errors.Join(err, e.setNetwork()))
+		c.breakages.add(f, nil)
+		if err := c.setNetwork(); err != nil {
+			c.breakages.take(f)
+			return false, fmt.Errorf("%s: %w", f, errors.Join(err, c.setNetwork()))
 		}
-		return seen(ctx, e.net, f, namesOf(e.nodes)), nil
+		return seen(ctx, c.net, f, namesOf(c.nodes)), nil
 	}
 	u, verified, err := each(ctx, f.Targets, func(target string) (undo, bool, error) {
-		return e.begin(ctx, f.Kind, target)
+		return c.begin(ctx, f.Kind, target)
 	})
-	return e.breakages.begun(f, u, verified, err)
+	return c.breakages.begun(f, u, verified, err)
 }
 
 // setNetwork applies the active network faults to the containers.
-func (e *Compose) setNetwork() error {
-	return e.net.set(effects(e.breakages.faults(), namesOf(e.nodes)))
+func (c *Compose) setNetwork() error {
+	return c.net.set(effects(c.breakages.faults(), namesOf(c.nodes)))
 }
 
 // begin injects a fault into one container. In a project that stays running, it first
 // registers the undo with the guardian, in case this process is killed.
-func (e *Compose) begin(ctx context.Context, k Kind, target string) (undo, bool, error) {
-	c, err := e.container(ctx, target)
+func (c *Compose) begin(ctx context.Context, k Kind, target string) (undo, bool, error) {
+	ctr, err := c.container(ctx, target)
 	if err != nil {
 		return nil, false, err
 	}
-	if e.own {
-		return e.change(ctx, k, target, c)
+	if c.own {
+		return c.change(ctx, k, target, ctr)
 	}
-	line := undoLine(k, c)
-	if err := e.guard.expect(line); err != nil {
+	line := undoLine(k, ctr)
+	if err := c.guard.expect(line); err != nil {
 		return nil, false, err
 	}
-	u, verified, err := e.change(ctx, k, target, c)
+	u, verified, err := c.change(ctx, k, target, ctr)
 	if u == nil {
-		return nil, false, errors.Join(err, e.guard.forget(line))
+		return nil, false, errors.Join(err, c.guard.forget(line))
 	}
 	return func(ctx context.Context) error {
 		if err := u(ctx); err != nil {
 			return err
 		}
-		return e.guard.forget(line)
+		return c.guard.forget(line)
 	}, verified, err
 }
 
@@ -378,158 +378,158 @@ func undoLine(k Kind, c container) string {
 	return "docker start " + c.ID
 }
 
-// change injects a fault of kind k into c, the container of target.
-func (e *Compose) change(ctx context.Context, k Kind, target string, c container) (undo, bool, error) {
-	start := func(ctx context.Context) error { return e.start(ctx, target) }
+// change injects a fault of kind k into ctr, the container of target.
+func (c *Compose) change(ctx context.Context, k Kind, target string, ctr container) (undo, bool, error) {
+	start := func(ctx context.Context) error { return c.start(ctx, target) }
 	switch k {
 	case Kill:
-		return start, true, e.dockerAnd(ctx, target, func(c container) bool { return !c.State.Running }, "kill", c.ID)
+		return start, true, c.dockerAnd(ctx, target, func(ctr container) bool { return !ctr.State.Running }, "kill", ctr.ID)
 	case Stop:
 		seconds := fmt.Sprint(int(stopContainer.Seconds()))
-		return start, true, e.dockerAnd(ctx, target, func(c container) bool { return !c.State.Running }, "stop", "--time", seconds, c.ID)
+		return start, true, c.dockerAnd(ctx, target, func(ctr container) bool { return !ctr.State.Running }, "stop", "--time", seconds, ctr.ID)
 	case Pause:
 		resume := func(ctx context.Context) error {
-			c, err := e.container(ctx, target)
-			if err == nil && c.State.Paused {
-				_, err = e.docker(ctx, dockerWithin, "unpause", c.ID)
+			ctr, err := c.container(ctx, target)
+			if err == nil && ctr.State.Paused {
+				_, err = c.docker(ctx, dockerWithin, "unpause", ctr.ID)
 			}
 			return err
 		}
-		return resume, true, e.dockerAnd(ctx, target, func(c container) bool { return c.State.Paused }, "pause", c.ID)
+		return resume, true, c.dockerAnd(ctx, target, func(ctr container) bool { return ctr.State.Paused }, "pause", ctr.ID)
 	case Wipe:
-		return e.wipe(ctx, target, c)
+		return c.wipe(ctx, target, ctr)
 	}
 	return nil, false, fmt.Errorf("unknown fault kind %q", k)
 }
 
 // dockerAnd runs a docker command, and fails unless target's container then satisfies holds.
-func (e *Compose) dockerAnd(ctx context.Context, target string, holds func(container) bool, args ...string) error {
-	if _, err := e.docker(ctx, dockerWithin+stopContainer, args...); err != nil {
+func (c *Compose) dockerAnd(ctx context.Context, target string, holds func(container) bool, args ...string) error {
+	if _, err := c.docker(ctx, dockerWithin+stopContainer, args...); err != nil {
 		return err
 	}
-	c, err := e.container(ctx, target)
-	if err == nil && !holds(c) {
+	ctr, err := c.container(ctx, target)
+	if err == nil && !holds(ctr) {
 		err = fmt.Errorf("docker %s of %s had no effect", args[0], target)
 	}
 	return err
 }
 
 // start starts target's container unless it is running.
-func (e *Compose) start(ctx context.Context, target string) error {
-	c, err := e.container(ctx, target)
-	if err != nil || c.State.Running {
+func (c *Compose) start(ctx context.Context, target string) error {
+	ctr, err := c.container(ctx, target)
+	if err != nil || ctr.State.Running {
 		return err
 	}
-	_, err = e.docker(ctx, dockerWithin, "start", c.ID)
+	_, err = c.docker(ctx, dockerWithin, "start", ctr.ID)
 	// The container has a new network namespace without the firewall rules.
-	return errors.Join(err, e.setNetwork())
+	return errors.Join(err, c.setNetwork())
 }
 
 // wipe removes a container and its volumes. The undo creates new ones.
-func (e *Compose) wipe(ctx context.Context, target string, c container) (undo, bool, error) {
+func (c *Compose) wipe(ctx context.Context, target string, ctr container) (undo, bool, error) {
 	again := func(ctx context.Context) error {
-		_, err := e.tool(ctx, "up", "-d", "--no-deps", e.services[target])
-		return errors.Join(err, e.setNetwork())
+		_, err := c.tool(ctx, "up", "-d", "--no-deps", c.services[target])
+		return errors.Join(err, c.setNetwork())
 	}
-	if _, err := e.docker(ctx, dockerWithin, "rm", "--force", c.ID); err != nil {
+	if _, err := c.docker(ctx, dockerWithin, "rm", "--force", ctr.ID); err != nil {
 		return again, false, err
 	}
-	for _, m := range c.Mounts {
+	for _, m := range ctr.Mounts {
 		if m.Type != "volume" {
 			continue
 		}
-		if _, err := e.docker(ctx, dockerWithin, "volume", "rm", m.Name); err != nil {
+		if _, err := c.docker(ctx, dockerWithin, "volume", "rm", m.Name); err != nil {
 			return again, false, err
 		}
 	}
-	return again, ping(ctx, e.node(target)) != nil, nil
+	return again, ping(ctx, c.node(target)) != nil, nil
 }
 
-func (e *Compose) node(name string) Node {
-	all := slices.Concat(e.nodes, e.nsqds)
+func (c *Compose) node(name string) Node {
+	all := slices.Concat(c.nodes, c.nsqds)
 	return all[slices.Index(namesOf(all), name)]
 }
 
 // container returns the container of the named node, whether or not it is running.
-func (e *Compose) container(ctx context.Context, name string) (container, error) {
-	all, err := e.containers(ctx, e.services[name])
+func (c *Compose) container(ctx context.Context, name string) (container, error) {
+	all, err := c.containers(ctx, c.services[name])
 	if err != nil {
 		return container{}, err
 	}
 	if len(all) != 1 {
-		return container{}, fmt.Errorf("service %s has %d containers, not one", e.services[name], len(all))
+		return container{}, fmt.Errorf("service %s has %d containers, not one", c.services[name], len(all))
 	}
 	return all[0], nil
 }
 
 // addressOf returns the PID and the internal IP address of the named node's container.
-func (e *Compose) addressOf(name string) (pid int, ip net.IP, err error) {
+func (c *Compose) addressOf(name string) (pid int, ip net.IP, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), dockerWithin)
 	defer cancel()
-	c, err := e.container(ctx, name)
+	ctr, err := c.container(ctx, name)
 	if err != nil {
 		return 0, nil, err
 	}
-	for _, at := range c.NetworkSettings.Networks {
+	for _, at := range ctr.NetworkSettings.Networks {
 		ip = net.ParseIP(at.IPAddress)
 	}
-	return c.State.Pid, ip, nil
+	return ctr.State.Pid, ip, nil
 }
 
 // End implements Env.
-func (e *Compose) End(ctx context.Context, f Fault) error {
-	err := e.breakages.end(ctx, f)
+func (c *Compose) End(ctx context.Context, f Fault) error {
+	err := c.breakages.end(ctx, f)
 	if err == nil && ofNetwork(f.Kind) {
-		err = e.setNetwork()
+		err = c.setNetwork()
 	}
 	return err
 }
 
 // Heal undoes all faults and starts all stopped containers.
-func (e *Compose) Heal(ctx context.Context) error {
-	errs := []error{e.breakages.endAll(ctx), e.setNetwork()}
-	for name := range e.services {
-		errs = append(errs, e.start(ctx, name))
+func (c *Compose) Heal(ctx context.Context) error {
+	errs := []error{c.breakages.endAll(ctx), c.setNetwork()}
+	for name := range c.services {
+		errs = append(errs, c.start(ctx, name))
 	}
 	return errors.Join(errs...)
 }
 
 // Close removes a project that OpenCompose started, with its volumes. For any other project it
 // calls Heal. It may be called twice.
-func (e *Compose) Close() error {
-	if e.closed {
+func (c *Compose) Close() error {
+	if c.closed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), upWithin)
 	defer cancel()
 	var err error
 	switch {
-	case !e.own:
-		err = e.Heal(ctx)
-	case len(e.compose) > 0:
+	case !c.own:
+		err = c.Heal(ctx)
+	case len(c.compose) > 0:
 		// Unpause first: compose down cannot stop a paused container.
-		e.breakages.endKinds(ctx, Pause) // compose down reports any failure
-		if _, err = e.tool(ctx, downWords...); err == nil {
-			err = e.guard.forget(e.down)
+		c.breakages.endKinds(ctx, Pause) // compose down reports any failure
+		if _, err = c.tool(ctx, downWords...); err == nil {
+			err = c.guard.forget(c.down)
 		}
 	}
-	err = errors.Join(err, e.net.close(), e.guard.close())
-	e.closed = err == nil
+	err = errors.Join(err, c.net.close(), c.guard.close())
+	c.closed = err == nil
 	return err
 }
 
-func (e *Compose) docker(ctx context.Context, limit time.Duration, args ...string) (string, error) {
-	return e.program(ctx, limit, append([]string{"docker"}, args...)...)
+func (c *Compose) docker(ctx context.Context, limit time.Duration, args ...string) (string, error) {
+	return c.program(ctx, limit, append([]string{"docker"}, args...)...)
 }
 
 // program runs a command with the given timeout and returns its standard output. If this
 // process is killed meanwhile, the guardian waits for the command to exit.
-func (e *Compose) program(ctx context.Context, limit time.Duration, words ...string) (string, error) {
+func (c *Compose) program(ctx context.Context, limit time.Duration, words ...string) (string, error) {
 	ctx, cancel := timelimit.Context(ctx, limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	if e.guard != nil {
-		e.guard.held(cmd)
+	if c.guard != nil {
+		c.guard.held(cmd)
 	}
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr

@@ -69,7 +69,7 @@ func OpenCustom(e Env, c Commands, dir string) (*CustomEnv, error) {
 }
 
 // Missing implements Env.
-func (e *CustomEnv) Missing(k Kind) string {
+func (c *CustomEnv) Missing(k Kind) string {
 	if k != Custom {
 		return "a custom fault cannot be combined with other faults"
 	}
@@ -78,51 +78,51 @@ func (e *CustomEnv) Missing(k Kind) string {
 
 // Begin implements Env. It runs the begin command for all targets concurrently. The intended effect
 // is unknown, so the fault counts as verified if the commands succeed.
-func (e *CustomEnv) Begin(ctx context.Context, f Fault) (verified bool, err error) {
+func (c *CustomEnv) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	if f.Kind != Custom {
-		return false, fmt.Errorf("%s: %s", f, e.Missing(f.Kind))
+		return false, fmt.Errorf("%s: %s", f, c.Missing(f.Kind))
 	}
 	u, verified, err := each(ctx, f.Targets, func(target string) (undo, bool, error) {
-		c, err := e.commandsFor(target)
+		commands, err := c.commandsFor(target)
 		if err != nil {
 			return nil, false, err
 		}
-		end, err := beginByCommand(ctx, e.guard, c.Begin, c.End)
+		end, err := beginByCommand(ctx, c.guard, commands.Begin, commands.End)
 		return end, true, err
 	})
 	if u != nil {
-		e.active.add(f, u)
+		c.active.add(f, u)
 	}
 	return verified, err
 }
 
 // commandsFor returns the commands with the placeholders replaced.
-func (e *CustomEnv) commandsFor(target string) (Commands, error) {
-	all := slices.Concat(e.Nodes(), e.NSQDs())
+func (c *CustomEnv) commandsFor(target string) (Commands, error) {
+	all := slices.Concat(c.Nodes(), c.NSQDs())
 	i := slices.Index(namesOf(all), target)
 	if i < 0 {
 		return Commands{}, fmt.Errorf("unknown target %q", target)
 	}
 	n := all[i]
-	if n.PID == 0 && strings.Contains(e.commands.Begin+e.commands.End, pidPlaceholder) {
+	if n.PID == 0 && strings.Contains(c.commands.Begin+c.commands.End, pidPlaceholder) {
 		return Commands{}, fmt.Errorf("%s has no {pid}, because it is not running", target) // kill 0 would signal nsqdrill
 	}
 
 	local := []string{pidPlaceholder, strconv.Itoa(n.PID)}
-	if strings.Contains(e.commands.Begin+e.commands.End, dataPlaceholder) {
-		dir, err := e.dataPath(target)
+	if strings.Contains(c.commands.Begin+c.commands.End, dataPlaceholder) {
+		dir, err := c.dataPath(target)
 		if err != nil {
 			return Commands{}, err
 		}
 		local = append(local, dataPlaceholder, quote(dir))
 	}
-	s := subject{fault: Fault{Kind: Custom}, node: n, daemon: daemonOf(e, target)}
-	return Commands{s.fill(e.commands.Begin, local...), s.fill(e.commands.End, local...)}, nil
+	s := subject{fault: Fault{Kind: Custom}, node: n, daemon: daemonOf(c, target)}
+	return Commands{s.fill(c.commands.Begin, local...), s.fill(c.commands.End, local...)}, nil
 }
 
 // dataPath returns the absolute path of target's data directory, or an error if it has none.
-func (e *CustomEnv) dataPath(target string) (string, error) {
-	local, ok := e.Env.(*Processes)
+func (c *CustomEnv) dataPath(target string) (string, error) {
+	local, ok := c.Env.(*Processes)
 	if !ok || local.cluster.Process(target).Data == "" {
 		return "", fmt.Errorf("%s has no %s, because it stores no data", target, dataPlaceholder)
 	}
@@ -131,9 +131,9 @@ func (e *CustomEnv) dataPath(target string) (string, error) {
 
 // End implements Env. It runs the end command for each target, and then restarts the local
 // processes among them that have exited.
-func (e *CustomEnv) End(ctx context.Context, f Fault) error {
-	err := e.active.end(ctx, f)
-	local, ok := e.Env.(*Processes)
+func (c *CustomEnv) End(ctx context.Context, f Fault) error {
+	err := c.active.end(ctx, f)
+	local, ok := c.Env.(*Processes)
 	if err != nil || !ok {
 		return err
 	}
@@ -147,11 +147,11 @@ func (e *CustomEnv) End(ctx context.Context, f Fault) error {
 }
 
 // Heal implements Env.
-func (e *CustomEnv) Heal(ctx context.Context) error {
-	return errors.Join(e.active.endKinds(ctx, Custom), e.Env.Heal(ctx))
+func (c *CustomEnv) Heal(ctx context.Context) error {
+	return errors.Join(c.active.endKinds(ctx, Custom), c.Env.Heal(ctx))
 }
 
 // Close ends an active fault. It leaves the underlying Env open.
-func (e *CustomEnv) Close() error {
-	return errors.Join(e.active.endKinds(context.Background(), Custom), e.guard.close())
+func (c *CustomEnv) Close() error {
+	return errors.Join(c.active.endKinds(context.Background(), Custom), c.guard.close())
 }

@@ -22,13 +22,13 @@ type activeFault struct {
 // activeFaults holds the active faults in the order of injection.
 type activeFaults struct{ list []activeFault }
 
-func (b *activeFaults) add(f Fault, u undo) { b.list = append(b.list, activeFault{f, u}) }
+func (a *activeFaults) add(f Fault, u undo) { a.list = append(a.list, activeFault{f, u}) }
 
 // begun converts the results of injecting f into the results of Env.Begin. It adds f to the
 // list if the injection succeeded or left something to undo.
-func (b *activeFaults) begun(f Fault, u undo, verified bool, err error) (bool, error) {
+func (a *activeFaults) begun(f Fault, u undo, verified bool, err error) (bool, error) {
 	if err == nil || u != nil {
-		b.add(f, u)
+		a.add(f, u)
 	}
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", f, err)
@@ -37,10 +37,10 @@ func (b *activeFaults) begun(f Fault, u undo, verified bool, err error) (bool, e
 }
 
 // take removes and returns the newest active fault with f's kind and targets.
-func (b *activeFaults) take(f Fault) (activeFault, bool) {
-	for i := len(b.list) - 1; i >= 0; i-- {
-		if l := b.list[i]; l.fault.Kind == f.Kind && slices.Equal(l.fault.Targets, f.Targets) {
-			b.list = slices.Delete(b.list, i, i+1)
+func (a *activeFaults) take(f Fault) (activeFault, bool) {
+	for i := len(a.list) - 1; i >= 0; i-- {
+		if l := a.list[i]; l.fault.Kind == f.Kind && slices.Equal(l.fault.Targets, f.Targets) {
+			a.list = slices.Delete(a.list, i, i+1)
 			return l, true
 		}
 	}
@@ -48,17 +48,17 @@ func (b *activeFaults) take(f Fault) (activeFault, bool) {
 }
 
 // faults returns the active faults.
-func (b *activeFaults) faults() []Fault {
+func (a *activeFaults) faults() []Fault {
 	var all []Fault
-	for _, l := range b.list {
+	for _, l := range a.list {
 		all = append(all, l.fault)
 	}
 	return all
 }
 
 // end undoes f. If that fails, f stays in the list so that Heal can retry.
-func (b *activeFaults) end(ctx context.Context, f Fault) error {
-	l, ok := b.take(f)
+func (a *activeFaults) end(ctx context.Context, f Fault) error {
+	l, ok := a.take(f)
 	if !ok {
 		return fmt.Errorf("end %s: the fault is not active", f)
 	}
@@ -66,21 +66,21 @@ func (b *activeFaults) end(ctx context.Context, f Fault) error {
 		return nil
 	}
 	if err := l.undo(ctx); err != nil {
-		b.list = append(b.list, l)
+		a.list = append(a.list, l)
 		return fmt.Errorf("end %s: %w", f, err)
 	}
 	return nil
 }
 
 // endAll undoes all active faults, newest first.
-func (b *activeFaults) endAll(ctx context.Context) error { return b.endKinds(ctx, Kinds()...) }
+func (a *activeFaults) endAll(ctx context.Context) error { return a.endKinds(ctx, Kinds()...) }
 
 // endKinds undoes the active faults of the given kinds, newest first.
-func (b *activeFaults) endKinds(ctx context.Context, kinds ...Kind) error {
+func (a *activeFaults) endKinds(ctx context.Context, kinds ...Kind) error {
 	var errs []error
-	for _, f := range slices.Backward(b.faults()) {
+	for _, f := range slices.Backward(a.faults()) {
 		if slices.Contains(kinds, f.Kind) {
-			errs = append(errs, b.end(ctx, f))
+			errs = append(errs, a.end(ctx, f))
 		}
 	}
 	return errors.Join(errs...)

@@ -91,18 +91,18 @@ func resetClock(p *localcluster.Process, function span) undo {
 	}
 }
 
-// startLate restarts p with its wall clock offset by d, in whole seconds, from its first
-// instruction. The undo corrects the clock without restarting p.
-func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d time.Duration) (undo, bool, error) {
+// startLate restarts proc with its wall clock offset by d, in whole seconds, from its first
+// instruction. The undo corrects the clock without restarting proc.
+func (p *Processes) startLate(ctx context.Context, proc *localcluster.Process, d time.Duration) (undo, bool, error) {
 	if d.Abs() < time.Second {
 		return nil, false, fmt.Errorf("the clock offset must be at least one second, not %v", d)
 	}
-	if undo, _, err := e.stop(ctx, p); err != nil {
+	if undo, _, err := p.stop(ctx, proc); err != nil {
 		return undo, false, err
 	}
 	var function span
-	err := p.StartBy(func(cmd *exec.Cmd) error {
-		return startStopped(cmd, p.Begin, func(pid int) (err error) {
+	err := proc.StartBy(func(cmd *exec.Cmd) error {
+		return startStopped(cmd, proc.Begin, func(pid int) (err error) {
 			if function, err = clockFunction(pid); err == nil {
 				err = replace(pid, function.from, skew(d))
 			}
@@ -110,9 +110,9 @@ func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d ti
 		})
 	})
 	if err != nil {
-		return start(p), false, fmt.Errorf("start %s with a clock offset: %w", p.Name, err)
+		return start(proc), false, fmt.Errorf("start %s with a clock offset: %w", proc.Name, err)
 	}
-	return resetClock(p, function), clockIsOffset(ctx, nodeOf(p), d), nil
+	return resetClock(proc, function), clockIsOffset(ctx, nodeOf(proc), d), nil
 }
 
 // startStopped starts cmd with begin, and calls do after exec but before the first instruction

@@ -19,6 +19,6 @@ func moveClock(context.Context, *localcluster.Process, time.Duration) (undo, boo
 	return nil, false, errors.New(clockMissing())
 }
 
-func (e *Processes) startLate(context.Context, *localcluster.Process, time.Duration) (undo, bool, error) {
+func (p *Processes) startLate(context.Context, *localcluster.Process, time.Duration) (undo, bool, error) {
 	return nil, false, errors.New(clockMissing())
 }

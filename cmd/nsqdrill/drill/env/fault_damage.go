@@ -21,20 +21,20 @@ const entryFiles = "*.entries"
 // sector is the alignment of log writes, in bytes.
 const sector = 512
 
-// damage kills p, corrupts its Raft log, and restarts it. at seeds the position of the damage.
-// If p has exited by the end of the fault, the undo starts it with an empty data directory.
-func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind, at uint64) (undo, bool, error) {
-	undo, verified, err := e.kill(ctx, p)
+// damage kills proc, corrupts its Raft log, and restarts it. at seeds the position of the damage.
+// If proc has exited by the end of the fault, the undo starts it with an empty data directory.
+func (p *Processes) damage(ctx context.Context, proc *localcluster.Process, k Kind, at uint64) (undo, bool, error) {
+	undo, verified, err := p.kill(ctx, proc)
 	if err != nil {
 		return undo, false, err
 	}
 
-	files, err := fsutil.Match(filepath.Join(p.Data, "log"), entryFiles)
+	files, err := fsutil.Match(filepath.Join(proc.Data, "log"), entryFiles)
 	if err == nil && len(files) == 0 {
 		err = errors.New("no log file found")
 	}
 	if err != nil {
-		return undo, false, fmt.Errorf("find the log in %s: %w", p.Data, err)
+		return undo, false, fmt.Errorf("find the log in %s: %w", proc.Data, err)
 	}
 
 	file := files[len(files)-1]
@@ -48,17 +48,17 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 		return undo, false, fmt.Errorf("damage %s: %w", file, err)
 	}
 
-	if err := p.Start(); err != nil {
+	if err := proc.Start(); err != nil {
 		return undo, false, err
 	}
 	return func(ctx context.Context) error {
-		if survives(ctx, p) {
+		if survives(ctx, proc) {
 			return nil
 		}
-		if err := empty(p.Data); err != nil {
+		if err := empty(proc.Data); err != nil {
 			return err
 		}
-		return start(p)(ctx)
+		return start(proc)(ctx)
 	}, verified, nil
 }
 

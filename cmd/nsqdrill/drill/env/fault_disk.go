@@ -40,24 +40,24 @@ func injectLogFault(ctx context.Context, p *localcluster.Process, m syscallFault
 	return injectSyscallFault(ctx, p.PID(), m)
 }
 
-// cutPower discards the unsynced data on disk and then kills p. Killing p first would give the
-// kernel time to sync its writes. p is paused meanwhile, because ext4 reports an interrupted
-// sync as successful, and p must not act on that result.
-func (e *Processes) cutPower(p *localcluster.Process, disk *volume) (undo, bool, error) {
-	if err := p.Pause(); err != nil && !errors.Is(err, localcluster.ErrDown) {
+// cutPower discards the unsynced data on disk and then kills proc. Killing proc first would give the
+// kernel time to sync its writes. proc is paused meanwhile, because ext4 reports an interrupted
+// sync as successful, and proc must not act on that result.
+func (p *Processes) cutPower(proc *localcluster.Process, disk *volume) (undo, bool, error) {
+	if err := proc.Pause(); err != nil && !errors.Is(err, localcluster.ErrDown) {
 		return nil, false, err
 	}
 	if err := disk.cutPower(); err != nil {
-		return nil, false, errors.Join(err, p.Resume())
+		return nil, false, errors.Join(err, proc.Resume())
 	}
 	on := func(ctx context.Context) error {
 		if err := disk.restorePower(); err != nil {
 			return err
 		}
-		return start(p)(ctx)
+		return start(proc)(ctx)
 	}
 	off := !disk.writable()
-	_, verified, err := e.kill(context.Background(), p)
+	_, verified, err := p.kill(context.Background(), proc)
 	if err != nil {
 		return on, false, err
 	}

@@ -48,8 +48,8 @@ func newestSnapshot(data string) int64 {
 }
 
 // Unfinished returns the total size in bytes of a member's incomplete snapshots.
-func (e *Processes) Unfinished(node string) (size int64) {
-	all, _ := fsutil.Match(filepath.Join(e.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
+func (p *Processes) Unfinished(node string) (size int64) {
+	all, _ := fsutil.Match(filepath.Join(p.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
 	for _, dir := range all {
 		size += bytesIn(dir)
 	}

@@ -18,13 +18,13 @@ import (
 )
 
 // ctl runs "nsqctl cluster" with args against all members other than except.
-func (e *Processes) ctl(ctx context.Context, except string, args ...string) error {
-	program, err := localcluster.Find("nsqctl", e.opts.BinDir)
+func (p *Processes) ctl(ctx context.Context, except string, args ...string) error {
+	program, err := localcluster.Find("nsqctl", p.opts.BinDir)
 	if err != nil {
 		return err
 	}
 	args = slices.Concat([]string{"cluster"}, args)
-	for _, n := range e.Nodes() {
+	for _, n := range p.Nodes() {
 		if n.Name != except {
 			args = append(args, "--lookupd-http-address="+n.HTTP)
 		}
@@ -39,17 +39,17 @@ func (e *Processes) ctl(ctx context.Context, except string, args ...string) erro
 }
 
 // ctlMissing returns the reason why nsqctl cannot be found, or "".
-func (e *Processes) ctlMissing() string {
-	if _, err := localcluster.Find("nsqctl", e.opts.BinDir); err != nil {
+func (p *Processes) ctlMissing() string {
+	if _, err := localcluster.Find("nsqctl", p.opts.BinDir); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// replace kills p and empties its data directory. The undo starts it as a new member and runs
+// replace kills proc and empties its data directory. The undo starts it as a new member and runs
 // nsqctl cluster wait.
-func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	back, verified, err := e.wipe(ctx, p)
+func (p *Processes) replace(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	back, verified, err := p.wipe(ctx, proc)
 	if back == nil {
 		return nil, verified, err
 	}
@@ -57,7 +57,7 @@ func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo,
 		if err := back(ctx); err != nil {
 			return err
 		}
-		return e.ctl(ctx, "", "wait")
+		return p.ctl(ctx, "", "wait")
 	}, verified, err
 }
 
@@ -65,8 +65,8 @@ func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo,
 const operatorTries = 10
 
 // eventually is like ctl against all members, and repeats a failed command.
-func (e *Processes) eventually(ctx context.Context, args ...string) error {
-	return repeat(ctx, func() error { return e.ctl(ctx, "", args...) })
+func (p *Processes) eventually(ctx context.Context, args ...string) error {
+	return repeat(ctx, func() error { return p.ctl(ctx, "", args...) })
 }
 
 // repeat calls command until it succeeds, at most operatorTries times. On a busy machine, a leader
@@ -80,11 +80,11 @@ func repeat(ctx context.Context, command func() error) error {
 	return err
 }
 
-// remove removes p from the cluster. The undo wipes p and restarts it as a new member.
-func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
+// remove removes proc from the cluster. The undo wipes proc and restarts it as a new member.
+func (p *Processes) remove(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
 	err := repeat(ctx, func() error {
-		err := e.ctl(ctx, p.Name, "remove", p.Name, "--yes")
-		if err != nil && e.isRemoved(ctx, p.Name) {
+		err := p.ctl(ctx, proc.Name, "remove", proc.Name, "--yes")
+		if err != nil && p.isRemoved(ctx, proc.Name) {
 			return nil // the command timed out but took effect, and nsqctl would refuse to repeat it
 		}
 		return err
@@ -93,7 +93,7 @@ func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, 
 		return nil, false, err
 	}
 	return func(ctx context.Context) error {
-		back, _, err := e.wipe(ctx, p)
+		back, _, err := p.wipe(ctx, proc)
 		if err != nil {
 			return err
 		}
@@ -102,8 +102,8 @@ func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, 
 }
 
 // isRemoved reports whether all other members respond, and none of them lists the named member.
-func (e *Processes) isRemoved(ctx context.Context, name string) bool {
-	for _, n := range e.Nodes() {
+func (p *Processes) isRemoved(ctx context.Context, name string) bool {
+	for _, n := range p.Nodes() {
 		if n.Name == name {
 			continue
 		}
@@ -120,31 +120,31 @@ func (e *Processes) isRemoved(ctx context.Context, name string) bool {
 }
 
 // wiped calls wipe for all targets concurrently.
-func (e *Processes) wiped(ctx context.Context, targets []string) (undo, bool, error) {
-	return each(ctx, targets, func(target string) (undo, bool, error) { return e.wipe(ctx, e.cluster.Process(target)) })
+func (p *Processes) wiped(ctx context.Context, targets []string) (undo, bool, error) {
+	return each(ctx, targets, func(target string) (undo, bool, error) { return p.wipe(ctx, p.cluster.Process(target)) })
 }
 
 // recover wipes targets, which must be a majority, and forces a new cluster on the remaining
 // members.
-func (e *Processes) recover(ctx context.Context, targets []string) (undo, bool, error) {
-	back, verified, err := e.wiped(ctx, targets)
+func (p *Processes) recover(ctx context.Context, targets []string) (undo, bool, error) {
+	back, verified, err := p.wiped(ctx, targets)
 	if err == nil {
-		err = e.eventually(ctx, "recover", "--yes")
+		err = p.eventually(ctx, "recover", "--yes")
 	}
 	return back, verified, err
 }
 
 // rebuild backs up the registry and wipes all members. The undo starts them as a new cluster
 // and restores the backup.
-func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, error) {
-	file := filepath.Join(e.opts.Dir, "registry.backup")
+func (p *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, error) {
+	file := filepath.Join(p.opts.Dir, "registry.backup")
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, false, err
 	}
-	if err := e.eventually(ctx, "backup", file); err != nil {
+	if err := p.eventually(ctx, "backup", file); err != nil {
 		return nil, false, err
 	}
-	back, verified, err := e.wiped(ctx, targets)
+	back, verified, err := p.wiped(ctx, targets)
 	if err != nil {
 		return back, verified, err
 	}
@@ -152,22 +152,22 @@ func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, 
 		if err := back(ctx); err != nil {
 			return err
 		}
-		if err := e.ctl(ctx, "", "wait"); err != nil {
+		if err := p.ctl(ctx, "", "wait"); err != nil {
 			return err
 		}
-		return e.eventually(ctx, "restore", file, "--other-cluster", "--yes")
+		return p.eventually(ctx, "restore", file, "--other-cluster", "--yes")
 	}, verified, nil
 }
 
-// upgrade stops p. The undo starts it with the current nsqlookupd binary.
-func (e *Processes) upgrade(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	program, err := localcluster.Find("nsqlookupd", e.opts.BinDir)
+// upgrade stops proc. The undo starts it with the current nsqlookupd binary.
+func (p *Processes) upgrade(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	program, err := localcluster.Find("nsqlookupd", p.opts.BinDir)
 	if err != nil {
 		return nil, false, err
 	}
-	back, verified, err := e.stop(ctx, p)
+	back, verified, err := p.stop(ctx, proc)
 	if err == nil {
-		p.Run(program)
+		proc.Run(program)
 	}
 	return back, verified, err
 }

@@ -71,23 +71,23 @@ func settled(ctx context.Context, p *localcluster.Process) bool {
 	return p.State() != localcluster.Down
 }
 
-// kill sends SIGKILL to p. It is not an error if p has already exited.
-func (e *Processes) kill(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	pid := p.PID()
-	if err := p.Kill(); err != nil && !errors.Is(err, localcluster.ErrDown) {
+// kill sends SIGKILL to proc. It is not an error if proc has already exited.
+func (p *Processes) kill(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	pid := proc.PID()
+	if err := proc.Kill(); err != nil && !errors.Is(err, localcluster.ErrDown) {
 		return nil, false, err
 	}
-	return start(p), !alive(pid) && gone(ctx, p.HTTP), nil
+	return start(proc), !alive(pid) && gone(ctx, proc.HTTP), nil
 }
 
-func (e *Processes) stop(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	pid := p.PID()
+func (p *Processes) stop(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	pid := proc.PID()
 	ctx, cancel := timelimit.Context(ctx, stopWithin)
 	defer cancel()
-	if err := p.Stop(ctx); err != nil && !errors.Is(err, localcluster.ErrDown) {
-		return start(p), false, err
+	if err := proc.Stop(ctx); err != nil && !errors.Is(err, localcluster.ErrDown) {
+		return start(proc), false, err
 	}
-	return start(p), !alive(pid) && gone(ctx, p.HTTP), nil
+	return start(proc), !alive(pid) && gone(ctx, proc.HTTP), nil
 }
 
 // drain drains an nsqd, as SIGTERM does with --sigterm-mode=drain. Like Docker and Kubernetes,
@@ -115,12 +115,12 @@ func pauseProcess(ctx context.Context, p *localcluster.Process) (undo, bool, err
 	return resume, stopped(p.PID()) || fallsSilent(ctx, nodeOf(p)), nil
 }
 
-// wipe kills p and empties its data directory, if it has one. It returns the undo function of kill,
+// wipe kills proc and empties its data directory, if it has one. It returns the undo function of kill,
 // and whether the kill was verified.
-func (e *Processes) wipe(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	undo, verified, err := e.kill(ctx, p)
+func (p *Processes) wipe(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	undo, verified, err := p.kill(ctx, proc)
 	if err == nil {
-		err = empty(p.Data)
+		err = empty(proc.Data)
 	}
 	return undo, verified, err
 }

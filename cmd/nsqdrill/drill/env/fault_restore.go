@@ -14,32 +14,32 @@ func copyOf(p *localcluster.Process) string {
 	return filepath.Join(filepath.Dir(p.Data), p.Name+".copy")
 }
 
-// copied stops p and copies its data directory. The undo restarts p with its data unchanged.
-func (e *Processes) copied(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	undo, verified, err := e.stop(ctx, p)
+// copied stops proc and copies its data directory. The undo restarts proc with its data unchanged.
+func (p *Processes) copied(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	undo, verified, err := p.stop(ctx, proc)
 	if err != nil {
 		return undo, false, err
 	}
-	if err := os.RemoveAll(copyOf(p)); err != nil {
+	if err := os.RemoveAll(copyOf(proc)); err != nil {
 		return undo, false, err
 	}
-	if err := os.CopyFS(copyOf(p), os.DirFS(p.Data)); err != nil {
-		return undo, false, fmt.Errorf("copy %s: %w", p.Data, err)
+	if err := os.CopyFS(copyOf(proc), os.DirFS(proc.Data)); err != nil {
+		return undo, false, fmt.Errorf("copy %s: %w", proc.Data, err)
 	}
 	return undo, verified, nil
 }
 
-// restored kills p and replaces its data with the most recent copy.
-func (e *Processes) restored(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
-	if _, err := os.Stat(copyOf(p)); err != nil {
+// restored kills proc and replaces its data with the most recent copy.
+func (p *Processes) restored(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
+	if _, err := os.Stat(copyOf(proc)); err != nil {
 		return nil, false, fmt.Errorf("find the copy of the data directory: %w", err)
 	}
-	undo, verified, err := e.wipe(ctx, p)
+	undo, verified, err := p.wipe(ctx, proc)
 	if err != nil {
 		return undo, false, err
 	}
-	if err := os.CopyFS(p.Data, os.DirFS(copyOf(p))); err != nil {
-		return undo, false, fmt.Errorf("restore %s: %w", p.Data, err)
+	if err := os.CopyFS(proc.Data, os.DirFS(copyOf(proc))); err != nil {
+		return undo, false, fmt.Errorf("restore %s: %w", proc.Data, err)
 	}
 	return undo, verified, nil
 }

@@ -99,12 +99,12 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 
 // listen reads strace's output until EOF and returns its last maxStraceOutput bytes. It closes shown
 // when the output confirms the injection.
-func (m syscallFault) listen(out io.Reader, shown chan<- struct{}) (said string) {
+func (f syscallFault) listen(out io.Reader, shown chan<- struct{}) (said string) {
 	buf := make([]byte, maxStraceOutput)
 	for {
 		n, err := out.Read(buf)
 		said += string(buf[:n])
-		if shown != nil && slices.ContainsFunc(m.shows, func(s string) bool { return strings.Contains(said, s) }) {
+		if shown != nil && slices.ContainsFunc(f.shows, func(s string) bool { return strings.Contains(said, s) }) {
 			close(shown)
 			shown = nil
 		}

@@ -80,79 +80,79 @@ func newProcesses(name string, o ProcessesOptions) (*Processes, localcluster.Con
 }
 
 // open starts the cluster. On failure, it releases everything that it created.
-func (e *Processes) open() error {
-	if e.opts.Dir == "" {
+func (p *Processes) open() error {
+	if p.opts.Dir == "" {
 		return errors.New("a cluster requires a data directory")
 	}
-	if err := os.MkdirAll(e.opts.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(p.opts.Dir, 0o755); err != nil {
 		return err
 	}
-	e.noStrace = straceMissing()
-	e.openDisks()
-	err := e.cluster.Open()
+	p.noStrace = straceMissing()
+	p.openDisks()
+	err := p.cluster.Open()
 	if err != nil {
-		return errors.Join(err, e.Close())
+		return errors.Join(err, p.Close())
 	}
 	return nil
 }
 
 // openDisks mounts a separate file system for each process. If it cannot, it stores the reason
-// in e.noDisks.
-func (e *Processes) openDisks() {
-	with := slices.Concat(e.nodes, e.nsqds)
-	if e.opts.Stock {
+// in p.noDisks.
+func (p *Processes) openDisks() {
+	with := slices.Concat(p.nodes, p.nsqds)
+	if p.opts.Stock {
 		return // Missing does not use noDisks for upstream NSQ
 	}
-	if e.opts.NoDisks {
-		e.noDisks = "per-process file systems are disabled by --no-disks"
+	if p.opts.NoDisks {
+		p.noDisks = "per-process file systems are disabled by --no-disks"
 		return
 	}
 	if os.Geteuid() != 0 {
-		e.noDisks = "per-process file systems require root"
+		p.noDisks = "per-process file systems require root"
 		return
 	}
 
-	guard, err := newGuardian(e.opts.Dir)
+	guard, err := newGuardian(p.opts.Dir)
 	if err != nil {
-		e.noDisks = err.Error()
+		p.noDisks = err.Error()
 		return
 	}
-	e.guard = guard
+	p.guard = guard
 
 	for _, name := range with {
-		v, err := newVolume(e.opts.Dir, name, guard)
+		v, err := newVolume(p.opts.Dir, name, guard)
 		if err != nil {
-			e.noDisks = "per-process file systems require root, mkfs.ext4 and mount: " + err.Error()
-			e.closeDisks() // the first error is reported, and close tries again
+			p.noDisks = "per-process file systems require root, mkfs.ext4 and mount: " + err.Error()
+			p.closeDisks() // the first error is reported, and close tries again
 			return
 		}
-		e.disks[name] = v
+		p.disks[name] = v
 	}
 }
 
-func (e *Processes) closeDisks() error {
+func (p *Processes) closeDisks() error {
 	var errs []error
-	for name, v := range e.disks {
+	for name, v := range p.disks {
 		if err := v.close(); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		delete(e.disks, name)
+		delete(p.disks, name)
 	}
-	if e.guard != nil && len(e.disks) == 0 {
-		errs = append(errs, e.guard.close())
+	if p.guard != nil && len(p.disks) == 0 {
+		errs = append(errs, p.guard.close())
 	}
 	return errors.Join(errs...)
 }
 
 // Name returns "processes" or "netns".
-func (e *Processes) Name() string { return e.name }
+func (p *Processes) Name() string { return p.name }
 
 // Nodes returns the nsqlookupds.
-func (e *Processes) Nodes() []Node { return nodesOf(e.cluster.Lookupds()) }
+func (p *Processes) Nodes() []Node { return nodesOf(p.cluster.Lookupds()) }
 
 // NSQDs returns the nsqds.
-func (e *Processes) NSQDs() []Node { return nodesOf(e.cluster.NSQDs()) }
+func (p *Processes) NSQDs() []Node { return nodesOf(p.cluster.NSQDs()) }
 
 func nodesOf(processes []*localcluster.Process) []Node {
 	var nodes []Node
@@ -167,7 +167,7 @@ func nodeOf(p *localcluster.Process) Node {
 }
 
 // BytesSent returns the number of bytes that have crossed the link from one member to another.
-func (e *Processes) BytesSent(from, to string) uint64 { return e.net.counts(path{from, to}).Bytes }
+func (p *Processes) BytesSent(from, to string) uint64 { return p.net.counts(path{from, to}).Bytes }
 
 // An Exit describes an unexpected process exit.
 type Exit struct {
@@ -178,11 +178,11 @@ type Exit struct {
 }
 
 // Ended returns the unexpected process exits since the previous call, up to the first 64.
-func (e *Processes) Ended() []Exit {
+func (p *Processes) Ended() []Exit {
 	var all []Exit
 	for {
 		select {
-		case x := <-e.cluster.Exits():
+		case x := <-p.cluster.Exits():
 			all = append(all, Exit{At: x.At, Name: x.Process.Name, How: x.How, LogEnd: x.LogEnd})
 		default:
 			return all
@@ -191,9 +191,9 @@ func (e *Processes) Ended() []Exit {
 }
 
 // Missing implements Env.
-func (e *Processes) Missing(k Kind) string {
+func (p *Processes) Missing(k Kind) string {
 	if ofNetwork(k) {
-		return e.net.missing(k)
+		return p.net.missing(k)
 	}
 	switch k {
 	case Kill, Stop, Wipe:
@@ -204,7 +204,7 @@ func (e *Processes) Missing(k Kind) string {
 		return clockMissing()
 	}
 
-	if e.opts.Stock {
+	if p.opts.Stock {
 		if k == Drain {
 			return "upstream nsqd does not support draining"
 		}
@@ -215,135 +215,135 @@ func (e *Processes) Missing(k Kind) string {
 	case Drain, TornLog, FlipBit, Copy, Restore:
 		return ""
 	case Replace, Remove, Recover, Rebuild:
-		return e.ctlMissing()
+		return p.ctlMissing()
 	case Upgrade:
-		if e.opts.OlderBinDir == "" {
+		if p.opts.OlderBinDir == "" {
 			return "an upgrade requires --older-bin-dir"
 		}
 		return ""
 	case PowerCut, Cramped:
-		return e.noDisks
+		return p.noDisks
 	case DiskFull, DiskHang:
-		if e.noDisks != "" && e.noStrace != "" {
-			return e.noDisks + "; the fallback is also unavailable: " + e.noStrace
+		if p.noDisks != "" && p.noStrace != "" {
+			return p.noDisks + "; the fallback is also unavailable: " + p.noStrace
 		}
 		return ""
 	case SlowFsync:
-		return e.noStrace
+		return p.noStrace
 	}
 	return fmt.Sprintf("unknown fault kind %q", k)
 }
 
 // Begin implements Env.
-func (e *Processes) Begin(ctx context.Context, f Fault) (verified bool, err error) {
-	if err := f.check(e.nodes, e.nsqds); err != nil {
+func (p *Processes) Begin(ctx context.Context, f Fault) (verified bool, err error) {
+	if err := f.check(p.nodes, p.nsqds); err != nil {
 		return false, err
 	}
-	if why := e.Missing(f.Kind); why != "" {
+	if why := p.Missing(f.Kind); why != "" {
 		return false, fmt.Errorf("%s: %s", f, why)
 	}
 	if ofNetwork(f.Kind) {
-		return e.beginNetwork(ctx, f)
+		return p.beginNetwork(ctx, f)
 	}
 	var u undo
 	switch f.Kind {
 	case Recover:
-		u, verified, err = e.recover(ctx, f.Targets)
+		u, verified, err = p.recover(ctx, f.Targets)
 	case Rebuild:
-		u, verified, err = e.rebuild(ctx, f.Targets)
+		u, verified, err = p.rebuild(ctx, f.Targets)
 	default:
-		u, verified, err = e.begin(ctx, f)
+		u, verified, err = p.begin(ctx, f)
 	}
-	return e.breakages.begun(f, u, verified, err)
+	return p.breakages.begun(f, u, verified, err)
 }
 
-func (e *Processes) beginNetwork(ctx context.Context, f Fault) (verified bool, err error) {
-	e.breakages.add(f, nil)
-	if err := e.net.set(effects(e.breakages.faults(), e.nodes)); err != nil {
-		e.breakages.take(f)
-		return false, fmt.Errorf("%s: %w", f, errors.Join(err, e.net.set(effects(e.breakages.faults(), e.nodes))))
+func (p *Processes) beginNetwork(ctx context.Context, f Fault) (verified bool, err error) {
+	p.breakages.add(f, nil)
+	if err := p.net.set(effects(p.breakages.faults(), p.nodes)); err != nil {
+		p.breakages.take(f)
+		return false, fmt.Errorf("%s: %w", f, errors.Join(err, p.net.set(effects(p.breakages.faults(), p.nodes))))
 	}
-	verified = seen(ctx, e.net, f, e.nodes)
+	verified = seen(ctx, p.net, f, p.nodes)
 	if f.Kind == Unreach {
 		for _, t := range f.Targets {
-			verified = verified && silent(ctx, nodeOf(e.cluster.Process(t)))
+			verified = verified && silent(ctx, nodeOf(p.cluster.Process(t)))
 		}
 	}
 	return verified, nil
 }
 
 // begin injects a process, disk or clock fault into each target concurrently.
-func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
+func (p *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 	var at []uint64 // seeds, drawn in target order to be reproducible
 	for range f.Targets {
-		at = append(at, e.rng.Uint64())
+		at = append(at, p.rng.Uint64())
 	}
 
 	return each(ctx, f.Targets, func(target string) (undo, bool, error) {
-		p := e.cluster.Process(target)
-		disk := e.disks[target]
+		proc := p.cluster.Process(target)
+		disk := p.disks[target]
 		switch f.Kind {
 		case Kill:
-			return e.kill(ctx, p)
+			return p.kill(ctx, proc)
 		case Stop:
-			return e.stop(ctx, p)
+			return p.stop(ctx, proc)
 		case Drain:
-			return drain(ctx, p, f.Amount)
+			return drain(ctx, proc, f.Amount)
 		case Pause:
-			return pauseProcess(ctx, p)
+			return pauseProcess(ctx, proc)
 		case Throttle:
-			return throttle(ctx, p, f, at[slices.Index(f.Targets, target)])
+			return throttle(ctx, proc, f, at[slices.Index(f.Targets, target)])
 		case Wipe:
-			return e.wipe(ctx, p)
+			return p.wipe(ctx, proc)
 		case Replace:
-			return e.replace(ctx, p)
+			return p.replace(ctx, proc)
 		case Remove:
-			return e.remove(ctx, p)
+			return p.remove(ctx, proc)
 		case Upgrade:
-			return e.upgrade(ctx, p)
+			return p.upgrade(ctx, proc)
 		case Copy:
-			return e.copied(ctx, p)
+			return p.copied(ctx, proc)
 		case Restore:
-			return e.restored(ctx, p)
+			return p.restored(ctx, proc)
 		case TornLog, FlipBit:
-			return e.damage(ctx, p, f.Kind, at[slices.Index(f.Targets, target)])
+			return p.damage(ctx, proc, f.Kind, at[slices.Index(f.Targets, target)])
 		case DiskFull:
-			return supervised(p)(fillDisk(ctx, p, disk))
+			return supervised(proc)(fillDisk(ctx, proc, disk))
 		case Cramped:
-			return supervised(p)(limitDiskSpace(ctx, p, disk))
+			return supervised(proc)(limitDiskSpace(ctx, proc, disk))
 		case DiskHang:
-			return supervised(p)(hangDisk(ctx, p, disk))
+			return supervised(proc)(hangDisk(ctx, proc, disk))
 		case PowerCut:
-			return e.cutPower(p, disk)
+			return p.cutPower(proc, disk)
 		case SlowFsync:
-			return supervised(p)(injectSyscallFault(ctx, p.PID(), slowSync(f.Amount)))
+			return supervised(proc)(injectSyscallFault(ctx, proc.PID(), slowSync(f.Amount)))
 		case ClockJump:
-			return moveClock(ctx, p, f.Amount)
+			return moveClock(ctx, proc, f.Amount)
 		case LateClock:
-			return e.startLate(ctx, p, f.Amount)
+			return p.startLate(ctx, proc, f.Amount)
 		}
 		return nil, false, fmt.Errorf("unknown fault kind %q", f.Kind)
 	})
 }
 
 // End implements Env.
-func (e *Processes) End(ctx context.Context, f Fault) error {
-	err := e.breakages.end(ctx, f)
+func (p *Processes) End(ctx context.Context, f Fault) error {
+	err := p.breakages.end(ctx, f)
 	if err == nil && ofNetwork(f.Kind) {
-		err = e.net.set(effects(e.breakages.faults(), e.nodes))
+		err = p.net.set(effects(p.breakages.faults(), p.nodes))
 	}
 	return err
 }
 
 // Heal undoes all injected faults, and resumes or starts every process that is not running.
-func (e *Processes) Heal(ctx context.Context) error {
-	errs := []error{e.breakages.endAll(ctx), e.net.set(nil)}
-	for _, p := range e.cluster.Processes() {
-		switch p.State() {
+func (p *Processes) Heal(ctx context.Context) error {
+	errs := []error{p.breakages.endAll(ctx), p.net.set(nil)}
+	for _, proc := range p.cluster.Processes() {
+		switch proc.State() {
 		case localcluster.Paused:
-			errs = append(errs, p.Resume())
+			errs = append(errs, proc.Resume())
 		case localcluster.Down:
-			errs = append(errs, p.Start())
+			errs = append(errs, proc.Start())
 		}
 	}
 	return errors.Join(errs...)
@@ -351,10 +351,10 @@ func (e *Processes) Heal(ctx context.Context) error {
 
 // Close kills all processes and removes the mounts and network devices. Logs remain, as does
 // data that is not on a per-process file system. It may be called twice.
-func (e *Processes) Close() error {
+func (p *Processes) Close() error {
 	// Undo disk faults first: a process blocked on its disk cannot be killed, and strace and
 	// the throttling goroutines must be waited for.
-	undone := e.breakages.endKinds(context.Background(), DiskHang, SlowFsync, DiskFull, Throttle)
-	e.cluster.Kill()
-	return errors.Join(undone, e.closeDisks(), e.net.close())
+	undone := p.breakages.endKinds(context.Background(), DiskHang, SlowFsync, DiskFull, Throttle)
+	p.cluster.Kill()
+	return errors.Join(undone, p.closeDisks(), p.net.close())
 }

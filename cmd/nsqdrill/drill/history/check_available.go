@@ -89,33 +89,33 @@ type lookupStreaks struct {
 
 // addFailure records a failed lookup and returns the start of its member's streak. out is true once for
 // each streak, when the streak first exceeds maxLookupOutage.
-func (f *lookupStreaks) addFailure(op *Op) (since time.Duration, out bool) {
-	if f.since == nil {
-		f.since = make(map[string]time.Duration)
-		f.reported = make(map[string]bool)
+func (s *lookupStreaks) addFailure(op *Op) (since time.Duration, out bool) {
+	if s.since == nil {
+		s.since = make(map[string]time.Duration)
+		s.reported = make(map[string]bool)
 	}
-	since, ok := f.since[op.Node]
+	since, ok := s.since[op.Node]
 	if !ok {
 		since = op.Call
-		f.since[op.Node] = since
+		s.since[op.Node] = since
 	}
-	if gap := op.Return - since; gap > f.gap {
-		f.gap, f.node = gap, op.Node
+	if gap := op.Return - since; gap > s.gap {
+		s.gap, s.node = gap, op.Node
 	}
-	out = op.Call-since > maxLookupOutage && !f.reported[op.Node]
-	f.reported[op.Node] = f.reported[op.Node] || out
+	out = op.Call-since > maxLookupOutage && !s.reported[op.Node]
+	s.reported[op.Node] = s.reported[op.Node] || out
 	return since, out
 }
 
 // addSuccess records a successful lookup, which ends its member's streak unless the lookup started
 // before the streak.
-func (f *lookupStreaks) addSuccess(op *Op) {
-	if since, ok := f.since[op.Node]; ok && op.Call >= since {
-		if gap := op.Return - since; gap > f.gap {
-			f.gap, f.node = gap, op.Node
+func (s *lookupStreaks) addSuccess(op *Op) {
+	if since, ok := s.since[op.Node]; ok && op.Call >= since {
+		if gap := op.Return - since; gap > s.gap {
+			s.gap, s.node = gap, op.Node
 		}
-		delete(f.since, op.Node)
-		delete(f.reported, op.Node)
+		delete(s.since, op.Node)
+		delete(s.reported, op.Node)
 	}
 }
 

@@ -73,9 +73,9 @@ type failureStreak struct {
 // not changed and no interval of closed has occurred. If all is set, the streak covers all
 // nsqds of a member, and a gap above maxAttemptGap also ends it. Some nsqd always retries sooner,
 // unless the whole machine was paused.
-func (r *failureStreak) continues(e *evidence, op *Op, closed intervals, all bool) bool {
-	from := r.first.Call
-	return !closed.overlap(from, op.Return) && !e.changedLeader(from, op.Return) && (!all || op.Call-r.last.Return <= maxAttemptGap)
+func (s *failureStreak) continues(e *evidence, op *Op, closed intervals, all bool) bool {
+	from := s.first.Call
+	return !closed.overlap(from, op.Return) && !e.changedLeader(from, op.Return) && (!all || op.Call-s.last.Return <= maxAttemptGap)
 }
 
 // checkFailureStreaks checks the streaks of failures on each member, both across all nsqds and for each

@@ -201,24 +201,24 @@ type chunkedList[T any] struct {
 // listChunk is the number of elements in one chunk of a chunkedList.
 const listChunk = 4096
 
-func (p *chunkedList[T]) add(v T) {
-	if len(p.last) == cap(p.last) {
-		p.full = append(p.full, p.last)
-		p.last = make([]T, 0, listChunk)
+func (l *chunkedList[T]) add(v T) {
+	if len(l.last) == cap(l.last) {
+		l.full = append(l.full, l.last)
+		l.last = make([]T, 0, listChunk)
 	}
-	p.last = append(p.last, v)
-	p.n++
+	l.last = append(l.last, v)
+	l.n++
 }
 
 // all returns the elements in insertion order.
-func (p *chunkedList[T]) all() []T { return slices.Concat(append(p.full, p.last)...) }
+func (l *chunkedList[T]) all() []T { return slices.Concat(append(l.full, l.last)...) }
 
 // Sort sorts the operations, samples and faults by time. Runs from a Recorder or from Read are
 // already sorted.
-func (run *Run) Sort() {
-	slices.SortStableFunc(run.Ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
-	slices.SortStableFunc(run.Samples, func(a, b Sample) int { return cmp.Compare(a.At, b.At) })
-	slices.SortStableFunc(run.Faults, func(a, b Fault) int { return cmp.Compare(a.Begin, b.Begin) })
+func (r *Run) Sort() {
+	slices.SortStableFunc(r.Ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
+	slices.SortStableFunc(r.Samples, func(a, b Sample) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(r.Faults, func(a, b Fault) int { return cmp.Compare(a.Begin, b.Begin) })
 }
 
 // lists interns the name lists of answers, most of which equal an earlier one. It is cleared

@@ -19,7 +19,7 @@ type episodeEffects struct {
 }
 
 // episode builds an Episode from fig, its faults and further measurements.
-func (c *episodeEffects) episode(fig history.Figure) Episode {
+func (e *episodeEffects) episode(fig history.Figure) Episode {
 	ep := Episode{
 		Fault: fig.Fault, Faults: fig.Faults, Drill: fig.Drill, Verified: true,
 		NewLeader: sec(fig.NewLeader), LeaderChanges: fig.LeaderChanges,
@@ -31,8 +31,8 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 	lasted := window{from: -1}
 	ended := time.Duration(0)
 	healed := true
-	for i := range c.run.Faults {
-		f := &c.run.Faults[i]
+	for i := range e.run.Faults {
+		f := &e.run.Faults[i]
 		if !slices.Contains(fig.Faults, f.ID) {
 			continue
 		}
@@ -62,30 +62,30 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 		ep.Healed = sec(lasted.to)
 		lasted.to += history.Aftermath
 	} else {
-		lasted.to = c.run.Header.Length
+		lasted.to = e.run.Header.Length
 	}
 
 	hit := func(node string) bool { return slices.Contains(targets, node) }
-	someLeft := slices.ContainsFunc(c.run.Header.Nodes, func(node string) bool { return !hit(node) })
+	someLeft := slices.ContainsFunc(e.run.Header.Nodes, func(node string) bool { return !hit(node) })
 	survives := func(node string) bool { return !someLeft || !hit(node) }
-	ep.NoLeader = sec(longestWithin(c.none, lasted))
-	ep.Detected = sec(c.detected(ep.OldLeader, lasted, survives))
+	ep.NoLeader = sec(longestWithin(e.none, lasted))
+	ep.Detected = sec(e.detected(ep.OldLeader, lasted, survives))
 	if ep.NewLeader > 0 { // the sample may have waited for the old leader
 		ep.Detected = min(ep.Detected, ep.NewLeader)
 	}
-	c.count(&ep, lasted, survives)
+	e.count(&ep, lasted, survives)
 	return ep
 }
 
 // attributeOmissions attributes each lookup that omitted a live nsqd to the latest episode that
 // started before its streak of omissions did. A member that has lost registrations may omit them
 // long after it is otherwise healthy, even during later drills.
-func (c *episodeEffects) attributeOmissions(episodes []Episode) {
-	for i, d := range c.lacking {
+func (e *episodeEffects) attributeOmissions(episodes []Episode) {
+	for i, d := range e.lacking {
 		if d == 0 {
 			continue
 		}
-		op := &c.run.Ops[i]
+		op := &e.run.Ops[i]
 		since := min(op.Call, op.Return-d)
 		next := sort.Search(len(episodes), func(k int) bool { return dur(episodes[k].Begin) > since })
 		if next == 0 {
@@ -110,12 +110,12 @@ func rollbackDrills(j *JSON) []Drill {
 
 // detected returns the time from the start of lasted until a surviving member stopped reporting
 // old as its leader. It returns 0 if none did.
-func (c *episodeEffects) detected(old string, lasted window, survives func(string) bool) time.Duration {
+func (e *episodeEffects) detected(old string, lasted window, survives func(string) bool) time.Duration {
 	if old == "" {
 		return 0
 	}
-	i, _ := slices.BinarySearchFunc(c.samples, lasted.from, func(s history.Sample, t time.Duration) int { return cmp.Compare(s.At, t) })
-	for _, s := range c.samples[i:] {
+	i, _ := slices.BinarySearchFunc(e.samples, lasted.from, func(s history.Sample, t time.Duration) int { return cmp.Compare(s.At, t) })
+	for _, s := range e.samples[i:] {
 		if s.At > lasted.to {
 			return 0
 		}
@@ -127,11 +127,11 @@ func (c *episodeEffects) detected(old string, lasted window, survives func(strin
 }
 
 // count counts the failed writes and stale lookups on surviving members.
-func (c *episodeEffects) count(ep *Episode, lasted window, survives func(string) bool) {
-	i, _ := slices.BinarySearchFunc(c.run.Ops, lasted.from, byCall)
-	for ; i < len(c.run.Ops) && c.run.Ops[i].Call <= lasted.to; i++ {
-		op := &c.run.Ops[i]
-		if !survives(op.Node) || !slices.Contains(c.run.Header.Nodes, op.Node) {
+func (e *episodeEffects) count(ep *Episode, lasted window, survives func(string) bool) {
+	i, _ := slices.BinarySearchFunc(e.run.Ops, lasted.from, byCall)
+	for ; i < len(e.run.Ops) && e.run.Ops[i].Call <= lasted.to; i++ {
+		op := &e.run.Ops[i]
+		if !survives(op.Node) || !slices.Contains(e.run.Header.Nodes, op.Node) {
 			continue
 		}
 		switch {

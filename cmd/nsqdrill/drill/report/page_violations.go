@@ -95,18 +95,18 @@ var faultNumber = regexp.MustCompile(`\bfault (\d+)`)
 
 // what adds to t the calls related to text or, if there are none, a timeline of the episode
 // that text names. It draws each episode only once.
-func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
-	if s.shown >= maxExcerpts {
+func (r *violationRenderer) what(t *shownViolation, text string, cluster bool) {
+	if r.shown >= maxExcerpts {
 		return
 	}
 
-	if s.finder == nil {
-		s.finder = newFinder(s.run, newNodeLogs(s.dir, s.run.Header.Started))
-		s.drawn = make(map[int]bool)
+	if r.finder == nil {
+		r.finder = newFinder(r.run, newNodeLogs(r.dir, r.run.Header.Started))
+		r.drawn = make(map[int]bool)
 	}
-	t.Excerpt = s.finder.about(text, cluster)
+	t.Excerpt = r.finder.about(text, cluster)
 	if t.Excerpt != nil {
-		s.shown++
+		r.shown++
 		return
 	}
 
@@ -115,14 +115,14 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 		return
 	}
 	id, err := strconv.Atoi(found[1])
-	i := slices.IndexFunc(s.episodes, func(ep Episode) bool { return slices.Contains(ep.Faults, id) })
-	if err != nil || i < 0 || s.drawn[s.episodes[i].Fault] {
+	i := slices.IndexFunc(r.episodes, func(ep Episode) bool { return slices.Contains(ep.Faults, id) })
+	if err != nil || i < 0 || r.drawn[r.episodes[i].Fault] {
 		return
 	}
 
-	s.drawn[s.episodes[i].Fault] = true
-	s.shown++
-	t.Picture = s.closeup(s.episodes[i])
+	r.drawn[r.episodes[i].Fault] = true
+	r.shown++
+	t.Picture = r.closeup(r.episodes[i])
 }
 
 // title returns the title of c, prefixed with the drill's name if c is a bound of one drill.

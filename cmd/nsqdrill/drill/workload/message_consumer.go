@@ -88,26 +88,26 @@ type addressMap struct {
 }
 
 // isNamed reports whether one of the environment's nsqds advertises the TCP or HTTP address addr.
-func (r *addressMap) isNamed(addr string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Contains(r.named, addr)
+func (m *addressMap) isNamed(addr string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Contains(m.named, addr)
 }
 
 // at translates advertised addresses to reachable ones. Unknown addresses are unchanged.
-func (r *addressMap) at(addrs []string) []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (m *addressMap) at(addrs []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	out := make([]string, len(addrs))
 	for i, addr := range addrs {
-		out[i] = cmp.Or(r.to[addr], addr)
+		out[i] = cmp.Or(m.to[addr], addr)
 	}
 	return out
 }
 
 // learn reads n's advertised address from /info and adds its mapping. If the response has no
 // address, consumers use the address from nsqlookupd unchanged.
-func (r *addressMap) learn(ctx context.Context, n *daemon) error {
+func (m *addressMap) learn(ctx context.Context, n *daemon) error {
 	answer, err := n.api.do(ctx, http.MethodGet, "/info", "")
 	if err != nil {
 		return err
@@ -116,14 +116,14 @@ func (r *addressMap) learn(ctx context.Context, n *daemon) error {
 	if answer.Status != http.StatusOK || json.Unmarshal(answer.Body, &info) != nil || info.BroadcastAddress == "" {
 		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.to == nil {
-		r.to = make(map[string]string)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.to == nil {
+		m.to = make(map[string]string)
 	}
 	tcp := net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.TCPPort))
-	r.to[tcp] = n.TCP
-	r.named = append(r.named, tcp, net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.HTTPPort)))
+	m.to[tcp] = n.TCP
+	m.named = append(m.named, tcp, net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(info.HTTPPort)))
 	return nil
 }
 
@@ -261,23 +261,23 @@ type discoveredNSQDs struct {
 }
 
 // Filter implements nsq.DiscoveryFilter.
-func (f *discoveredNSQDs) Filter(addrs []string) []string {
-	addrs = f.reach.at(addrs)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.addrs == nil {
-		f.addrs = make(map[string]bool)
+func (d *discoveredNSQDs) Filter(addrs []string) []string {
+	addrs = d.reach.at(addrs)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.addrs == nil {
+		d.addrs = make(map[string]bool)
 	}
 	for _, addr := range addrs {
-		f.addrs[addr] = true
+		d.addrs[addr] = true
 	}
 	return addrs
 }
 
-func (f *discoveredNSQDs) disconnect(c *nsq.Consumer) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for addr := range f.addrs {
+func (d *discoveredNSQDs) disconnect(c *nsq.Consumer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for addr := range d.addrs {
 		c.DisconnectFromNSQD(addr) // fails only if it is not connected
 	}
 }
