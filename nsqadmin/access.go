@@ -116,7 +116,8 @@ func (rt *router) authorize(w http.ResponseWriter, r *http.Request, route string
 // authorizePage is middleware for matched page routes. It renders a denial as a page.
 func (rt *router) authorizePage(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		matched, route := chi.RouteContext(r.Context()), ""
+		matched := chi.RouteContext(r.Context())
+		route := ""
 		if pattern := matched.RoutePattern(); !strings.HasSuffix(pattern, "*") && pattern != "" {
 			route = strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1) + " " + pattern
 		}

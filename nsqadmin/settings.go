@@ -18,7 +18,8 @@ func newPageConfig(o *Options) web.Config {
 		LoginEnabled: o.AuthFile != "",
 		StaticDir:    o.DevStaticDir,
 	}
-	values, defaults := reflect.ValueOf(*o), reflect.ValueOf(*DefaultOptions())
+	values := reflect.ValueOf(*o)
+	defaults := reflect.ValueOf(*DefaultOptions())
 	for i := range values.NumField() {
 		tag := values.Type().Field(i).Tag
 		c.Settings = append(c.Settings, web.Setting{

@@ -79,7 +79,8 @@ func (c *certificates) watchPeer(state tls.ConnectionState) func() error {
 	var result error
 	return func() error {
 		if current := c.Current(); current != checked {
-			checked, result = current, current.Trust.Reverify(state)
+			checked = current
+			result = current.Trust.Reverify(state)
 		}
 		return result
 	}

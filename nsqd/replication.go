@@ -75,8 +75,10 @@ func (s *Server) openReplication() (err error) {
 		return err
 	}
 
-	s.replication.id, s.replication.node = id, node
-	s.replication.domain, s.replication.storesNone = s.domain, s.opts.CopiesDiskPercent == 0
+	s.replication.id = id
+	s.replication.node = node
+	s.replication.domain = s.domain
+	s.replication.storesNone = s.opts.CopiesDiskPercent == 0
 	if p := node.Primary; p != nil {
 		s.queues.Replicate(p)
 	}

@@ -357,7 +357,9 @@ func (s *Server) DeleteTopic(name string) error { return s.queues.DeleteTopic(na
 func (s *Server) Stats(f StatsFilter) Stats {
 	copies, kept := s.replication.Status(), s.replication.Stored() // first, because a failover moves messages to the queues
 	snapshot := s.queues.QueueStats(f)
-	snapshot.Copies, snapshot.Kept, snapshot.UnappliedFiles = copies, kept, s.reloads.Unapplied()
+	snapshot.Copies = copies
+	snapshot.Kept = kept
+	snapshot.UnappliedFiles = s.reloads.Unapplied()
 	snapshot.IgnoredFlags = s.ignored
 	snapshot.ClientAccess = s.clients.Report()
 	if f.Clients {

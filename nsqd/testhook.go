@@ -28,7 +28,9 @@ func newForTests(fsys datadir.FS, opts *Options, log hclog.Logger) *testhook.Ser
 		Replication: s.replication, Registry: replicationRegistry{s.lookupd},
 		OpenDataPath: s.openDataPath, Stop: s.stop, Self: s.node,
 		RunOn: func(h testhook.Host) {
-			s.tcp.Listen, s.http.Listen, s.dialer.Replacement = h.Listen, h.Listen, h.Dial
+			s.tcp.Listen = h.Listen
+			s.http.Listen = h.Listen
+			s.dialer.Replacement = h.Dial
 			s.hostname = func() (string, error) { return h.Name, nil }
 		},
 		Auth: func() *auth.Client { return s.auth },

@@ -104,7 +104,8 @@ func (s *sampler) sample(ctx context.Context) (*sample, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	all, found := &sample{at: time.Now(), nodes: make(map[string]nodeSample)}, false
+	all := &sample{at: time.Now(), nodes: make(map[string]nodeSample)}
+	found := false
 	for i, addr := range nsqds {
 		if errs[i] != nil {
 			all.failed++

@@ -60,7 +60,8 @@ func moveFile(from string, next func() string) (to string, err error) {
 func (r *recorder) moveLeft() {
 	r.unmoved = false
 	dir := r.opts.workDir
-	pattern, depth := r.names.ofAnyTime(), strings.Count(r.names.at(time.Now()), "/")
+	pattern := r.names.ofAnyTime()
+	depth := strings.Count(r.names.at(time.Now()), "/")
 	filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // the callback skips unreadable entries
 		if err != nil {
 			return nil // an unreadable entry was not written by this program

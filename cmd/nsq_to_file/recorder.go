@@ -116,7 +116,8 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 				r.consumer.ChangeMaxInFlight(r.opts.source.Config.MaxInFlight)
 			}
 		case <-stopping:
-			stopping, r.stopping = nil, true
+			stopping = nil
+			r.stopping = true
 			r.sync() // the consumer's Stop waits for these messages
 		case <-stopped:
 			r.closeFile()

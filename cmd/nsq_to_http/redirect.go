@@ -83,7 +83,10 @@ func (c *redirectChain) post(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	post := req.Clone(req.Context())
-	post.Method, post.Body, post.GetBody, post.ContentLength = http.MethodPost, body, c.first.GetBody, c.first.ContentLength
+	post.Method = http.MethodPost
+	post.Body = body
+	post.GetBody = c.first.GetBody
+	post.ContentLength = c.first.ContentLength
 	for name, values := range c.first.Header {
 		if strings.HasPrefix(name, "Content-") { // net/http has removed them with the body
 			post.Header[name] = values

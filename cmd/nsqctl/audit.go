@@ -43,8 +43,11 @@ func (al *auditLog) record(ctx context.Context, lookupds []string, e cluster.Eve
 func (al *auditLog) appendEvent(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), al.daemons.limit(auditTimeout))
 	defer cancel()
-	e.At, e.Kind, e.User = time.Now(), "action", operatorName()
-	e.ID, e.Text = uint64(e.At.UnixMilli()), e.User+" "+text
+	e.At = time.Now()
+	e.Kind = "action"
+	e.User = operatorName()
+	e.ID = uint64(e.At.UnixMilli())
+	e.Text = e.User + " " + text
 	entry, err := json.Marshal(e)
 	if err == nil {
 		err = al.daemons.client.Record(ctx, lookupds, rand.Text(), entry)
@@ -72,7 +75,8 @@ var pastTense = map[string]string{"create": "created", "delete": "deleted", "pau
 
 // recordResults writes the results of topic or channel actions to the audit log.
 func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all []actionResult) {
-	lookupds, record := targets(v), al.record
+	lookupds := targets(v)
+	record := al.record
 	if !slices.ContainsFunc(all, func(d actionResult) bool { return len(d.Results) == 0 || d.Failed < len(d.Results) }) {
 		// Every request failed and is reported as such, so do not also report an audit log
 		// error.
@@ -94,7 +98,8 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 		e := cluster.Event{Action: d.Action + "_topic", Topic: d.Topic, Channel: d.Channel}
 		name := "topic " + d.Topic
 		if d.Channel != "" {
-			e.Action, name = d.Action+"_channel", "channel "+d.Channel+" of "+name
+			e.Action = d.Action + "_channel"
+			name = "channel " + d.Channel + " of " + name
 		}
 		for _, r := range d.Results[:min(maxRecorded, len(d.Results))] {
 			e.Results = append(e.Results, cluster.EventResult(r))

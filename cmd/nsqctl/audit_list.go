@@ -77,7 +77,8 @@ func auditEvents(entries []clusterinfo.JournalEntry) []cluster.Event {
 		var e cluster.Event
 		key, _, _ := strings.Cut(entry.ID, cluster.Renewed)
 		if !seen[key] && json.Unmarshal(entry.Text, &e) == nil && e.ID != 0 && e.Kind != "" {
-			events, seen[key] = append(events, e), true
+			events = append(events, e)
+			seen[key] = true
 		}
 	}
 	slices.SortStableFunc(events, func(a, b cluster.Event) int { return cmp.Compare(a.ID, b.ID) })

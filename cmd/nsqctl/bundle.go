@@ -163,7 +163,8 @@ func (b *bundle) add(name string, body []byte, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if errors.Is(err, errTruncated) {
-		f.Cut, err = true, nil
+		f.Cut = true
+		err = nil
 	}
 	if err == nil && b.written+int64(len(body)) > bundleTotal {
 		err = fmt.Errorf("the bundle reached its size limit of %s", format.CompactSize(bundleTotal))

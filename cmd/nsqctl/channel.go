@@ -202,9 +202,16 @@ type channelNSQDRow struct {
 func newChannelNSQDRow(n *clusterinfo.ChannelOnNode) channelNSQDRow {
 	r := channelNSQDRow{Node: n.Node.Address, State: string(n.Node.State)}
 	if s := n.Stats; n.Node.Stats != nil {
-		r.Known, r.Paused, r.Depth, r.BackendDepth = true, s.Paused, s.Depth, s.BackendDepth
-		r.InFlight, r.Deferred, r.Requeued, r.TimedOut = s.InFlightCount, s.DeferredCount, s.RequeueCount, s.TimeoutCount
-		r.Messages, r.Clients = s.MessageCount, s.ClientCount
+		r.Known = true
+		r.Paused = s.Paused
+		r.Depth = s.Depth
+		r.BackendDepth = s.BackendDepth
+		r.InFlight = s.InFlightCount
+		r.Deferred = s.DeferredCount
+		r.Requeued = s.RequeueCount
+		r.TimedOut = s.TimeoutCount
+		r.Messages = s.MessageCount
+		r.Clients = s.ClientCount
 	}
 	return r
 }

@@ -110,7 +110,8 @@ func (t *errorTrackingWriter) Write(p []byte) (n int, err error) {
 // verifies the stream and reports a summary.
 func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name string, w io.Writer) error {
 	copied, checked := io.Pipe()
-	about, damaged := new(cluster.Backup), make(chan error, 1)
+	about := new(cluster.Backup)
+	damaged := make(chan error, 1)
 	go func() {
 		read, state, err := cluster.ReadBackup(copied)
 		if err == nil {
@@ -121,7 +122,8 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 		damaged <- err
 	}()
 
-	file, err := &errorTrackingWriter{Writer: w}, error(clusterinfo.ErrNotClustered)
+	file := &errorTrackingWriter{Writer: w}
+	err := error(clusterinfo.ErrNotClustered)
 	for i := 0; i < len(from) && errors.Is(err, clusterinfo.ErrNotClustered); i++ {
 		err = cc.daemons.client.Backup(ctx, from[i], io.MultiWriter(file, checked))
 	}
@@ -323,7 +325,8 @@ func restoreWarnings(plan *cluster.Restored, running []*clusterinfo.Producer) (w
 		has := false
 		for _, t := range p.Topics {
 			if restored[t.Topic] {
-				active[t.Topic], has = true, true
+				active[t.Topic] = true
+				has = true
 			}
 		}
 		if has {

@@ -60,7 +60,9 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 			up, c.Voters, health.Quorum(c.Voters), service, registry.Text)
 	}
 
-	state, mood, silent := healthyCluster, render.Good, ""
+	state := healthyCluster
+	mood := render.Good
+	silent := ""
 	if joining := joiningMembers(c); len(joining) > 0 {
 		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}
@@ -200,7 +202,8 @@ func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clust
 
 // statusColumns returns the table columns of cluster status.
 func statusColumns(c *clusterinfo.Cluster) []render.Column[*clusterinfo.Member] {
-	leader, offsets := c.Leader, health.ClockOffsets(c)
+	leader := c.Leader
+	offsets := health.ClockOffsets(c)
 	index := func(f func(m *clusterinfo.Member) uint64) func(*clusterinfo.Member) render.Cell {
 		return func(m *clusterinfo.Member) render.Cell {
 			if m.Role == "unreachable" {

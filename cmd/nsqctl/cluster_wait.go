@@ -13,7 +13,9 @@ import (
 )
 
 func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
-	state, members, nsqds := "healthy", 0, 0
+	state := "healthy"
+	members := 0
+	nsqds := 0
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until the cluster is healthy or has a leader",
 		Example: examples(

@@ -31,5 +31,6 @@ func (p *waitProgress) report(reason string) {
 		return
 	}
 	p.console.note("waiting: %s", mask.Text(reason)) // an address may have a password
-	p.shown, p.next = reason, time.Now().Add(waitReportInterval)
+	p.shown = reason
+	p.next = time.Now().Add(waitReportInterval)
 }

@@ -52,7 +52,8 @@ func appNames() string {
 type configCommands struct{ console *console }
 
 func newConfigCommand(cc *configCommands) *cobra.Command {
-	name, secrets := "", false
+	name := ""
+	secrets := false
 	check := &cobra.Command{
 		Use: "check FILE", Short: "Validate a daemon's configuration file",
 		Example: examples("nsqctl config check /etc/nsq/nsqd.cfg", "nsqctl config check /etc/default/nsqd"),
@@ -182,7 +183,8 @@ func appOf(file, name string) (*app, error) {
 	}
 
 	var best *app
-	fewest, tie := 0, false
+	fewest := 0
+	tie := false
 	for i, a := range apps {
 		n, err := config.CountUnknownKeys(a.options(), file)
 		if err != nil {
@@ -190,7 +192,9 @@ func appOf(file, name string) (*app, error) {
 		}
 		switch {
 		case best == nil || n < fewest:
-			best, fewest, tie = &apps[i], n, false
+			best = &apps[i]
+			fewest = n
+			tie = false
 		case n == fewest:
 			tie = true
 		}

@@ -54,7 +54,8 @@ func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
 
 // parse validates the flags and the dead-letter topic, and sets f.filter.
 func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
-	f.topic, f.cmd = topic, cmd
+	f.topic = topic
+	f.cmd = cmd
 	if err := durableName("topic", topic); err != nil {
 		return err
 	}
@@ -208,7 +209,8 @@ func (s *deadLetterSet) incomplete() error {
 			f.code = exitPartial
 			continue
 		}
-		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err)), cmp.Or(f.hint, accessHint(h.Err, s.change))
+		reasons = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err))
+		f.hint = cmp.Or(f.hint, accessHint(h.Err, s.change))
 		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) {
 			f.hint = cmp.Or(f.hint, "nsqctl message ls lists the messages of an older nsqd")
 		}
@@ -307,7 +309,10 @@ func newDeadLetterRow(m locatedMessage) deadLetterRow {
 	}
 	if o := m.Origin; o != nil {
 		r.Source = clusterinfo.SourceOf(wire.DeadLetterGroup{Topic: o.Topic, Channel: o.Channel})
-		r.Reason, r.Attempts, r.OriginalID, r.Published = o.Reason, int(o.Attempts), o.ID, o.Timestamp
+		r.Reason = o.Reason
+		r.Attempts = int(o.Attempts)
+		r.OriginalID = o.ID
+		r.Published = o.Timestamp
 	}
 	return r
 }
@@ -459,7 +464,9 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	scope := s.Scope()
 	results := make([]messageResult, len(s.Holders))
 	forEachConcurrently(len(results), func(i int) {
-		h, r, start := s.Holders[i], &results[i], time.Now()
+		h := s.Holders[i]
+		r := &results[i]
+		start := time.Now()
 		*r = messageResult{Action: "delete", NSQD: h.Node.Address, Selected: int(h.Groups.Total())}
 		if h.Err == nil {
 			change := clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, Delete: true}
@@ -476,7 +483,8 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 		r.Outcome, r.Error = r.event.Outcome, r.event.Error
 	})
 
-	e, deleted := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}, 0
+	e := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}
+	deleted := 0
 	for _, r := range results {
 		deleted += r.Changed
 		if len(e.Results) < maxRecorded {

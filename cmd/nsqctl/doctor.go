@@ -31,7 +31,8 @@ type finding struct {
 }
 
 func newDoctorCommand(p *program) *cobra.Command {
-	folder, nsqds, nsqadmins := "", []string(nil), []string(nil)
+	var folder string
+	var nsqds, nsqadmins []string
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check the daemons for problems and suggest fixes",
 		Example: examples("nsqctl doctor", "nsqctl doctor --data-path=/var/lib/nsqlookupd"),
@@ -127,7 +128,9 @@ var findingColumns = []render.Column[finding]{
 func (d *doctor) page() *render.Page {
 	for i := range d.findings { // the address of a daemon may have a password
 		f := &d.findings[i]
-		f.Subject, f.Text, f.Hint = mask.Text(f.Subject), mask.Text(f.Text), mask.Text(f.Hint)
+		f.Subject = mask.Text(f.Subject)
+		f.Text = mask.Text(f.Text)
+		f.Hint = mask.Text(f.Hint)
 	}
 
 	rank := map[string]int{"fail": 0, "warn": 1, "ok": 2}

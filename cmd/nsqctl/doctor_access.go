@@ -65,7 +65,8 @@ func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
 		// A client without credentials, so that no token is sent to nsqadmin.
 		report, p.err = client.WithoutTokens().AccessReport(ctx, p.address, "/api/access")
 		if clusterinfo.DeniedRole(p.err) {
-			report.Ports, p.err = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}, nil
+			report.Ports = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}
+			p.err = nil
 		}
 	default:
 		report, p.err = client.AccessReport(ctx, p.address, "/access")
@@ -82,7 +83,8 @@ func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
 func (p *daemonPorts) inferLookupd() {
 	open := func(name string) {
 		port := access.Port{Name: name, Address: hostOf(p.address), TLS: access.TLSOff, Authentication: access.Unauthenticated}
-		p.ports, p.err = append(p.ports, port), nil
+		p.ports = append(p.ports, port)
+		p.err = nil
 	}
 	if p.cluster == nil || p.cluster.Open {
 		open("tcp")

@@ -239,7 +239,8 @@ func (c *messageChange) apply(ctx context.Context, q *messageQueue, rows []messa
 		}
 	}
 	forEachConcurrently(len(results), func(i int) {
-		r, start := &results[i], time.Now()
+		r := &results[i]
+		start := time.Now()
 		var err error
 		r.Changed, err = q.client.ChangeMessages(ctx, r.NSQD, q.query.Topic, q.query.Channel, c.verb, ids[r.NSQD], c.to)
 		result := clusterinfo.Result{Address: r.NSQD, Kind: "nsqd", Err: err, Took: time.Since(start)}
@@ -257,7 +258,8 @@ func (p *program) recordMessageChange(ctx context.Context, q *messageQueue, c *m
 	e := cluster.Event{Action: c.verb + "_messages", Topic: q.query.Topic, Channel: q.query.Channel}
 	selected, changed := 0, 0
 	for _, r := range results {
-		selected, changed = selected+r.Selected, changed+r.Changed
+		selected += r.Selected
+		changed += r.Changed
 		if len(e.Results) < maxRecorded {
 			e.Results = append(e.Results, cluster.EventResult(r.event))
 		}

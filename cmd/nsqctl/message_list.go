@@ -126,7 +126,9 @@ type messageStream struct {
 func (s *messageStream) fill(ctx context.Context, client *clusterinfo.Client) {
 	for len(s.pending) == 0 && !s.ended {
 		page, err := client.MessagePage(ctx, s.node.Address, s.query)
-		s.pending, s.query.Cursor, s.ended = page.Messages, page.Next, page.Next == ""
+		s.pending = page.Messages
+		s.query.Cursor = page.Next
+		s.ended = page.Next == ""
 		s.listed = s.listed || err == nil
 		if s.err == nil {
 			s.err = errors.Join(err, page.Incomplete)
@@ -166,7 +168,8 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 
 	for _, s := range streams {
 		q.listed = q.listed || s.listed
-		more, incomplete = more || len(s.pending) > 0 || !s.ended, errors.Join(incomplete, s.err)
+		more = more || len(s.pending) > 0 || !s.ended
+		incomplete = errors.Join(incomplete, s.err)
 	}
 	return more, incomplete
 }
@@ -201,7 +204,8 @@ func (q *messageQueue) find(ctx context.Context, ids []string) ([]locatedMessage
 			return nil, &failure{exitFailed, fmt.Errorf("there is no message %s in %s", id, q),
 				"it may have been finished; see nsqctl message ls " + wire.NameArguments("", q.query.Topic, q.query.Channel)}
 		case !listed[id]:
-			messages, listed[id] = append(messages, m), true
+			messages = append(messages, m)
+			listed[id] = true
 		}
 	}
 	return messages, nil

@@ -98,7 +98,9 @@ func newNSQDRow(n *clusterinfo.Node, at time.Time) nsqdRow {
 	}
 	if n.Stats != nil {
 		r.AgeSeconds = int64(at.Sub(n.StatsAt).Seconds())
-		r.Topics, r.Health, r.StartTime = len(n.Stats.Topics), n.Stats.Health, n.Stats.StartTime
+		r.Topics = len(n.Stats.Topics)
+		r.Health = n.Stats.Health
+		r.StartTime = n.Stats.StartTime
 		for _, t := range n.Stats.Topics {
 			r.Channels += len(t.Channels)
 		}

@@ -31,7 +31,8 @@ func (p *program) confirmHandOver(ctx context.Context, n *clusterinfo.Node, left
 			r = handOverResultOf(v, n, left)
 		}
 		if r.left != remaining { // the replica is still importing
-			changed, remaining = time.Now(), r.left
+			changed = time.Now()
+			remaining = r.left
 		}
 		if !r.final && time.Since(changed) < p.daemons.timeout && ctxtime.Sleep(ctx, 200*time.Millisecond) {
 			continue

@@ -34,7 +34,8 @@ type eviction struct {
 // await returns nil once no message depends on the pod's volume, or the StatefulSet is deleted. If waiting
 // cannot achieve that within the grace period, it returns an error that describes the unreplicated messages.
 func (e eviction) await(ctx context.Context) error {
-	grace, progressed := leastGrace, time.Now()
+	grace := leastGrace
+	progressed := time.Now()
 	least := make(map[string]int64) // the fewest messages that each subject has had
 	for {
 		set, err := e.readSet(ctx)
@@ -56,7 +57,8 @@ func (e eviction) await(ctx context.Context) error {
 				e.note("waiting for replication: %s", r.text)
 			}
 			if !known || r.messages < fewest || r.outlook == advancing {
-				least[r.subject], progressed = r.messages, time.Now()
+				least[r.subject] = r.messages
+				progressed = time.Now()
 			}
 		}
 

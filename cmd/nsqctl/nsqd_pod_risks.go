@@ -193,7 +193,8 @@ func (s *podState) failoverOutlook(k cluster.Kept, deadline time.Time) outlook {
 // blockedBy adds the problem that nsqd reports, if any.
 func (r risk) blockedBy(problem string) risk {
 	if problem != "" {
-		r.text, r.outlook = r.text+" ("+problem+")", min(r.outlook, uncertain)
+		r.text = r.text + " (" + problem + ")"
+		r.outlook = min(r.outlook, uncertain)
 	}
 	return r
 }

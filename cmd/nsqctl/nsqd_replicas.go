@@ -152,7 +152,9 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 			r := &rows[j]
 			if a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address &&
 				r.heldBy(replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}) {
-				r.Problem, r.State, r.Lag = cmp.Or(a.Own.Problem, r.Problem), a.Own.State, a.Own.Lag
+				r.Problem = cmp.Or(a.Own.Problem, r.Problem)
+				r.State = a.Own.State
+				r.Lag = a.Own.Lag
 			}
 		}
 	}

@@ -142,7 +142,8 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 				return err
 			}
 		}
-		plan.result.Revision, plan.result.NSQDs = doc.Revision, p.enforcement(ctx, plan.view, doc)
+		plan.result.Revision = doc.Revision
+		plan.result.NSQDs = p.enforcement(ctx, plan.view, doc)
 		return p.console.showPolicyResult(plan)
 	}
 }
@@ -166,7 +167,8 @@ func (p *program) confirmPolicy(ctx context.Context, plan *policyPlan) error {
 // showPolicyPlan prints the old and new settings if the output is a table, and notes the consequences
 // on stderr in every format.
 func (con *console) showPolicyPlan(plan *policyPlan) error {
-	c, r := plan.change, &plan.result
+	c := plan.change
+	r := &plan.result
 	if con.output == "table" || con.output == "wide" {
 		err := con.write(&render.Page{Text: func(out *render.Writer) {
 			out.Line(render.Heading, "Policy %s", c.Selector)

@@ -80,9 +80,16 @@ func newQueuePolicyRow(set *policy.Set, q queue, exists bool) queuePolicyRow {
 		}
 	}
 	if s := q.status; s != nil {
-		r.Bytes, r.Full, r.Pending, r.Blocked, r.applied = s.Bytes, s.Full, s.Pending, s.Blocked, s.Applied
-		r.DeadLettered, r.Expired, r.ExpiredMoved = int64(s.DeadLettered.Total), int64(s.Expired.Total), int64(s.ExpiredMoved)
-		r.Dropped, r.Rejected = int64(s.Dropped.Total), int64(s.Rejected.Total)
+		r.Bytes = s.Bytes
+		r.Full = s.Full
+		r.Pending = s.Pending
+		r.Blocked = s.Blocked
+		r.applied = s.Applied
+		r.DeadLettered = int64(s.DeadLettered.Total)
+		r.Expired = int64(s.Expired.Total)
+		r.ExpiredMoved = int64(s.ExpiredMoved)
+		r.Dropped = int64(s.Dropped.Total)
+		r.Rejected = int64(s.Rejected.Total)
 	}
 	return r
 }
@@ -153,7 +160,8 @@ func (p *program) policyPage(ctx context.Context, selector policy.Selector) (*re
 		return nil, err
 	}
 
-	rows, enforcement := cp.queuePolicyRows(selector), p.enforcement(ctx, cp.view, cp.doc)
+	rows := cp.queuePolicyRows(selector)
+	enforcement := p.enforcement(ctx, cp.view, cp.doc)
 	value := struct {
 		Revision uint64                    `json:"revision"`
 		Queues   []queuePolicyRow          `json:"queues"`
@@ -172,7 +180,8 @@ func (p *program) policyPage(ctx context.Context, selector policy.Selector) (*re
 			writePendingDeadLetters(out, r.name(), r.Pending, r.Blocked)
 		}
 
-		applies, differs := writeEffectivePolicies(out, rows), slices.ContainsFunc(enforcement, clusterinfo.Enforcement.HasOtherPolicies)
+		applies := writeEffectivePolicies(out, rows)
+		differs := slices.ContainsFunc(enforcement, clusterinfo.Enforcement.HasOtherPolicies)
 		if !applies && !differs {
 			out.Line(render.Faint, "No policy applies.")
 			return

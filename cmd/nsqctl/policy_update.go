@@ -103,7 +103,8 @@ func updateBase(set *policy.Set, given *policy.Policy, unset []string) *policy.P
 // settings whose flags unset names.
 func updatedPolicy(base, given policy.Policy, unset []string) (policy.Policy, error) {
 	updated := base
-	updated.Selector, updated.Exempt = given.Selector, base.Exempt && !given.Enforces()
+	updated.Selector = given.Selector
+	updated.Exempt = base.Exempt && !given.Enforces()
 	for _, s := range policy.Settings {
 		switch {
 		case slices.Contains(unset, s.Name):

@@ -104,7 +104,8 @@ func (b *publisher) spread(ctx context.Context, messages []load.Record) error {
 func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int, error) {
 	for begun := time.Now(); ; {
 		n, err := b.batcher.Send(messages, func(batch []load.Record) error { return b.tryEach(ctx, batch) })
-		refusal, waited := queueFull(err), time.Since(begun)
+		refusal := queueFull(err)
+		waited := time.Since(begun)
 		if refusal == nil || b.o.maxWait > 0 && waited >= b.o.maxWait {
 			return n, err
 		}

@@ -117,7 +117,9 @@ type redriveResult struct {
 }
 
 func (r *redriveResult) fail(err error) {
-	r.Outcome, r.Error, r.err = "failed", err.Error(), err
+	r.Outcome = "failed"
+	r.Error = err.Error()
+	r.err = err
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
 		r.Outcome = "unknown"
 	} else if errors.Is(err, errInterrupted) {
@@ -141,7 +143,8 @@ var redriveColumns = []render.Column[redriveResult]{
 // totals returns the numbers of selected and of moved messages on all nsqds.
 func (pl *redrivePlan) totals() (selected, moved int64) {
 	for _, r := range pl.results {
-		selected, moved = selected+r.Selected, moved+r.Moved
+		selected += r.Selected
+		moved += r.Moved
 	}
 	return selected, moved
 }
@@ -222,7 +225,8 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clus
 	})
 
 	forEachConcurrently(len(plan.results), func(i int) {
-		r, start := &plan.results[i], time.Now()
+		r := &plan.results[i]
+		start := time.Now()
 		if r.err != nil {
 			return
 		}
@@ -246,7 +250,8 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clus
 			})
 		}
 
-		r.Outcome, r.took = "done", time.Since(start)
+		r.Outcome = "done"
+		r.took = time.Since(start)
 		if err != nil {
 			r.fail(interrupted(ctx, err))
 		}

@@ -62,11 +62,13 @@ func planRedrive(
 
 	var unready int64
 	var left clusterinfo.DeadLetterGroups
-	overflows, limit := make(clusterinfo.Overflows), o.limit
+	overflows := make(clusterinfo.Overflows)
+	limit := o.limit
 	for i := range s.Holders {
 		h := &s.Holders[i]
 		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) && destination != nil && o.IsZero() {
-			h.Groups, h.Err = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.Ready}}, nil
+			h.Groups = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.Ready}}
+			h.Err = nil
 			if h.Ready > 0 && !h.Node.Measures() {
 				h.Err = clusterinfo.ErrNoRedrive
 			}
@@ -82,8 +84,11 @@ func planRedrive(
 		moved, others := h.Groups.Split(pl.moves)
 		r.Selected = min(moved.Total(), r.Queued, limit)
 		r.plain = destination != nil && o.IsZero() && !slices.ContainsFunc(h.Groups, clusterinfo.HasOrigin)
-		pl.results, pl.planned, left = append(pl.results, r), pl.planned.Add(moved), left.Add(others)
-		limit, unready = limit-r.Selected, unready+h.Unready
+		pl.results = append(pl.results, r)
+		pl.planned = pl.planned.Add(moved)
+		left = left.Add(others)
+		limit -= r.Selected
+		unready += h.Unready
 		s.AddOverflows(overflows, h, moved, r.Selected, destination)
 	}
 
@@ -131,7 +136,8 @@ func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.De
 	if _, foreign := known.Split(pl.isDestination); foreign != nil {
 		pl.notef("warning: The dead letters from %s are moved to %s instead of their source.", foreign.Sources(), pl.destination())
 		// Another channel of the same topic has probably processed them already.
-		pl.doubtful, pl.risky = true, slices.ContainsFunc(foreign, func(g wire.DeadLetterGroup) bool { return g.Topic == pl.To })
+		pl.doubtful = true
+		pl.risky = slices.ContainsFunc(foreign, func(g wire.DeadLetterGroup) bool { return g.Topic == pl.To })
 	}
 
 	if unknown.Total() == 0 {

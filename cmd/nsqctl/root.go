@@ -241,7 +241,8 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 		p.daemons.lookupds = addressesIn(typed.Unquote(typed.Trim(list)))
 	}
 	if len(p.daemons.lookupds) == 0 {
-		p.daemons.lookupds, p.daemons.assumed = []string{"127.0.0.1:4161"}, true
+		p.daemons.lookupds = []string{"127.0.0.1:4161"}
+		p.daemons.assumed = true
 	}
 	if err := validAddresses(from, p.daemons.lookupds); err != nil {
 		return err

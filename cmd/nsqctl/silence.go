@@ -47,7 +47,8 @@ func newSilenceCommand(p *program) *cobra.Command {
 // subcommands would capture a subject such as "list / billing".
 func newKnownCommand(p *program) *cobra.Command {
 	cmd := newSilenceSubjectCommand(p)
-	cmd.Use, cmd.Hidden = "known [SUBJECT]", true
+	cmd.Use = "known [SUBJECT]"
+	cmd.Hidden = true
 	return cmd
 }
 
@@ -120,7 +121,8 @@ func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions
 	if o.span > 0 {
 		o.silence.Until = time.Now().Add(o.span).UTC().Truncate(time.Second)
 	}
-	o.silence.By, o.silence.Why = operatorName(), strings.TrimSpace(o.silence.Why)
+	o.silence.By = operatorName()
+	o.silence.Why = strings.TrimSpace(o.silence.Why)
 	subject, err := subjectArgument(cmd, args)
 	if err != nil {
 		return err

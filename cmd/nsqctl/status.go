@@ -164,8 +164,10 @@ func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
 	verdict := hc.checker.Check(v)
 	open, known := verdict.Aside(hc.silences)
-	r.Checks, r.at = verdict.Checks, v.At
-	r.Problems, r.Known = reportedProblems(open), silencedProblems(known)
+	r.Checks = verdict.Checks
+	r.at = v.At
+	r.Problems = reportedProblems(open)
+	r.Known = silencedProblems(known)
 	r.summary, r.healthy = verdict.Headline(known)
 	for _, l := range v.Lookupds {
 		r.Lookupds = append(r.Lookupds, newLookupdRow(l))
@@ -176,7 +178,8 @@ func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	// Problems are sorted with the most severe first.
 	if len(r.Problems) > 0 {
 		if worst := r.Problems[0].Severity; worst != health.Note {
-			r.State, pg.Err = string(worst), &failure{code: exitFailed}
+			r.State = string(worst)
+			pg.Err = &failure{code: exitFailed}
 		}
 		pg.Value = r
 	}

@@ -52,7 +52,8 @@ func newTailCommand(p *program) *cobra.Command {
 			"header line before each message, and -o json prints each as a JSON object.\n\n" + tailHelp,
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			l.topic, l.head = args[0], p.console.output == "wide"
+			l.topic = args[0]
+			l.head = p.console.output == "wide"
 			return p.tail(cmd.Context(), &l)
 		},
 	}
@@ -64,7 +65,8 @@ func newTailCommand(p *program) *cobra.Command {
 func newPeekCommand(p *program) *cobra.Command {
 	var l tailOptions
 	var filter filterFlags
-	queued, channel := false, ""
+	queued := false
+	channel := ""
 	cmd := &cobra.Command{
 		Use: "peek TOPIC [CHANNEL]", Short: "Show a sample of a topic's new or queued messages",
 		Example: examples("nsqctl peek orders", "nsqctl peek orders billing -n 3"),
@@ -77,7 +79,9 @@ func newPeekCommand(p *program) *cobra.Command {
 			if l.most < 1 {
 				return usageError("", "-n must be at least 1, not %d", l.most)
 			}
-			l.topic, l.head, l.noteBacklog = args[0], true, true
+			l.topic = args[0]
+			l.head = true
+			l.noteBacklog = true
 			if queued || channel != "" || filter.given() {
 				return p.peekQueued(cmd.Context(), &l, channel, &filter)
 			}
@@ -122,7 +126,8 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	}
 
 	options := consume.NewOptions("nsqctl", log.New(io.Discard, "", 0))
-	options.Lookupds, options.Asker = lookupds, p.daemons.client
+	options.Lookupds = lookupds
+	options.Asker = p.daemons.client
 	options.Config.TlsConfig = p.daemons.credentials.TLS
 	options.Config.TlsV1 = p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200

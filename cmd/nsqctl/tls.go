@@ -19,7 +19,8 @@ import (
 const day = 24 * time.Hour
 
 func newTLSCommand(con *console) *cobra.Command {
-	dir, years := "", 0
+	dir := ""
+	years := 0
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a certificate authority (CA): ca.pem and its private key ca.key",
 		Example: examples("nsqctl tls init --dir=./tls"),

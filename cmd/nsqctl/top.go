@@ -27,7 +27,8 @@ type topOptions struct {
 
 func newTopCommand(p *program) *cobra.Command {
 	var o topOptions
-	list, sort := listings[0].name, ""
+	list := listings[0].name
+	sort := ""
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show live statistics of topics, channels, nsqds or clients",
 		Example: examples("nsqctl top", "nsqctl top --by=channels --sort=depth", "nsqctl top --count=1 -o json"),

@@ -77,7 +77,10 @@ func (r *rates) add(p queueKey, node *clusterinfo.Node, in, out int64) {
 		s.inRate = clusterinfo.Rate(s.in, in, elapsed)
 		s.outRate = clusterinfo.Rate(s.out, out, elapsed)
 	}
-	s.at, s.in, s.out, s.start = node.StatsAt, in, out, node.Stats.StartTime
+	s.at = node.StatsAt
+	s.in = in
+	s.out = out
+	s.start = node.Stats.StartTime
 }
 
 // A flow is the sum of the rates of several places.

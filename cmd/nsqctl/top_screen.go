@@ -197,7 +197,9 @@ func (s *screen) show(listing int) tea.Cmd {
 	if listing == s.opts.listing {
 		return nil
 	}
-	s.opts.listing, s.rows, s.top = listing, nil, 0
+	s.opts.listing = listing
+	s.rows = nil
+	s.top = 0
 	s.opts.sort = defaultSort(s.list().columns)
 	s.observe(s.view)
 	return s.fetchClients()

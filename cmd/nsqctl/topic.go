@@ -242,9 +242,12 @@ type topicNSQDRow struct {
 func newTopicNSQDRow(n *clusterinfo.TopicOnNode) topicNSQDRow {
 	r := topicNSQDRow{Node: n.Node.Address, State: string(n.Node.State), Tombstoned: n.Tombstoned}
 	if s := n.Stats; n.Node.Stats != nil {
-		r.Known, r.Paused = true, s.Paused
-		r.Depth, r.BackendDepth = s.Depth, s.BackendDepth
-		r.Messages, r.Bytes = s.MessageCount, s.MessageBytes
+		r.Known = true
+		r.Paused = s.Paused
+		r.Depth = s.Depth
+		r.BackendDepth = s.BackendDepth
+		r.Messages = s.MessageCount
+		r.Bytes = s.MessageBytes
 	}
 	return r
 }

@@ -48,7 +48,11 @@ type publisherRow struct {
 func newPublisherRow(p clusterinfo.Publisher) publisherRow {
 	r := publisherRow{Node: p.NSQD, Messages: p.Messages, Rate: -1}
 	if c := p.Client; c != nil {
-		r.Client, r.Hostname, r.Remote, r.UserAgent, r.Connected = c.ClientID, c.Hostname, c.RemoteAddress, c.UserAgent, c.ConnectTime
+		r.Client = c.ClientID
+		r.Hostname = c.Hostname
+		r.Remote = c.RemoteAddress
+		r.UserAgent = c.UserAgent
+		r.Connected = c.ConnectTime
 	}
 	if !math.IsNaN(p.PerSecond) {
 		r.Rate = p.PerSecond

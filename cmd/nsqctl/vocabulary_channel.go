@@ -27,7 +27,8 @@ func acceptChannelSpellings(cmd *cobra.Command) {
 	if flag != nil && cmd.Flags().Lookup("channel") == nil {
 		cmd.Flags().SetNormalizeFunc(renameFlags(map[string]string{"channel": flag.Name}))
 	}
-	validate, run := cmd.Args, cmd.RunE
+	validate := cmd.Args
+	run := cmd.RunE
 	var respelled []string
 	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
 		if respelled, err = respell(args); err != nil {

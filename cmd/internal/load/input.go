@@ -94,7 +94,8 @@ func (in *Input) add(records []Record, err error) bool {
 		return false
 	}
 
-	in.records, in.err = append(in.records, records...), err
+	in.records = append(in.records, records...)
+	in.err = err
 	for _, r := range records {
 		in.memory += recordOverhead + len(r.Body)
 	}

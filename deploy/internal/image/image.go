@@ -95,11 +95,14 @@ func (img *image) variant() ([][]file, process, error) {
 	}
 	tmp := directory("tmp", 0o1777, 0)
 	if img.busybox == "" {
-		p.User, p.Env, p.Cmd = fmt.Sprintf("%d:%[1]d", user), []string{"PATH=/usr/local/bin:/bin"}, []string{"/nsqlookupd"}
+		p.User = fmt.Sprintf("%d:%[1]d", user)
+		p.Env = []string{"PATH=/usr/local/bin:/bin"}
+		p.Cmd = []string{"/nsqlookupd"}
 		// A named volume inherits the owner of the directory that it is first mounted on.
 		return [][]file{programs, {directory("data", 0o755, user), tmp}}, p, nil
 	}
-	p.Env, p.Cmd = []string{"PATH=" + alpinePath}, []string{"/bin/sh"}
+	p.Env = []string{"PATH=" + alpinePath}
+	p.Cmd = []string{"/bin/sh"}
 	p.ExposedPorts["4170/tcp"] = struct{}{}
 	p.Labels["org.opencontainers.image.licenses"] = "MIT AND GPL-2.0-only"
 	shell, err := busyboxFiles(img.busybox, img.arch)
@@ -137,15 +140,19 @@ func (img *image) write(w io.Writer) error {
 			return err
 		}
 		d := addBlob("layer.v1.tar+gzip", compressed)
-		m.Layers, docker.Layers, c.RootFS.DiffIDs = append(m.Layers, d), append(docker.Layers, d.path()), append(c.RootFS.DiffIDs, diffID)
+		m.Layers = append(m.Layers, d)
+		docker.Layers = append(docker.Layers, d.path())
+		c.RootFS.DiffIDs = append(c.RootFS.DiffIDs, diffID)
 	}
 	m.Config = addBlob("config.v1+json", encode(c))
 	docker.Config = m.Config.path()
 
-	d, all := addBlob("manifest.v1+json", encode(m)), index{SchemaVersion: 2}
+	d := addBlob("manifest.v1+json", encode(m))
+	all := index{SchemaVersion: 2}
 	for _, ref := range refs {
 		d.Annotations = map[string]string{"io.containerd.image.name": ref.qualified(), "org.opencontainers.image.ref.name": ref.String()}
-		all.Manifests, docker.RepoTags = append(all.Manifests, d), append(docker.RepoTags, ref.String())
+		all.Manifests = append(all.Manifests, d)
+		docker.RepoTags = append(docker.RepoTags, ref.String())
 	}
 	return writeTar(w, append(files,
 		regular("index.json", 0o644, encode(all)),
@@ -157,7 +164,8 @@ func (img *image) write(w io.Writer) error {
 // compress returns files as a gzipped tar archive, and the digest of the uncompressed archive.
 func compress(files []file, modified time.Time) (compressed []byte, diffID string, err error) {
 	var buf bytes.Buffer
-	zip, sum := gzip.NewWriter(&buf), sha256.New()
+	zip := gzip.NewWriter(&buf)
+	sum := sha256.New()
 	if err := writeTar(io.MultiWriter(zip, sum), files, modified); err != nil {
 		return nil, "", err
 	}

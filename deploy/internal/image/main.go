@@ -42,7 +42,9 @@ func run() error {
 	if err != nil {
 		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
 	}
-	img.root, img.names, img.created = flag.Arg(0), flag.Args()[1:], time.Unix(epoch, 0).UTC()
+	img.root = flag.Arg(0)
+	img.names = flag.Args()[1:]
+	img.created = time.Unix(epoch, 0).UTC()
 	out := bufio.NewWriter(os.Stdout)
 	if err := img.write(out); err != nil {
 		return err

@@ -83,7 +83,9 @@ func licenceFiles(root string) (map[string]string, error) {
 	for _, system := range []string{"linux", "darwin"} {
 		list := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Dir}}\t{{$.Dir}}\n{{end}}{{end}}", "./cmd/...")
 		var stderr bytes.Buffer
-		list.Dir, list.Stderr, list.Env = root, &stderr, append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0")
+		list.Dir = root
+		list.Stderr = &stderr
+		list.Env = append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0")
 		out, err := list.Output()
 		if err != nil {
 			return nil, fmt.Errorf("go list: %w: %s", err, &stderr)
@@ -110,7 +112,8 @@ func addPackage(files map[string]string, module, moduleDir, packageDir string) e
 		}
 		for _, entry := range entries {
 			if path := filepath.Join(dir, entry.Name()); !entry.IsDir() && licenceFile.MatchString(entry.Name()) {
-				files[module+filepath.ToSlash(strings.TrimPrefix(path, moduleDir))], found = path, true
+				files[module+filepath.ToSlash(strings.TrimPrefix(path, moduleDir))] = path
+				found = true
 			}
 		}
 	}

@@ -27,7 +27,8 @@ func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
 		transport = o.transport()
 	} else if r.Context().Value(fromLoopbackKey{}) != nil {
 		transport = transport.Clone()
-		transport.DialContext, transport.DisableKeepAlives = dialFromLoopback, true
+		transport.DialContext = dialFromLoopback
+		transport.DisableKeepAlives = true
 	}
 	return transport.RoundTrip(r)
 }

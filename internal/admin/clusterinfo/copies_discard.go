@@ -150,7 +150,8 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 		// The copy of a serving primary is outdated, and the primary's own queue is counted elsewhere.
 		absent := slices.DeleteFunc(answers[i].Primaries, func(primary string) bool { return !copyOfAbsent(v, r.Address, primary) })
 		if len(absent) > 0 {
-			p.Messages, p.Primaries = p.Messages+answers[i].Messages, append(p.Primaries, absent...)
+			p.Messages += answers[i].Messages
+			p.Primaries = append(p.Primaries, absent...)
 		}
 		if errors.Is(r.Err, ErrCopiesReadOnly) {
 			older = append(older, r.Address)

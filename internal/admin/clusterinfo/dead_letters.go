@@ -108,7 +108,9 @@ func (g DeadLetterGroups) Add(more []wire.DeadLetterGroup) DeadLetterGroups {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel), cmp.Compare(a.Reason, b.Reason))
 		})
 		if found {
-			g[i].Count, g[i].Oldest, g[i].Newest = g[i].Count+m.Count, min(g[i].Oldest, m.Oldest), max(g[i].Newest, m.Newest)
+			g[i].Count += m.Count
+			g[i].Oldest = min(g[i].Oldest, m.Oldest)
+			g[i].Newest = max(g[i].Newest, m.Newest)
 		} else {
 			g = slices.Insert(g, i, m)
 		}
@@ -173,7 +175,8 @@ func (g DeadLetterGroups) Sources() string {
 	for i, one := range g {
 		count += one.Count
 		if i+1 == len(g) || SourceOf(g[i+1]) != SourceOf(one) {
-			parts, count = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(SourceOf(one), "an unknown source"), format.Integer(count))), 0
+			parts = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(SourceOf(one), "an unknown source"), format.Integer(count)))
+			count = 0
 		}
 	}
 	return format.List(parts)
@@ -185,7 +188,8 @@ func (c *Channel) discardsOn(n *Node, count, averageSize int64) int64 {
 	if count == 0 || !c.dropsOldest() {
 		return 0
 	}
-	messages, bytes := count, count*averageSize
+	messages := count
+	bytes := count * averageSize
 	for _, on := range c.Nodes {
 		if s := on.Stats.Policy; on.Node == n && s != nil {
 			messages, bytes = messages+s.Depth, bytes+s.Bytes
@@ -225,7 +229,8 @@ func (c *Client) deadLetterRequest(ctx context.Context, nsqd string, d DeadLette
 		q.query[name] = values
 	}
 	d.Filter.AddTo(q.query)
-	q.timeout, q.limit = max(c.opts.RequestTimeout, redriveTimeout), messagesLimit
+	q.timeout = max(c.opts.RequestTimeout, redriveTimeout)
+	q.limit = messagesLimit
 	q.read = func(body io.Reader, h http.Header) error { return decodeJSON(body, h, answer) }
 	switch err := c.do(ctx, nsqd, q); {
 	case lacksQueue(err):
@@ -250,7 +255,8 @@ func (c *Client) CountDeadLetters(ctx context.Context, nsqd string, d DeadLetter
 			if more && page.Next == cursor {
 				return nil, invalid(errCursorStuck)
 			}
-			groups, cursor = groups.Add(page.Groups), page.Next
+			groups = groups.Add(page.Groups)
+			cursor = page.Next
 		}
 	}
 	return groups, nil

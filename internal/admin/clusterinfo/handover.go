@@ -109,7 +109,8 @@ func excessAfterMerge(from, to *NodeStats) (excess int64, queues []string) {
 	existing := queueSizes(to)
 	for queue, size := range queueSizes(from) {
 		if n := existing[queue].plus(size).excess(); n > 0 && size.messages > 0 {
-			excess, queues = excess+n, append(queues, queue.String())
+			excess += n
+			queues = append(queues, queue.String())
 		}
 	}
 	slices.Sort(queues)

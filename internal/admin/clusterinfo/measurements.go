@@ -50,7 +50,8 @@ func (c *Channel) Backlog() (b Backlog) {
 	for _, on := range c.Nodes {
 		b.Known = b.Known || on.Node.Measures()
 		if p := on.Stats.Progress; p != nil {
-			b.OldestAge, b.Bytes = max(b.OldestAge, progress.Duration(p.OldestAge)), b.Bytes+p.Bytes
+			b.OldestAge = max(b.OldestAge, progress.Duration(p.OldestAge))
+			b.Bytes += p.Bytes
 		}
 	}
 	return b

@@ -193,7 +193,8 @@ func (o *origin) probe(caller context.Context, at location) (location, error) {
 	defer context.AfterFunc(caller, cancel)()
 
 	opts := o.connections.opts
-	opts.TLS, opts.Hosts = o.connections.current.Load().TLSClientConfig, nil
+	opts.TLS = o.connections.current.Load().TLSClientConfig
+	opts.Hosts = nil
 	opts.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, opts.ConnectTimeout/3) // the locations share the timeout
 		defer cancel()

@@ -242,7 +242,8 @@ func unreachableWarning(n *Node, messages int64) string {
 func Warnings(plans ...*Plan) []string {
 	var copies, others []string
 	for _, p := range plans {
-		copies, others = append(copies, p.Copies.Warnings...), append(others, p.Warnings...)
+		copies = append(copies, p.Copies.Warnings...)
+		others = append(others, p.Warnings...)
 	}
 	return Summarize(append(copies, others...))
 }

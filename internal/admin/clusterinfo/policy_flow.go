@@ -46,7 +46,8 @@ const (
 func mergeGroups(groups []messageGroup) (all messageGroup) {
 	var bytes float64
 	for _, g := range groups {
-		all.count, bytes = all.count+g.count, bytes+g.size*float64(g.count)
+		all.count += g.count
+		bytes += g.size * float64(g.count)
 	}
 	all.size = bytes / float64(max(all.count, 1))
 	return all
@@ -112,7 +113,8 @@ func (f *policyFlow) destinations(t *TopicStats) (channels []*ChannelStats) {
 }
 
 func (f *policyFlow) followTopic(t *TopicStats) {
-	channels, arriving := f.destinations(t), f.deadLetters[t.Name]
+	channels := f.destinations(t)
+	arriving := f.deadLetters[t.Name]
 	keepsMessages := t.Paused || !t.hasDurableChannel() || !t.HasOrdinaryChannel() // otherwise nsqd applies no policy to its own queue
 	opens := func(c *ChannelStats) bool { return f.change.at(t.Name, c.Name).admitsMore() }
 	if keepsMessages && f.change.at(t.Name, "").admitsMore() || slices.ContainsFunc(channels, opens) {
@@ -151,8 +153,10 @@ func (f *policyFlow) readyMessages(t *TopicStats, q *ChannelStats) messageGroup 
 // followQueue applies the new policy to the messages of q and to those that arrive there. It returns the
 // messages that may remain. A topic's own queue has no name.
 func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []messageGroup) []messageGroup {
-	change, queue := f.change.at(t.Name, q.Name), policy.Selector{Topic: t.Name, Channel: q.Name}
-	now, effect := change.now, f.effects[queue]
+	change := f.change.at(t.Name, q.Name)
+	queue := policy.Selector{Topic: t.Name, Channel: q.Name}
+	now := change.now
+	effect := f.effects[queue]
 	before := effect
 	ready := f.readyMessages(t, q)
 	groups := []messageGroup{ready, {count: max(q.DeferredCount, 0), size: ready.size, age: unknownAge}}
@@ -198,7 +202,8 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 	f.send(now.DeadLetterTopic, waiting, change.redirects())
 	f.send(now.DeadLetterTopic, diverted, true)
 	if effect != before {
-		f.effects[queue], f.affected = effect, true
+		f.effects[queue] = effect
+		f.affected = true
 	}
 	return groups
 }
@@ -233,13 +238,15 @@ func dropOldest(change queueChange, groups []messageGroup) int64 {
 		all := mergeGroups(groups)
 		return max(0, all.count-capacity(change.now, all))
 	}
-	dropped, anyway := excess(groups), int64(0)
+	dropped := excess(groups)
+	var anyway int64
 	if !change.dropsMore() {
 		anyway = excess(slices.DeleteFunc(slices.Clone(groups), func(g messageGroup) bool { return g.diverted }))
 	}
 	for i, left := 0, dropped; left > 0; i++ {
 		n := min(left, groups[i].count)
-		groups[i].count, left = groups[i].count-n, left-n
+		groups[i].count -= n
+		left -= n
 	}
 	return max(0, dropped-anyway)
 }

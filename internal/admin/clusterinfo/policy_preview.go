@@ -53,7 +53,8 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 		var names []string
 		for _, e := range p.Effects {
 			if n := count(e); n > 0 {
-				total, names = total+n, append(names, policy.Selector{Topic: e.Topic, Channel: e.Channel}.String())
+				total += n
+				names = append(names, policy.Selector{Topic: e.Topic, Channel: e.Channel}.String())
 			}
 		}
 		return format.Count(total, "message"), format.List(names)
@@ -96,7 +97,8 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 // apply the policies to their backlog when they are upgraded.
 func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}, AfterUpgrade: []string{}, Idle: c.idleEffects(v)}
-	changed, effects := make(map[policy.Selector]bool), make(map[policy.Selector]QueueEffect)
+	changed := make(map[policy.Selector]bool)
+	effects := make(map[policy.Selector]QueueEffect)
 	count := func(topic, channel string) {
 		if !slices.EqualFunc(c.before.Applying(topic, channel), c.after.Applying(topic, channel), samePolicy) {
 			changed[policy.Selector{Topic: topic, Channel: channel}] = true
@@ -130,7 +132,9 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 	}
 
 	distrust := v.Distrust(v.Nodes)
-	preview.Queues, preview.Untrusted, preview.distrust = len(changed), distrust.NSQDs, distrust.Reason
+	preview.Queues = len(changed)
+	preview.Untrusted = distrust.NSQDs
+	preview.distrust = distrust.Reason
 	for _, queue := range slices.SortedFunc(maps.Keys(effects), policy.Selector.Compare) {
 		effect := effects[queue]
 		effect.Topic, effect.Channel = queue.Topic, queue.Channel

@@ -94,7 +94,8 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 		}
 	}
 
-	names, visited := slices.Sorted(maps.Keys(channels)), make(map[string]bool)
+	names := slices.Sorted(maps.Keys(channels))
+	visited := make(map[string]bool)
 	var visit func(topic string, onlyChanged bool)
 	visit = func(topic string, onlyChanged bool) {
 		if topic == "" || visited[topic] {

@@ -85,11 +85,13 @@ func (c *Client) FindRegistryOnly(ctx context.Context, v *View) (*View, error) {
 // withRegistries returns a View in which complete has added channels to a copy of each registry's
 // nsqlookupd. The View is valid even if there is an error.
 func (v *View) withRegistries(complete func(*Lookupd) error) (*View, error) {
-	lookupds, changed := slices.Clone(v.Lookupds), false
+	lookupds := slices.Clone(v.Lookupds)
+	changed := false
 	var errs []error
 	for _, l := range registries(v.Lookupds) {
 		own := *l
-		own.Channels, own.RegistryOnly = maps.Clone(l.Channels), make(map[string][]string)
+		own.Channels = maps.Clone(l.Channels)
+		own.RegistryOnly = make(map[string][]string)
 		for topic, names := range l.RegistryOnly {
 			own.setRegistryOnly(v, topic, slices.Clone(names)) // the Poller compared them with an older View
 		}

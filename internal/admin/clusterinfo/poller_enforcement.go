@@ -107,7 +107,8 @@ func addStatus(sum, s *policy.Status) *policy.Status {
 	sum.Expired = addCounter(sum.Expired, s.Expired)
 	sum.Dropped = addCounter(sum.Dropped, s.Dropped)
 	sum.Rejected = addCounter(sum.Rejected, s.Rejected)
-	sum.Oversized, sum.LastFull = addCounter(sum.Oversized, s.Oversized), max(sum.LastFull, s.LastFull)
+	sum.Oversized = addCounter(sum.Oversized, s.Oversized)
+	sum.LastFull = max(sum.LastFull, s.LastFull)
 	sum.ExpiredMoved += s.ExpiredMoved
 	sum.Pending += s.Pending
 	sum.IdleSeconds = min(sum.IdleSeconds, s.IdleSeconds)
@@ -125,7 +126,8 @@ func addCounter(a, b policy.Counter) policy.Counter {
 	}
 	a.Total += b.Total
 	if b.Recent(a.Since) {
-		a.Since, a.Burst = min(a.Since, b.Since), a.Burst+b.Burst
+		a.Since = min(a.Since, b.Since)
+		a.Burst += b.Burst
 	}
 	return a
 }

@@ -159,7 +159,8 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout*3/4)
 	defer cancel()
 
-	s, listed := &poll.search, false
+	s := &poll.search
+	listed := false
 	if a.cluster != nil {
 		a.unregistered, listed = p.pollUnregistered(ctx, poll, cost)
 	}
@@ -168,7 +169,8 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 		return
 	}
 
-	now, before := time.Now(), s.counts.value
+	now := time.Now()
+	before := s.counts.value
 	counts, err := p.client.countChannels(ctx, poll.address, &s.counts, cost)
 	if err != nil {
 		p.log.Debug("failed to count the registered channels", "err", err)
@@ -176,7 +178,8 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 		return
 	}
 
-	start, v := time.Now(), p.View()
+	start := time.Now()
+	v := p.View()
 	l := &Lookupd{
 		Address: poll.address, Topics: a.topics, Channels: a.channels, ChannelsUnread: a.unread,
 		ChannelCounts: counts, RegistryOnly: make(map[string][]string),
@@ -193,7 +196,9 @@ func (p *Poller) pollRegistryOnly(ctx context.Context, poll *lookupdPoll, a *loo
 		s.readAt[topic] = now
 		l.setRegistryOnly(v, topic, slices.DeleteFunc(names, wire.Ephemeral))
 	}
-	s.found, a.registryOnly, a.channelCounts = l.RegistryOnly, l.RegistryOnly, counts
+	s.found = l.RegistryOnly
+	a.registryOnly = l.RegistryOnly
+	a.channelCounts = counts
 }
 
 // due copies the channels found so far to l.RegistryOnly, and returns the topics to read, the most urgent

@@ -100,7 +100,10 @@ func (p *Poller) startLookupd(l *lookupdPoll) {
 		if err != nil {
 			l.versionAt, l.upstreamAt, l.noUnregisteredAt = time.Time{}, time.Time{}, time.Time{} // it may return as a different version
 		}
-		return func() { l.answer, l.roundTrip = answer, roundTrip }, cost, err
+		return func() {
+			l.answer = answer
+			l.roundTrip = roundTrip
+		}, cost, err
 	})
 }
 
@@ -132,7 +135,9 @@ func (s *responseCache[T]) read(body io.Reader, decode func(text []byte) (T, err
 		s.valid = false
 		return false, err
 	}
-	s.sum, s.size, s.valid = sum, len(text), true
+	s.sum = sum
+	s.size = len(text)
+	s.valid = true
 	return true, nil
 }
 
@@ -358,7 +363,8 @@ func (p *Poller) startNode(n *nodePoll) {
 	p.start(&n.pollState, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
 		p.mu.Lock()
-		consumers, policies := n.tcpAddress(), p.policiesForLocked(n)
+		consumers := n.tcpAddress()
+		policies := p.policiesForLocked(n)
 		p.mu.Unlock()
 		a, err := p.pollNode(ctx, n, consumers, &cost)
 		if err != nil {
@@ -382,8 +388,12 @@ func (n *nodePoll) tcpAddress() string {
 // apply stores the stats of a round in n. It keeps the previous self and gauges if the round has
 // none, and sets the state to Draining if the nsqd is draining. Poller.mu must be held.
 func (n *nodePoll) apply(a nodeResponse) {
-	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
-	n.enforcement, n.failover = a.enforcement, nil
+	n.stats = a.stats
+	n.sums = a.sums
+	n.topics = a.topics
+	n.roundTrip = a.roundTrip
+	n.enforcement = a.enforcement
+	n.failover = nil
 	if a.self != nil {
 		n.self = a.self
 	}
@@ -435,7 +445,8 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 	}
 
 	if time.Since(n.gaugesAt) >= gaugesEvery || consumers != n.probed {
-		n.gaugesAt, n.probed = time.Now(), consumers
+		n.gaugesAt = time.Now()
+		n.probed = consumers
 		a.gauges = p.client.gaugesOf(ctx, n.address)
 		if consumers != "" && p.client.refusesTCP(ctx, consumers) {
 			a.gauges.refusedAt = consumers

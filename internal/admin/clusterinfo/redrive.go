@@ -39,7 +39,8 @@ type Redrive struct {
 func (c *Client) Redrive(ctx context.Context, nsqd string, r Redrive, limit int64, moved func(int64)) error {
 	// Messages pass from a topic's own queue to its channels meanwhile, so every round visits all queues.
 	for progressed := time.Now(); ; {
-		before, remaining := limit, int64(0)
+		before := limit
+		var remaining int64
 		for _, queue := range r.Queues {
 			if limit <= 0 {
 				return nil
@@ -53,7 +54,8 @@ func (c *Client) Redrive(ctx context.Context, nsqd string, r Redrive, limit int6
 				return err
 			}
 			moved(batch.Moved)
-			limit, remaining = limit-batch.Moved, remaining+batch.Remaining
+			limit -= batch.Moved
+			remaining += batch.Remaining
 			if batch.Blocked != "" && limit > 0 {
 				return fmt.Errorf("stopped moving messages: %s", batch.Blocked)
 			}

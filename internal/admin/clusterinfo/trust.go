@@ -65,7 +65,8 @@ func (d Distrust) Warning(what string) string {
 // that ID because it ignores them. stats may be nil.
 func (e Enforcement) explainedBy(stats *NodeStats, clusterID string) Enforcement {
 	if reason := stats.distrust(clusterID); reason != "" && e.HasOtherPolicies() {
-		e.State, e.Reason = Untrusted, "it ignores policy changes, because "+reason+"; "+cluster.TrustAdvice
+		e.State = Untrusted
+		e.Reason = "it ignores policy changes, because " + reason + "; " + cluster.TrustAdvice
 	}
 	return e
 }

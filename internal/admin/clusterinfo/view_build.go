@@ -79,7 +79,8 @@ func (p *Poller) reconcile(now time.Time) {
 	defer p.mu.Unlock()
 	for address, l := range p.members.nodes {
 		if n := p.nodeLocked(address); n != nil {
-			n.listed, n.goneSince = l, time.Time{}
+			n.listed = l
+			n.goneSince = time.Time{}
 		}
 	}
 	for address := range strays {

@@ -73,7 +73,10 @@ func (n *Node) identify(c *Cluster) {
 
 	outdated := !n.departed() || absence.ID == id && absence.Since.After(n.StatsAt)
 	if outdated && !n.Is(id, n.Address) {
-		n.Stats, n.StatsAt, n.Copies, n.Failover = nil, time.Time{}, nil, nil
+		n.Stats = nil
+		n.StatsAt = time.Time{}
+		n.Copies = nil
+		n.Failover = nil
 		n.Depth, n.InFlight, n.Clients = 0, 0, 0
 	}
 }

@@ -195,6 +195,8 @@ func (w *watch[T]) store(s *source[T], value T, err error) (fresh bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fresh = !s.asked || s.err != nil || err != nil || !w.same(s.value, value)
-	s.asked, s.value, s.err = true, value, err
+	s.asked = true
+	s.value = value
+	s.err = err
 	return fresh
 }

@@ -65,7 +65,9 @@ func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 		value, _ := env(variable)
 		return typed.Trim(cmp.Or(flag, typed.Unquote(typed.Trim(value))))
 	}
-	authority, cert, key := from(f.authority, "NSQ_TLS_ROOT_CA_FILE"), from(f.cert, "NSQ_TLS_CERT"), from(f.key, "NSQ_TLS_KEY")
+	authority := from(f.authority, "NSQ_TLS_ROOT_CA_FILE")
+	cert := from(f.cert, "NSQ_TLS_CERT")
+	key := from(f.key, "NSQ_TLS_KEY")
 	shown := Credentials{LookupdToken: from(f.token, "NSQ_LOOKUPD_TOKEN"), NSQDToken: from(f.nsqdToken, "NSQ_NSQD_TOKEN")}
 	if authority+cert+key == "" && !f.insecure {
 		return shown, nil

@@ -94,7 +94,8 @@ func (e *evaluation) checks() (all []Check) {
 			return p.Severity == Note || p.Check() != c.name
 		})
 		if len(found) > 0 {
-			answer, evidence = map[Severity]Answer{Degraded: Impaired, Down: Failing}[found[0].Severity], found[0].What
+			answer = map[Severity]Answer{Degraded: Impaired, Down: Failing}[found[0].Severity]
+			evidence = found[0].What
 		}
 		if len(found) > 1 {
 			evidence += " " + format.Count(len(found)-1, "more problem") + "."

@@ -153,7 +153,8 @@ func (e *evaluation) addRefusals(p Problem, records []refusedAt) {
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		evidence = append(evidence, describeRefusals(byReason[reason]))
 	}
-	p.Why, p.Since = strings.Join(evidence, " "), e.ago(progress.Duration(longest))
+	p.Why = strings.Join(evidence, " ")
+	p.Since = e.ago(progress.Duration(longest))
 	e.add(p)
 }
 

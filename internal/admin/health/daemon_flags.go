@@ -17,7 +17,8 @@ func (e *evaluation) ignoredFlags(subject Problem, daemon string, names []string
 	}
 
 	p := subject
-	p.Kind, p.Severity = "flags-ignored", Degraded
+	p.Kind = "flags-ignored"
+	p.Severity = Degraded
 	p.What = fmt.Sprintf("%s has ignored %s.", daemon, format.List(flags))
 	p.Why = "Flags have no effect after an argument that is not a flag, or after an unclosed quote."
 	p.Do = "Correct its command line or its file in /etc/default, and restart it. `nsqctl config check` finds the mistake in that file."

@@ -74,14 +74,18 @@ func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 
 		if f.Reason == cluster.FileNeedsRestart {
 			p := subject
-			p.Kind, p.Severity, p.Since = restartRequired, Note, since
-			p.What, p.Why = fmt.Sprintf("%s needs a restart to apply %s.", daemon, f.File), "Cause: "+f.Cause+"."
+			p.Kind = restartRequired
+			p.Severity = Note
+			p.Since = since
+			p.What = fmt.Sprintf("%s needs a restart to apply %s.", daemon, f.File)
+			p.Why = "Cause: " + f.Cause + "."
 			p.Do = "A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP."
 			e.add(p)
 			continue
 		}
 
-		names, causes = append(names, f.File), append(causes, "Cause: "+strings.TrimSuffix(f.Cause, ".")+".")
+		names = append(names, f.File)
+		causes = append(causes, "Cause: "+strings.TrimSuffix(f.Cause, ".")+".")
 		if failed.Since.IsZero() || !since.IsZero() && since.Before(failed.Since) {
 			failed.Since = since
 		}
@@ -90,7 +94,8 @@ func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 	if names == nil {
 		return
 	}
-	failed.Kind, failed.Severity = reloadFailed, Degraded
+	failed.Kind = reloadFailed
+	failed.Severity = Degraded
 	failed.What = fmt.Sprintf("%s could not reload %s.", daemon, format.List(names))
 	failed.Why = "The previous content remains in use. " + strings.Join(causes, " ")
 	failed.Do = "Correct the file and send the daemon SIGHUP. " +

@@ -182,7 +182,8 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	e.mergeProblems()
 	e.sortProblems()
 
-	j.view, j.verdict = v, e.verdict
+	j.view = v
+	j.verdict = e.verdict
 	return e.verdict
 }
 

@@ -173,7 +173,8 @@ func (e *evaluation) leftBehind() {
 			if told[id] {
 				continue
 			}
-			told[id], told[u.Cluster.NodeID] = true, true // id may report the same about u; only one of the two must be reset
+			told[id] = true
+			told[u.Cluster.NodeID] = true // id may report the same about u; only one of the two must be reset
 			e.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
 				Why: "If other old members are also running, there are now two clusters that do not share registrations. " +
@@ -200,13 +201,15 @@ func (e *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	case own != nil:
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
-		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
+		p.Kind = "removed"
+		p.What = fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
 		p.Why = "It rejects nsqd connections and lookups."
 		p.Do = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. " +
 			"To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	case errors.As(u.Err, new(*tlsconfig.RevokedError)): // whatever the other members report
 	case m != nil && m.Healthy:
-		p.Kind, p.Severity = "not-reached-here", Note
+		p.Kind = "not-reached-here"
+		p.Severity = Note
 		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
 		p.Why = sentence(why) + "nsqds and consumers also use this address."
 		p.Do = "If nsqds and consumers can reach it, no action is needed. " +

@@ -125,7 +125,8 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 	}
 
 	missing, apart, waiting := e.missing(c, links)
-	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
+	need := Quorum(c.Voters)
+	answer := Answering(c) + len(apart)
 	led := c.Leader != "" && c.FailureTolerance >= 0
 
 	for _, id := range apart {
@@ -185,7 +186,8 @@ func (e *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []clu
 	p := Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have no leader.",
 		Why: fmt.Sprintf("%d of %d voters respond. ", answer, c.Voters), Do: awaitElection}
 	if c.Leader != "" {
-		p.What, p.Do = fmt.Sprintf("The leader %s has no working connection to a quorum.", c.Leader), repairNetwork
+		p.What = fmt.Sprintf("The leader %s has no working connection to a quorum.", c.Leader)
+		p.Do = repairNetwork
 		p.Why = fmt.Sprintf("%d of %d voters respond, but fewer than %d are in sync with the leader. ", answer, c.Voters, Quorum(c.Voters))
 	}
 	if len(links) > 0 {
@@ -395,7 +397,8 @@ func (e *evaluation) disk(p Problem, of string, free, little int64) {
 
 // lowDisk returns the problem that disk reports.
 func lowDisk(p Problem, of string, free, little int64) Problem {
-	p.Kind, p.Severity = "little-disk", Degraded
+	p.Kind = "little-disk"
+	p.Severity = Degraded
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
 	p.Why = format.Size(free) + " are free. When the disk is full, writes are rejected."
 	p.Do = freeDiskSpace
@@ -404,7 +407,8 @@ func lowDisk(p Problem, of string, free, little int64) Problem {
 	}
 	if free < diskBlock {
 		p.diskFull = true
-		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "Writes that need disk space are rejected."
+		p.What = fmt.Sprintf("The disk of %s is full.", of)
+		p.Why = "Writes that need disk space are rejected."
 	}
 	return p
 }
@@ -418,13 +422,15 @@ func (e *evaluation) certificate(p Problem, of string, expires int64) {
 	if expires == 0 || left >= certificateSoon {
 		return
 	}
-	p.Kind, p.Severity = "certificate", Note
+	p.Kind = "certificate"
+	p.Severity = Note
 	p.What = fmt.Sprintf("A certificate of %s expires soon.", of)
 	p.Why = fmt.Sprintf("It is valid until %s. After that, clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
 	p.Do = "Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it."
 	switch {
 	case left <= 0:
-		p.Severity, p.What = Down, fmt.Sprintf("A certificate of %s has expired.", of)
+		p.Severity = Down
+		p.What = fmt.Sprintf("A certificate of %s has expired.", of)
 		p.Why = fmt.Sprintf("It was valid until %s. Clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
 	case left < certificateLate:
 		p.Severity = Degraded

@@ -119,7 +119,8 @@ func (e *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenL
 			for _, end := range []string{link.From, link.To} {
 				of := slices.DeleteFunc(slices.Clone(rest), func(o cluster.BrokenLink) bool { return !touches(end)(o) })
 				if len(of) > len(own) {
-					id, own = end, of
+					id = end
+					own = of
 				}
 			}
 		}
@@ -148,10 +149,12 @@ func (e *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []clus
 			evidence = append(evidence, "only small requests from "+link.From+" reach "+to)
 			continue
 		}
-		evidence, p.Do = append(evidence, "requests from "+link.From+" to "+to+" get no response"), repairLink
+		evidence = append(evidence, "requests from "+link.From+" to "+to+" get no response")
+		p.Do = repairLink
 	}
 
-	p.Since, p.Why = e.ago(longest), capitalize(strings.Join(evidence, "; "))+"."
+	p.Since = e.ago(longest)
+	p.Why = capitalize(strings.Join(evidence, "; ")) + "."
 	if c.Leader != "" && c.FailureTolerance >= 0 {
 		p.Why += " The cluster is available, and " + Tolerance(c.FailureTolerance) + "."
 	}

@@ -509,10 +509,12 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 	}
 
 	why, do := explainFailure(n.Err, "")
-	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
+	p.What = fmt.Sprintf("nsqd %s does not respond.", n.Address)
+	p.Do = do
 	switch {
 	case st.Word == WordWrongAnswer:
-		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
+		p.Kind = "nsqd-wrong-answer"
+		p.What = fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
 		p.Why = sentence(st.Why)
 		p.Do = "Check its log, and check that the process at this address is an nsqd. " +
 			"If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
@@ -552,7 +554,8 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 
 	switch {
 	case failedOver:
-		p.Why, p.Size = sentence(why)+"Its messages have failed over to nsqd "+f.Keeper+".", 0
+		p.Why = sentence(why) + "Its messages have failed over to nsqd " + f.Keeper + "."
+		p.Size = 0
 		gone := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}
 		if e.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
 			e.add(gone)

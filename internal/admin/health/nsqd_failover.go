@@ -81,7 +81,8 @@ func (e *evaluation) unfinishedFailovers() {
 		p.Size = int64(c.Messages)
 		p.Why = fmt.Sprintf("It has yet to take over %s of nsqd %s, counted per channel.", format.Count(c.Messages, "message"), c.Owner)
 		if c.Problem != "" {
-			p.Severity, p.Why = Down, p.Why+" The failover is blocked: "+strings.TrimSuffix(c.Problem, ".")+"."
+			p.Severity = Down
+			p.Why = p.Why + " The failover is blocked: " + strings.TrimSuffix(c.Problem, ".") + "."
 		}
 		e.add(p)
 	}
@@ -189,13 +190,15 @@ func (e *evaluation) diskFailure(n *clusterinfo.Node) {
 	case failedOver && (i < 0 || copies[i].Messages == 0):
 		p.Why += fmt.Sprintf("nsqd %s has taken over %s.", f.Keeper, format.Count(f.Messages, "message"))
 		if f.Completeness == "complete" {
-			p.Severity, p.Why = Degraded, p.Why+" The failover is complete."
+			p.Severity = Degraded
+			p.Why += " The failover is complete."
 		} else {
 			p.Why += " The failed disk may hold the only copy of others."
 		}
 	case i >= 0:
 		c := copies[i]
-		p.Size, p.Command = int64(c.Messages), e.nsqctl("nsqd failover", n.Address)
+		p.Size = int64(c.Messages)
+		p.Command = e.nsqctl("nsqd failover", n.Address)
 		p.Why += fmt.Sprintf("nsqd %s has a copy of %s. %s", c.holder.Address, format.Count(c.Messages, "message"), e.outlook(&c.Kept))
 	default:
 		p.Why += "No responding nsqd has a copy that awaits a failover."

@@ -19,7 +19,8 @@ func (e *evaluation) hungDisk(n *clusterinfo.Node) {
 		Why:  "An operation has been blocked for " + format.Span(age.Round(time.Second)) + ". ",
 		Do:   "Check the volume of its --data-path and the kernel log. nsqd continues when the disk responds; a restart does not help."}
 	if unhealthy(n) {
-		p.Severity, p.Why = Down, p.Why+"The nsqd is not ready for publishes."
+		p.Severity = Down
+		p.Why += "The nsqd is not ready for publishes."
 	} else {
 		p.Why += "The nsqd still accepts messages into memory."
 	}

@@ -41,7 +41,9 @@ func (e *evaluation) recordedLosses() map[string]loss {
 //
 // The counters of a primary prove nothing, because its replica may have delivered the messages.
 func (e *evaluation) losses() {
-	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), e.recordedLosses()
+	accounts := make(map[string]nsqdCounters)
+	lost := make(map[string]loss)
+	told := e.recordedLosses()
 	for _, n := range e.view.Nodes {
 		before, known := e.checker.counters[n.Address]
 		if gone := e.checker.lost[n.Address]; gone.messages > 0 && e.view.At.Sub(gone.at) < lossReportedFor {
@@ -81,7 +83,8 @@ func (e *evaluation) losses() {
 		}
 	}
 
-	e.checker.counters, e.checker.lost = accounts, lost
+	e.checker.counters = accounts
+	e.checker.lost = lost
 }
 
 // inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a

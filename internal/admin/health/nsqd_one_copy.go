@@ -28,7 +28,8 @@ func (e *evaluation) singleCopies() {
 		var taken int64
 		for _, f := range failovers {
 			if n.Is(f.KeeperID, f.Keeper) && e.unprotected(f, n) && mayHold(n, f.Since) {
-				primaries, taken = append(primaries, f.NSQD), taken+f.Messages
+				primaries = append(primaries, f.NSQD)
+				taken += f.Messages
 			}
 		}
 		if primaries == nil {

@@ -49,7 +49,10 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 	}
 	all := n.Stats.Refusals
 	report := func(p Problem, r progress.Refused, noun, verb string, c cause) {
-		p.NSQD, p.Since, p.Size, p.Do = n.Address, e.ago(progress.Duration(r.For)), int64(r.Run), c.do
+		p.NSQD = n.Address
+		p.Since = e.ago(progress.Duration(r.For))
+		p.Size = int64(r.Run)
+		p.Do = c.do
 		p.Why = fmt.Sprintf("%s %s because %s. The last came from %s", format.Count(p.Size, noun), verb, c.because, r.Client)
 		if r.Topic != "" {
 			p.Why += " for topic " + r.Topic
@@ -82,7 +85,9 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 		report(p, all.Publishes[worst], "publish request", "failed", c)
 	} else if unready {
 		c := publishCauses[progress.NotReplicated]
-		p.NSQD, p.Why, p.Do = n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
+		p.NSQD = n.Address
+		p.Why = "It runs with --copies-required=2, and no replica has all of its messages."
+		p.Do = c.do
 		e.add(p)
 	}
 

@@ -39,7 +39,8 @@ func (e *evaluation) young(n *clusterinfo.Node) bool {
 
 // unreplicated reports a responding nsqd whose messages exist only once although it runs with --copies=2.
 func (e *evaluation) unreplicated(n *clusterinfo.Node) {
-	own, alone := n.Replication(), n.Alone
+	own := n.Replication()
+	alone := n.Alone
 	if own != nil { // more recent than the gauge
 		alone = !own.Complete && own.DiskFailure == ""
 	}
@@ -129,7 +130,8 @@ func (e *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 	}
 
 	if f.Completeness == "complete" {
-		p.Severity, p.Size = Note, 0
+		p.Severity = Note
+		p.Size = 0
 		p.Why = "The replica was in sync when the primary disconnected." + counts
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
 		return !f.HandedOver && !unimported(f) && !e.takingOver(f)
@@ -142,10 +144,12 @@ func (e *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 		counts += " The number of missing messages is unknown."
 	}
 
-	p.Severity, p.Why = Degraded, "It is unknown whether the replica had all messages."+counts
+	p.Severity = Degraded
+	p.Why = "It is unknown whether the replica had all messages." + counts
 	if f.Completeness == "incomplete" {
 		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s may have taken over only part of its messages.", n.Address, heir)
-		p.Severity, p.Why = Down, "The replica was not recorded as in sync at the failover."+counts
+		p.Severity = Down
+		p.Why = "The replica was not recorded as in sync at the failover." + counts
 	}
 	p.Do = "Keep the primary's disk, which may hold the only copy of some messages. Start nsqd with that --data-path to deliver them."
 	return true
@@ -155,7 +159,8 @@ func (e *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 func (e *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
 	f, _ := n.Record(e.cluster.Kept)
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
-	p.Do, p.Command = startOrTakeOver, e.nsqctl("nsqd failover", n.Address)
+	p.Do = startOrTakeOver
+	p.Command = e.nsqctl("nsqd failover", n.Address)
 
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
 	k := keptBy(e.view.Node(keeper), n)

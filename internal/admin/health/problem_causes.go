@@ -96,9 +96,12 @@ func (p *Problem) include(part *Problem) {
 		p.Severity = part.Severity
 	}
 	if part.Kind == "copies-left" && p.Kind == "nsqd-silent" { // a failover makes the messages available
-		p.Do, p.Command, p.Size = part.Do, part.Command, part.Size
+		p.Do = part.Do
+		p.Command = part.Command
+		p.Size = part.Size
 	}
 	if part.Kind == "disk-failed" {
-		p.Command, p.Size = part.Command, part.Size
+		p.Command = part.Command
+		p.Size = part.Size
 	}
 }

@@ -117,7 +117,8 @@ func (v *Verdict) Aside(silences map[string]Silence) (open []Problem, known []Si
 // kind, subject and severity of the problem, and a summary that says so.
 func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dormant []Silenced) {
 	for _, id := range slices.Sorted(maps.Keys(silences)) {
-		n, key := silences[id], strings.SplitN(id, "|", 5)
+		n := silences[id]
+		key := strings.SplitN(id, "|", 5)
 		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) ||
 			slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue

@@ -51,7 +51,8 @@ func FindSubject(v *clusterinfo.View, subject string) (Problem, error) {
 		}
 		return p, &UnknownSubjectError{subject, meant}
 	}
-	p.Kind, p.Severity = plannedKind, Degraded
+	p.Kind = plannedKind
+	p.Severity = Degraded
 	if p.NSQD != "" {
 		p.Severity = Down
 	}

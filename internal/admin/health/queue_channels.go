@@ -114,7 +114,8 @@ func (e *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *
 			continue
 		case on.Node.Measures():
 			state := on.Stats.State()
-			state.Limits, state.TopicPaused = cmp.Or(state.Limits, limits), t.Paused
+			state.Limits = cmp.Or(state.Limits, limits)
+			state.TopicPaused = t.Paused
 			state.SetPolicy(on.Stats.Policy, on.Node.Clock())
 			s.add(diagnosis{State: state, nsqd: on.Node.Address})
 		default:
@@ -122,7 +123,8 @@ func (e *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *
 		}
 
 		if depth := on.Stats.Depth + on.Stats.TopicDepth; on.Stats.ClientCount == 0 && depth > 0 {
-			s.unattended, s.waiting = append(s.unattended, on.Node.Address), s.waiting+depth
+			s.unattended = append(s.unattended, on.Node.Address)
+			s.waiting += depth
 			s.copied.add(c.Topic, on)
 			s.unattendedFor = max(s.unattendedFor, s.copied.oldest)
 			if !on.Node.Measures() && c.Clients > 0 {
@@ -159,7 +161,8 @@ func (s *survey) explained() bool {
 // channel evaluates c, a channel of t, and reports at most one problem of its progress.
 func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Channel {
 	past := e.history(queueKey{c.Topic, c.Name}, c.Paused)
-	s, backlog := e.survey(t, c, past), c.Backlog()
+	s := e.survey(t, c, past)
+	backlog := c.Backlog()
 	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name,
 		Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
 	keepsDeadLetters := e.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
@@ -176,7 +179,8 @@ func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 		word = e.noConsumer(&p, &s)
 		s.copied.explain(&p, len(s.unattended))
 	case s.unattended != nil:
-		word, p.Kind = "consumers elsewhere", "consumers-elsewhere"
+		word = "consumers elsewhere"
+		p.Kind = "consumers-elsewhere"
 		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), format.List(s.unattended))
 		p.Why = format.Count(s.waiting, "message") + " " + format.Verb(s.waiting, "is", "are") + " queued"
 		e.undiscovered(&p, min(s.unattendedFor, s.servedFor))
@@ -231,7 +235,9 @@ func queued(depth int64, age time.Duration) string {
 
 // noConsumer completes p for a channel that has messages and no consumer, and returns its state word.
 func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
-	p.Kind, p.What, p.Why = string(progress.NoConsumer), "Channel "+p.name()+" has messages and no consumer.", queued(p.Size, p.Age)
+	p.Kind = string(progress.NoConsumer)
+	p.What = "Channel " + p.name() + " has messages and no consumer."
+	p.Why = queued(p.Size, p.Age)
 	p.Since = e.ago(s.unattendedFor)
 	if p.Bytes >= notableBytes {
 		p.Why += " (" + format.Size(p.Bytes) + ")"
@@ -243,7 +249,8 @@ func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
 	case s.leftFor == 0:
 		p.Do = "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic."
 	case s.leftFor < restartGrace:
-		p.Severity, p.Do = Note, "Its last consumer has just disconnected. No action is needed if it is restarting."
+		p.Severity = Note
+		p.Do = "Its last consumer has just disconnected. No action is needed if it is restarting."
 	default:
 		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. " +
 			"Start them again. " +
@@ -254,22 +261,27 @@ func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
 
 // troubled completes p for the worst trouble in s, and returns the channel's state word.
 func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word Word) {
-	d, name := &s.worst, p.name()
-	p.Kind, p.Since = string(d.trouble), e.ago(d.lasted)
+	d := &s.worst
+	name := p.name()
+	p.Kind = string(d.trouble)
+	p.Since = e.ago(d.lasted)
 	switch d.trouble {
 	case progress.Crashing:
-		word, p.What = "consumers crash", "The consumers of channel "+name+" keep disconnecting."
+		word = "consumers crash"
+		p.What = "The consumers of channel " + name + " keep disconnecting."
 		p.Why = fmt.Sprintf("%d consumers disconnected with messages in flight, each within a minute of subscribing", d.Abandons)
 		p.Do = "The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash."
 	case progress.Requeuing:
-		word, p.What = "consumers fail", "The consumers of channel "+name+" are failing."
+		word = "consumers fail"
+		p.What = "The consumers of channel " + name + " are failing."
 		p.Why = d.failures("requeued", d.RequeuesSinceFinish, d.RequeueRate)
 		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. " +
 			"By default, client libraries discard a message after 5 attempts. " +
 			"To keep such messages, set a policy with --max-attempts and --dead-letter-topic. " +
 			"The limit in the client (MaxAttempts, max_tries) must not be lower."
 		if d.Discarding() {
-			p.Why, p.Size = s.loss(c), p.Size+int64(s.result.Lost())
+			p.Why = s.loss(c)
+			p.Size += int64(s.result.Lost())
 			p.Do += " If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`."
 			return word
 		}
@@ -277,7 +289,8 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 			p.Why += "; they are backing off, with " + queued(p.Size, p.Age)
 		}
 	case progress.TimingOut:
-		word, p.What = "time-outs", "Messages of channel "+name+" are timing out."
+		word = "time-outs"
+		p.What = "Messages of channel " + name + " are timing out."
 		p.Why = d.failures("timed out", d.TimeoutsSinceFinish, d.TimeoutRate)
 		if d.HungConsumers > 0 {
 			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s",
@@ -296,7 +309,8 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 			p.Why += "; no consumer is connected any more, with " + queued(p.Size, p.Age)
 		}
 	case progress.NotReady:
-		word, p.What = "not ready", "The consumers of channel "+name+" are not ready to receive messages."
+		word = "not ready"
+		p.What = "The consumers of channel " + name + " are not ready to receive messages."
 		p.Why = fmt.Sprintf("%s, and %s at RDY 0", queued(p.Size, p.Age), format.Count(d.Consumers, "consumer"))
 		p.Do = "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs."
 		if s.receiving && len(c.Nodes) > 1 && d.nsqd != "" {
@@ -307,27 +321,33 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 			}
 		}
 	case progress.Poison:
-		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
+		word = "poison"
+		p.What = "Channel " + name + " has messages that fail repeatedly."
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
 		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. " +
 			"To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
 		p.Command = e.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
 	case progress.Growing:
-		word, p.What = "growing", "Channel "+name+" has a growing backlog."
+		word = "growing"
+		p.What = "Channel " + name + " has a growing backlog."
 		p.Why = fmt.Sprintf("%s, growing by %.*f per second; %s", queued(p.Size, 0), decimals(d.Growth), d.Growth, d.delay())
 		p.Age = max(p.Age, d.KnownDelay())
 		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
 	case progress.Delayed:
-		word, p.What = "delayed", "Messages of channel "+name+" are delayed."
+		word = "delayed"
+		p.What = "Messages of channel " + name + " are delayed."
 		p.Why = fmt.Sprintf("%s; %s, %s in flight and %s deferred",
 			d.delay(), queued(p.Size, 0), format.Integer(c.InFlight), format.Integer(c.Deferred))
-		p.Age, p.Size = max(p.Age, d.KnownDelay()), p.Size+c.InFlight+c.Deferred
+		p.Age = max(p.Age, d.KnownDelay())
+		p.Size = p.Size + c.InFlight + c.Deferred
 		p.Do = "If messages are queued, add consumers. " +
 			"If they are deferred or in flight, check the consumers' logs for messages that keep failing. " +
 			"If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`."
 	case progress.HighLoss:
-		word, p.What = "high loss", "A policy removes too many messages of channel "+name+"."
-		p.Why, p.Size = s.loss(c), int64(s.result.Lost())
+		word = "high loss"
+		p.What = "A policy removes too many messages of channel " + name + "."
+		p.Why = s.loss(c)
+		p.Size = int64(s.result.Lost())
 		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. " +
 			"Check their logs. " +
 			"If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
@@ -339,7 +359,8 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		}
 		return word
 	case progress.Stuck:
-		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
+		word = "stuck"
+		p.What = "The consumers of channel " + name + " are not finishing any messages."
 		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s",
 			format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
 		p.Do = "This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung."
@@ -362,7 +383,8 @@ func (d *diagnosis) delay() string {
 
 // loss describes the result of c on all of its nsqds.
 func (s *survey) loss(c *clusterinfo.Channel) string {
-	r, period := s.result, "since nsqd started"
+	r := s.result
+	period := "since nsqd started"
 	if r.Span > 0 {
 		period = "in the last " + format.Span(max(time.Second, progress.Duration(r.Span).Round(time.Second)))
 	}

@@ -20,12 +20,14 @@ func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 	}
 
 	var fullest *clusterinfo.Channel // of those without a consumer
-	durable, consumed := 0, false
+	durable := 0
+	consumed := false
 	for _, c := range t.Receivers() {
 		if wire.Ephemeral(c.Name) {
 			continue
 		}
-		durable, consumed = durable+1, consumed || c.Clients > 0
+		durable++
+		consumed = consumed || c.Clients > 0
 		if c.Clients == 0 && c.Depth > 0 && (fullest == nil || c.Depth > fullest.Depth) {
 			fullest = c
 		}
@@ -37,7 +39,8 @@ func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 		p.Age, _ = topicAges(t)
 	}
 	if fullest != nil {
-		p.Size, p.Age = p.Size+fullest.Depth, max(p.Age, fullest.Backlog().OldestAge)
+		p.Size += fullest.Depth
+		p.Age = max(p.Age, fullest.Backlog().OldestAge)
 		if durable > 1 {
 			command += " " + format.Word("--from-channel="+fullest.Name)
 		}
@@ -46,8 +49,12 @@ func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 		return p, false
 	}
 
-	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, e.ago(p.Age)
-	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(p.Size, p.Age))+"."
+	p.Kind = "dead-letters"
+	p.Severity = Note
+	p.Topic = t.Name
+	p.Since = e.ago(p.Age)
+	p.What = "Topic " + t.Name + " holds dead letters."
+	p.Why = capitalize(queued(p.Size, p.Age)) + "."
 	p.Do = "Inspect them with `nsqctl dead-letter ls`. " +
 		"Fix the cause, then return them to their channels with `nsqctl redrive`, " +
 		"or discard them with `nsqctl dead-letter delete`. " + redriveAccess

@@ -78,7 +78,8 @@ func newEstimator(now time.Time, r reading) *estimator {
 
 // observe adds the reading r, taken at the given time, and returns the channel's state.
 func (e *estimator) observe(at time.Time, r reading, limits progress.Limits) progress.State {
-	now, from := at.Sub(e.began), e.last
+	now := at.Sub(e.began)
+	from := e.last
 	if r.nsqds != from.nsqds || r.starts != from.starts { // the counters are not comparable
 		from.finished, from.requeued, from.timedOut = r.finished, r.requeued, r.timedOut
 		e.marks = nil
@@ -105,7 +106,8 @@ func (e *estimator) observe(at time.Time, r reading, limits progress.Limits) pro
 		e.meter.Cleared()
 		e.marks = nil
 	}
-	e.last, e.at = r, now
+	e.last = r
+	e.at = now
 
 	s := progress.State{Depth: r.depth, InFlight: r.inFlight, Deferred: r.deferred, Consumers: r.consumers}
 	e.meter.Read(now, at, &s.Channel)
@@ -115,7 +117,8 @@ func (e *estimator) observe(at time.Time, r reading, limits progress.Limits) pro
 			s.OldestAge = min(s.OldestAge, float64(r.depth)/s.FinishRate)
 		}
 	}
-	s.Limits, s.Delay = limits, progress.Seconds(max(time.Millisecond, e.delay(now, r.depth+r.inFlight)))
+	s.Limits = limits
+	s.Delay = progress.Seconds(max(time.Millisecond, e.delay(now, r.depth+r.inFlight)))
 	e.meter.ReadOverdue(now, &s.Channel)
 	return s
 }

@@ -17,9 +17,11 @@ func (e *evaluation) publishOutage(t *clusterinfo.Topic) (what, do string) {
 		}
 		refuses, retried := topicRefusal(on.Stats, on.Node.Clock())
 		if refuses {
-			full, failing = true, failing || retried
+			full = true
+			failing = failing || retried
 		} else {
-			free, accepting = true, accepting || mayBeAccepting(on.Stats, on.Node.Clock())
+			free = true
+			accepting = accepting || mayBeAccepting(on.Stats, on.Node.Clock())
 		}
 	}
 

@@ -111,15 +111,23 @@ func (e *evaluation) reportedPause(q queueKey) (earliest time.Time, complete boo
 
 // pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
 func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) Word {
-	p.What, p.Do = "Channel "+p.name()+" is paused.", unpauseChannel
+	p.What = "Channel " + p.name() + " is paused."
+	p.Do = unpauseChannel
 	switch paused, older := past.pausedSince(); {
 	case c.PausedOn < len(c.Nodes):
-		p.Kind, p.What, p.Do = "partly-paused", "Channel "+p.name()+" is paused on only some nsqds.", "Pause or unpause it on all nsqds."
+		p.Kind = "partly-paused"
+		p.What = "Channel " + p.name() + " is paused on only some nsqds."
+		p.Do = "Pause or unpause it on all nsqds."
 		p.Why = fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes))
 	case e.view.At.Sub(paused) > longPause:
-		p.Kind, p.Since, p.Older, p.Why = "paused", paused, older, "its consumers have received no messages for over an hour"
+		p.Kind = "paused"
+		p.Since = paused
+		p.Older = older
+		p.Why = "its consumers have received no messages for over an hour"
 	case past.accumulates(c.Depth, e.view.At):
-		p.Kind, p.Severity, p.Since = "paused", Note, past.pausedAt()
+		p.Kind = "paused"
+		p.Severity = Note
+		p.Since = past.pausedAt()
 		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(e.view.At)
 	}
 	return WordPaused

@@ -50,7 +50,8 @@ func (r *recentCount) add(c policy.Counter, now int64) {
 	if r.total == 0 || last < r.last {
 		r.last = last
 	}
-	r.total, r.span = r.total+int64(c.Total), max(r.span, elapsed(c.Since, now))
+	r.total += int64(c.Total)
+	r.span = max(r.span, elapsed(c.Since, now))
 }
 
 // elapsed returns the time between two Unix times in seconds, and at least 0.
@@ -68,12 +69,14 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	e.dropped.add(s.Dropped, now)
 
 	if s.Oversized.Recent(now) {
-		e.oversized, e.oversizedCount = append(e.oversized, n.Address), e.oversizedCount+int64(s.Oversized.Burst)
+		e.oversized = append(e.oversized, n.Address)
+		e.oversizedCount += int64(s.Oversized.Burst)
 		e.oversizedFor = max(e.oversizedFor, elapsed(s.Oversized.Since, now))
 	}
 
 	if progress.Rejecting(s, now) {
-		e.rejecting, e.rejections = append(e.rejecting, n.Address), e.rejections+int64(s.Rejected.Burst)
+		e.rejecting = append(e.rejecting, n.Address)
+		e.rejections += int64(s.Rejected.Burst)
 		if s.Rejected.Total > 0 {
 			e.rejectingFor = max(e.rejectingFor, elapsed(s.Rejected.Since, now))
 		}
@@ -82,7 +85,9 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	}
 
 	if s.Blocked != "" {
-		e.blocked, e.blockedBy, e.pending = append(e.blocked, n.Address), s.Blocked, e.pending+s.Pending
+		e.blocked = append(e.blocked, n.Address)
+		e.blockedBy = s.Blocked
+		e.pending += s.Pending
 		e.blockedFor = max(e.blockedFor, elapsed(s.BlockedSince, now))
 	}
 }
@@ -123,7 +128,9 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 		if p.Severity.Rank() > st.Severity.Rank() {
 			st = State{p.Severity, false, word, p.Why}
 		}
-		p.Topic, p.Channel, p.Why = queue.Topic, queue.Channel, capitalize(p.Why)+"."
+		p.Topic = queue.Topic
+		p.Channel = queue.Channel
+		p.Why = capitalize(p.Why) + "."
 		p.Command = cmp.Or(p.Command, e.nsqctl("policy show"+channelFlag(queue.Channel), queue.Topic))
 		e.add(p)
 	}
@@ -138,7 +145,9 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 		p := Problem{Kind: "queue-full", Severity: Degraded, Since: e.ago(enf.rejectingFor), Size: enf.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
 		if what, do := e.publishOutage(e.view.Topic(queue.Topic)); what != "" {
-			p.Severity, p.What, p.Do = Down, what, do
+			p.Severity = Down
+			p.What = what
+			p.Do = do
 			p.Why = name + strings.TrimPrefix(why, "it")
 		}
 		if enf.copyRejects {
@@ -190,9 +199,11 @@ func (e *enforcement) removals() (word Word, why string, all recentCount) {
 			continue
 		}
 		if word == "" || c.last < all.last {
-			word, all.last = Word("messages "+c.verb), c.last
+			word = Word("messages " + c.verb)
+			all.last = c.last
 		}
-		all.total, all.span = all.total+c.total, max(all.span, c.span)
+		all.total += c.total
+		all.span = max(all.span, c.span)
 		parts = append(parts, fmt.Sprintf("%s %s, the last %s ago",
 			format.Count(c.total, "message"), c.verb, format.Span(max(time.Second, c.last))))
 	}

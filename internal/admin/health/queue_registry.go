@@ -70,7 +70,8 @@ func (j *Checker) Unsettled(v *clusterinfo.View) bool {
 // its nsqlookupds have confirmed after ListingGrace that the topic is not listed.
 func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
 	before := j.unlisted
-	j.unlisted, confirmed = make(map[topicOnNSQD]time.Time), make(map[string][]string)
+	j.unlisted = make(map[topicOnNSQD]time.Time)
+	confirmed = make(map[string][]string)
 
 	c, _ := v.Cluster()
 	if c != nil && (c.Leader == "" || c.FailureTolerance < 0) {

@@ -75,24 +75,33 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 
 	switch {
 	case t.Paused && e.view.At.Sub(paused) > longPause:
-		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
+		p.Kind = "topic-paused"
+		p.Since = paused
+		p.Older = older
+		p.What = fmt.Sprintf("Topic %s is paused.", t.Name)
 		p.Why = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels."
 		p.Do = unpauseTopic
 		e.add(p)
 	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, e.view.At):
-		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
+		p.Kind = "topic-paused"
+		p.Severity = Note
+		p.Since = out.PausedAt
+		p.What = fmt.Sprintf("Topic %s is paused.", t.Name)
 		p.Why = format.Count(t.Depth, "message") + " queued" + past.pauseAgeClause(e.view.At) + ". Messages are not copied to its channels."
 		p.Do = unpauseTopic
 		e.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
-		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
-		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
+		p.Kind = "topic-partly-paused"
+		p.What = fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
+		p.Why = "Messages published to those nsqds stay in the topic."
+		p.Do = "Pause or unpause it on all nsqds."
 		e.add(p)
 	case holdsDeadLetters && (full == nil || len(t.Receivers()) == 0):
 		e.add(deadLetters)
 	case len(t.Receivers()) == 0 && reachable > 0 && !t.Paused:
 		p.Since = e.ago(oldest)
-		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
+		p.Kind = "no-channel"
+		p.What = fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
 		p.Why = queuedSentence(reachable) + " Messages are not delivered until the topic has a channel."
 		p.Do = "Start a consumer; subscribing creates its channel. " +
 			"You can also create a channel first, which keeps the messages until a consumer subscribes."
@@ -104,8 +113,10 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		}
 		e.add(p)
 	case full != nil && !t.Paused:
-		p.Kind, p.What = "no-room", fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
-		p.Why, p.Do = queuedSentence(stuck)+fullDisksSentence(full), "Free up space on that disk. Delivery then resumes automatically."
+		p.Kind = "no-room"
+		p.What = fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
+		p.Why = queuedSentence(stuck) + fullDisksSentence(full)
+		p.Do = "Free up space on that disk. Delivery then resumes automatically."
 		out.State = State{Degraded, false, "no room", "the disk is full, and its messages do not reach its channels"}
 		e.add(p)
 	case t.Depth > 0:
@@ -113,7 +124,8 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
 		})
 		if nsqds != nil {
-			p.Kind, p.What = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds))
+			p.Kind = "channel-elsewhere"
+			p.What = fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds))
 			p.Why = queuedSentence(depth)
 			e.undiscovered(&p, min(oldest, served))
 			e.add(p)
@@ -199,9 +211,11 @@ func (e *evaluation) undiscovered(p *Problem, lasted time.Duration) {
 	} else {
 		p.Since = e.ago(lasted)
 	}
-	p.Severity, p.Do = Note, findIt
+	p.Severity = Note
+	p.Do = findIt
 	if lasted >= discoveryGrace {
-		p.Severity, p.Do = Degraded, notFound
+		p.Severity = Degraded
+		p.Do = notFound
 	}
 }
 

@@ -30,7 +30,8 @@ func Fetch(send func(*http.Request) (*http.Response, error), req *http.Request, 
 	r := &Response{Status: resp.StatusCode, Header: resp.Header, Latency: time.Since(start)}
 	r.Body, err = io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if int64(len(r.Body)) > limit {
-		r.Body, r.Truncated = r.Body[:limit], true
+		r.Body = r.Body[:limit]
+		r.Truncated = true
 	}
 	return r, err
 }

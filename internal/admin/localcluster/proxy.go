@@ -59,7 +59,9 @@ func newProxy(name, addr, target string, n *network) *proxy {
 
 func newClientProxy(name, addr, target string, n *network) *proxy {
 	p := newProxy(name, addr, target, n)
-	p.from, p.chunk, p.slots = Clients, clientChunk, make(chan struct{}, maxClients)
+	p.from = Clients
+	p.chunk = clientChunk
+	p.slots = make(chan struct{}, maxClients)
 	return p
 }
 
@@ -139,7 +141,8 @@ func (p *proxy) serve(caller net.Conn) {
 	if p.secure != nil {
 		caller = tls.Server(caller, p.secure)
 	}
-	from, hello := p.from, []byte(nil)
+	from := p.from
+	var hello []byte
 	if from == "" {
 		var err error
 		caller.SetDeadline(time.Now().Add(helloWithin))
@@ -148,7 +151,8 @@ func (p *proxy) serve(caller net.Conn) {
 		}
 		caller.SetDeadline(time.Time{})
 	}
-	there, back := transfer{Link: Link{from, p.name}, request: true}, transfer{Link: Link{p.name, from}}
+	there := transfer{Link: Link{from, p.name}, request: true}
+	back := transfer{Link: Link{p.name, from}}
 
 	out := newPipe(caller, p.net, there, p.chunk, p.stop)
 	if len(hello) > 0 {

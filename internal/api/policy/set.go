@@ -227,7 +227,8 @@ func (s *Set) deadLettering(topic string, candidates map[string][]*Policy) (poli
 // findCycle returns a cycle of dead-letter topics, or nil. Every topic in a cycle is the dead-letter
 // topic of some policy, so the search is finite although patterns match topics without limit.
 func (s *Set) findCycle() *CycleError {
-	all, candidates := s.All(), make(map[string][]*Policy)
+	all := s.All()
+	candidates := make(map[string][]*Policy)
 	for i, p := range all {
 		if p.DeadLetterTopic != "" {
 			candidates[p.Topic] = append(candidates[p.Topic], &all[i])

@@ -137,7 +137,8 @@ func (s *State) Diagnose() (Trouble, time.Duration) {
 
 func (s *State) diagnose() (Trouble, float64) {
 	served := s.served()
-	failing, losing := served && s.finishesNothing(), s.exceededBy(s.Result)
+	failing := served && s.finishesNothing()
+	losing := s.exceededBy(s.Result)
 	// Each dead letter would end and restart a run of requeues, so the loss decides once it is known.
 	excused := losing || s.Result.Discarded > 0 && s.AcceptedLoss() == 100
 	switch {
@@ -259,7 +260,8 @@ func (s *State) UnattendedFor() float64 {
 // finishesNothing reports whether deliveries keep failing and none has been finished since. A message
 // that is requeued with a delay causes no events meanwhile, so this does not depend on recent rates.
 func (s *State) finishesNothing() bool {
-	failures, out := int64(s.RequeuesSinceFinish+s.TimeoutsSinceFinish), s.InFlight+s.Deferred
+	failures := int64(s.RequeuesSinceFinish + s.TimeoutsSinceFinish)
+	out := s.InFlight + s.Deferred
 	return failures >= manyFailures && s.FailingFor >= failingFor && s.steady() ||
 		failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out) ||
 		failures > 0 && s.Growth > 0 && s.steady() && s.stalledFor() >= noneFinishedGrowing

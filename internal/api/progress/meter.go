@@ -95,7 +95,9 @@ func (m *Meter) Advance(now time.Duration, backlog int64) {
 		m.recent[i%steps] = counts{}
 		m.sample(m.began+time.Duration(i)*step, backlog)
 	}
-	m.index, m.next, m.now = index, m.began+time.Duration(index+1)*step, &m.recent[index%steps]
+	m.index = index
+	m.next = m.began + time.Duration(index+1)*step
+	m.now = &m.recent[index%steps]
 }
 
 // sample adds the backlog at one step boundary and updates the trend. A burst raises the peak of the
@@ -121,7 +123,8 @@ func (m *Meter) sample(at time.Duration, backlog int64) {
 		if first >= middle || middle >= last {
 			return
 		}
-		m.growingSince, m.lagging = at-3*span+step, false
+		m.growingSince = at - 3*span + step
+		m.lagging = false
 	}
 	m.growth = 0
 	if last > max(first, middle) {
@@ -164,7 +167,12 @@ func (m *Meter) Finished(now time.Duration, n int, attempts uint16) {
 }
 
 // Cleared forgets the failures since the last finish, because their messages are gone.
-func (m *Meter) Cleared() { m.failing, m.requeues, m.timeouts, m.failedAttempts = false, 0, 0, 0 }
+func (m *Meter) Cleared() {
+	m.failing = false
+	m.requeues = 0
+	m.timeouts = 0
+	m.failedAttempts = 0
+}
 
 // Failed records requeued and timed-out deliveries. attempts is their highest attempt count, or 0 if
 // it is unknown.
@@ -185,7 +193,8 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	m.timeouts += uint64(timedOut)
 	m.now.requeued += uint32(requeued)
 	m.now.timedOut += uint32(timedOut)
-	m.now.attempts, m.failedAttempts = max(m.now.attempts, attempts), max(m.failedAttempts, attempts)
+	m.now.attempts = max(m.now.attempts, attempts)
+	m.failedAttempts = max(m.failedAttempts, attempts)
 }
 
 // Abandoned records a consumer that disconnected with messages in flight less than Window after it
@@ -223,7 +232,9 @@ func (m *Meter) updateLatch(l *latch, now time.Duration, weight int64, failures 
 		c := m.ago(n)
 		finished += int64(c.finished - c.discarded)
 		if f := failures(c); f > 0 {
-			failed, newest, oldest = failed+int64(f), min(newest, n), n
+			failed += int64(f)
+			newest = min(newest, n)
+			oldest = n
 		}
 	}
 	switch {
@@ -265,21 +276,28 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		}
 	}
 	m.updateLatches(now)
-	c.RequeuingFor, c.TimingOutFor = m.requeuing.seconds(now), m.timingOut.seconds(now)
+	c.RequeuingFor = m.requeuing.seconds(now)
+	c.TimingOutFor = m.timingOut.seconds(now)
 	c.Abandons = int(m.abandons.at(now))
 	if c.Abandons > 0 {
 		c.AbandonsFor = Seconds(now - m.abandons.first)
 	}
 	if published+finished+requeued+timedOut+dropped > 0 {
 		c.Span = Seconds(max(time.Second, now-max(m.began, m.next-Window)))
-		c.PublishRate, c.FinishRate, c.DropRate = rounded(published/c.Span), rounded(finished/c.Span), rounded(dropped/c.Span)
-		c.RequeueRate, c.TimeoutRate = rounded(requeued/c.Span), rounded(timedOut/c.Span)
+		c.PublishRate = rounded(published / c.Span)
+		c.FinishRate = rounded(finished / c.Span)
+		c.DropRate = rounded(dropped / c.Span)
+		c.RequeueRate = rounded(requeued / c.Span)
+		c.TimeoutRate = rounded(timedOut / c.Span)
 	}
 	if m.finished {
-		c.LastFinish, c.SinceFinish = wall.Add(m.lastFinish-now).Unix(), Seconds(now-m.lastFinish)
+		c.LastFinish = wall.Add(m.lastFinish - now).Unix()
+		c.SinceFinish = Seconds(now - m.lastFinish)
 	}
 	if m.failing {
-		c.RequeuesSinceFinish, c.TimeoutsSinceFinish, c.FailingFor = m.requeues, m.timeouts, Seconds(now-m.failingSince)
+		c.RequeuesSinceFinish = m.requeues
+		c.TimeoutsSinceFinish = m.timeouts
+		c.FailingFor = Seconds(now - m.failingSince)
 		c.Retrying = m.failedAttempts < m.finishedAttempts
 	}
 	c.Result = m.readResult(now, c)
@@ -288,7 +306,8 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		c.LatestRequeues = bits.OnesCount16(m.answers)
 	}
 	if m.growth > 0 {
-		c.Growth, c.GrowingFor = rounded(m.growth), Seconds(now-m.growingSince)
+		c.Growth = rounded(m.growth)
+		c.GrowingFor = Seconds(now - m.growingSince)
 	}
 	if m.served {
 		c.ServedFor = Seconds(max(time.Millisecond, now-m.servedSince))

@@ -112,7 +112,8 @@ func (r Result) exceeds(percent int) bool {
 // else from the totals. It is zero unless the policy has removed messages recently. now is in Unix seconds.
 func legacyResult(c *Channel, s *policy.Status, now int64) Result {
 	last := max(s.DeadLettered.Last, s.Expired.Last, s.Dropped.Last)
-	total, recent := s.DeadLettered.Total+s.Expired.Total+s.Dropped.Total, uint64(c.Recent(c.DropRate))
+	total := s.DeadLettered.Total + s.Expired.Total + s.Dropped.Total
+	recent := uint64(c.Recent(c.DropRate))
 	switch {
 	case total == 0 || now-last >= int64(shortWindow/time.Second):
 		return Result{}
@@ -165,7 +166,8 @@ func (h *results) compact(now time.Duration) {
 // read returns the result at now. current holds the outcomes of the step that began at the given time.
 func (h results) read(now, at time.Duration, current *counts, delayLimit time.Duration) Result {
 	since := func(start time.Duration) Result {
-		r, first := current.result(), at
+		r := current.result()
+		first := at
 		for _, period := range slices.Backward(h) {
 			if now-period.first >= resultHorizon || period.first < start && r.Finished+r.Removed >= resultMessages {
 				break

@@ -141,8 +141,12 @@ func (c *Config) start(p Proposal, f Facts) error {
 	} else if c.Primary.Address != p.Primary.Address {
 		c.Created = time.Time{}
 	}
-	c.Primary, c.Instance, c.Stopped, c.Backlog = p.Primary, p.Instance, false, p.Backlog
-	c.Started, c.TakeoverAfter = f.Now, p.TakeoverAfter
+	c.Primary = p.Primary
+	c.Instance = p.Instance
+	c.Stopped = false
+	c.Backlog = p.Backlog
+	c.Started = f.Now
+	c.TakeoverAfter = p.TakeoverAfter
 	if p.StoredEpoch > c.Epoch {
 		c.Epoch = p.StoredEpoch
 		for _, m := range p.StoredHolders {
@@ -160,7 +164,8 @@ func (c *Config) byPrimary(p Proposal) error {
 	if p.Instance != c.Instance || c.State == FailedOver {
 		return ErrFenced
 	}
-	replica, joining := c.Replica, c.Joining
+	replica := c.Replica
+	joining := c.Joining
 	c.Backlog = p.Backlog
 	switch p.Kind {
 	case Join:
@@ -176,7 +181,10 @@ func (c *Config) byPrimary(p Proposal) error {
 		c.degrade()
 	case Promote:
 		c.remove(p.Member.ID)
-		c.Replica, c.Joining, c.State, c.Backlog = p.Member, Member{}, InSync, 0
+		c.Replica = p.Member
+		c.Joining = Member{}
+		c.State = InSync
+		c.Backlog = 0
 	case Retire:
 		c.Replica, c.Joining, c.State = Member{}, Member{}, Single
 	case Stop:
@@ -203,7 +211,9 @@ func (c *Config) byHolder(p Proposal, f Facts) error {
 		return c.failOver(p, f)
 	case Progress:
 		if o := &c.Failover; o.By.ID == p.Member.ID {
-			o.Messages, o.Imported, o.Replicated = p.Failover.Messages, p.Failover.Imported, p.Failover.Replicated
+			o.Messages = p.Failover.Messages
+			o.Imported = p.Failover.Imported
+			o.Replicated = p.Failover.Replicated
 			if p.Failover.Completeness == Incomplete { // the import has found damage
 				o.Completeness = Incomplete
 			}

@@ -51,7 +51,8 @@ func (a *Authority) Leaf(name string, changes ...func(*x509.Certificate)) {
 func (a *Authority) issue(name string, cert *x509.Certificate) {
 	a.t.Helper()
 	a.last++
-	cert.SerialNumber, cert.Subject = big.NewInt(a.last), pkix.Name{CommonName: name}
+	cert.SerialNumber = big.NewInt(a.last)
+	cert.Subject = pkix.Name{CommonName: name}
 	cert.NotBefore = time.Unix(0, 0)
 	if cert.NotAfter.IsZero() {
 		cert.NotAfter = time.Now().Add(100 * 365 * 24 * time.Hour)

@@ -110,7 +110,8 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, c.opError("write", os.NewSyscallError("write", syscall.EPIPE))
 		}
 		if !c.writing {
-			c.writing, mine = true, true
+			c.writing = true
+			mine = true
 		}
 		if mine {
 			if n == len(b) {

@@ -95,7 +95,8 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 
 // Dial is like Network.Dial from the host of the process.
 func (p *Process) Dial(ctx context.Context, to string) (net.Conn, error) {
-	n, route := p.net, Route{p.host, hostOf(to)}
+	n := p.net
+	route := Route{p.host, hostOf(to)}
 	fail := func(err error) error {
 		return &net.OpError{Op: "dial", Net: addr(to).Network(), Addr: addr(to), Err: err}
 	}
@@ -136,7 +137,9 @@ func (n *Network) connectLocked(from *Process, l *listener) net.Conn {
 	n.dials++
 	client := newConn(from, addr(net.JoinHostPort(from.host, fmt.Sprint(port))), l.addr)
 	server := newConn(l.owner, l.addr, client.local)
-	client.peer, server.peer, client.dialled = server, client, true
+	client.peer = server
+	server.peer = client
+	client.dialled = true
 	n.conns[client], n.conns[server] = struct{}{}, struct{}{}
 	l.backlog = append(l.backlog, server)
 	l.arrived.Signal()
@@ -173,7 +176,8 @@ func (n *Network) underWayLocked(from, to string, bytes int) time.Duration {
 	if n.rate == 0 {
 		return n.latency
 	}
-	now, link := time.Now(), [2]string{from, to}
+	now := time.Now()
+	link := [2]string{from, to}
 	if n.free[link].Before(now) {
 		n.free[link] = now
 	}

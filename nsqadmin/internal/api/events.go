@@ -97,9 +97,12 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 				stream.event("view", "", struct {
 					At time.Time `json:"at"`
 				}{v.At.UTC()})
-				viewed, told, next = v.At, now, nil
+				viewed = v.At
+				told = now
+				next = nil
 			} else {
-				changed, next = nil, time.After(wait)
+				changed = nil
+				next = time.After(wait)
 			}
 		}
 

@@ -22,7 +22,9 @@ type publishJSON struct {
 
 // applyTo turns a into the publish action that p describes.
 func (p *publishJSON) applyTo(a *backend.Action) {
-	a.Name, a.Node, a.Count = "publish", p.Node, p.Count
+	a.Name = "publish"
+	a.Node = p.Node
+	a.Count = p.Count
 	a.Deferred = time.Duration(min(max(p.DeferMS, -1), int64(maxDefer/time.Millisecond))) * time.Millisecond
 	a.Body = []byte(p.Body)
 	if len(p.BodyBase64) > 0 {

@@ -105,7 +105,9 @@ func (l *latencyJSON) add(of *clusterinfo.LatencyStats) {
 	}
 	l.Count += of.Count
 	for _, p := range of.Percentiles {
-		quantile, value, count := p["quantile"], p["value"], float64(of.Count)
+		quantile := p["quantile"]
+		value := p["value"]
+		count := float64(of.Count)
 		i := slices.IndexFunc(l.Percentiles, func(have map[string]float64) bool { return have["quantile"] == quantile })
 		if i < 0 {
 			l.Percentiles = append(l.Percentiles, map[string]float64{
@@ -261,9 +263,14 @@ func newTopicOnNode(n *clusterinfo.Node, stats *clusterinfo.TopicStats, tombston
 		return t
 	}
 	t.TopicName = stats.Name
-	t.Depth, t.BackendDepth, t.MemoryDepth = stats.Depth, stats.BackendDepth, stats.Depth-stats.BackendDepth
-	t.MessageCount, t.MessageBytes, t.Paused = stats.MessageCount, stats.MessageBytes, stats.Paused
-	t.E2ELatency, t.Policy = newLatency(stats.E2ELatency), stats.Policy
+	t.Depth = stats.Depth
+	t.BackendDepth = stats.BackendDepth
+	t.MemoryDepth = stats.Depth - stats.BackendDepth
+	t.MessageCount = stats.MessageCount
+	t.MessageBytes = stats.MessageBytes
+	t.Paused = stats.Paused
+	t.E2ELatency = newLatency(stats.E2ELatency)
+	t.Policy = stats.Policy
 	for _, c := range stats.Channels {
 		t.Channels = append(t.Channels, newChannelOnNode(n, stats.Name, c))
 	}

@@ -53,7 +53,8 @@ func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 		if json.Unmarshal(entry.Text, e) != nil || e.ID == 0 || e.ID > maxID || e.Kind == "" {
 			continue // not written by an nsqadmin
 		}
-		e.key, e.stored = key, true
+		e.key = key
+		e.stored = true
 
 		switch {
 		case known != nil:

@@ -55,7 +55,9 @@ type Backend struct {
 
 // New returns a Backend without starting it. Polling, peeks and notifications end when stopping ends.
 func New(stopping context.Context, c Config) *Backend {
-	m, history, activity := newMonitor(c), series.NewHistory(), audit.NewLog(time.Now())
+	m := newMonitor(c)
+	history := series.NewHistory()
+	activity := audit.NewLog(time.Now())
 	silences := &silences{client: c.Client, lookupds: m.Lookupds}
 	return &Backend{
 		monitor:  m,

@@ -115,7 +115,8 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxDeadLetterReads)
 	for i := range plan.Holders {
-		h, d := &plan.Holders[i], plan.DeadLetters
+		h := &plan.Holders[i]
+		d := plan.DeadLetters
 		if len(named) > 0 {
 			d.Filter = named[h.Node.Address].Filter
 		}
@@ -183,7 +184,8 @@ var errUnfinished = errors.New("the time for one action is over; repeat it for t
 // changeDeadLetters plans the action for the current state of the nsqds, and returns or deletes its dead
 // letters on each concurrently.
 func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	confirmed, named := a.DeadLetters.Confirmed, a.DeadLetters.byNSQD()
+	confirmed := a.DeadLetters.Confirmed
+	named := a.DeadLetters.byNSQD()
 	// The policies of all topics decide whether this one holds live messages.
 	plan, err := a.DeadLetters.plan(x.client.Reread(ctx, v, "", x.requestTimeout))
 	if err == nil && confirmed != nil {
@@ -197,7 +199,8 @@ func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusteri
 	var mu sync.Mutex // guards a.DeadLetters.Done
 	var wg sync.WaitGroup
 	for i, h := range plan.Holders {
-		nsqd, limit := h.Node.Address, int64(math.MaxInt64)
+		nsqd := h.Node.Address
+		limit := int64(math.MaxInt64)
 		change := clusterinfo.DeadLetterChange{DeadLetters: plan.DeadLetters, Delete: a.Name == "delete_dead_letters"}
 		if len(named) > 0 {
 			change.Filter = named[nsqd].Filter

@@ -36,7 +36,8 @@ func topicDelay(t *clusterinfo.Topic, channels []ChannelHealth) (d Delay) {
 	}
 	for i := range channels {
 		c := channels[i].Delay
-		d.longest, d.incomplete = max(d.longest, c.longest), d.incomplete || c.incomplete
+		d.longest = max(d.longest, c.longest)
+		d.incomplete = d.incomplete || c.incomplete
 	}
 	return d
 }

@@ -122,7 +122,8 @@ func (m *monitor) ViewWith(r *http.Request, topic, channel string) (*clusterinfo
 	if err != nil {
 		return nil, "", err
 	}
-	a, about := &Action{Topic: topic, Channel: channel}, aTopic
+	a := &Action{Topic: topic, Channel: channel}
+	about := aTopic
 	if channel != "" {
 		about = aChannel
 	}
@@ -143,7 +144,8 @@ func awaitsFirstPoll(t *clusterinfo.Topic) bool {
 // mayRefresh reports whether the daemons may be polled now to look for a missing topic or channel.
 // It returns true at most once per second.
 func (m *monitor) mayRefresh() bool {
-	now, last := time.Now().UnixNano(), m.refreshedAt.Load()
+	now := time.Now().UnixNano()
+	last := m.refreshedAt.Load()
 	return now-last > int64(refreshWait) && m.refreshedAt.CompareAndSwap(last, now)
 }
 

@@ -36,7 +36,8 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) 
 
 	for {
 		changed := m.Changed()
-		v, now := m.View(), time.Now()
+		v := m.View()
+		now := time.Now()
 		if !v.At.IsZero() {
 			rec.history.Observe(v, now)
 			if j.Loaded() {

@@ -118,7 +118,9 @@ func (c *VerdictCache) Evaluate(src HealthSource, v *clusterinfo.View) *Verdict 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if silences := src.ActiveSilences(); c.latest == nil || c.of != found || !maps.Equal(c.with, silences) {
-		c.of, c.with, c.latest = found, silences, NewVerdict(src, v, found, silences)
+		c.of = found
+		c.with = silences
+		c.latest = NewVerdict(src, v, found, silences)
 	}
 	return c.latest
 }
@@ -201,7 +203,8 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
 		if periods := src.LeaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
-			p.Since, p.Older = periods[len(periods)-1].From, false
+			p.Since = periods[len(periods)-1].From
+			p.Older = false
 		}
 	}
 	return p
@@ -254,13 +257,18 @@ func (w *Verdict) findings() []health.Problem {
 func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Silenced) {
 	switch {
 	case v.At.IsZero():
-		w.Level, w.Text, w.Do = Neutral, "Starting.", "Waiting for the first response from a daemon."
+		w.Level = Neutral
+		w.Text = "Starting."
+		w.Do = "Waiting for the first response from a daemon."
 		return
 	case len(w.Problems) == 0:
 		calm, well := found.Headline(known)
-		w.Level, w.Text, w.Do = Good, calm+".", w.healthySummary(v)
+		w.Level = Good
+		w.Text = calm + "."
+		w.Do = w.healthySummary(v)
 		if !well {
-			w.Level, w.LinkText = Notice, "Details"
+			w.Level = Notice
+			w.LinkText = "Details"
 		}
 		if n := len(w.Notes); n > 0 {
 			w.LinkText = format.Count(n, "note")
@@ -268,7 +276,12 @@ func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []
 		return
 	}
 	first := w.Problems[0]
-	w.Level, w.Text, w.Do, w.Path, w.Query, w.LinkText = first.Level, first.What, first.Do, first.Path, first.Query, "Details"
+	w.Level = first.Level
+	w.Text = first.What
+	w.Do = first.Do
+	w.Path = first.Path
+	w.Query = first.Query
+	w.LinkText = "Details"
 	if more := len(w.Problems) - 1; more > 0 {
 		w.LinkText = fmt.Sprintf("View all %d problems", more+1)
 		w.Path = nil

@@ -124,7 +124,8 @@ func paths(points []series.Point, from, to time.Time, top float64, width, height
 			fmt.Fprintf(&a, "L%s %s", coordinate(x), coordinate(y))
 		}
 		fmt.Fprintf(&l, "%s%s %s", command, coordinate(x), coordinate(y))
-		inside, last = true, x
+		inside = true
+		last = x
 	}
 
 	shut()
@@ -190,7 +191,8 @@ func TrimLeadingUnknown(points []series.Point) []series.Point {
 func maxValue(points []series.Point) (top float64, known bool) {
 	for _, p := range points {
 		if !math.IsNaN(p.Value) {
-			top, known = max(top, p.Value), true
+			top = max(top, p.Value)
+			known = true
 		}
 	}
 	return top, known

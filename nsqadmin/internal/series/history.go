@@ -106,7 +106,8 @@ func NewHistory() *History {
 // order.
 func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 	h.mu.RLock()
-	at, emptied := h.at, maps.Clone(h.emptiedAt)
+	at := h.at
+	emptied := maps.Clone(h.emptiedAt)
 	h.mu.RUnlock()
 	if !now.After(at) {
 		return
@@ -115,7 +116,8 @@ func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 	rates, flows := h.rates(v, now, emptied) // without the lock, because a million counters take a long time
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.at, h.nodeTotals = now, flows
+	h.at = now
+	h.nodeTotals = flows
 
 	var all sample
 	for _, t := range v.Topics {
@@ -174,7 +176,8 @@ func (h *History) put(k Key, v sample) {
 		if t.rings == nil {
 			h.allocate(t)
 		}
-		t.changed, t.last = h.at, v
+		t.changed = h.at
+		t.last = v
 	}
 	if t.rings != nil {
 		for i := range t.rings {
@@ -357,7 +360,8 @@ func (h *History) Growth(k Key, span time.Duration) (perSecond float64, ok bool)
 // steadyChange returns the change in depth since slot first, in which the depth was before. It
 // returns 0 if the depth stalled or reversed in any third of that time.
 func (t *track) steadyChange(tier int, first, newest int64, before float64) float64 {
-	change, last := t.last[Depth]-before, before
+	change := t.last[Depth] - before
+	last := before
 	for third := int64(1); third <= 3; third++ {
 		now := t.last[Depth]
 		if third < 3 {
@@ -444,7 +448,9 @@ func (r *ring) advance(slot int64) {
 			r.values[m][r.index(slot-1-i)] = fill
 		}
 	}
-	r.newest, r.sum, r.n = slot, sample{}, [numMetrics]int{}
+	r.newest = slot
+	r.sum = sample{}
+	r.n = [numMetrics]int{}
 }
 
 // at returns the value of m in a slot, NaN if it is not known.

@@ -96,7 +96,8 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 	restarted := stats.StartTime != old.StartTime
 	elapsed := at.Sub(from)
 	was := nr.rates
-	nr.valid, nr.rates = true, make(map[Key]Rates)
+	nr.valid = true
+	nr.rates = make(map[Key]Rates)
 
 	next := finderByName(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
 	for _, t := range stats.Topics {

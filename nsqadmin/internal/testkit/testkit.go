@@ -49,7 +49,9 @@ func Start(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
 	if nsqtest.Simulated(t) {
 		settings.Sockets = daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: dial}
 	} else {
-		o.ConnectTimeout, o.RequestTimeout, settings.MinTimeout = nsqtest.Timeout, nsqtest.Timeout, nsqtest.Timeout
+		o.ConnectTimeout = nsqtest.Timeout
+		o.RequestTimeout = nsqtest.Timeout
+		settings.MinTimeout = nsqtest.Timeout
 	}
 	change(o)
 	if err := o.Validate(); err != nil {

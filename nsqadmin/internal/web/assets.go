@@ -71,7 +71,8 @@ func (p *Pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 		http.NotFound(w, r)
 		return
 	}
-	dir, body := p.cfg.StaticDir, assetBody()[name]
+	dir := p.cfg.StaticDir
+	body := assetBody()[name]
 	if dir != "" {
 		var err error
 		if body, err = os.ReadFile(filepath.Join(dir, name)); err != nil {

@@ -200,7 +200,8 @@ func editDistance(a, b string, limit int) int {
 		row[j] = j
 	}
 	for i := range len(a) {
-		diagonal, least := row[0], i+1
+		diagonal := row[0]
+		least := i + 1
 		row[0] = i + 1
 		for j := range len(b) {
 			cost := diagonal
@@ -220,7 +221,8 @@ func editDistance(a, b string, limit int) int {
 // RefusalPage renders the error page for an unidentified client. It reveals nothing about the
 // cluster. base is the base path without a trailing slash.
 func RefusalPage(base string, r *http.Request, e *httpapi.Error) []byte {
-	f, login := errorPageOf(e), ""
+	f := errorPageOf(e)
+	login := ""
 	switch e {
 	case backend.ErrCrossOrigin:
 		f.Advice = originAdvice(r)

@@ -355,7 +355,9 @@ func (o *report) succeeded(text string) *page {
 	if len(o.Caveats) == 0 {
 		return &page{redirect: o.Back, flash: text + "."}
 	}
-	o.Title, o.Text, o.Retry = "The action had a limited effect", text+".", nil
+	o.Title = "The action had a limited effect"
+	o.Text = text + "."
+	o.Retry = nil
 	return &page{Template: "outcome", Title: o.Title, Frozen: true, Data: o}
 }
 

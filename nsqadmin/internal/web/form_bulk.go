@@ -103,7 +103,8 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	plans := p.planBulk(r, name, rows)
 	var messages, consumers int64
 	for _, plan := range plans {
-		messages, consumers = messages+plan.OnNSQDs(), consumers+plan.Consumers
+		messages += plan.OnNSQDs()
+		consumers += plan.Consumers
 	}
 
 	for _, n := range r.Form["name"] {
@@ -131,7 +132,10 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 
 	switch {
 	case len(rows) == 0:
-		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
+		c.Title = "The selection is empty."
+		c.Effects = []string{"No topic matches the filter."}
+		c.Button = ""
+		c.Type = ""
 	case len(rows) > maxBulk:
 		c.Effects = append(c.Effects[:1],
 			fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))

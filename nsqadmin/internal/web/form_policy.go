@@ -119,7 +119,8 @@ func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) 
 
 // page returns the form with the error wrong, if that is not empty.
 func (f *policyForm) page(v *clusterinfo.View, wrong string) *page {
-	f.Err, f.Exists = wrong, v.Policies() != nil && v.Policies().Set.Get(f.Selector) != nil
+	f.Err = wrong
+	f.Exists = v.Policies() != nil && v.Policies().Set.Get(f.Selector) != nil
 	title := "New policy"
 	if f.Exists {
 		title = "Edit policy " + f.String()
@@ -212,13 +213,17 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	c := &confirmation{Title: "Set policy " + f.String() + "?", Button: "Set policy", Danger: preview.Discards(), Err: wrong,
 		To: p.base + "/policies", Back: p.base + "/policies", Beware: preview.Sentences()}
 
-	verb, back := "set", url.Values{"edit": {"1"}}
+	verb := "set"
+	back := url.Values{"edit": {"1"}}
 	c.Fields = f.fields()
 	for _, one := range c.Fields {
 		back.Set(one.Name, one.Value)
 	}
 	if change.New == nil {
-		verb, c.Title, c.Button, c.Danger = "delete", "Delete policy "+f.String()+"?", "Delete policy", true
+		verb = "delete"
+		c.Title = "Delete policy " + f.String() + "?"
+		c.Button = "Delete policy"
+		c.Danger = true
 	} else {
 		c.Back += "?" + back.Encode()
 		c.Effects = append(c.Effects, "New settings: "+clusterinfo.PolicySettings(change.New))

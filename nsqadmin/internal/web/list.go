@@ -34,7 +34,8 @@ func filterList[T any](q url.Values, all []T, name func(T) string, filters []lis
 	for i, f := range filters {
 		list.Kinds[i] = kindCount{Key: f.Key, Title: f.Title}
 		if f.Key == q.Get("f") {
-			selected, list.Kind = i, f.Key
+			selected = i
+			list.Kind = f.Key
 		}
 	}
 

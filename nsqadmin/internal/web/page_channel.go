@@ -117,19 +117,22 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 
 	verdict := p.src.Verdict(v)
-	k, q := series.Key{Topic: t.Name, Channel: c.Name}, r.URL.Query()
+	k := series.Key{Topic: t.Name, Channel: c.Name}
+	q := r.URL.Query()
 	data := &channelPage{
 		Channel: c, Spans: chartSpans, Pub: backend.RateOf(p.src, k, series.Published), Fin: backend.RateOf(p.src, k, series.Finished),
 		Growth: backend.GrowthOf(p.src, k), P99: p99(c.E2ELatency), Last: t.OnlyReceiver(c.Name), ClientCount: c.Clients,
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
-	data.Policies, data.SetPolicy = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy), newPolicyQuery(v, t.Name, c.Name)
+	data.Policies = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy)
+	data.SetPolicy = newPolicyQuery(v, t.Name, c.Name)
 	data.OwnPolicy = hasOwnPolicy(v, t.Name, c.Name)
 
 	unpolled := &backend.ChannelHealth{Status: backend.Status{Level: backend.Neutral, Word: "unknown", Why: "not polled yet"}}
 	found := cmp.Or(verdict.Channel(t.Name, c.Name), unpolled)
-	data.State, data.Delay = found.Status, found.Delay
+	data.State = found.Status
+	data.Delay = found.Delay
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, found.PausedAt)
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)
 

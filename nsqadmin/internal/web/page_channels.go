@@ -98,7 +98,8 @@ var channelFilters = []listFilter[channelRow]{
 }
 
 func (p *Pages) channels(_ http.ResponseWriter, r *http.Request) (*page, error) {
-	v, q := p.src.View(), r.URL.Query()
+	v := p.src.View()
+	q := r.URL.Query()
 	verdict := p.src.Verdict(v)
 	var all []channelRow
 	for i := range verdict.Topics {

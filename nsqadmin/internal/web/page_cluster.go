@@ -101,7 +101,8 @@ func (p *Pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 	c, from := v.Cluster()
 	if c != nil {
-		data.Cluster, data.From = c, from.Address
+		data.Cluster = c
+		data.From = from.Address
 		data.describe(p, v, c)
 	} else if periods := p.src.LeaderPeriods(time.Hour); len(periods) > 0 {
 		data.setLeaderHistory(p, periods, nil) // recorded while an nsqlookupd still responded
@@ -177,7 +178,8 @@ func (d *clusterPage) summarize(p *Pages, v *clusterinfo.View, c *clusterinfo.Cl
 		d.Level = backend.Notice
 		d.Summary = fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", health.Standalone(v))
 	case c.Role == "alone":
-		d.Level, d.Summary = backend.Notice, "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
+		d.Level = backend.Notice
+		d.Summary = "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
 	case c.Leader != "" && c.FailureTolerance < 0:
 		d.Level = backend.Bad
 		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).",
@@ -259,7 +261,10 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 		}
 		d.Effects = []string{"Writes pause briefly. Lookups are not affected. No registration is lost.", c.Leader + " becomes a follower."}
 	case "remove":
-		d.Title, d.Button, d.Danger, d.Type = "Remove "+node+" from the cluster?", "Remove", true, node
+		d.Title = "Remove " + node + " from the cluster?"
+		d.Button = "Remove"
+		d.Danger = true
+		d.Type = node
 		d.Effects, d.Beware = removal(c, m)
 		if d.Beware != nil {
 			d.Button, d.Type = "", ""
@@ -307,7 +312,8 @@ func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []s
 
 func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.View()
-	name, node := r.PostForm.Get("action"), r.PostForm.Get("node")
+	name := r.PostForm.Get("action")
+	node := r.PostForm.Get("node")
 	c, _ := v.Cluster()
 	a, ok := map[string]backend.Action{
 		"transfer": {Name: "transfer_leadership", Node: node},

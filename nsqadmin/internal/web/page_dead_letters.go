@@ -78,7 +78,8 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 		d.Channels = t.DurableChannels()
 		source := v.DeadLetterSource(t, d.Channel)
 		if source != nil {
-			d.Problem, d.Elsewhere = "The "+source.Error()+".", source.Destinations
+			d.Problem = "The " + source.Error() + "."
+			d.Elsewhere = source.Destinations
 			return d, nil
 		}
 	}
@@ -128,7 +129,8 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 		return nil, err
 	}
 
-	d.Total, d.Warnings = list.Groups.Total(), list.Warnings
+	d.Total = list.Groups.Total()
+	d.Warnings = list.Warnings
 	for _, g := range list.Groups {
 		source := clusterinfo.SourceOf(g)
 		d.Groups = append(d.Groups, deadLetterGroup{
@@ -159,7 +161,9 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	messages := r.PostForm["message"]
 	for _, button := range []string{"redrive", "delete"} {
 		if key := r.PostForm.Get(button); key != "" {
-			verb, all, messages = button, false, []string{key}
+			verb = button
+			all = false
+			messages = []string{key}
 		}
 	}
 	if verb != "redrive" && verb != "delete" {
@@ -242,7 +246,8 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	if err != nil {
 		return nil, err
 	}
-	groups, unknown := list.Groups, clusterinfo.DeadLetterGroups(nil)
+	groups := list.Groups
+	var unknown clusterinfo.DeadLetterGroups
 	if verb == "redrive" {
 		groups, unknown = groups.Split(clusterinfo.HasOrigin)
 	}
@@ -266,14 +271,17 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 
 	what := format.Count(groups.Total(), groups.Noun()) + " of " + d.Topic + "?"
 	if verb == "delete" {
-		c.Title, c.Button, c.Danger = "Delete "+what, "Delete", true
+		c.Title = "Delete " + what
+		c.Button = "Delete"
+		c.Danger = true
 		c.Effects = []string{"The " + groups.Noun() + "s from " + groups.Sources() + " are permanently removed."}
 		warning := groups.DeletionWarning(d.Topic)
 		if warning != "" {
 			c.Beware = append(c.Beware, warning)
 		}
 	} else {
-		c.Title, c.Button = "Return "+what, "Return"
+		c.Title = "Return " + what
+		c.Button = "Return"
 		c.Effects = []string{
 			"Each message returns to its source: " + groups.Sources() + ".",
 			"It gets a new ID and publish time, and its attempts start again.",

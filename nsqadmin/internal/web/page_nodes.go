@@ -178,7 +178,8 @@ func (p *Pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 
 	var topics []*clusterinfo.TopicStats
 	if n.Stats != nil {
-		topics, data.Memory = n.Stats.Topics, n.Stats.Memory
+		topics = n.Stats.Topics
+		data.Memory = n.Stats.Memory
 	}
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
 

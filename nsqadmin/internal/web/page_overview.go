@@ -187,7 +187,8 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node, now readin
 	stale := 0
 	by := map[clusterinfo.State]int{}
 	for _, n := range nsqds {
-		flying, consumers = flying+n.InFlight, consumers+n.Clients
+		flying += n.InFlight
+		consumers += n.Clients
 		by[n.State]++
 		if n.Stale() {
 			stale++

@@ -46,7 +46,8 @@ func policySettings(p *policy.Policy) []string {
 }
 
 func (p *Pages) policies(w http.ResponseWriter, r *http.Request) (*page, error) {
-	v, q := p.view(r), r.URL.Query()
+	v := p.view(r)
+	q := r.URL.Query()
 	switch {
 	case q.Has("edit"):
 		return p.editPolicy(r, v)

@@ -48,7 +48,10 @@ type queuedRow struct {
 
 // parseQueuedQuery reads the parameters that queuedLink writes.
 func parseQueuedQuery(params url.Values) (q backend.QueuedQuery, err error) {
-	q.Topic, q.Channel, q.Cursor, q.Limit = params.Get("topic"), params.Get("channel"), params.Get("cursor"), queuedPageSizes[0]
+	q.Topic = params.Get("topic")
+	q.Channel = params.Get("channel")
+	q.Cursor = params.Get("cursor")
+	q.Limit = queuedPageSizes[0]
 	q.Node, q.From = params.Get("node"), params.Get("from")
 	if q.Filter, err = wire.ParseMessageFilter(params); err != nil {
 		return q, backend.ErrInvalidFilter
@@ -239,7 +242,8 @@ func (p *Pages) rejectSelection(r *http.Request, q backend.QueuedQuery, a backen
 	if err != nil {
 		return nil, err
 	}
-	data.Problem, data.To = problem+" Nothing was done.", a.To
+	data.Problem = problem + " Nothing was done."
+	data.To = a.To
 	for i := range data.Messages {
 		data.Messages[i].Selected = slices.Contains(a.Messages, data.Messages[i].Key)
 	}
@@ -267,7 +271,10 @@ func (p *Pages) confirmSelection(verb string, a backend.Action, self string) *pa
 	}
 	if verb == "move" {
 		v := p.src.View()
-		c.Title, c.Button, c.Danger, c.Beware = "Move "+selectionTitle(a)+"?", "Move", false, v.MoveWarnings(a.To)
+		c.Title = "Move " + selectionTitle(a) + "?"
+		c.Button = "Move"
+		c.Danger = false
+		c.Beware = v.MoveWarnings(a.To)
 		c.Effects = []string{
 			subject + " published to topic " + a.To + " on the same nsqd, and removed from this channel.",
 			"A moved message gets a new ID and publish time. Its attempt count and deferral are reset.",

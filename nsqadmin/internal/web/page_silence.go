@@ -85,14 +85,16 @@ func (p *Pages) silence(w http.ResponseWriter, r *http.Request) (*page, error) {
 // silenceForm returns the form with the values of r. refusal may be empty.
 func (p *Pages) silenceForm(r *http.Request, refusal string) *page {
 	data := &silencePage{ID: r.FormValue("id"), Kind: r.FormValue("kind"), Refusal: refusal}
-	data.Problems, data.Form = p.problemsOf(data.ID, data.Kind), r.Form
+	data.Problems = p.problemsOf(data.ID, data.Kind)
+	data.Form = r.Form
 	for _, span := range silenceDurations {
 		data.Spans = append(data.Spans, field{span.label, span.name})
 	}
 	pg := &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}
 	data.InAdvance = data.ID == "" && data.Kind == ""
 	if data.InAdvance {
-		pg.Title, data.Planned = "Silence planned work", p.src.Verdict(p.src.View()).Planned
+		pg.Title = "Silence planned work"
+		data.Planned = p.src.Verdict(p.src.View()).Planned
 	}
 	if refusal != "" {
 		pg.Status = http.StatusBadRequest
@@ -171,7 +173,8 @@ func (p *Pages) silenceInAdvance(r *http.Request, n *health.Silence) (*page, err
 
 // withdrawSilence removes the silence that covers the problem id, or that has id as its key.
 func (p *Pages) withdrawSilence(r *http.Request, id string) (*page, error) {
-	verdict, next := p.src.Verdict(p.src.View()), p.base+"/"
+	verdict := p.src.Verdict(p.src.View())
+	next := p.base + "/"
 	a := backend.Action{Name: "withdraw_notice", Problems: []string{id}}
 	if i := slices.IndexFunc(verdict.Known, func(k backend.SilencedProblem) bool { return k.ID() == id }); i >= 0 {
 		a.Problems[0] = verdict.Known[i].Key

@@ -71,7 +71,8 @@ func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
 		Depth: n.Stats.Depth, OnDisk: n.Stats.BackendDepth,
 	}
 	for _, c := range n.Stats.Channels {
-		row.Depth, row.OnDisk = row.Depth+c.Depth, row.OnDisk+c.BackendDepth
+		row.Depth += c.Depth
+		row.OnDisk += c.BackendDepth
 	}
 	if !n.Node.Stale() && n.Stats.Paused {
 		row.State = backend.Status{Level: backend.Notice, Word: health.WordPaused, Why: "on this nsqd"}
@@ -186,7 +187,10 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.TopicHealth = found
 	}
 	data.Pause = p.pauseOf(t.Name, "", t.Paused || t.PausedInRegistry, data.PausedAt)
-	data.Pub, data.Fin, data.Growth, data.P99 = data.PublishRate, data.FinishRate, data.GrowthRate, p99(t.E2ELatency)
+	data.Pub = data.PublishRate
+	data.Fin = data.FinishRate
+	data.Growth = data.GrowthRate
+	data.P99 = p99(t.E2ELatency)
 
 	for _, n := range t.Nodes {
 		if n.Node.Stale() {
@@ -222,7 +226,8 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.ClientHeads = sortTable(q, "sort", "-rate", publisherColumns, data.Publishers)
 		data.List, data.Publishers = partOf(q, data.Publishers, publisherRow.texts)
 	case "settings":
-		data.SetPolicy, data.OwnPolicy = newPolicyQuery(v, t.Name, ""), hasOwnPolicy(v, t.Name, "")
+		data.SetPolicy = newPolicyQuery(v, t.Name, "")
+		data.OwnPolicy = hasOwnPolicy(v, t.Name, "")
 	default:
 		var length time.Duration
 		data.Tab = ""
@@ -443,7 +448,8 @@ func (p *Pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.To
 	m := &messages{Count: min(max(n, 1), backend.MaxPeeked), Filter: cutText(200, r.FormValue("filter")), Looked: true}
 	match, err := matcher(m.Filter)
 	if err != nil {
-		m.Problem, m.Looked = "The filter is not a valid regular expression: "+err.Error(), false
+		m.Problem = "The filter is not a valid regular expression: " + err.Error()
+		m.Looked = false
 		return p.topicPage(r, v, t, "messages", m), nil
 	}
 	seen, err := p.src.Peek(r, t.Name, m.Count, peekWait)

@@ -13,7 +13,8 @@ func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 // Replicate makes the queues report their changes to p, and holds their deliveries until p resumes
 // them. It must precede Load.
 func (b *Broker) Replicate(p *replication.Primary) {
-	b.env.replication, b.replication.listed = p, p.Listed
+	b.env.replication = p
+	b.replication.listed = p.Listed
 	b.health.OnDamage(p.Damaged)
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With

@@ -123,7 +123,8 @@ func (p *importPart) unpack() (messages []*Message, origins [][]byte) {
 			if b.Origins {
 				m.Body, encoded = replication.CutOrigin(m.Body)
 			}
-			messages, origins = append(messages, m), append(origins, encoded)
+			messages = append(messages, m)
+			origins = append(origins, encoded)
 		}
 	}
 	if origin.Size(origins) == 0 {
@@ -143,12 +144,14 @@ func (p *importPart) write() error {
 
 // put writes the messages to the disk queue. After an error, none of them is queued.
 func (p *importPart) put() (receipt replication.Receipt, err error) {
-	t, env := p.topic, p.topic.env
+	t := p.topic
+	env := p.topic.env
 	messages, origins := p.unpack()
 	enqueue := t.enqueue
 	var channels []*Channel
 	if c := p.channel; c != nil {
-		enqueue, channels = c.enqueue, []*Channel{c}
+		enqueue = c.enqueue
+		channels = []*Channel{c}
 	} else if origins != nil {
 		if err := t.beginDeadLetterImport(); err != nil {
 			return receipt, err

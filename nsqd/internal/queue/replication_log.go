@@ -160,11 +160,13 @@ func toBatches(queues []string, batch []chunk) []replication.Batch {
 	for _, p := range batch {
 		m := p.single
 		if m == nil {
-			all, packing = append(all, replication.Batch{Queues: queues, Frames: p.frames}), false
+			all = append(all, replication.Batch{Queues: queues, Frames: p.frames})
+			packing = false
 			continue
 		}
 		if last := len(all) - 1; !packing || all[last].Until != m.notBefore || len(all[last].Frames) >= protocol.BodyChunk {
-			all, packing = append(all, replication.Batch{Queues: queues, Until: m.notBefore}), true
+			all = append(all, replication.Batch{Queues: queues, Until: m.notBefore})
+			packing = true
 		}
 		all[len(all)-1].Frames = m.appendFrame(all[len(all)-1].Frames)
 	}

@@ -42,7 +42,8 @@ func (q *replicationQueues) IDs() replication.IDs { return q.env.ids }
 
 // Create implements replication.Queues.
 func (q *replicationQueues) Create(queues []replication.Queue) error {
-	topics, channels := make(map[string]bool), make(map[string][]datapath.SavedChannel)
+	topics := make(map[string]bool)
+	channels := make(map[string][]datapath.SavedChannel)
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
 		topics[topic] = topics[topic] || (!isChannel && queue.Paused)

@@ -202,7 +202,8 @@ type parkedSnapshot struct {
 
 // snapshotParkedLocked returns the parked and unloaded messages. The caller holds the disk lock.
 func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
-	b, now := &c.backlog, c.env.clock()
+	b := &c.backlog
+	now := c.env.clock()
 	s := &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,
 		held:     b.store.queue.SnapshotHeld(),
@@ -226,7 +227,8 @@ func (s *parkedSnapshot) selectFrom(records chunk) (batch []chunk) {
 		})
 		if found && s.messages[i].Ticket != 0 {
 			p := &s.messages[i]
-			m.Attempts, p.Ticket = p.Attempts, 0
+			m.Attempts = p.Attempts
+			p.Ticket = 0
 			if p.Due != 0 {
 				m.notBefore = s.epoch + p.Due
 			}

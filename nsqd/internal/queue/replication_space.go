@@ -7,12 +7,15 @@ import "slices"
 // Size implements replication.Queues.
 func (q *replicationQueues) Size() (shared, separate int64) {
 	for _, t := range q.topics.sorted() {
-		own, largest := q.bytesOf(t.Ref()), int64(0)
+		own := q.bytesOf(t.Ref())
+		var largest int64
 		for _, c := range t.sorted() {
 			bytes := q.bytesOf(c.Ref())
-			largest, separate = max(largest, bytes), separate+bytes
+			largest = max(largest, bytes)
+			separate += bytes
 		}
-		shared, separate = shared+own+largest, separate+own
+		shared = shared + own + largest
+		separate += own
 	}
 	return shared, separate
 }

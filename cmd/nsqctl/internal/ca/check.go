@@ -47,7 +47,8 @@ func Names(c *x509.Certificate) []string {
 // Check returns the reasons why peers reject the first certificate of chain, or
 // soon will. authority is the CA file to verify against; "" skips that verification.
 func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []error) {
-	c, complete := chain[0], chain
+	c := chain[0]
+	complete := chain
 	var trust *tlsconfig.Trust
 	if authority != "" && !c.IsCA {
 		var err error

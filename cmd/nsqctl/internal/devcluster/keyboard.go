@@ -50,7 +50,8 @@ func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, er
 	reader := stdin
 	// This fails for a regular file, which needs no cancelling: reading one never blocks.
 	if r, err := cancelreader.NewReader(stdin); err == nil {
-		k.reader, reader = r, r
+		k.reader = r
+		reader = r
 	}
 
 	go func() {

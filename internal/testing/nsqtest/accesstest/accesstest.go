@@ -86,7 +86,8 @@ func Walk(t testing.TB, table access.Table, rt *httpapi.Router, documented Rules
 		}
 		for _, method := range methods {
 			for role := access.Public; role <= access.Member; role++ {
-				r, denial := httptest.NewRequest(method, strings.NewReplacer("{", "", "}", "").Replace(path), nil), http.StatusUnauthorized
+				r := httptest.NewRequest(method, strings.NewReplacer("{", "", "}", "").Replace(path), nil)
+				denial := http.StatusUnauthorized
 				if role != access.Public {
 					r.Header.Set("Authorization", "Bearer "+role.String())
 					denial = http.StatusForbidden

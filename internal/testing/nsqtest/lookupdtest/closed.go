@@ -20,6 +20,7 @@ func StartClosed(t testing.TB, ca *nsqtest.Authority, users string) *Lookupd {
 	ca.Leaf("lookupd")
 	return StartWith(t, func(o *lookupd.Options) {
 		o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA = ca.File("lookupd.pem"), ca.File("lookupd.key"), ca.File("ca.pem")
-		o.TLSRequired, o.AuthFile = true, file
+		o.TLSRequired = true
+		o.AuthFile = file
 	})
 }

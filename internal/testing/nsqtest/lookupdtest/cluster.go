@@ -81,10 +81,13 @@ func (m *Member) open(t testing.TB, timeout time.Duration) {
 			o.TCPAddress, o.HTTPAddress = m.TCP, m.HTTP
 		}
 		o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = timeout, timeout, timeout
-		o.NodeID, o.DataPath, o.RaftAddress = m.ID, m.data, m.Raft
+		o.NodeID = m.ID
+		o.DataPath = m.data
+		o.RaftAddress = m.Raft
 		o.InitialCluster = m.initial
 		if m.initial == nil {
-			o.Join, o.RaftAdvertise = "wait", m.Raft
+			o.Join = "wait"
+			o.RaftAdvertise = m.Raft
 		}
 	})
 }

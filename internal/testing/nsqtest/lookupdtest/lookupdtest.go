@@ -40,7 +40,9 @@ func StartAt(t testing.TB, tcp, http string) *Lookupd {
 func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	t.Helper()
 	o := lookupd.DefaultOptions()
-	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = nsqtest.FreeAddress(t), nsqtest.FreeAddress(t), "127.0.0.1"
+	o.TCPAddress = nsqtest.FreeAddress(t)
+	o.HTTPAddress = nsqtest.FreeAddress(t)
+	o.BroadcastAddress = "127.0.0.1"
 	change(o)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)

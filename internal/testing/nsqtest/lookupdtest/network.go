@@ -14,7 +14,9 @@ import (
 func StartOn(t testing.TB, listen func(address string) (net.Listener, error), tcp, http string) *Lookupd {
 	t.Helper()
 	o := lookupd.DefaultOptions()
-	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = tcp, http, "127.0.0.1"
+	o.TCPAddress = tcp
+	o.HTTPAddress = http
+	o.BroadcastAddress = "127.0.0.1"
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,9 @@ func Start(t testing.TB, lookupds ...string) *NSQD {
 func StartAt(t testing.TB, tcp, http string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) {
-		o.TCPAddress, o.HTTPAddress, o.LookupdTCPAddresses = tcp, http, lookupds
+		o.TCPAddress = tcp
+		o.HTTPAddress = http
+		o.LookupdTCPAddresses = lookupds
 	})
 }
 
@@ -45,14 +47,20 @@ func StartAt(t testing.TB, tcp, http string, lookupds ...string) *NSQD {
 func StartIn(t testing.TB, data, tcp, http string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) {
-		o.DataPath, o.TCPAddress, o.HTTPAddress, o.LookupdTCPAddresses = data, tcp, http, lookupds
+		o.DataPath = data
+		o.TCPAddress = tcp
+		o.HTTPAddress = http
+		o.LookupdTCPAddresses = lookupds
 	})
 }
 
 // StartAs is like Start, but sets the broadcast address.
 func StartAs(t testing.TB, broadcast string, lookupds ...string) *NSQD {
 	t.Helper()
-	return StartWith(t, func(o *nsqd.Options) { o.BroadcastAddress, o.LookupdTCPAddresses = broadcast, lookupds })
+	return StartWith(t, func(o *nsqd.Options) {
+		o.BroadcastAddress = broadcast
+		o.LookupdTCPAddresses = lookupds
+	})
 }
 
 // StartWith is like Start, but lets change modify the options. By default the ports stay
@@ -60,7 +68,10 @@ func StartAs(t testing.TB, broadcast string, lookupds ...string) *NSQD {
 func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	t.Helper()
 	o := nsqd.DefaultOptions()
-	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress, o.BroadcastAddress = nsqtest.FreeAddress(t), nsqtest.FreeAddress(t), "", "127.0.0.1"
+	o.TCPAddress = nsqtest.FreeAddress(t)
+	o.HTTPAddress = nsqtest.FreeAddress(t)
+	o.HTTPSAddress = ""
+	o.BroadcastAddress = "127.0.0.1"
 	o.DataPath = t.TempDir()
 	if !nsqtest.Simulated(t) {
 		o.HTTPConnectTimeout, o.HTTPRequestTimeout = nsqtest.Timeout, nsqtest.Timeout

@@ -14,7 +14,8 @@ func StartSecured(t testing.TB, ca *nsqtest.Authority, authFile, tlsRequired str
 	ca.Leaf("nsqd")
 	return StartWith(t, func(o *nsqd.Options) {
 		o.TLSCert, o.TLSKey, o.TLSRootCAFile = ca.File("nsqd.pem"), ca.File("nsqd.key"), ca.File("ca.pem")
-		o.HTTPSAddress, o.AuthFile = "127.0.0.1:0", authFile
+		o.HTTPSAddress = "127.0.0.1:0"
+		o.AuthFile = authFile
 		if err := o.TLSRequired.UnmarshalText([]byte(tlsRequired)); err != nil {
 			t.Fatal(err)
 		}

@@ -72,7 +72,9 @@ func (r *ReadMark) Enable() { r.enabled.Store(true) }
 func (r *ReadMark) Load() uint64 {
 	text, err := datadir.ReadLatest(r.fs, r.path)
 	if info, errStat := r.fs.Stat(r.path); errStat == nil && info.Size() == 0 { // a journal may have missed that
-		text, err, r.emptied = nil, nil, true
+		text = nil
+		err = nil
+		r.emptied = true
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
@@ -82,7 +84,9 @@ func (r *ReadMark) Load() uint64 {
 		file.Number = r.ids.Take(time.Now(), 1)
 	}
 	r.ids.SkipTo(file.Number)
-	r.exists, r.saved, r.durable = true, file.Number, file.Number
+	r.exists = true
+	r.saved = file.Number
+	r.durable = file.Number
 	return file.Number
 }
 
@@ -128,7 +132,9 @@ func (r *ReadMark) advance(number uint64) {
 // save writes the file, or records it in the journal. r.writing is held.
 func (r *ReadMark) save(number uint64) {
 	text := encodeReadMark(number)
-	r.exists, r.saved, r.savedAt = true, number, time.Now()
+	r.exists = true
+	r.saved = number
+	r.savedAt = time.Now()
 	if r.journal != nil {
 		r.await = r.journal.Record(r.path, text)
 		return
@@ -139,7 +145,8 @@ func (r *ReadMark) save(number uint64) {
 // commit waits until the journal, if there is one, has made the saved number durable. r.writing is held, but is
 // released meanwhile, because the publish that will commit may need it.
 func (r *ReadMark) commit(u datadir.Urgency) {
-	await, number := r.await, r.saved
+	await := r.await
+	number := r.saved
 	if await == nil {
 		return
 	}
