@@ -93,7 +93,7 @@ const putConfigRoute = "PUT /config/{opt}"
 func (rt *router) permits(r *http.Request, route string) bool {
 	method, pattern, _ := strings.Cut(route, " ")
 	route = method + " " + cmp.Or(strings.TrimPrefix(pattern, rt.base), "/")
-	if method == "" || route == putConfigRoute && !rt.auth.HasUsers() {
+	if method == "" || (route == putConfigRoute && !rt.auth.HasUsers()) {
 		return true
 	}
 	required, declared := routeRoles[route]

@@ -45,7 +45,7 @@ func TestOptionsAreValidated(t *testing.T) {
 		if err != nil && strings.HasPrefix(err.Error(), "warning: ") != strings.HasPrefix(tt.want, "warning: ") {
 			t.Errorf("%s: wrong severity: got %v, want %q", tt.name, err, tt.want)
 		}
-		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%s: error %v, want %q", tt.name, err, tt.want)
 		}
 	}

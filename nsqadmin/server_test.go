@@ -48,7 +48,7 @@ func TestRoutingBelowABasePath(t *testing.T) {
 		}
 		for _, tt := range tests {
 			got := in.Do(tt.method, tt.path, "")
-			if got.Status != tt.status || tt.want != "" && got.Header.Get(tt.header) != tt.want {
+			if got.Status != tt.status || (tt.want != "" && got.Header.Get(tt.header) != tt.want) {
 				t.Errorf("%s %s: %d %v, want %d with %s: %s", tt.method, tt.path, got.Status, got.Header, tt.status, tt.header, tt.want)
 			}
 		}

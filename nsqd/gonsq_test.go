@@ -174,7 +174,7 @@ func TestGoNSQFailsWithoutValidTLS(t *testing.T) {
 	})
 	config := goNSQConfig()
 	p := goNSQProducer(t, s, config)
-	if err := p.Publish("t", []byte("m")); err == nil || !strings.Contains(err.Error(), "TLS required") && !errors.Is(err, nsq.ErrNotConnected) && !errors.Is(err, nsq.ErrStopped) {
+	if err := p.Publish("t", []byte("m")); err == nil || (!strings.Contains(err.Error(), "TLS required") && !errors.Is(err, nsq.ErrNotConnected) && !errors.Is(err, nsq.ErrStopped)) {
 		t.Errorf("a publish without TLS returned %v, want a refusal", err)
 	}
 	config = goNSQConfig()

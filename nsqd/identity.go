@@ -24,7 +24,7 @@ func loadDataID(fsys datadir.FS, dir string) (string, error) {
 	path := filepath.Join(dir, dataIDFile)
 	id, err := datadir.ReadFile(fsys, path)
 	id = bytes.TrimSpace(id)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(id) == 0) {
 		id = []byte(rand.Text())
 		err = datadir.ReplaceFile(fsys, path, id)
 	}

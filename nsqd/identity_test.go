@@ -23,7 +23,7 @@ func TestDataIDIsCreatedOnlyIfMissing(t *testing.T) {
 		if want == created && id != "" {
 			want, stored = id, id
 		}
-		if id != want || (err == nil) != (want != "") || err != nil && !strings.HasPrefix(err.Error(), path+" does not contain a valid replication ID") {
+		if id != want || (err == nil) != (want != "") || (err != nil && !strings.HasPrefix(err.Error(), path+" does not contain a valid replication ID")) {
 			t.Errorf("%q: got %q, %v, want %q", text, id, err, want)
 		}
 		if now, err := os.ReadFile(path); err != nil || string(now) != stored {

@@ -158,7 +158,7 @@ func (f *file) sync() error {
 
 // finish syncs and closes the file.
 func (f *file) finish() error {
-	f.member = f.member || f.gz != nil && f.size == 0 // an empty file is not valid gzip
+	f.member = f.member || (f.gz != nil && f.size == 0) // an empty file is not valid gzip
 	if err := f.sync(); err != nil {
 		return err
 	}

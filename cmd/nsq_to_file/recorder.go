@@ -102,7 +102,7 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 		select {
 		case m := <-r.messages:
 			r.record(m)
-			if len(r.pending) >= r.opts.source.Config.MaxInFlight || len(r.messages) == 0 && (r.stopping || r.consumer.IsStarved()) {
+			if len(r.pending) >= r.opts.source.Config.MaxInFlight || (len(r.messages) == 0 && (r.stopping || r.consumer.IsStarved())) {
 				r.sync()
 			}
 		case <-r.ticker.C:

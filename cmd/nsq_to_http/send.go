@@ -153,7 +153,7 @@ func (s *sender) send(address string, message []byte) error {
 	}
 	// A server may abort its work if the connection closes before the end of the response.
 	io.Copy(io.Discard, resp.Body) // only the status matters, so ignore a truncated body
-	if resp.StatusCode == http.StatusOK || method == http.MethodPost && resp.StatusCode/100 == 2 {
+	if resp.StatusCode == http.StatusOK || (method == http.MethodPost && resp.StatusCode/100 == 2) {
 		return nil
 	}
 	return fmt.Errorf("%s %s: server returned %s", method, mask.Text(address), resp.Status)

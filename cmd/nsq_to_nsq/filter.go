@@ -50,7 +50,7 @@ func (f *filter) apply(body []byte) (left []byte, err error) {
 		if !ok && f.value != "" {
 			return nil, errFieldMissing
 		}
-		if !ok || f.value != "" && !f.matches(value) {
+		if !ok || (f.value != "" && !f.matches(value)) {
 			return nil, errNotWanted
 		}
 	}

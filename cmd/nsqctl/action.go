@@ -145,7 +145,7 @@ func (s *selection) bulk() bool { return s.match.given() || s.inactive }
 // selectsTopic reports whether the flags select t.
 func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
 	return s.bulk() && s.match.ok(t.Name) &&
-		(!s.inactive || t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
+		(!s.inactive || (t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD)))
 }
 
 // selectsChannel reports whether the flags select c, a channel of t. name is compared with --match. As for the expiry
@@ -222,7 +222,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 		),
 		ValidArgsFunction: p.completeChannels,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if s.bulk() && len(args) > 1 || !s.bulk() && len(args) < 2 {
+			if (s.bulk() && len(args) > 1) || (!s.bulk() && len(args) < 2) {
 				return usageError("usage: "+cmd.UseLine(), "specify either a topic and channel names, or --match with at most one topic")
 			}
 			return nil

@@ -123,7 +123,7 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 
 	after, err := cc.daemons.clusterWhen(ctx, cc.console, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 		switch {
-		case c.Leader == "" || c.Leader == before.Leader || to != "" && c.Leader != to:
+		case c.Leader == "" || c.Leader == before.Leader || (to != "" && c.Leader != to):
 			return "leadership has not been transferred: the old leader is still in place, or there is no leader"
 		case c.FailureTolerance < 0:
 			return c.Leader + " is the leader, but does not have a quorum of followers yet"

@@ -97,7 +97,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 // or earlier reports that only in its own status.
 func membersWithLostData(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
-		if m.DataPathLost || m.ID == c.NodeID && c.DataPathLost {
+		if m.DataPathLost || (m.ID == c.NodeID && c.DataPathLost) {
 			ids = append(ids, m.ID)
 		}
 	}

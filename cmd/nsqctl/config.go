@@ -174,7 +174,7 @@ func (cc *configCommands) readConfig(file, name string) (*evaluatedConfig, error
 // part of the file name, or else the one that recognizes the most keys in file.
 func appOf(file, name string) (*app, error) {
 	for i, a := range apps {
-		if name == a.name || name == "" && strings.Contains(filepath.Base(file), a.name) {
+		if name == a.name || (name == "" && strings.Contains(filepath.Base(file), a.name)) {
 			return &apps[i], nil
 		}
 	}

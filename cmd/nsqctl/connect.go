@@ -264,7 +264,7 @@ func bestResponse(answers []statusResponse) statusResponse {
 			best.cluster.Voters == 0 && (c.Voters > 0 || c.NodeID < best.cluster.NodeID),
 			c.Role == "leader" && (best.cluster.Role != "leader" || c.Term > best.cluster.Term),
 			best.cluster.Role != "leader" &&
-				(c.Term > best.cluster.Term || c.Term == best.cluster.Term && c.AppliedIndex > best.cluster.AppliedIndex):
+				(c.Term > best.cluster.Term || (c.Term == best.cluster.Term && c.AppliedIndex > best.cluster.AppliedIndex)):
 			best = a
 		}
 	}

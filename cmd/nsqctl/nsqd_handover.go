@@ -57,7 +57,7 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 	if f != nil && f.Imported && f.Completeness == "complete" {
 		r := handOverResult{text: fmt.Sprintf("%s has taken over %s", f.Keeper, format.Count(f.Messages, "message")), final: true}
 		heir := v.Responding(f.KeeperID, f.Keeper)
-		if f.Messages > 0 && heir != nil && (heir.Replication() == nil || !heir.Replication().Complete && !f.Replicated) {
+		if f.Messages > 0 && heir != nil && (heir.Replication() == nil || (!heir.Replication().Complete && !f.Replicated)) {
 			r.text += "; they have only this one copy"
 		}
 		return r
@@ -82,7 +82,7 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 		return handOverResult{err: fmt.Errorf("the hand-over did not finish: %s has not confirmed that it has all messages", f.Keeper)}
 	case c != nil && slices.ContainsFunc(c.Absent, func(a cluster.Absence) bool { return n.Is(a.ID, a.NSQD) }):
 		return handOverResult{err: errors.New("the hand-over failed: no replica has taken over the remaining messages")}
-	case left == 0 || c != nil && (listed == nil || !listed.GoneSince.IsZero()):
+	case left == 0 || (c != nil && (listed == nil || !listed.GoneSince.IsZero())):
 		return handOverResult{text: "no messages were left to hand over", final: left == 0}
 	}
 	return handOverResult{err: errors.New("the result of the hand-over is unknown: the registry has not recorded it")}

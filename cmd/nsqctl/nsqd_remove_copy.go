@@ -76,7 +76,7 @@ func (p *program) removeCopy(ctx context.Context, primary, replica string, yes, 
 // the nsqd replica, unless that is empty.
 func removableCopy(rows []replicaRow, primary, replica string) (replicaRow, error) {
 	copies := slices.DeleteFunc(slices.Clone(rows), func(r replicaRow) bool {
-		return r.Keeper == "" || r.Owner != primary && r.ID != primary || replica != "" && r.Keeper != replica
+		return r.Keeper == "" || (r.Owner != primary && r.ID != primary) || (replica != "" && r.Keeper != replica)
 	})
 	if len(copies) == 0 {
 		return replicaRow{}, &failure{exitFailed, fmt.Errorf("found no copy of %q", primary),

@@ -63,7 +63,7 @@ func (plan *policyPlan) needsConfirmation() bool {
 
 // losesSettings reports whether queues lose settings that the user may have meant to keep.
 func (plan *policyPlan) losesSettings() bool {
-	return len(plan.removed) > 0 || len(plan.change.LostSettings()) > 0 && !plan.change.New.Exempt
+	return len(plan.removed) > 0 || (len(plan.change.LostSettings()) > 0 && !plan.change.New.Exempt)
 }
 
 func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan, error) {
@@ -118,7 +118,7 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 		}
 
 		// Scripts rely on policy set to replace the whole policy, so only a terminal is asked about that.
-		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || plan.losesSettings() && p.console.interactive())
+		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || (plan.losesSettings() && p.console.interactive()))
 		if ask {
 			if err := p.confirmPolicy(ctx, plan); err != nil {
 				return err

@@ -106,7 +106,7 @@ func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int,
 		n, err := b.batcher.Send(messages, func(batch []load.Record) error { return b.tryEach(ctx, batch) })
 		refusal := queueFull(err)
 		waited := time.Since(begun)
-		if refusal == nil || b.o.maxWait > 0 && waited >= b.o.maxWait {
+		if refusal == nil || (b.o.maxWait > 0 && waited >= b.o.maxWait) {
 			return n, err
 		}
 

@@ -199,7 +199,7 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 		p.console.note("would move %s; nothing was changed (--dry-run)", plan.describe(selected, plan.planned))
 		return p.console.showRedrive(plan)
 	}
-	if selected > 0 && (plan.risky || plan.doubtful && p.console.interactive()) {
+	if selected > 0 && (plan.risky || (plan.doubtful && p.console.interactive())) {
 		if err := p.confirmDeadLetters(ctx, &o.deadLetterFlags, s, o.yes, "Move "+plan.describe(selected, plan.planned)+"?"); err != nil {
 			return err
 		}
@@ -310,7 +310,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 
 	err := con.write(&render.Page{Value: plan.results, Text: func(out *render.Writer) { render.Table(out, redriveColumns, plan.results) }})
 	switch selected, _ := plan.totals(); {
-	case err != nil || incomplete == 0 && plan.unknown == 0:
+	case err != nil || (incomplete == 0 && plan.unknown == 0):
 		return err
 	case incomplete == 0:
 		f.err = fmt.Errorf("%s left in %s, because the origin is unknown", format.Count(plan.unknown, "message"), plan.Topic)

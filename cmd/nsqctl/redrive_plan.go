@@ -55,8 +55,8 @@ func planRedrive(
 		// The policy counts too: a second run must not give the destination what the first has left.
 		status := destination.Policy
 		isSource := slices.ContainsFunc(selected, pl.isDestination) ||
-			status != nil && status.Applied != nil && status.Applied.DeadLetterTopic == pl.Topic
-		namesOther := pl.Filter.SourceChannel != "" || pl.Filter.SourceTopic != "" && pl.Filter.SourceTopic != pl.To
+			(status != nil && status.Applied != nil && status.Applied.DeadLetterTopic == pl.Topic)
+		namesOther := pl.Filter.SourceChannel != "" || (pl.Filter.SourceTopic != "" && pl.Filter.SourceTopic != pl.To)
 		pl.AnySource = !isSource || namesOther
 	}
 

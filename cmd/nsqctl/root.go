@@ -228,7 +228,7 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 	if p.daemons.timeout <= 0 {
 		return usageError("", "--timeout must be greater than 0, not %v", p.daemons.timeout)
 	}
-	if p.console.watch < 0 || cmd.Flags().Changed("watch") && p.console.watch < 100*time.Millisecond {
+	if p.console.watch < 0 || (cmd.Flags().Changed("watch") && p.console.watch < 100*time.Millisecond) {
 		return usageError("", "--watch must be at least 100ms, not %v", p.console.watch)
 	}
 

@@ -251,7 +251,7 @@ func (s *messagePrinter) HandleMessage(m *nsq.Message) error {
 func (s *messagePrinter) print(nsqd string, m wire.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil || s.l.most > 0 && s.shown == s.l.most {
+	if s.err != nil || (s.l.most > 0 && s.shown == s.l.most) {
 		return // discard it; the ephemeral channel is deleted on exit anyway
 	}
 	_, s.err = s.out.Write(s.render(nsqd, m))

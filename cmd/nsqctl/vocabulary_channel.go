@@ -82,7 +82,7 @@ func channelToArgument(cmd *cobra.Command, args []string) ([]string, error) {
 	flag := cmd.Flags().Lookup("channel")
 	several := strings.HasSuffix(strings.TrimSuffix(cmd.Use, "]"), "CHANNEL...")
 	switch {
-	case flag.Changed && (slash || several && len(args) > 1):
+	case flag.Changed && (slash || (several && len(args) > 1)):
 		return nil, channelGivenTwice(flag)
 	case flag.Changed && flag.Value.String() == "":
 		return nil, usageError("", "--channel is empty")

@@ -77,7 +77,7 @@ func TestEveryCommandAcceptsTheSameChannelSpellings(t *testing.T) {
 	checked := 0
 	walk(newTestRoot(), func(cmd *cobra.Command) {
 		flag := channelFlag(cmd)
-		if flag == nil && !strings.Contains(cmd.Use, "CHANNEL") || strings.Contains(cmd.Use, "SUBJECT") { // see TestSubjectSpellings
+		if (flag == nil && !strings.Contains(cmd.Use, "CHANNEL")) || strings.Contains(cmd.Use, "SUBJECT") { // see TestSubjectSpellings
 			return
 		}
 		if flag == nil {

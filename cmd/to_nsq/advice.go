@@ -30,7 +30,7 @@ func (c *connection) checkAdvice(s *session) error {
 		return errUnbatched
 	}
 
-	if a := c.advice; a.session != s || !a.final && a.records >= adviceRecords {
+	if a := c.advice; a.session != s || (!a.final && a.records >= adviceRecords) {
 		batches, err := c.askAdvice(s)
 		if _, refused := errors.AsType[nsq.ErrProtocol](err); refused {
 			c.identifiesOnce = true

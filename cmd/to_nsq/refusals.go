@@ -47,7 +47,7 @@ func classify(err error) load.Refusal {
 // mayBeStored reports whether nsqd may have stored messages of a publish that returned err. A session
 // returns ErrNotConnected for a command without a response, and dial returns other errors.
 func mayBeStored(err error) bool {
-	return errors.Is(err, nsq.ErrNotConnected) || publishFailed(err) && classify(err) == load.Other
+	return errors.Is(err, nsq.ErrNotConnected) || (publishFailed(err) && classify(err) == load.Other)
 }
 
 // refusedEverywhere reports whether err is a protocol error that every other nsqd would also return.

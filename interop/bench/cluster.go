@@ -168,7 +168,7 @@ func (c cluster) leader() (leader *node, err error) {
 				return fmt.Errorf("/cluster of %s: %w", n.id, err)
 			}
 			named := c.node(view.Leader)
-			if named == nil || leader != nil && leader != named || view.FailureTolerance != 1 {
+			if named == nil || (leader != nil && leader != named) || view.FailureTolerance != 1 {
 				return fmt.Errorf("%s names %q as leader and tolerates %d failures", n.id, view.Leader, view.FailureTolerance)
 			}
 			leader = named

@@ -352,7 +352,7 @@ func (b *bench) measure(g group) {
 
 // chosenGroups returns the groups that -rows selects.
 func (o *options) chosenGroups() ([]group, error) {
-	if o.rows == "all" || o.rows == "" && o.recheck {
+	if o.rows == "all" || (o.rows == "" && o.recheck) {
 		return groups, nil
 	}
 	names := cmp.Or(o.rows, workloadGroups)

@@ -140,7 +140,7 @@ func awaitCopy(holders []*daemon, primary *daemon, messages int, inSync bool) er
 				}
 			}
 		}
-		if stored != messages || inSync && !complete {
+		if stored != messages || (inSync && !complete) {
 			return fmt.Errorf("it has %d; complete: %v", stored, complete)
 		}
 		return nil

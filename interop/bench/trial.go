@@ -104,7 +104,7 @@ func (b *bench) try(t trial) (o outcome, ok bool) {
 	for round := first; round < b.roundsOf(t); round++ {
 		for k := range sides {
 			s := sides[(round-first+k)%len(sides)] // rotate which side runs first
-			if s.baseline && baselineErr != nil || t.peerOnce && round > 0 && slices.Contains(t.peers, s) {
+			if (s.baseline && baselineErr != nil) || (t.peerOnce && round > 0 && slices.Contains(t.peers, s)) {
 				continue
 			}
 			results, err := b.runOnce(t, s)

@@ -59,7 +59,7 @@ func TestValidate(t *testing.T) {
 	}
 	for _, tt := range tests {
 		err := options(t, io.Discard, tt.args...).Validate()
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		if (tt.want == "" && err != nil) || (tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%q: %v, want %q", tt.args, err, tt.want)
 		}
 	}

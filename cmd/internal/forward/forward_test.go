@@ -48,7 +48,7 @@ func TestOptionsValidation(t *testing.T) {
 		"--mode=":               `unknown mode ""`,
 		"--status-every=-1":     "--status-every",
 	} {
-		if _, err := options(t, arg); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if _, err := options(t, arg); (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: %v, want %q", arg, err, want)
 		}
 	}

@@ -200,7 +200,7 @@ func (r reference) String() string { return r.name + ":" + r.tag }
 // an imported name verbatim, so it would not find the image under a short name.
 func (r reference) qualified() string {
 	registry, path, found := strings.Cut(r.name, "/")
-	if !found || !strings.ContainsAny(registry, ".:") && registry != "localhost" {
+	if !found || (!strings.ContainsAny(registry, ".:") && registry != "localhost") {
 		registry, path = "docker.io", r.name
 	}
 	if registry == "docker.io" && !strings.Contains(path, "/") {

@@ -65,7 +65,7 @@ func httpsURL(base *url.URL, resp *http.Response) *url.URL {
 // If so, later requests to base carry that token. An nsqd that requires TLS never issues such a
 // denial in plaintext, so it never receives the token in plaintext.
 func (c *Client) noteChallenge(address string, base *url.URL, resp *http.Response) bool {
-	denied := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden && !deniesAddress(resp)
+	denied := resp.StatusCode == http.StatusUnauthorized || (resp.StatusCode == http.StatusForbidden && !deniesAddress(resp))
 	if !denied || c.opts.NSQDToken == "" || resp.Request.Header.Get("Authorization") != "" || c.isLookupd(address, "") {
 		return false
 	}
@@ -95,7 +95,7 @@ func deniesAddress(resp *http.Response) bool {
 // DeniedRole reports whether err is a denial because of the client's role in an --auth-file.
 func DeniedRole(err error) bool {
 	e, ok := errors.AsType[*StatusError](err)
-	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
+	return ok && (e.Status == http.StatusUnauthorized || (e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: ")))
 }
 
 // DeadLetterAccess names all that nsqd requires for changing dead letters, or for listing them if change is

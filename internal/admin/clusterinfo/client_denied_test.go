@@ -39,7 +39,7 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 			c := NewClient(tt.options)
 			for range 2 { // the second request uses the cached discovery
 				err := errors.Join(c.MayDrain(t.Context(), n.HTTP), c.Publish(t.Context(), n.HTTP, "t", []byte("x"), 0))
-				if (err == nil) != tt.allowed || err != nil && !DeniedRole(err) {
+				if (err == nil) != tt.allowed || (err != nil && !DeniedRole(err)) {
 					t.Errorf("--tls-required=%s, %s: got %v, want allowed: %t", required, name, err, tt.allowed)
 				}
 			}

@@ -41,7 +41,7 @@ func TestUnresolvableDaemonIsReachedAtAFallbackHost(t *testing.T) {
 			address := net.JoinHostPort(c.name, port)
 			for range 2 {
 				err := ask(client, c.path == "/cluster", address)
-				if c.found && err != nil || !c.found && !errors.As(err, new(*net.DNSError)) {
+				if (c.found && err != nil) || (!c.found && !errors.As(err, new(*net.DNSError))) {
 					t.Errorf("request to %s: got %v, want the fallback to be used: %t", address, err, c.found)
 				}
 			}

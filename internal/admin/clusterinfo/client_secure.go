@@ -43,7 +43,7 @@ func (c *Client) setMemberTLS(address string, members []*Member) {
 
 // hasTLS reports whether a client certificate or a CA is configured.
 func (c *Client) hasTLS() bool {
-	return c.hasCertificate() || c.opts.TLS != nil && c.opts.TLS.RootCAs != nil
+	return c.hasCertificate() || (c.opts.TLS != nil && c.opts.TLS.RootCAs != nil)
 }
 
 // hasCertificate reports whether a client certificate is configured.

@@ -305,7 +305,7 @@ func TestAddressesAreParsedAsBaseURLs(t *testing.T) {
 		"h:1\n":          "",
 	} {
 		base, err := parseAddress(address)
-		if (err != nil) != (want == "") || err == nil && base.String() != want {
+		if (err != nil) != (want == "") || (err == nil && base.String() != want) {
 			t.Errorf("%q: got %v, %v, want %q", address, base, err, want)
 		}
 	}

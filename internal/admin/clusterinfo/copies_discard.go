@@ -116,7 +116,7 @@ func (c *Client) discardCopies(ctx context.Context, t Targets, d Discard) (resul
 	})
 	for i, r := range all {
 		r.Err = cmp.Or(r.Err, imported[i].Err)
-		if len(answers[i].Primaries) > 0 || r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly) {
+		if len(answers[i].Primaries) > 0 || (r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly)) {
 			results = append(results, r)
 		}
 	}
@@ -215,7 +215,7 @@ func (v *View) silentHolders() (holders []string) {
 func (v *View) mayRestore(d Discard, reached []string) (absent []string) {
 	for _, n := range v.Nodes {
 		if n.Stale() && !n.GoneSince.IsZero() &&
-			(n.Stats == nil || n.failedOver && n.Stats.hasTopic(d.Topic)) && !(d.Empty && v.FailedOver(n)) {
+			(n.Stats == nil || (n.failedOver && n.Stats.hasTopic(d.Topic))) && !(d.Empty && v.FailedOver(n)) {
 			absent = append(absent, n.Address)
 		}
 	}

@@ -78,7 +78,7 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 		c := newClient(t)
 		holders := c.CopyHolders(t.Context(), v)
 		p := c.PreviewCopies(t.Context(), v, holders, Discard{Topic: "t"})
-		if warnings := strings.Join(p.Warnings, " "); p.Messages != tt.messages || !strings.Contains(warnings, tt.warning) || tt.warning == "" && warnings != "" {
+		if warnings := strings.Join(p.Warnings, " "); p.Messages != tt.messages || !strings.Contains(warnings, tt.warning) || (tt.warning == "" && warnings != "") {
 			t.Errorf("%s: the preview is %+v, want %d messages and the warning %q", name, p, tt.messages, tt.warning)
 		}
 		if results := c.DeleteTopic(t.Context(), Targets{Holders: holders}, "t"); len(results) != tt.results || (failures(results) != nil) != tt.fails {
@@ -142,7 +142,7 @@ func TestHandOverWarnings(t *testing.T) {
 	} {
 		nodes := []*Node{node("a", 800, tt.limit, &cluster.OwnCopies{Keeper: "b"}), node("b", 800, tt.limit, tt.replica), node("c", 0, tt.limit, nil)}
 		got := (&View{Nodes: nodes[:tt.nsqds]}).HandOverWarnings(nodes[0])
-		if len(got) != min(1, len(tt.want)) || len(got) == 1 && !strings.Contains(got[0], tt.want) {
+		if len(got) != min(1, len(tt.want)) || (len(got) == 1 && !strings.Contains(got[0], tt.want)) {
 			t.Errorf("%s: the warnings are %q, want %q", name, got, tt.want)
 		}
 	}

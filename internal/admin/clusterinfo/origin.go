@@ -41,7 +41,7 @@ var errOtherDaemon = errors.New("another process responds there")
 // Loopback reports whether host is localhost or a loopback IP address.
 func Loopback(host string) bool {
 	ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
-	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
 // An origin opens the connections to one nsqd that advertises a loopback address. It is safe for concurrent use.
@@ -81,7 +81,7 @@ func (c *Client) noteOrigins(lookupd string, listing []*Producer, complete bool)
 			continue
 		}
 		o, known := c.origins[address]
-		if known && o == nil && !complete || !known && len(c.origins) >= maxAlternativeURLs {
+		if (known && o == nil && !complete) || (!known && len(c.origins) >= maxAlternativeURLs) {
 			continue
 		}
 		hostnames[address] = p.Hostname
@@ -182,7 +182,7 @@ func (o *origin) locate(ctx context.Context) (location, error) {
 // notThere reports whether the error of a probe rules out its location.
 func notThere(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial" || errors.Is(err, errOtherDaemon)
+	return (ok && op.Op == "dial") || errors.Is(err, errOtherDaemon)
 }
 
 // probe checks that the daemon at a location is the registered nsqd. It returns at with the TCP port.

@@ -188,7 +188,7 @@ func (v *View) creators(a Action, t *Topic) (nsqds []string) {
 func (p *Plan) addHoldings(t *Topic) {
 	channels := make(map[string][]*ChannelStats) // the affected ones, by nsqd
 	for _, c := range t.Channels {
-		if c.Name == p.Channel || p.Channel == "" && p.Verb != Empty {
+		if c.Name == p.Channel || (p.Channel == "" && p.Verb != Empty) {
 			p.Channels++
 			for _, on := range c.Nodes {
 				channels[on.Node.Address] = append(channels[on.Node.Address], on.Stats)

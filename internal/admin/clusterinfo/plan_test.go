@@ -42,7 +42,7 @@ func TestPlanSelectsTargetsAndCounts(t *testing.T) {
 		if strings.Join(p.Addresses(), " ") != tt.nsqds || p.Messages() != tt.messages || p.Consumers != tt.consumers || p.keepsRegistry != tt.keepsRegistry {
 			t.Errorf("the plan is %+v, want %+v", p, tt)
 		}
-		if got := strings.Join(append(Warnings(p), Caveats(p)...), " "); !strings.Contains(got, tt.warning) || tt.warning == "" && got != "" {
+		if got := strings.Join(append(Warnings(p), Caveats(p)...), " "); !strings.Contains(got, tt.warning) || (tt.warning == "" && got != "") {
 			t.Errorf("%v has the warnings %q, want %q", tt.action, got, tt.warning)
 		}
 	}

@@ -53,7 +53,7 @@ func planPolicyChange(doc *policy.Document, selector policy.Selector, edit func(
 // Unchanged reports whether the change sets a policy that already has these settings.
 func (c *PolicyChange) Unchanged() bool { return samePolicy(c.Old, c.New) }
 
-func samePolicy(a, b *policy.Policy) bool { return a == b || a != nil && b != nil && *a == *b }
+func samePolicy(a, b *policy.Policy) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 // Overlaps returns the other policies that match some of the selector's queues. The selector's policy
 // overrides the broader ones in those queues, and the narrower ones override it. Policies that have only

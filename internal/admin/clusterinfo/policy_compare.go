@@ -38,7 +38,7 @@ func (c queueChange) admitsMore() bool {
 // expiresMore reports whether the new policy expires messages that the old one keeps in the queue or in
 // a dead-letter topic.
 func (c queueChange) expiresMore() bool {
-	return tighter(c.now.MaxAge, c.old.MaxAge) || c.now.MaxAge > 0 && c.old.DeadLetterTopic != "" && c.now.DeadLetterTopic == ""
+	return tighter(c.now.MaxAge, c.old.MaxAge) || (c.now.MaxAge > 0 && c.old.DeadLetterTopic != "" && c.now.DeadLetterTopic == "")
 }
 
 // exhaustsMore reports whether the new policy allows fewer attempts.
@@ -53,7 +53,7 @@ func (c queueChange) redirects() bool {
 // whether they were exhausted or had expired, so mayReturnPending can be true as well.
 func (c queueChange) mayKeepPending() bool {
 	return c.now.DeadLetterTopic != "" &&
-		(!c.mayReturnPending() || c.now.MaxAttempts > 0 && c.now.MaxAttempts <= c.old.MaxAttempts)
+		(!c.mayReturnPending() || (c.now.MaxAttempts > 0 && c.now.MaxAttempts <= c.old.MaxAttempts))
 }
 
 // mayReturnPending reports whether pending dead letters can return to their queue.
@@ -84,8 +84,8 @@ func (c *PolicyChange) mayDiscard() bool {
 	for _, old := range candidates(c.Old) {
 		for _, now := range candidates(c.New) {
 			q := queueChange{old, now}
-			if q.dropsMore() || q.expiresMore() && now.DeadLetterTopic == "" || q.mayReturnPending() && search.loses(now) ||
-				(q.expiresMore() || q.exhaustsMore() || q.redirects()) && search.topicLoses(now.DeadLetterTopic) {
+			if q.dropsMore() || (q.expiresMore() && now.DeadLetterTopic == "") || (q.mayReturnPending() && search.loses(now)) ||
+				((q.expiresMore() || q.exhaustsMore() || q.redirects()) && search.topicLoses(now.DeadLetterTopic)) {
 				return true
 			}
 			opens = opens || q.admitsMore()
@@ -103,7 +103,7 @@ type lossSearch struct {
 
 // loses reports whether p can discard a message that no consumer receives.
 func (s lossSearch) loses(p policy.Policy) bool {
-	return p.Overflow == policy.DropOldest || p.MaxAge > 0 && (p.DeadLetterTopic == "" || s.topicLoses(p.DeadLetterTopic))
+	return p.Overflow == policy.DropOldest || (p.MaxAge > 0 && (p.DeadLetterTopic == "" || s.topicLoses(p.DeadLetterTopic)))
 }
 
 // topicLoses is loses for the policies of all queues that the topic could have.

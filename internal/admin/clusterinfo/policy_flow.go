@@ -117,7 +117,7 @@ func (f *policyFlow) followTopic(t *TopicStats) {
 	arriving := f.deadLetters[t.Name]
 	keepsMessages := t.Paused || !t.hasDurableChannel() || !t.HasOrdinaryChannel() // otherwise nsqd applies no policy to its own queue
 	opens := func(c *ChannelStats) bool { return f.change.at(t.Name, c.Name).admitsMore() }
-	if keepsMessages && f.change.at(t.Name, "").admitsMore() || slices.ContainsFunc(channels, opens) {
+	if (keepsMessages && f.change.at(t.Name, "").admitsMore()) || slices.ContainsFunc(channels, opens) {
 		for i := range arriving {
 			arriving[i].diverted = true
 		}
@@ -184,7 +184,7 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 	blocked := q.Policy != nil && q.Policy.Blocked != ""
 	for i, g := range groups {
 		due := g.age >= time.Duration(now.MaxAge)
-		switch caused := g.diverted || due && change.expiresMore(); {
+		switch caused := g.diverted || (due && change.expiresMore()); {
 		case now.MaxAge == 0:
 			continue
 		case caused && now.DeadLetterTopic != "":

@@ -57,7 +57,7 @@ func (c *PolicyChange) LostSettings() (sentences []string) {
 	for _, channel := range sortedSet(channels) {
 		lost := missingSettings(effectiveSettings(c.before, c.Topic, channel), effectiveSettings(c.after, c.Topic, channel))
 		lost = slices.DeleteFunc(lost, func(setting string) bool { return slices.Contains(removed, setting) })
-		if len(lost) == 0 || len(lost) == 1 && isOverflow(lost[0]) || slices.Equal(lost, general) {
+		if len(lost) == 0 || (len(lost) == 1 && isOverflow(lost[0])) || slices.Equal(lost, general) {
 			continue
 		}
 		if channel == "" {
@@ -105,7 +105,7 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 		seen := make(map[policy.Selector]bool)
 		for _, channel := range names {
 			q := c.at(topic, channel)
-			if seen[q.now.Selector] || onlyChanged && q.old == q.now || len(warnings) == maxDeadLetterWarnings {
+			if seen[q.now.Selector] || (onlyChanged && q.old == q.now) || len(warnings) == maxDeadLetterWarnings {
 				continue
 			}
 			seen[q.now.Selector] = true

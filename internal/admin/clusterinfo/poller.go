@@ -368,7 +368,7 @@ func (p *Poller) finish(
 	}
 
 	signal(p.dirty)
-	if p.refreshing > 0 && p.refreshedLocked() == p.generation || before == Unknown && !p.unknownLocked() {
+	if (p.refreshing > 0 && p.refreshedLocked() == p.generation) || (before == Unknown && !p.unknownLocked()) {
 		signal(p.urgent)
 	}
 

@@ -37,7 +37,7 @@ func (c *Client) channelsOfAll(
 			slices.Sort(names[i])
 			channels[topic] = slices.Compact(names[i])
 		}
-		if err != nil || !until.IsZero() && time.Now().After(until) {
+		if err != nil || (!until.IsZero() && time.Now().After(until)) {
 			break
 		}
 	}

@@ -67,7 +67,7 @@ type syncedPolicies struct {
 func (p *Poller) pollEnforcement(
 	ctx context.Context, n *nodePoll, want *RegistryPolicies, stats *NodeStats, cost *time.Duration,
 ) Enforcement {
-	if want == nil || want.Revision == 0 && !stats.appliesPolicies() { // a rebuilt registry has revision 0 too
+	if want == nil || (want.Revision == 0 && !stats.appliesPolicies()) { // a rebuilt registry has revision 0 too
 		return Enforcement{}
 	}
 	synced := syncedPolicies{want.Cluster, want.Revision, want.Changed, stats.StartTime}

@@ -243,7 +243,7 @@ func (p *Poller) pollCluster(ctx context.Context, l *lookupdPoll) (*Cluster, err
 		return nil, nil
 	}
 	cluster, err := p.client.clusterOf(ctx, l.address, url.Values{"paused": {"true"}}, listLimit)
-	if e, ok := errors.AsType[*StatusError](err); ok && e.Status < 500 || errors.Is(err, ErrNotClustered) {
+	if e, ok := errors.AsType[*StatusError](err); (ok && e.Status < 500) || errors.Is(err, ErrNotClustered) {
 		l.upstreamAt = time.Now()
 		return nil, nil
 	}

@@ -60,7 +60,7 @@ func (p *Poller) reconcile(now time.Time) {
 		}
 		heard = append(heard, daemonResponse[[]*Producer]{l.address, l.answer.producers})
 		if l.answer.cluster != nil {
-			recordsAbsences = recordsAbsences || l.state == Up && l.answer.cluster.Leader != ""
+			recordsAbsences = recordsAbsences || (l.state == Up && l.answer.cluster.Leader != "")
 			for _, address := range l.answer.cluster.Strays {
 				strays[address] = true
 			}

@@ -51,9 +51,9 @@ func (n *Node) failoverIn(c *Cluster) *cluster.Copy {
 		return nil
 	case n.departed():
 		return &f
-	case f.Completeness == "" || f.ID != "" && n.DataID() == "": // the registered nsqd may be a successor
+	case f.Completeness == "" || (f.ID != "" && n.DataID() == ""): // the registered nsqd may be a successor
 		return nil
-	case n.Stale() || n.DiskFailure() != "" || n.Stats != nil && n.Stats.DiskHung > 0:
+	case n.Stale() || n.DiskFailure() != "" || (n.Stats != nil && n.Stats.DiskHung > 0):
 		return &f
 	}
 	return nil // it has returned
@@ -71,7 +71,7 @@ func (n *Node) identify(c *Cluster) {
 	}
 	n.recordedID = id
 
-	outdated := !n.departed() || absence.ID == id && absence.Since.After(n.StatsAt)
+	outdated := !n.departed() || (absence.ID == id && absence.Since.After(n.StatsAt))
 	if outdated && !n.Is(id, n.Address) {
 		n.Stats = nil
 		n.StatsAt = time.Time{}

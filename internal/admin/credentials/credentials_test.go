@@ -52,7 +52,7 @@ func TestReadBuildsTLSConfiguration(t *testing.T) {
 				client := clusterinfo.NewClient(clusterinfo.Options{TLS: creds.TLS, ConnectTimeout: nsqtest.Timeout, RequestTimeout: nsqtest.Timeout})
 				_, err = client.Topics(t.Context(), []string{daemon.URL})
 			}
-			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+			if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
 		})

@@ -86,7 +86,7 @@ func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 
 		names = append(names, f.File)
 		causes = append(causes, "Cause: "+strings.TrimSuffix(f.Cause, ".")+".")
-		if failed.Since.IsZero() || !since.IsZero() && since.Before(failed.Since) {
+		if failed.Since.IsZero() || (!since.IsZero() && since.Before(failed.Since)) {
 			failed.Since = since
 		}
 	}

@@ -17,7 +17,7 @@ func TestRunningDrillIsOnlyANote(t *testing.T) {
 	} {
 		e := &evaluation{view: new(clusterinfo.View), cluster: &clusterinfo.Cluster{SimulatedNSQDs: tt.simulated}, verdict: new(Verdict)}
 		e.runningDrill()
-		if got := e.verdict.Problems; len(got) != tt.notes || tt.notes > 0 && got[0].Severity != Note {
+		if got := e.verdict.Problems; len(got) != tt.notes || (tt.notes > 0 && got[0].Severity != Note) {
 			t.Errorf("%s: got %+v, want %d notes", name, got, tt.notes)
 		}
 	}

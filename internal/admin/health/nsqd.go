@@ -325,7 +325,7 @@ func (e *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 		return false
 	}
 	n := e.view.Node(k.Owner)
-	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
+	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || (n.Copies != nil && n.Copies.Own != nil) {
 		return false
 	}
 	// Within replicationGrace of its start, the replica has not counted the messages yet.
@@ -350,7 +350,7 @@ func moved(from, to *clusterinfo.Node) bool {
 	later := to.GoneSince.IsZero() || to.GoneSince.After(from.GoneSince)
 	sameData := from.DataID() != "" && from.DataID() == to.DataID()
 	samePorts := to.Hostname == from.Hostname && to.TCPPort == from.TCPPort && to.HTTPPort == from.HTTPPort
-	if !later || !sameData && !samePorts {
+	if !later || (!sameData && !samePorts) {
 		return false
 	}
 	if from.Stats != nil && to.Stats != nil && to.Stats.StartTime != from.Stats.StartTime && to.Stats.StartTime < from.StatsAt.Unix() {
@@ -382,7 +382,7 @@ func (e *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok boo
 		next := slices.IndexFunc(e.cluster.Taken, func(c cluster.Copy) bool {
 			return c.NSQD == f.Keeper && (f.KeeperID == "" || c.ID == f.KeeperID)
 		})
-		if next < 0 || e.isRegistered(f.Keeper) && e.view.Node(f.Keeper).Is(f.KeeperID, f.Keeper) {
+		if next < 0 || (e.isRegistered(f.Keeper) && e.view.Node(f.Keeper).Is(f.KeeperID, f.Keeper)) {
 			break
 		}
 		f = e.cluster.Taken[next]

@@ -53,9 +53,9 @@ func unimported(f cluster.Copy) bool { return f.Taken && f.Completeness != "" &&
 
 // importing reports whether the holder is taking over c. A holder of version 0.5.0 does not say so.
 func (e *evaluation) importing(c heldCopy) bool {
-	return c.Importing || e.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
+	return c.Importing || (e.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
 		return unimported(f) && f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
-	})
+	}))
 }
 
 // takingOver reports whether a holder is still taking over a copy of the primary of f.

@@ -56,7 +56,7 @@ func (e *evaluation) losses() {
 			}
 			continue
 		}
-		if n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
+		if n.Replication() != nil || (n.Copies != nil && n.Copies.Own != nil) {
 			continue
 		}
 

@@ -59,7 +59,7 @@ func (e *evaluation) unprotected(f cluster.Copy, heir *clusterinfo.Node) bool {
 	}
 	own := heir.Replication()
 	// A primary that has returned keeps its messages until the heir has replicated them.
-	return own == nil || !own.Complete && f.Imported && !f.Replicated && !e.view.Serving(f.ID, f.NSQD)
+	return own == nil || (!own.Complete && f.Imported && !f.Replicated && !e.view.Serving(f.ID, f.NSQD))
 }
 
 // mayHold reports whether n may have an unfinished message that was published before the given time.
@@ -86,7 +86,7 @@ func mayHold(n *clusterinfo.Node, before time.Time) bool {
 			s := c.State()
 			slow := elapsed < usualDelivery || progress.Duration(s.OldestInFlight) >= notableAge
 			if !wire.Ephemeral(c.Name) &&
-				(old(s.Depth, s.OldestAge) || s.InFlight > 0 && slow || s.Deferred > 0 && elapsed < usualDeferral) {
+				(old(s.Depth, s.OldestAge) || (s.InFlight > 0 && slow) || (s.Deferred > 0 && elapsed < usualDeferral)) {
 				return true
 			}
 		}

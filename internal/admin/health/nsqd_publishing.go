@@ -145,10 +145,10 @@ func (e *evaluation) allDraining() {
 	draining := false
 	for _, n := range e.view.Nodes {
 		_, local := failedLocally(n)
-		if n.State == clusterinfo.Up || n.State == clusterinfo.Unknown || local && n.GoneSince.IsZero() {
+		if n.State == clusterinfo.Up || n.State == clusterinfo.Unknown || (local && n.GoneSince.IsZero()) {
 			return
 		}
-		draining = draining || n.State == clusterinfo.Draining && !e.exiting(n)
+		draining = draining || (n.State == clusterinfo.Draining && !e.exiting(n))
 	}
 	if draining {
 		e.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
@@ -171,8 +171,8 @@ func (e *evaluation) noNSQD() {
 			return
 		}
 		listed = listed || n.GoneSince.IsZero()
-		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, e.view.At).Severity == Down || silentSinceStart(n)) ||
-			e.absent(n) && !e.isSilenced(n)
+		lost = lost || (n.GoneSince.IsZero() && (NSQDState(n, e.view.At).Severity == Down || silentSinceStart(n))) ||
+			(e.absent(n) && !e.isSilenced(n))
 	}
 	switch {
 	case lost:

@@ -26,7 +26,7 @@ func ReplicationState(n *clusterinfo.Node) State {
 		return State{Note, false, "in sync", "its replica, nsqd " + own.Keeper + ", is in the same failure domain"}
 	case own.Complete:
 		return State{Fine, false, "in sync", "its replica is nsqd " + own.Keeper}
-	case own.State == cluster.ReplicationCatchingUp || own.State == "" && own.Keeper != "":
+	case own.State == cluster.ReplicationCatchingUp || (own.State == "" && own.Keeper != ""):
 		return State{Degraded, false, "catching up", cmp.Or(own.Problem, "its replica is nsqd "+own.Keeper)}
 	}
 	return State{Degraded, false, "no replica", cmp.Or(own.Problem, "no nsqd stores its messages")}
@@ -45,7 +45,7 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		alone = !own.Complete && own.DiskFailure == ""
 	}
 	// Without a leader no failover is possible, which is reported separately.
-	if !alone || e.young(n) || e.cluster != nil && e.cluster.Leader == "" {
+	if !alone || e.young(n) || (e.cluster != nil && e.cluster.Leader == "") {
 		return
 	}
 

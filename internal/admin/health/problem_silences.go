@@ -37,7 +37,7 @@ func (n *Silence) Exceeded(p *Problem, at time.Time) bool {
 	if age == 0 {
 		age = at.Sub(p.Since)
 	}
-	return n.MaxMessages > 0 && p.Size > n.MaxMessages || n.MaxAge > 0 && age > n.MaxAge
+	return (n.MaxMessages > 0 && p.Size > n.MaxMessages) || (n.MaxAge > 0 && age > n.MaxAge)
 }
 
 // Limits describes the limits of the silence, such as "up to 5,000 messages". It returns "" if there are none.
@@ -119,7 +119,7 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 	for _, id := range slices.Sorted(maps.Keys(silences)) {
 		n := silences[id]
 		key := strings.SplitN(id, "|", 5)
-		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) ||
+		if len(key) != 5 || (!n.Until.IsZero() && !at.Before(n.Until)) ||
 			slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue
 		}

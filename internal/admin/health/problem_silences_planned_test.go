@@ -49,7 +49,7 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 			}
 		}
 		open, known := w.last.Aside(silences)
-		if (len(open) > 0) != tt.open || (len(known) > 0) == tt.open || !tt.open && (known[0].Key != subject.ID() || Dormant(silences, known, w.now) != nil) {
+		if (len(open) > 0) != tt.open || (len(known) > 0) == tt.open || (!tt.open && (known[0].Key != subject.ID() || Dormant(silences, known, w.now) != nil)) {
 			t.Errorf("%s, then %s: open %+v, silenced %+v", tt.subject, tt.commands, open, known)
 		}
 	}

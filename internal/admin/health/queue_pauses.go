@@ -159,7 +159,7 @@ func (t *queueHistory) pausedSince() (at time.Time, older bool) {
 // or has messages and has been paused for shortPause.
 func (t *queueHistory) accumulates(depth int64, at time.Time) bool {
 	since, _ := t.pausedSince()
-	return depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
+	return depth >= manyPaused || (depth > 0 && at.Sub(since) >= shortPause)
 }
 
 // pauseAgeClause returns a clause with the age of the pause, to follow the message count. It returns "" if

@@ -112,7 +112,7 @@ func (e *evaluation) channelPolicy(c *clusterinfo.Channel, st State, losing bool
 	enf := enforcement{losing: losing}
 	for _, on := range c.Nodes {
 		enf.add(on.Node, on.Stats.Policy)
-		enf.copyRejects = enf.copyRejects || on.Stats.Copied && slices.Contains(enf.rejecting, on.Node.Address)
+		enf.copyRejects = enf.copyRejects || (on.Stats.Copied && slices.Contains(enf.rejecting, on.Node.Address))
 	}
 	return e.enforced(Problem{Topic: c.Topic, Channel: c.Name}, &enf, st)
 }

@@ -44,7 +44,7 @@ func (e *evaluation) registryOnly(t *clusterinfo.Topic) {
 		return
 	}
 	for _, c := range t.Channels {
-		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || u != nil && u.Absent > 0 || len(e.unknownNSQDs) > 0 {
+		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || (u != nil && u.Absent > 0) || len(e.unknownNSQDs) > 0 {
 			continue
 		}
 		e.add(Problem{Kind: "registry-only", Severity: Note, Topic: t.Name, Channel: c.Name,

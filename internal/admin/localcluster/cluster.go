@@ -196,7 +196,7 @@ func (c *Cluster) add(role Role, name string) {
 	if host, ok := c.cfg.Hosts[name]; ok {
 		p.begin = host.Start
 	}
-	if role == NSQD || role == Lookupd && !c.cfg.Unreplicated {
+	if role == NSQD || (role == Lookupd && !c.cfg.Unreplicated) {
 		p.Data = filepath.Join(c.cfg.Dir, name)
 	}
 	c.processes = append(c.processes, p)

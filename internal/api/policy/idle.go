@@ -21,7 +21,7 @@ func (s *Set) MaxIdle(topic, channel string) time.Duration {
 		return 0
 	}
 	p := s.Resolve(topic, channel)
-	if p == nil || s.deadLetterTopics[topic] && p.Topic != topic {
+	if p == nil || (s.deadLetterTopics[topic] && p.Topic != topic) {
 		return 0
 	}
 	return time.Duration(p.MaxIdle)

@@ -12,7 +12,7 @@ import (
 // topic. Policies and topic permissions share this syntax.
 func MatchPattern(pattern, topic string) bool {
 	prefix, isPrefix := strings.CutSuffix(pattern, "*")
-	return topic == pattern || isPrefix && strings.HasPrefix(topic, prefix)
+	return topic == pattern || (isPrefix && strings.HasPrefix(topic, prefix))
 }
 
 // ValidatePattern returns an error unless pattern is a topic name or a prefix followed by "*".

@@ -128,7 +128,7 @@ func (p Policy) Normalized() Policy {
 
 // Exceeds reports whether a queue with the given number and size of messages is over a size limit.
 func (p *Policy) Exceeds(messages, bytes int64) bool {
-	return p.MaxDepth > 0 && messages > p.MaxDepth || p.MaxBytes > 0 && bytes > p.MaxBytes
+	return (p.MaxDepth > 0 && messages > p.MaxDepth) || (p.MaxBytes > 0 && bytes > p.MaxBytes)
 }
 
 // Exhausted reports whether a message that was delivered attempts times must not be delivered again.

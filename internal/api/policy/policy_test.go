@@ -54,7 +54,7 @@ func TestValidate(t *testing.T) {
 		{`"topic":"t","max_depth":1,"dead_letter_topic":"d"`, "requires max-attempts or max-age"},
 	} {
 		p := decode(t, "{"+tt.policy+"}")
-		if err := p.Validate(); tt.want == "" && err != nil || tt.want != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.want)) {
+		if err := p.Validate(); (tt.want == "" && err != nil) || (tt.want != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%s: got %v, want %q", tt.policy, err, tt.want)
 		}
 	}
@@ -104,7 +104,7 @@ func TestDuration(t *testing.T) {
 		"": "", "5": "", "d": "", "-1s": "", "-1d": "", "1d-1h": "", "1.5d": "", "1d1d": "", "1h1d": "", "1w": "", " 1s": "", "65536d": "", "65535d2562047h": "",
 	} {
 		var d Duration
-		if err := d.UnmarshalText([]byte(text)); want == "" && !errors.Is(err, ErrInvalid) || want != "" && (err != nil || d.String() != want) {
+		if err := d.UnmarshalText([]byte(text)); (want == "" && !errors.Is(err, ErrInvalid)) || (want != "" && (err != nil || d.String() != want)) {
 			t.Errorf("%q: got %s, %v; want %q", text, d, err, want)
 		}
 	}

@@ -65,7 +65,7 @@ func TestCycleErrors(t *testing.T) {
 		"a/x>b a/y>c b>d c>a ": "c -> a -> c",
 	} {
 		_, err := setOf(rules)
-		if _, cycle := errors.AsType[*CycleError](err); want == "" && err != nil || want != "" && (!cycle || err.Error() != "dead letters would form a cycle: "+want) {
+		if _, cycle := errors.AsType[*CycleError](err); (want == "" && err != nil) || (want != "" && (!cycle || err.Error() != "dead letters would form a cycle: "+want)) {
 			t.Errorf("%s: got %v, want %q", rules, err, want)
 		}
 	}
@@ -180,7 +180,7 @@ func TestSetMatchesModel(t *testing.T) {
 			}
 			for _, topic := range modelTopics {
 				for _, channel := range modelChannels {
-					if got, want := set.Resolve(topic, channel), m.resolve(topic, channel); (got == nil) != (want == nil) || got != nil && *got != *want {
+					if got, want := set.Resolve(topic, channel), m.resolve(topic, channel); (got == nil) != (want == nil) || (got != nil && *got != *want) {
 						t.Fatalf("seed %d: %s/%s resolves to %+v, want %+v among %+v", seed, topic, channel, got, want, m)
 					}
 				}

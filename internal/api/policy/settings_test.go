@@ -43,7 +43,7 @@ func TestUnsetSettingsAreOmittedFromJSON(t *testing.T) {
 func TestRowsAreComplete(t *testing.T) {
 	for _, s := range Settings {
 		t.Run(s.Name, func(t *testing.T) {
-			if s.Help == "" || s.Label == "" || s.Kind() != Switch && !slices.Contains(Groups, s.Group) {
+			if s.Help == "" || s.Label == "" || (s.Kind() != Switch && !slices.Contains(Groups, s.Group)) {
 				t.Error("the row lacks its help, its label or a group of Groups")
 			}
 			if s.Kind() == OneOf && !slices.Contains(s.Values(), s.Default) {

@@ -85,7 +85,7 @@ func Capped(s *policy.Status, now int64) bool {
 // consumers make room for some publishes and others are rejected. Publishes that even an empty queue
 // would reject do not count.
 func Rejecting(s *policy.Status, now int64) bool {
-	return s.Full || s.Rejected.Recent(now) && (s.Oversized.Total == 0 || now-s.LastFull < policy.BurstGap)
+	return s.Full || (s.Rejected.Recent(now) && (s.Oversized.Total == 0 || now-s.LastFull < policy.BurstGap))
 }
 
 // RemovalReportedFor is how long the messages that a policy removed or rejected are reported.
@@ -98,7 +98,7 @@ func RemovedRecently(s *policy.Status, now int64) bool {
 		return c.Total > 0 && time.Duration(now-c.Last)*time.Second < RemovalReportedFor
 	}
 	return recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped) ||
-		recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now)
+		(recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now))
 }
 
 // BlocksTopic reports whether a topic's own queue refuses all publishes: it is full, and nothing has
@@ -140,20 +140,20 @@ func (s *State) diagnose() (Trouble, float64) {
 	failing := served && s.finishesNothing()
 	losing := s.exceededBy(s.Result)
 	// Each dead letter would end and restart a run of requeues, so the loss decides once it is known.
-	excused := losing || s.Result.Discarded > 0 && s.AcceptedLoss() == 100
+	excused := losing || (s.Result.Discarded > 0 && s.AcceptedLoss() == 100)
 	switch {
 	case s.Paused:
 		return None, 0
 	case s.Abandons >= manyAbandons && served:
 		return Crashing, s.AbandonsFor
-	case !excused && (s.requeuesAll() || s.backingOff() || s.Unresolved && s.mostlyRequeues()):
+	case !excused && (s.requeuesAll() || s.backingOff() || (s.Unresolved && s.mostlyRequeues())):
 		return Requeuing, s.FailingFor
 	case failing && !s.mostlyRequeues() && s.FailingFor > s.UnservedFor, s.leftHung():
 		return TimingOut, s.FailingFor
 	case served && s.TimingOutFor > s.UnservedFor, s.HungConsumers > 0: // the messages of a consumer that has exited always time out
 		return TimingOut, s.TimingOutFor
 	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() &&
-		(!served || !losing && !s.delayed()): // a restart interrupts no outcome
+		(!served || (!losing && !s.delayed())): // a restart interrupts no outcome
 		return NoConsumer, s.UnattendedFor()
 	case s.Discarding() && s.DiscardsTimedOut:
 		return TimingOut, 0
@@ -179,7 +179,7 @@ func (s *State) diagnose() (Trouble, float64) {
 
 // served reports whether the channel has a consumer, or has just lost one that may be restarting.
 func (s *State) served() bool {
-	return s.Consumers > 0 || s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption
+	return s.Consumers > 0 || (s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption)
 }
 
 // leftHung reports whether the last consumer disconnected after it had let messages time out. A hung handler
@@ -262,9 +262,9 @@ func (s *State) UnattendedFor() float64 {
 func (s *State) finishesNothing() bool {
 	failures := int64(s.RequeuesSinceFinish + s.TimeoutsSinceFinish)
 	out := s.InFlight + s.Deferred
-	return failures >= manyFailures && s.FailingFor >= failingFor && s.steady() ||
-		failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out) ||
-		failures > 0 && s.Growth > 0 && s.steady() && s.stalledFor() >= noneFinishedGrowing
+	return (failures >= manyFailures && s.FailingFor >= failingFor && s.steady()) ||
+		(failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out)) ||
+		(failures > 0 && s.Growth > 0 && s.steady() && s.stalledFor() >= noneFinishedGrowing)
 }
 
 // steady reports whether the current consumers have had time to finish a message.

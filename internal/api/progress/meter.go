@@ -342,7 +342,7 @@ func (m *Meter) ReadLagging(c *Channel) {
 // growthDelays reports whether the oldest ready message has waited noticeably during the current growth.
 func (c *Channel) growthDelays() bool {
 	const lateAge, longGrowth, noticeableAge = 30, 120, 2 // seconds
-	return c.OldestAge >= lateAge || c.GrowingFor >= longGrowth && c.OldestAge >= noticeableAge
+	return c.OldestAge >= lateAge || (c.GrowingFor >= longGrowth && c.OldestAge >= noticeableAge)
 }
 
 // rounded keeps a rate short in JSON, and precise enough to recover the count.

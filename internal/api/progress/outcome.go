@@ -169,7 +169,7 @@ func (h results) read(now, at time.Duration, current *counts, delayLimit time.Du
 		r := current.result()
 		first := at
 		for _, period := range slices.Backward(h) {
-			if now-period.first >= resultHorizon || period.first < start && r.Finished+r.Removed >= resultMessages {
+			if now-period.first >= resultHorizon || (period.first < start && r.Finished+r.Removed >= resultMessages) {
 				break
 			}
 			r.Add(period.Result)

@@ -35,7 +35,7 @@ func TestLossAtOneMessageAMinute(t *testing.T) {
 		if m.Due(now) {
 			m.Advance(now, 0)
 		}
-		if failsFrom <= minute && minute < failsUntil || minute%40 == 0 {
+		if (failsFrom <= minute && minute < failsUntil) || minute%40 == 0 {
 			m.Removed(1)
 		} else {
 			m.Finished(now, 1, 1)
@@ -44,7 +44,7 @@ func TestLossAtOneMessageAMinute(t *testing.T) {
 		m.Read(now, time.Unix(1, 0).Add(now), &s.Channel)
 		trouble, _ := s.Diagnose()
 		required, allowed := failsFrom+10 <= minute && minute < failsUntil, failsFrom <= minute && minute < failsUntil+20
-		if required && trouble != HighLoss || !allowed && trouble != None || len(m.results) > 50 {
+		if (required && trouble != HighLoss) || (!allowed && trouble != None) || len(m.results) > 50 {
 			t.Fatalf("minute %d: got %q for %+v with %d periods", minute, trouble, s.Result, len(m.results))
 		}
 	}

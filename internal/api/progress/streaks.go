@@ -57,7 +57,7 @@ type successStreak struct {
 func (s *successStreak) add(at time.Duration, c *counts) {
 	if c.removed+c.discarded > 0 {
 		longest := max(s.longest, s.finished)
-		if s.began == 0 || at-s.began > shortWindow && s.finished > resultMessages { // a new fault
+		if s.began == 0 || (at-s.began > shortWindow && s.finished > resultMessages) { // a new fault
 			longest = 0
 		}
 		*s = successStreak{longest: longest, began: at + step}

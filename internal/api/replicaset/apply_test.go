@@ -118,7 +118,7 @@ func TestApply(t *testing.T) {
 			if diff := cmp.Diff(before, tt.from); diff != "" {
 				t.Errorf("Apply modified its argument:\n%s", diff)
 			}
-			if err != tt.err || err == nil && summary(next) != tt.want {
+			if err != tt.err || (err == nil && summary(next) != tt.want) {
 				t.Fatalf("got %q, %v; want %q, %v", summary(next), err, tt.want, tt.err)
 			}
 			if want := max(tt.from.Epoch, tt.p.StoredEpoch) + 1; err == nil && tt.want != "removed" && (next.Epoch != want || next.Changed != now) {

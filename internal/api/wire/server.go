@@ -143,7 +143,7 @@ func (s *Server) admit() bool {
 			return false
 		}
 	}
-	if s.opts.Admit != nil && s.opts.Admit(s.ctx) != nil || s.ctx.Err() != nil {
+	if (s.opts.Admit != nil && s.opts.Admit(s.ctx) != nil) || s.ctx.Err() != nil {
 		<-s.slots
 		return false
 	}

@@ -162,7 +162,7 @@ func (c *conn) arriveLocked() {
 	if c.dialled {
 		from, to = to, from
 	}
-	if c.stalled && !c.transit.reset || !c.net.connectsLocked(from, to) {
+	if (c.stalled && !c.transit.reset) || !c.net.connectsLocked(from, to) {
 		return
 	}
 	c.arrived.bytes = append(c.arrived.bytes, c.transit.bytes[:c.due]...)

@@ -170,7 +170,7 @@ func (n *Network) roundTrip(ctx context.Context, from, to string) {
 
 // underWayLocked returns how long that many bytes, sent now, take to arrive.
 func (n *Network) underWayLocked(from, to string, bytes int) time.Duration {
-	if from == to || n.latency == 0 && n.rate == 0 {
+	if from == to || (n.latency == 0 && n.rate == 0) {
 		return 0
 	}
 	if n.rate == 0 {
@@ -260,7 +260,7 @@ func (n *Network) notifyLocked() {
 
 // connectsLocked reports whether the connections that the host from opens to the host to work.
 func (n *Network) connectsLocked(from, to string) bool {
-	return from == to || !n.isolated[from] && !n.isolated[to] && !n.cut[linkOf(from, to)] && !n.blocked[[2]string{from, to}]
+	return from == to || (!n.isolated[from] && !n.isolated[to] && !n.cut[linkOf(from, to)] && !n.blocked[[2]string{from, to}])
 }
 
 // addr is "host:port" on a Network.

@@ -32,7 +32,7 @@ func (m *Module) Entries(released, growing []string) []string {
 	add := func(pkg *types.Package, forms ...string) {
 		for i, form := range forms {
 			entry := pkg.Path() + " " + form
-			if isReleased[entry] || i == 0 && slices.Contains(growing, pkg.Path()) {
+			if isReleased[entry] || (i == 0 && slices.Contains(growing, pkg.Path())) {
 				entries = append(entries, entry)
 			}
 		}

@@ -90,7 +90,7 @@ func MustSend(t testing.TB, method, addr, target, body string) string {
 func Snapshot(addr string) (a Response, err error) {
 	for begun := time.Now(); time.Since(begun) < ReadyTimeout; time.Sleep(100 * time.Millisecond) {
 		a, err = Request("POST", addr, "/cluster/snapshot", "")
-		if err != nil || a.Status != http.StatusGatewayTimeout && !bytes.Contains(a.Body, []byte("SNAPSHOT_IN_PROGRESS")) {
+		if err != nil || (a.Status != http.StatusGatewayTimeout && !bytes.Contains(a.Body, []byte("SNAPSHOT_IN_PROGRESS"))) {
 			break
 		}
 	}

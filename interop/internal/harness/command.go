@@ -73,7 +73,7 @@ func WantSafe(t *testing.T, output string, code int) {
 		return claim[1] == "faults/healed"
 	})
 	busy := code == 3 && strings.Contains(output, "Inconclusive because the machine was busy")
-	if len(violated) > 0 || code < 0 || code > 2 && !busy || !strings.Contains(output, "holds  ") {
+	if len(violated) > 0 || code < 0 || (code > 2 && !busy) || !strings.Contains(output, "holds  ") {
 		t.Errorf("nsqdrill exited with %d, want a verdict without violated invariants:\n%s", code, output)
 	}
 }

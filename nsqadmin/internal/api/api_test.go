@@ -108,7 +108,7 @@ func TestUnknownOutcomeIsNotReturnedAsAFailure(t *testing.T) {
 	} {
 		_, err := actionResponse(backend.Outcome{Results: tt.results}, nil)
 		e, _ := errors.AsType[*httpapi.Error](err)
-		if (e == nil) != (tt.status == 0) || e != nil && (e.Status != tt.status || !strings.HasPrefix(e.Text, "UNKNOWN_OUTCOME: ")) {
+		if (e == nil) != (tt.status == 0) || (e != nil && (e.Status != tt.status || !strings.HasPrefix(e.Text, "UNKNOWN_OUTCOME: "))) {
 			t.Errorf("%v: error %v, want status %d", tt.results, err, tt.status)
 		}
 	}

@@ -127,7 +127,7 @@ func (l *latencyJSON) add(of *clusterinfo.LatencyStats) {
 
 // statsAt returns when the statistics of n were read if they are stale, and otherwise nil.
 func statsAt(n *clusterinfo.Node) *time.Time {
-	if !n.Stale() && !n.Late || n.StatsAt.IsZero() {
+	if (!n.Stale() && !n.Late) || n.StatsAt.IsZero() {
 		return nil
 	}
 	return &n.StatsAt

@@ -46,7 +46,7 @@ func TestMessageActionsContactOnlyNSQDsWithTheTopic(t *testing.T) {
 	s := &executor{client: clusterinfo.NewClient(clusterinfo.Options{ConnectTimeout: nsqtest.Timeout, RequestTimeout: nsqtest.Timeout})}
 	a := &Action{Name: "delete_messages", Topic: "t", Channel: "c", Messages: []string{has + " 0123456789abcdef", other + " 0123456789abcdef"}}
 	for _, r := range s.changeMessages(t.Context(), a, v) {
-		if refused := errors.Is(r.Err, errTopicNotOnNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {
+		if refused := errors.Is(r.Err, errTopicNotOnNSQD); refused != (r.Address == other) || (r.Address == has && r.Err != nil) {
 			t.Errorf("%s: error is %v, want a rejection only for %s", r.Address, r.Err, other)
 		}
 	}

@@ -61,7 +61,7 @@ func TestActionsAreSentToTheNotificationEndpoint(t *testing.T) {
 			}
 			n := got.note
 			if n.Action != want.Action || n.Topic != want.Topic || n.Channel != want.Channel || n.User != want.User || n.Via != host ||
-				n.Timestamp == 0 || n.RemoteIP == "" || got.kind != "application/json" || want.URL != "" && (n.URL != want.URL || n.UserAgent != want.UserAgent) {
+				n.Timestamp == 0 || n.RemoteIP == "" || got.kind != "application/json" || (want.URL != "" && (n.URL != want.URL || n.UserAgent != want.UserAgent)) {
 				t.Errorf("notification is %+v (%s), want %+v as JSON", n, got.kind, want)
 			}
 			if failed := n.Action == "pause_topic"; len(n.Result) != 1 || (n.Result[0].Error != "") != failed {

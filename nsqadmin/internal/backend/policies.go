@@ -39,7 +39,7 @@ func Unenforced(v *clusterinfo.View) []clusterinfo.Enforcement {
 			e = clusterinfo.Enforcement{NSQD: n.Address, State: clusterinfo.Unreachable, Reason: "it does not respond"}
 		}
 		switch {
-		case e.State == "" || e.State == clusterinfo.Enforcing || n.State == clusterinfo.Unknown || n.Stale() && !n.GoneSince.IsZero():
+		case e.State == "" || e.State == clusterinfo.Enforcing || n.State == clusterinfo.Unknown || (n.Stale() && !n.GoneSince.IsZero()):
 		case len(stored.Policies) > 0 || e.HasOtherPolicies():
 			list = append(list, e)
 		}

@@ -85,7 +85,7 @@ func (s *scene) rate(k Key) (in, out float64) {
 func (s *scene) want(when string, k Key, in, out float64) {
 	s.t.Helper()
 	gotIn, gotOut := s.rate(k)
-	same := func(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
+	same := func(a, b float64) bool { return a == b || (math.IsNaN(a) && math.IsNaN(b)) }
 	if !same(gotIn, in) || !same(gotOut, out) {
 		s.t.Errorf("%s: %v in and %v out per second, want %v and %v", when, gotIn, gotOut, in, out)
 	}

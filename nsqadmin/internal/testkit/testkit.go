@@ -151,7 +151,7 @@ func (in *Instance) WantStatus(status int, paths ...string) {
 	in.t.Helper()
 	for _, path := range paths {
 		got := in.Get(path)
-		if got.Status != status || status == http.StatusBadGateway && !strings.Contains(got.Body, "UPSTREAM_ERROR: nsqd ") {
+		if got.Status != status || (status == http.StatusBadGateway && !strings.Contains(got.Body, "UPSTREAM_ERROR: nsqd ")) {
 			in.t.Errorf("%s returns %d %s, want %d", path, got.Status, got.Body, status)
 		}
 	}

@@ -175,7 +175,7 @@ func similarNames(name string, names []string) []string {
 	for _, n := range names {
 		have := strings.ToLower(n)
 		switch {
-		case len(want) > 2 && (strings.Contains(have, want) || strings.Contains(want, have) && len(have) > 2):
+		case len(want) > 2 && (strings.Contains(have, want) || (strings.Contains(want, have) && len(have) > 2)):
 			found = append(found, match{n, 1})
 		case abs(int64(len(have)-len(want))) <= int64(limit):
 			if d := editDistance(want, have, limit); d <= limit {

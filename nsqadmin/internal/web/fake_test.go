@@ -158,7 +158,7 @@ func (f *fake) Plan(_ context.Context, actions ...clusterinfo.Action) (plans []*
 func (f *fake) Execute(_ *http.Request, a backend.Action) (backend.Outcome, error) {
 	needs := map[string]auth.Role{"publish": auth.Operator, "create_topic": auth.Operator, "create_channel": auth.Operator, "pause_topic": auth.Operator,
 		"unpause_topic": auth.Operator, "pause_channel": auth.Operator, "unpause_channel": auth.Operator}
-	if want, ok := needs[a.Name]; !ok && f.role < auth.Admin || f.role < want {
+	if want, ok := needs[a.Name]; (!ok && f.role < auth.Admin) || f.role < want {
 		return backend.Outcome{}, httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
 	}
 	f.mu.Lock()

@@ -107,7 +107,7 @@ func actionName(name, channel string) string {
 // any.
 func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes []string, wrong string) (*page, error) {
 	d, ok := formActions[name]
-	if !ok || !d.confirm || name == "tombstone" && (channel != "" || len(nodes) != 1) {
+	if !ok || !d.confirm || (name == "tombstone" && (channel != "" || len(nodes) != 1)) {
 		return nil, backend.ErrInvalidAction
 	}
 	if !d.allows(r) {
@@ -240,7 +240,7 @@ func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	name := r.PostForm.Get("action")
 	d, ok := formActions[name]
 	nodes := r.PostForm["node"]
-	if !ok || name == "tombstone" && (channel != "" || len(nodes) != 1) {
+	if !ok || (name == "tombstone" && (channel != "" || len(nodes) != 1)) {
 		return nil, backend.ErrInvalidAction
 	}
 

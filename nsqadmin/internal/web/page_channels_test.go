@@ -54,7 +54,7 @@ func TestUnknownDelayIsNotShownAsZero(t *testing.T) {
 		s.get("/topics/"+topic).want(t, 200, "Delay "+want+" Published")
 		s.get("/topics/"+topic+"/c").want(t, 200, "Delay "+want+" Size")
 		for _, list := range []string{"/channels?q=/^" + topic + "/c/", "/topics?q=/^" + topic + "$/"} {
-			if !strings.Contains(s.main(list), `<td class="n">`+want+`</td>`) || want != "0 s" && strings.Contains(s.main(list), ">0 s<") {
+			if !strings.Contains(s.main(list), `<td class="n">`+want+`</td>`) || (want != "0 s" && strings.Contains(s.main(list), ">0 s<")) {
 				t.Errorf("%s does not show the delay %s", list, want)
 			}
 		}

@@ -204,7 +204,7 @@ func (d *clusterPage) summarize(p *Pages, v *clusterinfo.View, c *clusterinfo.Cl
 			format.Verb(d.Lost.Healthy, "is", "are"), d.Lost.Quorum, format.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
 	default:
 		d.Level = backend.Good
-		if healthy < c.Voters || c.FailureTolerance == 0 && c.Voters > 2 {
+		if healthy < c.Voters || (c.FailureTolerance == 0 && c.Voters > 2) {
 			d.Level = backend.Caution
 		}
 		lose := fmt.Sprintf("can lose %d more", c.FailureTolerance)
@@ -247,7 +247,7 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	}
 	c, _ := v.Cluster()
 	m := findMember(c, node)
-	if m == nil && (node != "" || name != "transfer") || c == nil {
+	if (m == nil && (node != "" || name != "transfer")) || c == nil {
 		return nil, backend.ErrInvalidAction
 	}
 

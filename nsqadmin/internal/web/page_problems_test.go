@@ -84,7 +84,7 @@ func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 			one.What = strings.Replace(p.What, "a:4151", one.NSQD, 1)
 			many = append(many, one)
 		}
-		if groups := health.Grouped(many); len(groups) > 1 || p.Topic == "" && p.NSQD == "" {
+		if groups := health.Grouped(many); len(groups) > 1 || (p.Topic == "" && p.NSQD == "") {
 			continue // this kind is not grouped
 		}
 		s := siteWithProblems(t, healthyFake(), many...)
@@ -96,7 +96,7 @@ func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 		to := html.UnescapeString(link[1])
 		list := s.main(to)
 		for _, one := range many {
-			if one.Topic != "" && !strings.Contains(list, `href="`+path.Join("/topics", one.Topic, one.Channel)+`"`) || one.NSQD != "" && !strings.Contains(list, one.What) {
+			if (one.Topic != "" && !strings.Contains(list, `href="`+path.Join("/topics", one.Topic, one.Channel)+`"`)) || (one.NSQD != "" && !strings.Contains(list, one.What)) {
 				t.Errorf("%s: %s lacks the subject of %q", p.Kind, to, one.What)
 			}
 		}

@@ -341,7 +341,7 @@ func TestTopicListFiltersSortsAndPages(t *testing.T) {
 	if got := order("/topics?sort=-depth"); got[0] != "topic.01233" || got[49] != "topic.01184" {
 		t.Errorf("sorted by depth: %v, want topic.01233 to topic.01184", got)
 	}
-	if got := order("/topics?q=/7$/&page=99"); len(got) != 24 && len(got) != 23 || got[len(got)-1] != "topic.01227" {
+	if got := order("/topics?q=/7$/&page=99"); (len(got) != 24 && len(got) != 23) || got[len(got)-1] != "topic.01227" {
 		t.Errorf("the last page is %v, want it to end with topic.01227", got)
 	}
 	if got := order("/topics?q=TOPIC.0000"); len(got) != 10 {

@@ -157,7 +157,7 @@ func htmlFaults(body, base string) (out []string) {
 				}
 			}
 		}
-		if token.Data == "style" || token.Data == "script" && attrs["src"] == "" {
+		if token.Data == "style" || (token.Data == "script" && attrs["src"] == "") {
 			add("there is a <%s> in the page", token.Data)
 		}
 		if kind == html.StartTagToken && !slices.Contains(voidElements, token.Data) {

@@ -124,7 +124,7 @@ func pageLinks(n, last int) []pageLink {
 	var out []pageLink
 	gap := false
 	for i := 1; i <= last; i++ {
-		if i == 1 || i == last || i >= n-2 && i <= n+2 {
+		if i == 1 || i == last || (i >= n-2 && i <= n+2) {
 			out = append(out, pageLink{i, i == n})
 			gap = false
 		} else if !gap {

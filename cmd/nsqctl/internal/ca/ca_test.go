@@ -103,7 +103,7 @@ func TestCheckCoversTheIssuers(t *testing.T) {
 			t.Fatal(err)
 		}
 		problems := Check([]*x509.Certificate{leaf}, a.Path("ca.pem"), leaf.NotAfter.Add(-year/4))
-		if want == "" && len(problems) > 0 || want != "" && (len(problems) != 1 || !strings.HasPrefix(problems[0].Error(), want)) {
+		if (want == "" && len(problems) > 0) || (want != "" && (len(problems) != 1 || !strings.HasPrefix(problems[0].Error(), want))) {
 			t.Errorf("problems %v, want %q", problems, want)
 		}
 	}

@@ -381,7 +381,7 @@ func (s *session) heal(ctx context.Context) {
 // restart starts p if it is down. If p is nil, it starts all stopped processes.
 func (s *session) restart(ctx context.Context, p *localcluster.Process) {
 	down := slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(q *localcluster.Process) bool {
-		return q.State() != localcluster.Down || p != nil && q != p
+		return q.State() != localcluster.Down || (p != nil && q != p)
 	})
 	if len(down) == 0 {
 		s.report("no stopped process to restart")

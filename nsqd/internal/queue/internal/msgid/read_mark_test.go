@@ -23,7 +23,7 @@ func TestReadMarkFormat(t *testing.T) {
 		if err := os.WriteFile(mark.path, []byte(stored), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := mark.Load(); readable && got != number || !readable && got <= number {
+		if got := mark.Load(); (readable && got != number) || (!readable && got <= number) {
 			t.Errorf("%s: got %d, want %d if it is readable, and otherwise a current number", stored, got, number)
 		}
 	}
