@@ -71,20 +71,20 @@ type tally struct {
 	seen map[string]int
 }
 
-func (y *tally) count(body string) int {
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	if y.seen == nil {
-		y.seen = make(map[string]int)
+func (t *tally) count(body string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.seen == nil {
+		t.seen = make(map[string]int)
 	}
-	y.seen[body]++
-	return y.seen[body]
+	t.seen[body]++
+	return t.seen[body]
 }
 
-func (y *tally) len() int {
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	return len(y.seen)
+func (t *tally) len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.seen)
 }
 
 func TestGoNSQPublishesAndConsumes(t *testing.T) {

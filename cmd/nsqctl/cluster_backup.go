@@ -100,9 +100,9 @@ type errorTrackingWriter struct {
 	err error
 }
 
-func (t *errorTrackingWriter) Write(p []byte) (n int, err error) {
-	n, err = t.Writer.Write(p)
-	t.err = err
+func (w *errorTrackingWriter) Write(p []byte) (n int, err error) {
+	n, err = w.Writer.Write(p)
+	w.err = err
 	return n, err
 }
 

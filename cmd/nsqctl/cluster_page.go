@@ -130,21 +130,21 @@ func laggingMembers(c *clusterinfo.Cluster) (ids []string) {
 // lags in every status, although each soon reaches a given index.
 type catchUpIndex uint64
 
-// missing returns the healthy voters that have not applied f. If f is zero, it is first set
+// missing returns the healthy voters that have not applied i. If i is zero, it is first set
 // from c.
-func (f *catchUpIndex) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
+func (i *catchUpIndex) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 	var well []*clusterinfo.Member
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
 			well = append(well, m)
 		}
 	}
-	if *f == 0 {
+	if *i == 0 {
 		for _, m := range well {
-			*f = max(*f, catchUpIndex(m.AppliedIndex))
+			*i = max(*i, catchUpIndex(m.AppliedIndex))
 		}
 	}
-	return slices.DeleteFunc(well, func(m *clusterinfo.Member) bool { return catchUpIndex(m.AppliedIndex) >= *f })
+	return slices.DeleteFunc(well, func(m *clusterinfo.Member) bool { return catchUpIndex(m.AppliedIndex) >= *i })
 }
 
 // leaderTerm formats the leader's term and, if known, how long it has been the leader.

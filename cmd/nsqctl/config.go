@@ -210,12 +210,12 @@ func appOf(file, name string) (*app, error) {
 func noEnvironment(string) (string, bool) { return "", false }
 
 // hideSecrets masks what looks like a password or a token.
-func (s *evaluatedConfig) hideSecrets() {
-	for i := range s.Settings {
-		s.Settings[i].Value = mask.Option(s.Settings[i].Flag, s.Settings[i].Value)
+func (c *evaluatedConfig) hideSecrets() {
+	for i := range c.Settings {
+		c.Settings[i].Value = mask.Option(c.Settings[i].Flag, c.Settings[i].Value)
 	}
-	for i := range s.Problems {
-		s.Problems[i] = mask.Text(s.Problems[i])
+	for i := range c.Problems {
+		c.Problems[i] = mask.Text(c.Problems[i])
 	}
 }
 

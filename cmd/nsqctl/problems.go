@@ -69,19 +69,19 @@ type silenceLimits struct {
 }
 
 // describeSilence formats the silence's author, expiry and reason.
-func (k *silencedProblem) describeSilence() string {
+func (p *silencedProblem) describeSilence() string {
 	text := ""
-	if k.By != "" {
-		text += " by " + k.By
+	if p.By != "" {
+		text += " by " + p.By
 	}
-	if !k.Until.IsZero() {
-		text += " until " + k.Until.UTC().Format("2006-01-02 15:04 MST")
+	if !p.Until.IsZero() {
+		text += " until " + p.Until.UTC().Format("2006-01-02 15:04 MST")
 	}
-	if k.text != "" {
-		text += " " + k.text
+	if p.text != "" {
+		text += " " + p.text
 	}
-	if k.Why != "" {
-		text += " (" + k.Why + ")"
+	if p.Why != "" {
+		text += " (" + p.Why + ")"
 	}
 	return text
 }

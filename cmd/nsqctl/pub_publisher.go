@@ -58,42 +58,42 @@ func newPublisher(client *clusterinfo.Client, progress *pubProgress, o *pubOptio
 }
 
 // send publishes each line --count times.
-func (b *publisher) send(ctx context.Context, lines []load.Record) error {
+func (p *publisher) send(ctx context.Context, lines []load.Record) error {
 	var messages []load.Record
 	for _, line := range lines {
-		for range b.o.count {
+		for range p.o.count {
 			messages = append(messages, line)
-			if len(messages) < load.MaxRecords*len(b.nsqds) {
+			if len(messages) < load.MaxRecords*len(p.nsqds) {
 				continue
 			}
-			if err := b.spread(ctx, messages); err != nil {
+			if err := p.spread(ctx, messages); err != nil {
 				return err
 			}
 			messages = messages[:0]
 		}
 	}
-	return b.spread(ctx, messages)
+	return p.spread(ctx, messages)
 }
 
 // spread publishes messages in batches that are small enough to give each nsqd an equal share.
-func (b *publisher) spread(ctx context.Context, messages []load.Record) error {
-	share, remainder := len(messages)/len(b.nsqds), len(messages)%len(b.nsqds)
+func (p *publisher) spread(ctx context.Context, messages []load.Record) error {
+	share, remainder := len(messages)/len(p.nsqds), len(messages)%len(p.nsqds)
 	for i := 0; len(messages) > 0; i++ {
 		size := max(share, 1)
 		if i < remainder {
 			size = share + 1
 		}
-		due := b.pace.Wait(ctx, min(size, len(messages)))
+		due := p.pace.Wait(ctx, min(size, len(messages)))
 		if due == 0 {
 			return ctx.Err()
 		}
 
-		n, err := b.sendBatch(ctx, messages[:due])
+		n, err := p.sendBatch(ctx, messages[:due])
 		if err != nil {
 			return err
 		}
-		b.pace.Sent(n)
-		b.acknowledge(messages[:n])
+		p.pace.Sent(n)
+		p.acknowledge(messages[:n])
 		messages = messages[n:]
 	}
 	return nil
@@ -101,18 +101,19 @@ func (b *publisher) spread(ctx context.Context, messages []load.Record) error {
 
 // sendBatch publishes one batch from the start of messages, and returns its length. It waits while the
 // queue has no space for the first message.
-func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int, error) {
+func (p *publisher) sendBatch(ctx context.Context, messages []load.Record) (int, error) {
 	for begun := time.Now(); ; {
-		n, err := b.batcher.Send(messages, func(batch []load.Record) error { return b.tryEach(ctx, batch) })
+		n, err := p.batcher.Send(messages, func(batch []load.Record) error { return p.tryEach(ctx, batch) })
 		refusal := queueFull(err)
 		waited := time.Since(begun)
-		if refusal == nil || (b.o.maxWait > 0 && waited >= b.o.maxWait) {
+		if refusal == nil || (p.o.maxWait > 0 && waited >= p.o.maxWait) {
 			return n, err
 		}
 
-		if time.Since(b.noted) >= waitNoteInterval {
-			b.noted = time.Now()
-			b.progress.note("waiting for space for message %d: %v; see nsqctl policy show %s", b.sent+1, refusal, wire.NameArguments("", b.o.topic))
+		if time.Since(p.noted) >= waitNoteInterval {
+			p.noted = time.Now()
+			p.progress.note("waiting for space for message %d: %v; see nsqctl policy show %s",
+				p.sent+1, refusal, wire.NameArguments("", p.o.topic))
 		}
 		ctxtime.Sleep(ctx, forward.FullPause(waited))
 	}
@@ -120,33 +121,33 @@ func (b *publisher) sendBatch(ctx context.Context, messages []load.Record) (int,
 
 // tryEach publishes a batch to the next nsqd that accepts it. It does not retry a request without a
 // response, because that could duplicate the messages. If an nsqd is full, the error wraps its refusal.
-func (b *publisher) tryEach(ctx context.Context, batch []load.Record) error {
-	subject := load.Range("message", b.sent+1, b.sent+len(batch))
+func (p *publisher) tryEach(ctx context.Context, batch []load.Record) error {
+	subject := load.Range("message", p.sent+1, p.sent+len(batch))
 	var failed error
-	for range b.nsqds {
+	for range p.nsqds {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		nsqd := b.nsqds[b.next%len(b.nsqds)]
-		err := b.request(ctx, nsqd, batch)
+		nsqd := p.nsqds[p.next%len(p.nsqds)]
+		err := p.request(ctx, nsqd, batch)
 		if classifyRefusal(err) == load.TooLarge { // this nsqd keeps its turn for a smaller batch
 			return fmt.Errorf("%s: %w", subject, err)
 		}
-		b.next++
+		p.next++
 
 		status, responded := errors.AsType[*clusterinfo.StatusError](err)
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(err, clusterinfo.ErrUnknownOutcome):
-			b.markUncertain(batch)
+			p.markUncertain(batch)
 			if ctx.Err() != nil {
 				return fmt.Errorf("interrupted: it is not known whether nsqd published %s", subject)
 			}
 			return fmt.Errorf("it is not known whether nsqd published %s: %w", subject, err)
 		case responded && status.Status >= 500: // a failed write or replication can leave messages queued
-			b.markUncertain(batch)
-			b.noteDuplicates(nsqd, subject, err)
+			p.markUncertain(batch)
+			p.noteDuplicates(nsqd, subject, err)
 		case notReached(err), responded && status.Status == http.StatusTooManyRequests: // size limits are per nsqd
 		case responded:
 			return fmt.Errorf("%s: %w", subject, err)
@@ -171,9 +172,9 @@ func (b *publisher) tryEach(ctx context.Context, batch []load.Record) error {
 }
 
 // request sends a batch to one nsqd. A single message goes to /pub, to which --max-body-size does not apply.
-func (b *publisher) request(ctx context.Context, nsqd string, batch []load.Record) error {
-	if len(batch) > 1 && b.o.delay > 0 {
-		if err := b.checkDefersBatches(ctx, nsqd); err != nil {
+func (p *publisher) request(ctx context.Context, nsqd string, batch []load.Record) error {
+	if len(batch) > 1 && p.o.delay > 0 {
+		if err := p.checkDefersBatches(ctx, nsqd); err != nil {
 			return err
 		}
 	}
@@ -186,58 +187,58 @@ func (b *publisher) request(ctx context.Context, nsqd string, batch []load.Recor
 	})()
 
 	if len(batch) == 1 {
-		return b.client.Publish(graceful, nsqd, b.o.topic, batch[0].Body, b.o.delay)
+		return p.client.Publish(graceful, nsqd, p.o.topic, batch[0].Body, p.o.delay)
 	}
-	return b.client.PublishMany(graceful, nsqd, b.o.topic, load.Bodies(batch), b.o.delay)
+	return p.client.PublishMany(graceful, nsqd, p.o.topic, load.Bodies(batch), p.o.delay)
 }
 
 // checkDefersBatches returns errNoDeferredBatch unless the nsqd is known to defer batches. For an
 // unreachable nsqd, it returns the connection error.
-func (b *publisher) checkDefersBatches(ctx context.Context, nsqd string) error {
-	if _, asked := b.defers[nsqd]; !asked {
-		defers, err := b.client.DefersBatches(ctx, nsqd)
+func (p *publisher) checkDefersBatches(ctx context.Context, nsqd string) error {
+	if _, asked := p.defers[nsqd]; !asked {
+		defers, err := p.client.DefersBatches(ctx, nsqd)
 		if notReached(err) {
 			return err
 		}
-		b.defers[nsqd] = defers // a proxy or a role may allow publishing, but not this question
+		p.defers[nsqd] = defers // a proxy or a role may allow publishing, but not this question
 	}
-	if !b.defers[nsqd] {
+	if !p.defers[nsqd] {
 		return errNoDeferredBatch
 	}
 	return nil
 }
 
 // acknowledge counts a batch that an nsqd has acknowledged.
-func (b *publisher) acknowledge(batch []load.Record) {
-	b.sent += len(batch)
-	b.progress.sent.Store(int64(b.sent))
+func (p *publisher) acknowledge(batch []load.Record) {
+	p.sent += len(batch)
+	p.progress.sent.Store(int64(p.sent))
 
 	last := batch[len(batch)-1].Number
-	b.lines.Acknowledged = last
-	if b.sent%b.o.count != 0 {
-		b.lines.Acknowledged = last - 1
-		b.markUncertain(batch)
+	p.lines.Acknowledged = last
+	if p.sent%p.o.count != 0 {
+		p.lines.Acknowledged = last - 1
+		p.markUncertain(batch)
 	}
 }
 
 // markUncertain records that an nsqd may have stored messages of the batch's lines.
-func (b *publisher) markUncertain(batch []load.Record) {
-	b.lines.Uncertain = max(b.lines.Uncertain, batch[len(batch)-1].Number)
+func (p *publisher) markUncertain(batch []load.Record) {
+	p.lines.Uncertain = max(p.lines.Uncertain, batch[len(batch)-1].Number)
 }
 
 // noteDuplicates warns, once per nsqd, that messages which it failed to acknowledge are sent again.
-func (b *publisher) noteDuplicates(nsqd, subject string, err error) {
-	if len(b.nsqds) > 1 && !b.doubtful[nsqd] {
-		b.doubtful[nsqd] = true
-		b.progress.note("%s: %v; this nsqd's failed batches go to another nsqd, and may be delivered twice", subject, err)
+func (p *publisher) noteDuplicates(nsqd, subject string, err error) {
+	if len(p.nsqds) > 1 && !p.doubtful[nsqd] {
+		p.doubtful[nsqd] = true
+		p.progress.note("%s: %v; this nsqd's failed batches go to another nsqd, and may be delivered twice", subject, err)
 	}
 }
 
 // describeLines states which lines were acknowledged.
-func (b *publisher) describeLines() string {
-	text := b.lines.Describe("line")
-	if partial := b.sent % b.o.count; partial > 0 {
-		text += fmt.Sprintf("; %d of the %d messages for line %d were acknowledged", partial, b.o.count, b.lines.Acknowledged+1)
+func (p *publisher) describeLines() string {
+	text := p.lines.Describe("line")
+	if partial := p.sent % p.o.count; partial > 0 {
+		text += fmt.Sprintf("; %d of the %d messages for line %d were acknowledged", partial, p.o.count, p.lines.Acknowledged+1)
 	}
 	return text
 }

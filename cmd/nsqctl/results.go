@@ -56,11 +56,11 @@ func newActionResult(action, topic, channel string, results []clusterinfo.Result
 	return d
 }
 
-// noted reports whether d is a pause or unpause that was only stored in the registry, to be
+// noted reports whether r is a pause or unpause that was only stored in the registry, to be
 // applied by nsqds that create the topic later.
-func (d actionResult) noted() bool {
-	return (d.Action == string(clusterinfo.Pause) || d.Action == string(clusterinfo.Unpause)) && d.Failed+d.Unknown == 0 &&
-		!slices.ContainsFunc(d.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
+func (r actionResult) noted() bool {
+	return (r.Action == string(clusterinfo.Pause) || r.Action == string(clusterinfo.Unpause)) && r.Failed+r.Unknown == 0 &&
+		!slices.ContainsFunc(r.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
 }
 
 var resultColumns = []render.Column[actionResult]{

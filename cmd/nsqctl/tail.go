@@ -232,36 +232,36 @@ type messagePrinter struct {
 
 // result returns the number of messages printed and the first write error. A closed pipe is
 // not an error.
-func (s *messagePrinter) result() (shown int, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if errors.Is(s.err, syscall.EPIPE) {
-		return s.shown, nil
+func (p *messagePrinter) result() (shown int, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if errors.Is(p.err, syscall.EPIPE) {
+		return p.shown, nil
 	}
-	return s.shown, s.err
+	return p.shown, p.err
 }
 
 // HandleMessage implements nsq.Handler.
-func (s *messagePrinter) HandleMessage(m *nsq.Message) error {
-	s.print(m.NSQDAddress, wire.Message{ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, Size: len(m.Body), Body: m.Body})
+func (p *messagePrinter) HandleMessage(m *nsq.Message) error {
+	p.print(m.NSQDAddress, wire.Message{ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, Size: len(m.Body), Body: m.Body})
 	return nil
 }
 
 // print prints a message from the nsqd with the given TCP address. A new message has no State.
-func (s *messagePrinter) print(nsqd string, m wire.Message) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.err != nil || (s.l.most > 0 && s.shown == s.l.most) {
+func (p *messagePrinter) print(nsqd string, m wire.Message) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err != nil || (p.l.most > 0 && p.shown == p.l.most) {
 		return // discard it; the ephemeral channel is deleted on exit anyway
 	}
-	_, s.err = s.out.Write(s.render(nsqd, m))
-	if s.err != nil {
-		s.end()
+	_, p.err = p.out.Write(p.render(nsqd, m))
+	if p.err != nil {
+		p.end()
 		return
 	}
-	s.shown++
-	if s.shown == s.l.most {
-		s.end()
+	p.shown++
+	if p.shown == p.l.most {
+		p.end()
 	}
 }
 
@@ -278,10 +278,10 @@ type messageJSON struct {
 	Base64    []byte  `json:"body_base64,omitempty"` // instead of body, if that is not UTF-8
 }
 
-func (s *messagePrinter) render(nsqd string, m wire.Message) []byte {
+func (p *messagePrinter) render(nsqd string, m wire.Message) []byte {
 	var b bytes.Buffer
-	if s.json {
-		r := messageJSON{Topic: s.l.topic, ID: m.ID, Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: nsqd, State: m.State, Due: m.Due}
+	if p.json {
+		r := messageJSON{Topic: p.l.topic, ID: m.ID, Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: nsqd, State: m.State, Due: m.Due}
 		if utf8.Valid(m.Body) {
 			body := string(m.Body)
 			r.Body = &body
@@ -296,16 +296,16 @@ func (s *messagePrinter) render(nsqd string, m wire.Message) []byte {
 		return b.Bytes()
 	}
 
-	if s.l.head {
+	if p.l.head {
 		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d",
 			time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, format.Count(len(m.Body), "byte"), m.Attempts)
 		if m.State != "" && m.State != wire.StateWaiting {
 			about += ", " + m.State
 		}
-		b.WriteString(s.text.Paint(render.Faint, render.Escape(about)) + "\n")
+		b.WriteString(p.text.Paint(render.Faint, render.Escape(about)) + "\n")
 	}
 
-	if s.terminal {
+	if p.terminal {
 		for i, line := range strings.Split(string(m.Body), "\n") {
 			if i > 0 {
 				b.WriteByte('\n')

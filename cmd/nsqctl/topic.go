@@ -378,17 +378,17 @@ type pattern struct {
 	re     *regexp.Regexp
 }
 
-func (m *pattern) String() string { return m.source }
-func (m *pattern) Type() string   { return "regexp" }
+func (p *pattern) String() string { return p.source }
+func (p *pattern) Type() string   { return "regexp" }
 
-func (m *pattern) Set(source string) error {
+func (p *pattern) Set(source string) error {
 	re, err := regexp.Compile(`^(?:` + source + `)$`)
 	if err != nil {
 		return fmt.Errorf("%q is not a valid regular expression", source)
 	}
-	m.source, m.re = source, re
+	p.source, p.re = source, re
 	return nil
 }
 
-func (m *pattern) given() bool         { return m.re != nil }
-func (m *pattern) ok(name string) bool { return m.re == nil || m.re.MatchString(name) }
+func (p *pattern) given() bool         { return p.re != nil }
+func (p *pattern) ok(name string) bool { return p.re == nil || p.re.MatchString(name) }

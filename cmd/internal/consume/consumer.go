@@ -19,11 +19,11 @@ const (
 	listedPause = 500 * time.Millisecond
 	givenPause  = time.Second
 
-	// stopPatience is how long Stop waits for connection attempts in progress.
-	stopPatience = time.Second
+	// stopTimeout is how long Stop waits for connection attempts in progress.
+	stopTimeout = time.Second
 
-	// drainPatience is how long Stop waits for handlers.
-	drainPatience = 30 * time.Second
+	// drainTimeout is how long Stop waits for handlers.
+	drainTimeout = 30 * time.Second
 )
 
 // ErrNoMore is returned by a handler to reject this message and all further ones. The message
@@ -142,7 +142,7 @@ func (c *Consumer) Stop() {
 	}()
 	select {
 	case <-kept:
-	case <-time.After(stopPatience):
+	case <-time.After(stopTimeout):
 	}
 	c.ChangeMaxInFlight(0)
 	drained := c.drain()
@@ -153,10 +153,10 @@ func (c *Consumer) Stop() {
 }
 
 // drain waits until all messages in flight are finished or requeued, and reports whether that
-// happened within drainPatience. go-nsq also waits, but it can close a connection without
+// happened within drainTimeout. go-nsq also waits, but it can close a connection without
 // sending the last response if the previous one is still being written.
 func (c *Consumer) drain() bool {
-	for deadline := time.Now().Add(drainPatience); c.nsq.IsStarved(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(drainTimeout); c.nsq.IsStarved(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			return false
 		}

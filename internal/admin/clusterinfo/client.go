@@ -338,9 +338,9 @@ func (c *Client) alive(ctx context.Context, address string) bool {
 	return true
 }
 
-// outcome wraps err with ErrUnknownOutcome if q is a mutation that may have taken effect.
-func (q *request) outcome(err error) error {
-	if err == nil || q.method == "" || !q.sent.Load() {
+// outcome wraps err with ErrUnknownOutcome if r is a mutation that may have taken effect.
+func (r *request) outcome(err error) error {
+	if err == nil || r.method == "" || !r.sent.Load() {
 		return err
 	}
 	if _, answered := errors.AsType[*StatusError](err); answered {

@@ -29,27 +29,27 @@ const (
 	objectLimit = 4 << 20
 )
 
-// readResponse passes the response body to q.read, enforcing the size limits.
-func (q *request) readResponse(resp *http.Response, t *decodePermit) error {
-	limit := q.limit
+// readResponse passes the response body to r.read, enforcing the size limits.
+func (r *request) readResponse(resp *http.Response, t *decodePermit) error {
+	limit := r.limit
 	if limit == 0 {
 		limit = answerLimit
 	}
 	body := &limitedReader{from: resp.Body, left: limit, objects: objectLimit}
 	first, err := t.await(body)
-	if err == nil && q.read != nil {
+	if err == nil && r.read != nil {
 		start := time.Now()
 		body.waited = 0
-		err = q.read(io.MultiReader(bytes.NewReader(first), body), resp.Header)
-		if q.cost != nil {
-			*q.cost += time.Since(start) - body.waited
+		err = r.read(io.MultiReader(bytes.NewReader(first), body), resp.Header)
+		if r.cost != nil {
+			*r.cost += time.Since(start) - body.waited
 		}
 	}
 	if err == nil {
 		_, err = io.Copy(io.Discard, body) // read to the end, so that the connection can be reused
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", q.path, err)
+		return fmt.Errorf("%s: %w", r.path, err)
 	}
 	return nil
 }
@@ -65,19 +65,19 @@ type limitedReader struct {
 	waited  time.Duration // time spent waiting for the network
 }
 
-func (b *limitedReader) Read(p []byte) (int, error) {
-	if b.left < 0 || b.objects < 0 {
+func (r *limitedReader) Read(p []byte) (int, error) {
+	if r.left < 0 || r.objects < 0 {
 		return 0, errTooLong
 	}
-	if int64(len(p)) > b.left+1 {
-		p = p[:b.left+1]
+	if int64(len(p)) > r.left+1 {
+		p = p[:r.left+1]
 	}
 	start := time.Now()
-	n, err := b.from.Read(p)
-	b.waited += time.Since(start)
-	b.left -= int64(n)
-	b.objects -= bytes.Count(p[:n], []byte("{"))
-	if b.left < 0 || b.objects < 0 {
+	n, err := r.from.Read(p)
+	r.waited += time.Since(start)
+	r.left -= int64(n)
+	r.objects -= bytes.Count(p[:n], []byte("{"))
+	if r.left < 0 || r.objects < 0 {
 		return 0, errTooLong
 	}
 	return n, err
@@ -156,29 +156,29 @@ type decodePermit struct {
 
 // await reads up to largeResponse bytes of body, and waits for a permit if the body is at least that long.
 // The caller must consume first before the rest of body.
-func (t *decodePermit) await(body io.Reader) (first []byte, err error) {
-	if t.turns == nil {
+func (p *decodePermit) await(body io.Reader) (first []byte, err error) {
+	if p.turns == nil {
 		return nil, nil
 	}
 	first, err = io.ReadAll(io.LimitReader(body, largeResponse))
 	if err != nil || len(first) < largeResponse {
 		return first, err
 	}
-	left := time.Until(t.deadline)
-	t.timer.Stop()
+	left := time.Until(p.deadline)
+	p.timer.Stop()
 	select {
-	case t.turns <- struct{}{}:
-		t.taken = true
-		t.timer.Reset(left)
+	case p.turns <- struct{}{}:
+		p.taken = true
+		p.timer.Reset(left)
 		return first, nil
-	case <-t.ctx.Done():
-		return nil, t.ctx.Err()
+	case <-p.ctx.Done():
+		return nil, p.ctx.Err()
 	}
 }
 
-func (t *decodePermit) end() {
-	t.timer.Stop()
-	if t.taken {
-		<-t.turns
+func (p *decodePermit) end() {
+	p.timer.Stop()
+	if p.taken {
+		<-p.turns
 	}
 }

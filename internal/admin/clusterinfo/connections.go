@@ -21,8 +21,8 @@ func newConnections(opts Options) *connections {
 	return t
 }
 
-func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
-	transport := t.current.Load()
+func (c *connections) RoundTrip(r *http.Request) (*http.Response, error) {
+	transport := c.current.Load()
 	if o, _ := r.Context().Value(originKey{}).(*origin); o != nil {
 		transport = o.transport()
 	} else if r.Context().Value(fromLoopbackKey{}) != nil {
@@ -49,11 +49,11 @@ func (c *Client) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 // secure makes new connections use config. Requests in progress complete on their existing
 // connections.
-func (t *connections) secure(config *tls.Config) {
-	before := t.current.Swap(&http.Transport{
-		DialContext:            t.opts.dial,
+func (c *connections) secure(config *tls.Config) {
+	before := c.current.Swap(&http.Transport{
+		DialContext:            c.opts.dial,
 		TLSClientConfig:        config,
-		TLSHandshakeTimeout:    t.opts.ConnectTimeout,
+		TLSHandshakeTimeout:    c.opts.ConnectTimeout,
 		MaxResponseHeaderBytes: headerLimit,
 		MaxIdleConnsPerHost:    channelRequests,
 		IdleConnTimeout:        90 * time.Second,

@@ -346,18 +346,18 @@ func (c *Client) ChangeDeadLetters(
 	return leftError(left)
 }
 
-func (change DeadLetterChange) request(cursor string, limit int64) *request {
+func (c DeadLetterChange) request(cursor string, limit int64) *request {
 	q := &request{method: http.MethodPost, path: "/dead-letters/redrive", query: url.Values{
 		"cursor": {cursor}, "limit": {strconv.FormatInt(min(limit, redriveBatch), 10)},
 	}}
 	switch {
-	case change.Delete:
+	case c.Delete:
 		q.path = "/dead-letters/delete"
 		q.query.Set("all", "true") // the filter still applies
-	case change.To != "":
-		q.query.Set("to", change.To)
-		q.query.Set("to_channel", change.ToChannel)
-		q.query.Set("any_source", strconv.FormatBool(change.AnySource))
+	case c.To != "":
+		q.query.Set("to", c.To)
+		q.query.Set("to_channel", c.ToChannel)
+		q.query.Set("any_source", strconv.FormatBool(c.AnySource))
 	}
 	return q
 }

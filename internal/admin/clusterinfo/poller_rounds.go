@@ -117,27 +117,27 @@ type responseCache[T any] struct {
 	valid bool
 }
 
-// read decodes body into s.value, unless body is identical to the previous response. In that case
+// read decodes body into c.value, unless body is identical to the previous response. In that case
 // changed is false.
-func (s *responseCache[T]) read(body io.Reader, decode func(text []byte) (T, error)) (changed bool, err error) {
+func (c *responseCache[T]) read(body io.Reader, decode func(text []byte) (T, error)) (changed bool, err error) {
 	text, err := io.ReadAll(body)
 	if err != nil {
 		return false, err
 	}
-	if !s.valid {
-		s.seed = maphash.MakeSeed()
+	if !c.valid {
+		c.seed = maphash.MakeSeed()
 	}
-	sum := maphash.Bytes(s.seed, text)
-	if s.valid && sum == s.sum && len(text) == s.size {
+	sum := maphash.Bytes(c.seed, text)
+	if c.valid && sum == c.sum && len(text) == c.size {
 		return false, nil
 	}
-	if s.value, err = decode(text); err != nil {
-		s.valid = false
+	if c.value, err = decode(text); err != nil {
+		c.valid = false
 		return false, err
 	}
-	s.sum = sum
-	s.size = len(text)
-	s.valid = true
+	c.sum = sum
+	c.size = len(text)
+	c.valid = true
 	return true, nil
 }
 

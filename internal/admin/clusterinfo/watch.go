@@ -99,7 +99,7 @@ func (w *watch[T]) run(ctx context.Context, lookupds []string, interval time.Dur
 // notify waits for signals on news and calls changed or failed, until ctx is done.
 func (w *watch[T]) notify(ctx context.Context, interval time.Duration, news <-chan struct{}) {
 	settled := time.After(settle)
-	var told *T
+	var reported *T
 	var retry time.Duration // delay between calls of failed
 	var next time.Time      // earliest time for the next call of failed
 
@@ -118,8 +118,8 @@ func (w *watch[T]) notify(ctx context.Context, interval time.Duration, news <-ch
 			// Some nsqlookupds have not responded yet.
 		case len(answers) > 0:
 			retry, next = 0, time.Time{}
-			if merged := w.merge(answers); told == nil || !w.same(*told, merged) {
-				told = &merged
+			if merged := w.merge(answers); reported == nil || !w.same(*reported, merged) {
+				reported = &merged
 				w.changed(merged)
 			}
 		case all && err != nil && w.failed != nil && !time.Now().Before(next):

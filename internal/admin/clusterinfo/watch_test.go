@@ -254,11 +254,11 @@ func TestWatchLimitsItsRateIfQueriesDoNotBlock(t *testing.T) {
 // A transport responds to each request with a body and a constant index.
 type transport func(*http.Request) string
 
-func (f transport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{
 		StatusCode: http.StatusOK,
 		Header:     http.Header{"X-Nsq-Index": {"7"}, "X-Nsq-Content-Type": {"nsq; version=1.0"}},
-		Body:       io.NopCloser(strings.NewReader(f(r))),
+		Body:       io.NopCloser(strings.NewReader(t(r))),
 	}, nil
 }
 

@@ -230,7 +230,7 @@ func (e *evaluation) resourceBasis() (Answer, string) {
 // Headline returns the overall status line for the case that no open problem needs attention. well is
 // true only if nothing serious is silenced and every check is healthy. The text has no final period.
 func (v *Verdict) Headline(known []Silenced) (text string, well bool) {
-	text, well = calm(known)
+	text, well = quietHeadline(known)
 	if !well {
 		return text, false
 	}

@@ -20,10 +20,10 @@ const (
 
 // AdminFiles sets the files that nsqadmins have not applied, by address. A View does not include
 // nsqadmins. Each call replaces the previous map.
-func (j *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.adminFiles = files
+func (c *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.adminFiles = files
 }
 
 // reloads reports the files and flags that the responding daemons have not applied.

@@ -146,24 +146,24 @@ type Checker struct {
 // SetSilences sets the current silences, by problem ID. Check still reports silenced problems. However, a
 // silenced "nsqd-gone" problem of an nsqd without recorded stats no longer marks topics as "partly
 // known". Each call replaces the previous map.
-func (j *Checker) SetSilences(silences map[string]Silence) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.silences = silences
+func (c *Checker) SetSilences(silences map[string]Silence) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.silences = silences
 }
 
 // Check returns the verdict for v. If v is the previous View or an older one, it returns the cached
 // verdict.
-func (j *Checker) Check(v *clusterinfo.View) *Verdict {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.verdict != nil && (j.view == v || v.At.Before(j.view.At)) {
-		return j.verdict
+func (c *Checker) Check(v *clusterinfo.View) *Verdict {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.verdict != nil && (c.view == v || v.At.Before(c.view.At)) {
+		return c.verdict
 	}
 
-	e := &evaluation{checker: j, view: v, verdict: &Verdict{At: v.At}}
-	if j.firstAt.IsZero() {
-		j.firstAt = v.At
+	e := &evaluation{checker: c, view: v, verdict: &Verdict{At: v.At}}
+	if c.firstAt.IsZero() {
+		c.firstAt = v.At
 	}
 	e.cluster, _ = v.Cluster()
 
@@ -182,8 +182,8 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	e.mergeProblems()
 	e.sortProblems()
 
-	j.view = v
-	j.verdict = e.verdict
+	c.view = v
+	c.verdict = e.verdict
 	return e.verdict
 }
 

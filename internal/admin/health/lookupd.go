@@ -150,10 +150,10 @@ const (
 // leftBehind reports the old members that a recovered cluster has detected. It skips members that
 // respond to this host, because lookupds reports those from their own status.
 func (e *evaluation) leftBehind() {
-	told := make(map[string]bool)
+	reported := make(map[string]bool)
 	for _, u := range e.view.Lookupds {
 		if c := u.Status(); c != nil && c.RecoveredBy != "" {
-			told[c.NodeID] = true
+			reported[c.NodeID] = true
 		}
 	}
 
@@ -170,11 +170,11 @@ func (e *evaluation) leftBehind() {
 		}
 
 		for _, id := range u.Cluster.LeftBehind {
-			if told[id] {
+			if reported[id] {
 				continue
 			}
-			told[id] = true
-			told[u.Cluster.NodeID] = true // id may report the same about u; only one of the two must be reset
+			reported[id] = true
+			reported[u.Cluster.NodeID] = true // id may report the same about u; only one of the two must be reset
 			e.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
 				Why: "If other old members are also running, there are now two clusters that do not share registrations. " +

@@ -332,15 +332,15 @@ func (e *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace {
 		return false
 	}
-	patience := outdatedTime
+	grace := outdatedTime
 	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
 	replaced := k.Left && e.cluster != nil && slices.ContainsFunc(e.cluster.Kept, func(c cluster.Copy) bool {
 		return c.ID != "" && c.ID == k.ID
 	})
 	if k.Problem != "" || replaced || !n.Is(k.ID, k.Owner) {
-		patience = replicationGrace
+		grace = replicationGrace
 	}
-	return e.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
+	return e.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > grace
 }
 
 // moved reports whether the unlisted nsqd from was later registered as to: the same data directory,

@@ -15,7 +15,7 @@ type nsqdCounters struct {
 	dropped         int64 // messages that were removed without being finished
 	removed         int64 // messages that a policy removed
 	left            int64 // messages that should survive a restart, which excludes ephemeral queues and copied channels
-	calm            bool  // no message was finished or removed by a policy since the previous response
+	idle            bool  // no message was finished or removed by a policy since the previous response
 }
 
 // A loss records messages that were missing after an nsqd restarted.
@@ -26,13 +26,13 @@ type loss struct {
 
 // recordedLosses returns the losses that other observers recorded in the registry, by nsqd address.
 func (e *evaluation) recordedLosses() map[string]loss {
-	told := make(map[string]loss)
+	recorded := make(map[string]loss)
 	if e.cluster != nil {
 		for _, lost := range e.cluster.Lost {
-			told[lost.NSQD] = loss{lost.Since, lost.Messages}
+			recorded[lost.NSQD] = loss{lost.Since, lost.Messages}
 		}
 	}
-	return told
+	return recorded
 }
 
 // losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
@@ -43,7 +43,7 @@ func (e *evaluation) recordedLosses() map[string]loss {
 func (e *evaluation) losses() {
 	accounts := make(map[string]nsqdCounters)
 	lost := make(map[string]loss)
-	told := e.recordedLosses()
+	recorded := e.recordedLosses()
 	for _, n := range e.view.Nodes {
 		before, known := e.checker.counters[n.Address]
 		if gone := e.checker.lost[n.Address]; gone.messages > 0 && e.view.At.Sub(gone.at) < lossReportedFor {
@@ -62,13 +62,13 @@ func (e *evaluation) losses() {
 
 		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left() - inCopies(n.Stats)}
 		now.dropped, now.removed = droppedMessages(n)
-		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
+		now.idle = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
 
-		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
+		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.idle && missing > 0 {
 			lost[n.Address] = loss{time.Unix(now.start, 0), missing}
 		}
-		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
+		if other, ok := recorded[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
 			lost[n.Address] = other
 		}
 

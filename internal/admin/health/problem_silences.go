@@ -28,26 +28,26 @@ type Silence struct {
 }
 
 // permanent reports whether the silence has neither an expiry nor a limit.
-func (n *Silence) permanent() bool { return n.Until.IsZero() && n.MaxMessages == 0 && n.MaxAge == 0 }
+func (s *Silence) permanent() bool { return s.Until.IsZero() && s.MaxMessages == 0 && s.MaxAge == 0 }
 
 // Exceeded reports whether p exceeds a limit of the silence. If the age of its messages is unknown, as
 // on upstream nsqd, the age of the problem counts.
-func (n *Silence) Exceeded(p *Problem, at time.Time) bool {
+func (s *Silence) Exceeded(p *Problem, at time.Time) bool {
 	age := p.Age
 	if age == 0 {
 		age = at.Sub(p.Since)
 	}
-	return (n.MaxMessages > 0 && p.Size > n.MaxMessages) || (n.MaxAge > 0 && age > n.MaxAge)
+	return (s.MaxMessages > 0 && p.Size > s.MaxMessages) || (s.MaxAge > 0 && age > s.MaxAge)
 }
 
 // Limits describes the limits of the silence, such as "up to 5,000 messages". It returns "" if there are none.
-func (n Silence) Limits() string {
+func (s Silence) Limits() string {
 	var limits []string
-	if n.MaxMessages > 0 {
-		limits = append(limits, format.Count(n.MaxMessages, "message"))
+	if s.MaxMessages > 0 {
+		limits = append(limits, format.Count(s.MaxMessages, "message"))
 	}
-	if n.MaxAge > 0 {
-		limits = append(limits, "an age of "+format.Span(n.MaxAge))
+	if s.MaxAge > 0 {
+		limits = append(limits, "an age of "+format.Span(s.MaxAge))
 	}
 	if limits == nil {
 		return ""
@@ -57,20 +57,20 @@ func (n Silence) Limits() string {
 
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
-func (n *Silence) covers(p *Problem, at time.Time) bool {
+func (s *Silence) covers(p *Problem, at time.Time) bool {
 	again := (p.Kind == "nsqd-gone" || p.Kind == "nsqd-awaited" || p.Kind == "messages-lost") &&
-		!n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
-	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
+		!s.Since.IsZero() && p.Since.Sub(s.Since) > sameDeparture
+	return !again && !s.Exceeded(p, at) && p.Severity.Rank() <= s.Severity.Rank() && (s.Until.IsZero() || at.Before(s.Until))
 }
 
 // Cover raises the silence's Since and Severity so that it covers the problems in their current state.
-func (n *Silence) Cover(problems []Problem) {
+func (s *Silence) Cover(problems []Problem) {
 	for _, p := range problems {
-		if p.Since.After(n.Since) {
-			n.Since = p.Since
+		if p.Since.After(s.Since) {
+			s.Since = p.Since
 		}
-		if p.Severity.Rank() > n.Severity.Rank() {
-			n.Severity = p.Severity
+		if p.Severity.Rank() > s.Severity.Rank() {
+			s.Severity = p.Severity
 		}
 	}
 }
@@ -148,10 +148,10 @@ func (g *Group) brief() string {
 	return strings.TrimSuffix(g.What, ".")
 }
 
-// calm returns the overall status line for the case that no open problem needs attention. well is true
+// quietHeadline returns the overall status line for the case that no open problem needs attention. well is true
 // if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. An
 // nsqd that is permanently silenced as lost no longer counts.
-func calm(known []Silenced) (text string, well bool) {
+func quietHeadline(known []Silenced) (text string, well bool) {
 	var wrong []Problem
 	for _, k := range known {
 		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Silence.permanent()) {

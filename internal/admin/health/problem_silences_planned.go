@@ -91,13 +91,13 @@ func subjectsOf(v *clusterinfo.View) map[string]Problem {
 	return all
 }
 
-// Plan makes n a silence in advance for subject, a result of FindSubject. It returns ErrEndlessPlan if n has
+// Plan makes s a silence in advance for subject, a result of FindSubject. It returns ErrEndlessPlan if s has
 // neither an expiry nor a limit.
-func (n *Silence) Plan(subject *Problem) error {
-	if n.permanent() {
+func (s *Silence) Plan(subject *Problem) error {
+	if s.permanent() {
 		return ErrEndlessPlan
 	}
-	n.Severity = subject.Severity
+	s.Severity = subject.Severity
 	return nil
 }
 
@@ -122,4 +122,4 @@ func soleMember(ids []string) string {
 }
 
 // Planned reports whether the silence was set in advance.
-func (k *Silenced) Planned() bool { return strings.HasPrefix(k.Key, plannedKind+"|") }
+func (s *Silenced) Planned() bool { return strings.HasPrefix(s.Key, plannedKind+"|") }

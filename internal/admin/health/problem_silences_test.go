@@ -61,7 +61,7 @@ func TestHeadlineMentionsSilencedProblems(t *testing.T) {
 		{[]Silenced{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
 	}
 	for _, tt := range tests {
-		if got, healthy := calm(tt.known); got != tt.want || healthy != (tt.want == "All is well") {
+		if got, healthy := quietHeadline(tt.known); got != tt.want || healthy != (tt.want == "All is well") {
 			t.Errorf("got %q, healthy %v; want %q", got, healthy, tt.want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // PausedBy sets the audit log events, in any order. The Checker uses them to date pauses that began
 // before its first View, on nsqds that do not report the time. Each call replaces the previous events.
-func (j *Checker) PausedBy(events []cluster.Event) {
+func (c *Checker) PausedBy(events []cluster.Event) {
 	last := make(map[queueKey]cluster.Event)
 	for _, e := range events {
 		switch e.Action {
@@ -29,9 +29,9 @@ func (j *Checker) PausedBy(events []cluster.Event) {
 			pauses[p] = e.At
 		}
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.pauses = pauses
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pauses = pauses
 }
 
 // A queueKey identifies a topic, or a channel if channel is not empty.
@@ -41,33 +41,33 @@ type queueKey struct{ topic, channel string }
 type queueHistory struct {
 	paused    time.Time  // when the pause was first observed; zero if not paused
 	seen      bool       // the transition to paused was observed, so paused is the actual time
-	told      time.Time  // time of the pause from the audit log, if the transition was not observed
+	auditedAt time.Time  // time of the pause from the audit log, if the transition was not observed
 	reported  time.Time  // time of the pause according to the nsqds; zero unless it takes precedence
 	estimator *estimator // nil unless the channel is on an upstream nsqd
 }
 
 // history returns the history of q, keeps it for the next evaluation, and records whether q is paused.
 func (e *evaluation) history(q queueKey, paused bool) *queueHistory {
-	t, known := e.checker.histories[q]
+	h, known := e.checker.histories[q]
 	if !known {
-		t = new(queueHistory)
+		h = new(queueHistory)
 	}
-	e.histories[q] = t
-	t.told, t.reported = time.Time{}, time.Time{}
+	e.histories[q] = h
+	h.auditedAt, h.reported = time.Time{}, time.Time{}
 	switch {
 	case !paused:
-		t.paused, t.seen = time.Time{}, false
-		return t
-	case t.paused.IsZero():
-		t.paused, t.seen = e.view.At, known
+		h.paused, h.seen = time.Time{}, false
+		return h
+	case h.paused.IsZero():
+		h.paused, h.seen = e.view.At, known
 	}
-	if told := e.checker.pauses[q]; !t.seen && told.Before(e.view.At) {
-		t.told = told
+	if audited := e.checker.pauses[q]; !h.seen && audited.Before(e.view.At) {
+		h.auditedAt = audited
 	}
-	if at, complete := e.reportedPause(q); complete || t.pausedAt().IsZero() || at.Before(t.pausedAt()) {
-		t.reported = at
+	if at, complete := e.reportedPause(q); complete || h.pausedAt().IsZero() || at.Before(h.pausedAt()) {
+		h.reported = at
 	}
-	return t
+	return h
 }
 
 // reportedPause returns the earliest start of the pause of q that a responding nsqd reports, or the zero
@@ -136,36 +136,36 @@ func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *que
 // pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
 // time if it is not paused, or if the pause predates the first View and neither an nsqd nor the audit log
 // has its time.
-func (t *queueHistory) pausedAt() time.Time {
-	if !t.reported.IsZero() {
-		return t.reported
+func (h *queueHistory) pausedAt() time.Time {
+	if !h.reported.IsZero() {
+		return h.reported
 	}
-	if t.seen {
-		return t.paused
+	if h.seen {
+		return h.paused
 	}
-	return t.told
+	return h.auditedAt
 }
 
 // pausedSince returns the earliest time at which the queue is known to have been paused. older is true
 // if the pause may have begun earlier.
-func (t *queueHistory) pausedSince() (at time.Time, older bool) {
-	if at := t.pausedAt(); !at.IsZero() {
+func (h *queueHistory) pausedSince() (at time.Time, older bool) {
+	if at := h.pausedAt(); !at.IsZero() {
 		return at, false
 	}
-	return t.paused, true
+	return h.paused, true
 }
 
 // accumulates reports whether a paused queue deserves a note: it holds at least manyPaused messages,
 // or has messages and has been paused for shortPause.
-func (t *queueHistory) accumulates(depth int64, at time.Time) bool {
-	since, _ := t.pausedSince()
+func (h *queueHistory) accumulates(depth int64, at time.Time) bool {
+	since, _ := h.pausedSince()
 	return depth >= manyPaused || (depth > 0 && at.Sub(since) >= shortPause)
 }
 
 // pauseAgeClause returns a clause with the age of the pause, to follow the message count. It returns "" if
 // the age is unknown or below one second.
-func (t *queueHistory) pauseAgeClause(at time.Time) string {
-	since := t.pausedAt()
+func (h *queueHistory) pauseAgeClause(at time.Time) string {
+	since := h.pausedAt()
 	if since.IsZero() || at.Sub(since) < time.Second {
 		return ""
 	}

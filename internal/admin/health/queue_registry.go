@@ -59,27 +59,27 @@ type topicOnNSQD struct{ topic, nsqd string }
 // Unsettled records the topics in v that an nsqd has and the nsqlookupds do not list for it. It reports
 // whether any of them is too recent to count as a problem, because the nsqd may be about to register it.
 // A caller that evaluates a single View should then obtain a newer one, for up to ListingGrace.
-func (j *Checker) Unsettled(v *clusterinfo.View) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	_, unsettled := j.observeUnlisted(v)
+func (c *Checker) Unsettled(v *clusterinfo.View) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, unsettled := c.observeUnlisted(v)
 	return unsettled
 }
 
-// observeUnlisted updates j.unlisted from v. It returns, by topic, the nsqds for which both the nsqd and
+// observeUnlisted updates c.unlisted from v. It returns, by topic, the nsqds for which both the nsqd and
 // its nsqlookupds have confirmed after ListingGrace that the topic is not listed.
-func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
-	before := j.unlisted
-	j.unlisted = make(map[topicOnNSQD]time.Time)
+func (c *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
+	before := c.unlisted
+	c.unlisted = make(map[topicOnNSQD]time.Time)
 	confirmed = make(map[string][]string)
 
-	c, _ := v.Cluster()
-	if c != nil && (c.Leader == "" || c.FailureTolerance < 0) {
+	status, _ := v.Cluster()
+	if status != nil && (status.Leader == "" || status.FailureTolerance < 0) {
 		return nil, false // a member may lack the registrations of the others
 	}
 
 	for _, n := range v.Nodes {
-		if n.State != clusterinfo.Up || n.Stats == nil || clusterinfo.Orphaned(c, n) {
+		if n.State != clusterinfo.Up || n.Stats == nil || clusterinfo.Orphaned(status, n) {
 			continue
 		}
 		observed, known := observedAt(v, n)
@@ -98,7 +98,7 @@ func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]s
 			if !ok {
 				since = v.At
 			}
-			j.unlisted[key] = since
+			c.unlisted[key] = since
 			if observed.Sub(since) >= ListingGrace {
 				confirmed[t.Name] = append(confirmed[t.Name], n.Address)
 			} else {

@@ -54,7 +54,7 @@ type claims struct {
 }
 
 func newClaims(before map[string]addresses) *claims {
-	c := &claims{kept: make(map[string]bool), until: time.Now().Add(patience)}
+	c := &claims{kept: make(map[string]bool), until: time.Now().Add(releaseTimeout)}
 	for _, a := range before {
 		c.kept[a.TCP], c.kept[a.HTTP], c.kept[a.Raft] = true, true, true
 	}
@@ -97,8 +97,8 @@ func (c *claims) release() {
 	c.held = nil
 }
 
-// patience is how long to wait for an exiting process to release an address.
-const patience = time.Second
+// releaseTimeout is how long to wait for an exiting process to release an address.
+const releaseTimeout = time.Second
 
 // listen calls net.Listen, retrying until the deadline. An exiting process may still hold the
 // address. So may a newly forked child, which keeps its parent's closed sockets open until it

@@ -67,7 +67,7 @@ func newClientProxy(name, addr, target string, n *network) *proxy {
 
 // listen starts accepting connections.
 func (p *proxy) listen() error {
-	ln, err := listen(p.addr, time.Now().Add(patience))
+	ln, err := listen(p.addr, time.Now().Add(releaseTimeout))
 	if err != nil {
 		return err
 	}

@@ -138,10 +138,10 @@ func (l Lookup) Lists(want ...string) error {
 }
 
 // Lookup decodes a response of /lookup. It does not check the status.
-func (a Response) Lookup() (Lookup, error) {
+func (r Response) Lookup() (Lookup, error) {
 	var l Lookup
-	if err := json.Unmarshal(a.Body, &l); err != nil {
-		return l, fmt.Errorf("%w in %q", err, a.Body)
+	if err := json.Unmarshal(r.Body, &l); err != nil {
+		return l, fmt.Errorf("%w in %q", err, r.Body)
 	}
 	return l, nil
 }
@@ -173,16 +173,16 @@ func Listed(addrs []string, topic string, want ...string) func() error {
 
 // Names decodes a response of /topics or /channels and returns the sorted names. A status other
 // than 200 is an error.
-func (a Response) Names() ([]string, error) {
-	if a.Status != http.StatusOK {
-		return nil, fmt.Errorf("status %d: %s", a.Status, a.Body)
+func (r Response) Names() ([]string, error) {
+	if r.Status != http.StatusOK {
+		return nil, fmt.Errorf("status %d: %s", r.Status, r.Body)
 	}
 	var v struct {
 		Topics   []string `json:"topics"`
 		Channels []string `json:"channels"`
 	}
-	if err := json.Unmarshal(a.Body, &v); err != nil {
-		return nil, fmt.Errorf("%w in %q", err, a.Body)
+	if err := json.Unmarshal(r.Body, &v); err != nil {
+		return nil, fmt.Errorf("%w in %q", err, r.Body)
 	}
 	all := append(v.Topics, v.Channels...)
 	slices.Sort(all)

@@ -14,7 +14,7 @@ type Link struct {
 }
 
 // Cut stops the forwarding on all current and future connections. It must be called at most once.
-func (c *Link) Cut() { close(c.isCut) }
+func (l *Link) Cut() { close(l.isCut) }
 
 // StartLink starts a proxy to the given address. It runs until the test ends.
 func StartLink(t testing.TB, to string) *Link {
@@ -50,10 +50,10 @@ func StartLinkAt(t testing.TB, from, to string) *Link {
 }
 
 // carry serves one connection until done.
-func (c *Link) carry(near net.Conn, to string, done <-chan struct{}) {
+func (l *Link) carry(near net.Conn, to string, done <-chan struct{}) {
 	defer near.Close()
 	select {
-	case <-c.isCut:
+	case <-l.isCut:
 		<-done
 		return
 	default:
@@ -68,7 +68,7 @@ func (c *Link) carry(near net.Conn, to string, done <-chan struct{}) {
 		for {
 			n, err := from.Read(buf)
 			select {
-			case <-c.isCut:
+			case <-l.isCut:
 				return
 			default:
 			}

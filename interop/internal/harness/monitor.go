@@ -46,20 +46,20 @@ func StartMonitor(t testing.TB, nodes []*Node, target string, mayBeDown bool, ch
 	return w
 }
 
-func (w *Monitor) poll(id, addr, target string, mayBeDown bool, check func(Response) error) {
+func (m *Monitor) poll(id, addr, target string, mayBeDown bool, check func(Response) error) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case <-w.quit:
+		case <-m.quit:
 			return
 		case <-tick.C:
 		}
 		begun := time.Now()
 		a, err := Request("GET", addr, target, "")
-		w.mu.Lock()
-		w.requests[id]++
-		w.mu.Unlock()
+		m.mu.Lock()
+		m.requests[id]++
+		m.mu.Unlock()
 		if mayBeDown && errors.Is(err, syscall.ECONNREFUSED) {
 			continue
 		}
@@ -71,30 +71,30 @@ func (w *Monitor) poll(id, addr, target string, mayBeDown bool, check func(Respo
 		if err == nil && took > maxLatency {
 			err = errors.New("the response is too slow")
 		}
-		w.mu.Lock()
-		w.checked[id]++
-		w.slowest = max(w.slowest, took)
+		m.mu.Lock()
+		m.checked[id]++
+		m.slowest = max(m.slowest, took)
 		if err != nil {
-			w.wrong = append(w.wrong, fmt.Sprintf("%s %s %s after %v: %v",
+			m.wrong = append(m.wrong, fmt.Sprintf("%s %s %s after %v: %v",
 				begun.Format("15:04:05.000000"), id, target, took.Round(time.Microsecond), err))
 		}
-		w.mu.Unlock()
+		m.mu.Unlock()
 	}
 }
 
-func (w *Monitor) end() {
-	w.once.Do(func() { close(w.quit) })
-	w.wg.Wait()
+func (m *Monitor) end() {
+	m.once.Do(func() { close(m.quit) })
+	m.wg.Wait()
 }
 
 // Await waits until the monitor has checked count responses from each of nodes.
-func (w *Monitor) Await(nodes []*Node, count int) {
-	w.t.Helper()
-	Eventually(w.t, ReadyTimeout, "the monitor has enough responses", func() error {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+func (m *Monitor) Await(nodes []*Node, count int) {
+	m.t.Helper()
+	Eventually(m.t, ReadyTimeout, "the monitor has enough responses", func() error {
+		m.mu.Lock()
+		defer m.mu.Unlock()
 		for _, n := range nodes {
-			if got := w.checked[n.ID]; got < count {
+			if got := m.checked[n.ID]; got < count {
 				return fmt.Errorf("%s: checked %d responses, want %d", n.ID, got, count)
 			}
 		}
@@ -104,22 +104,22 @@ func (w *Monitor) Await(nodes []*Node, count int) {
 
 // Stop stops the monitor. It fails the test if a response was wrong, or if fewer than atLeast
 // responses from a node were checked.
-func (w *Monitor) Stop(atLeast int) {
-	w.t.Helper()
-	w.end()
-	for id, requests := range w.requests {
-		if got := w.checked[id]; got < atLeast {
-			w.t.Errorf("%s: checked %d responses to %d requests, want at least %d", id, got, requests, atLeast)
+func (m *Monitor) Stop(atLeast int) {
+	m.t.Helper()
+	m.end()
+	for id, requests := range m.requests {
+		if got := m.checked[id]; got < atLeast {
+			m.t.Errorf("%s: checked %d responses to %d requests, want at least %d", id, got, requests, atLeast)
 		}
 	}
-	for i, s := range w.wrong {
+	for i, s := range m.wrong {
 		if i == MaxWrong {
-			w.t.Errorf("and %d more wrong responses", len(w.wrong)-MaxWrong)
+			m.t.Errorf("and %d more wrong responses", len(m.wrong)-MaxWrong)
 			break
 		}
-		w.t.Error(s)
+		m.t.Error(s)
 	}
-	w.t.Logf("responses: %v, wrong: %d, slowest: %v", w.checked, len(w.wrong), w.slowest.Round(time.Microsecond))
+	m.t.Logf("responses: %v, wrong: %d, slowest: %v", m.checked, len(m.wrong), m.slowest.Round(time.Microsecond))
 }
 
 // AlwaysLists returns a check for StartMonitor that requires a /lookup response with status 200 and

@@ -48,10 +48,10 @@ func EachAdminFixture(t *testing.T, test func(t *testing.T, start func(testing.T
 
 // StartAdmin starts an nsqadmin for the fixture's nsqlookupds and returns its HTTP address. which is
 // "stock" or "ours".
-func (s *AdminFixture) StartAdmin(t testing.TB, which string, flags ...string) string {
+func (f *AdminFixture) StartAdmin(t testing.TB, which string, flags ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)
-	args := append([]string{"--http-address=" + addr}, RepeatFlag("--lookupd-http-address", s.Lookupds)...)
+	args := append([]string{"--http-address=" + addr}, RepeatFlag("--lookupd-http-address", f.Lookupds)...)
 	p := NewProcess(t, "nsqadmin-"+which, UtilityBin(which, "nsqadmin"), append(args, flags...)...)
 	p.MustStart()
 	AwaitPing(t, p, addr)
@@ -61,20 +61,20 @@ func (s *AdminFixture) StartAdmin(t testing.TB, which string, flags ...string) s
 // Fill creates topics, channels and messages for nsqadmin to display, and waits until they are
 // registered. It also connects a consumer to orders/archive on A, which keeps one message in flight
 // until the test ends.
-func (s *AdminFixture) Fill(t testing.TB) {
+func (f *AdminFixture) Fill(t testing.TB) {
 	t.Helper()
-	for _, d := range []*NSQD{s.A, s.B} {
+	for _, d := range []*NSQD{f.A, f.B} {
 		d.CreateTopic("orders")
 		d.CreateChannel("orders", "archive")
 		d.CreateChannel("orders", "mail")
 	}
 	for i := range 5 {
-		s.A.Publish("orders", fmt.Sprint("order ", i))
+		f.A.Publish("orders", fmt.Sprint("order ", i))
 	}
-	s.B.Publish("orders", "one more")
-	s.B.Publish("alone", "here only")
-	MustSend(t, "POST", s.A.HTTP, "/channel/pause?topic=orders&channel=mail", "")
-	for _, l := range s.Lookupds[:1] {
+	f.B.Publish("orders", "one more")
+	f.B.Publish("alone", "here only")
+	MustSend(t, "POST", f.A.HTTP, "/channel/pause?topic=orders&channel=mail", "")
+	for _, l := range f.Lookupds[:1] {
 		MustSend(t, "POST", l, "/topic/create?topic=planned", "")
 		MustSend(t, "POST", l, "/channel/create?topic=planned&channel=later", "")
 	}
@@ -95,17 +95,17 @@ func (s *AdminFixture) Fill(t testing.TB) {
 		<-end // keeps the message in flight until the test ends
 		return nil
 	}))
-	if err := consumer.ConnectToNSQD(s.A.TCP); err != nil {
+	if err := consumer.ConnectToNSQD(f.A.TCP); err != nil {
 		t.Fatal(err)
 	}
 	Eventually(t, PropagationTimeout, "registrations", func() error {
-		if err := Listed(s.Lookupds, "orders", s.A.HTTP, s.B.HTTP)(); err != nil {
+		if err := Listed(f.Lookupds, "orders", f.A.HTTP, f.B.HTTP)(); err != nil {
 			return err
 		}
-		return Named(s.Lookupds, "/topics", "alone", "orders", "planned")()
+		return Named(f.Lookupds, "/topics", "alone", "orders", "planned")()
 	})
 	Eventually(t, PropagationTimeout, "a message in flight", func() error {
-		a, err := Request("GET", s.A.HTTP, "/stats?format=json&topic=orders&channel=archive", "")
+		a, err := Request("GET", f.A.HTTP, "/stats?format=json&topic=orders&channel=archive", "")
 		if err == nil && !strings.Contains(string(a.Body), `"in_flight_count":1`) {
 			err = fmt.Errorf("stats: %s", a.Body)
 		}
@@ -115,21 +115,21 @@ func (s *AdminFixture) Fill(t testing.TB) {
 
 // state returns, as text, the state that an nsqadmin action can change: the topics and channels of
 // the first nsqlookupd, and those of both nsqds with their depths and pause flags.
-func (s *AdminFixture) state(t testing.TB) string {
+func (f *AdminFixture) state(t testing.TB) string {
 	t.Helper()
 	var text strings.Builder
-	topics, err := Names(s.Lookupds[0], "/topics")
+	topics, err := Names(f.Lookupds[0], "/topics")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, topic := range topics {
-		channels, err := Names(s.Lookupds[0], "/channels?topic="+topic)
+		channels, err := Names(f.Lookupds[0], "/channels?topic="+topic)
 		if err != nil {
 			t.Fatal(err)
 		}
 		fmt.Fprintf(&text, "registered %s %v\n", topic, channels)
 	}
-	for i, d := range []*NSQD{s.A, s.B} {
+	for i, d := range []*NSQD{f.A, f.B} {
 		var stats struct {
 			Topics []struct {
 				Name     string `json:"topic_name"`
@@ -152,11 +152,11 @@ func (s *AdminFixture) state(t testing.TB) string {
 
 // Settled returns a description of the fixture's topics and channels once it has been unchanged for
 // five polls, 20 ms apart. The wait is needed because nsqd registers a change after responding.
-func (s *AdminFixture) Settled(t testing.TB) string {
+func (f *AdminFixture) Settled(t testing.TB) string {
 	t.Helper()
-	for state, same := s.state(t), 0; ; {
+	for state, same := f.state(t), 0; ; {
 		time.Sleep(20 * time.Millisecond)
-		if now := s.state(t); now != state {
+		if now := f.state(t); now != state {
 			state, same = now, 0
 		} else {
 			same++

@@ -41,7 +41,7 @@ func actionResponse(outcome backend.Outcome, err error) (any, error) {
 	return actionResponseJSON{backend.WarningOf(append(failed, outcome.Caveats...)), backend.EventResults(results)}, nil
 }
 
-func (h *API) postTopics(r *http.Request) (any, error) {
+func (a *API) postTopics(r *http.Request) (any, error) {
 	var body struct {
 		Topic   string   `json:"topic"`
 		Channel string   `json:"channel"`
@@ -50,16 +50,16 @@ func (h *API) postTopics(r *http.Request) (any, error) {
 	if err := readJSON(r, &body); err != nil {
 		return nil, err
 	}
-	a := backend.Action{Name: "create_topic", Topic: body.Topic, Channel: body.Channel, Nodes: body.Nodes}
+	action := backend.Action{Name: "create_topic", Topic: body.Topic, Channel: body.Channel, Nodes: body.Nodes}
 	if body.Channel != "" {
-		a.Name = "create_channel"
+		action.Name = "create_channel"
 	}
-	return actionResponse(h.backend.Execute(r, a))
+	return actionResponse(a.backend.Execute(r, action))
 }
 
 // postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
 // publishes to a topic.
-func (h *API) postTopic(r *http.Request) (any, error) {
+func (a *API) postTopic(r *http.Request) (any, error) {
 	var body struct {
 		Action string   `json:"action"`
 		Nodes  []string `json:"nodes"` // nsqraft extension: only on these nsqds
@@ -69,48 +69,48 @@ func (h *API) postTopic(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	a := backend.Action{Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel"), Nodes: body.Nodes}
+	action := backend.Action{Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel"), Nodes: body.Nodes}
 	switch body.Action {
 	case "pause", "unpause", "empty":
-		a.Name = body.Action + "_topic"
-		if a.Channel != "" {
-			a.Name = body.Action + "_channel"
+		action.Name = body.Action + "_topic"
+		if action.Channel != "" {
+			action.Name = body.Action + "_channel"
 		}
 	case "publish":
-		if a.Channel != "" {
+		if action.Channel != "" {
 			return nil, backend.ErrInvalidAction
 		}
-		body.publishJSON.applyTo(&a)
+		body.publishJSON.applyTo(&action)
 	default:
 		return nil, backend.ErrInvalidAction
 	}
 
-	return actionResponse(h.backend.Execute(r, a))
+	return actionResponse(a.backend.Execute(r, action))
 }
 
-func (h *API) deleteTopicOrChannel(r *http.Request) (any, error) {
-	a := backend.Action{Name: "delete_topic", Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel")}
-	if a.Channel != "" {
-		a.Name = "delete_channel"
+func (a *API) deleteTopicOrChannel(r *http.Request) (any, error) {
+	action := backend.Action{Name: "delete_topic", Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel")}
+	if action.Channel != "" {
+		action.Name = "delete_channel"
 	}
-	return actionResponse(h.backend.Execute(r, a))
+	return actionResponse(a.backend.Execute(r, action))
 }
 
 // deleteNode tombstones a topic on an nsqd.
-func (h *API) deleteNode(r *http.Request) (any, error) {
+func (a *API) deleteNode(r *http.Request) (any, error) {
 	var body struct {
 		Topic string `json:"topic"`
 	}
 	if readJSON(r, &body) != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 	}
-	a := backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}
-	return actionResponse(h.backend.Execute(r, a))
+	action := backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}
+	return actionResponse(a.backend.Execute(r, action))
 }
 
 // postCluster performs transfer_leadership, remove_member or snapshot on the member named by
 // "node".
-func (h *API) postCluster(r *http.Request) (any, error) {
+func (a *API) postCluster(r *http.Request) (any, error) {
 	var body struct {
 		Action string `json:"action"`
 		Node   string `json:"node"`
@@ -120,13 +120,13 @@ func (h *API) postCluster(r *http.Request) (any, error) {
 	}
 	switch body.Action {
 	case "transfer_leadership", "remove_member", "snapshot":
-		return actionResponse(h.backend.Execute(r, backend.Action{Name: body.Action, Node: body.Node}))
+		return actionResponse(a.backend.Execute(r, backend.Action{Name: body.Action, Node: body.Node}))
 	}
 	return nil, backend.ErrInvalidAction
 }
 
 // postNode drains an nsqd.
-func (h *API) postNode(r *http.Request) (any, error) {
+func (a *API) postNode(r *http.Request) (any, error) {
 	var body struct {
 		Action string `json:"action"`
 	}
@@ -136,5 +136,5 @@ func (h *API) postNode(r *http.Request) (any, error) {
 	if body.Action != "drain" {
 		return nil, backend.ErrInvalidAction
 	}
-	return actionResponse(h.backend.Execute(r, backend.Action{Name: "drain_nsqd", Node: chi.URLParam(r, "node")}))
+	return actionResponse(a.backend.Execute(r, backend.Action{Name: "drain_nsqd", Node: chi.URLParam(r, "node")}))
 }

@@ -45,14 +45,14 @@ func New(stopping context.Context, b *backend.Backend, c Config) *API {
 }
 
 // Routes adds all routes of the API to rt.
-func (h *API) Routes(rt *httpapi.Router) {
-	h.upstreamRoutes(rt)
-	h.extensionRoutes(rt)
-	h.graphite.routes(rt)
+func (a *API) Routes(rt *httpapi.Router) {
+	a.upstreamRoutes(rt)
+	a.extensionRoutes(rt)
+	a.graphite.routes(rt)
 }
 
 // OpenStreams returns the number of open event streams.
-func (h *API) OpenStreams() int { return len(h.streams.slots) }
+func (a *API) OpenStreams() int { return len(a.streams.slots) }
 
 // upstreamRoutes adds upstream nsqadmin's API. Fields, status codes and error texts match
 // upstream, with these differences:
@@ -67,20 +67,20 @@ func (h *API) OpenStreams() int { return len(h.streams.slots) }
 //     daemon confirmed it, but it may still take effect on a daemon that did not respond.
 //   - In percentiles across several nsqds, "value" is the maximum. Upstream's other fields
 //     keep their names and meanings.
-func (h *API) upstreamRoutes(rt *httpapi.Router) {
-	rt.V1("GET", h.base+"/api/topics", h.listTopics)
-	rt.V1("GET", h.base+"/api/topics/{topic}", h.showTopic)
-	rt.V1("GET", h.base+"/api/topics/{topic}/{channel}", h.showChannel)
-	rt.V1("GET", h.base+"/api/nodes", h.listNodes)
-	rt.V1("GET", h.base+"/api/nodes/{node}", h.showNode)
-	rt.V1("GET", h.base+"/api/counter", h.counter)
+func (a *API) upstreamRoutes(rt *httpapi.Router) {
+	rt.V1("GET", a.base+"/api/topics", a.listTopics)
+	rt.V1("GET", a.base+"/api/topics/{topic}", a.showTopic)
+	rt.V1("GET", a.base+"/api/topics/{topic}/{channel}", a.showChannel)
+	rt.V1("GET", a.base+"/api/nodes", a.listNodes)
+	rt.V1("GET", a.base+"/api/nodes/{node}", a.showNode)
+	rt.V1("GET", a.base+"/api/counter", a.counter)
 
-	rt.V1Body("POST", h.base+"/api/topics", h.postTopics)
-	rt.V1Body("POST", h.base+"/api/topics/{topic}", h.postTopic)
-	rt.V1Body("POST", h.base+"/api/topics/{topic}/{channel}", h.postTopic)
-	rt.V1("DELETE", h.base+"/api/topics/{topic}", h.deleteTopicOrChannel)
-	rt.V1("DELETE", h.base+"/api/topics/{topic}/{channel}", h.deleteTopicOrChannel)
-	rt.V1Body("DELETE", h.base+"/api/nodes/{node}", h.deleteNode)
+	rt.V1Body("POST", a.base+"/api/topics", a.postTopics)
+	rt.V1Body("POST", a.base+"/api/topics/{topic}", a.postTopic)
+	rt.V1Body("POST", a.base+"/api/topics/{topic}/{channel}", a.postTopic)
+	rt.V1("DELETE", a.base+"/api/topics/{topic}", a.deleteTopicOrChannel)
+	rt.V1("DELETE", a.base+"/api/topics/{topic}/{channel}", a.deleteTopicOrChannel)
+	rt.V1Body("DELETE", a.base+"/api/nodes/{node}", a.deleteNode)
 }
 
 // errInvalidBody is the error for JSON with the wrong structure. The error from package json

@@ -83,7 +83,7 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 
 	var viewed time.Time // time of the last View that was announced
 	var next <-chan time.Time
-	told := time.Now().Add(-viewEvery)
+	announced := time.Now().Add(-viewEvery)
 	for {
 		events, more := es.backend.Activity().After(seen)
 		for _, e := range events {
@@ -93,12 +93,12 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 
 		changed := es.backend.Changed()
 		if v, now := es.backend.View(), time.Now(); v.At.After(viewed) {
-			if wait := told.Add(viewEvery).Sub(now); wait <= 0 {
+			if wait := announced.Add(viewEvery).Sub(now); wait <= 0 {
 				stream.event("view", "", struct {
 					At time.Time `json:"at"`
 				}{v.At.UTC()})
 				viewed = v.At
-				told = now
+				announced = now
 				next = nil
 			} else {
 				changed = nil

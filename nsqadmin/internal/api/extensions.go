@@ -15,16 +15,16 @@ import (
 )
 
 // extensionRoutes adds nsqraft's extensions to the upstream API.
-func (h *API) extensionRoutes(rt *httpapi.Router) {
-	rt.V1("GET", h.base+"/api/overview", h.overview)
-	rt.V1("GET", h.base+"/api/cluster", h.cluster)
-	rt.V1Body("POST", h.base+"/api/cluster", h.postCluster)
-	rt.V1Body("POST", h.base+"/api/nodes/{node}", h.postNode)
-	rt.V1("GET", h.base+"/api/policies", h.listPolicies)
-	rt.V1("GET", h.base+"/api/activity", h.listActivity)
-	rt.V1("GET", h.base+"/api/history", h.showHistory)
-	rt.V1("GET", h.base+"/api/topics/{topic}/peek", h.showMessages)
-	rt.Handle("GET", h.base+"/api/events", h.streams)
+func (a *API) extensionRoutes(rt *httpapi.Router) {
+	rt.V1("GET", a.base+"/api/overview", a.overview)
+	rt.V1("GET", a.base+"/api/cluster", a.cluster)
+	rt.V1Body("POST", a.base+"/api/cluster", a.postCluster)
+	rt.V1Body("POST", a.base+"/api/nodes/{node}", a.postNode)
+	rt.V1("GET", a.base+"/api/policies", a.listPolicies)
+	rt.V1("GET", a.base+"/api/activity", a.listActivity)
+	rt.V1("GET", a.base+"/api/history", a.showHistory)
+	rt.V1("GET", a.base+"/api/topics/{topic}/peek", a.showMessages)
+	rt.Handle("GET", a.base+"/api/events", a.streams)
 }
 
 var (
@@ -51,13 +51,13 @@ func intParam(params url.Values, name string, low, high, otherwise int, invalid 
 }
 
 // overview responds with cluster-wide totals and the health verdict.
-func (h *API) overview(r *http.Request) (any, error) {
-	v, message, err := h.backend.Current(r)
+func (a *API) overview(r *http.Request) (any, error) {
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}
 
-	verdict := h.backend.Verdict(v)
+	verdict := a.backend.Verdict(v)
 	answer := struct {
 		At        time.Time                 `json:"at"`
 		Topics    int                       `json:"topics"`
@@ -77,8 +77,8 @@ func (h *API) overview(r *http.Request) (any, error) {
 	}{
 		At:        v.At,
 		Topics:    len(v.Topics),
-		Published: h.rate(series.Key{}, series.Published),
-		Finished:  h.rate(series.Key{}, series.Finished),
+		Published: a.rate(series.Key{}, series.Published),
+		Finished:  a.rate(series.Key{}, series.Finished),
 		Nodes:     make(map[clusterinfo.State]int),
 		Lookupds:  make(map[clusterinfo.State]int),
 		Verdict:   newVerdictJSON(verdict),
@@ -106,8 +106,8 @@ func (h *API) overview(r *http.Request) (any, error) {
 }
 
 // rate returns the newest value of a metric, nil if it is not known.
-func (h *API) rate(k series.Key, m series.Metric) *float64 {
-	value, ok := h.backend.Latest(k, m)
+func (a *API) rate(k series.Key, m series.Metric) *float64 {
+	value, ok := a.backend.Latest(k, m)
 	if !ok {
 		return nil
 	}
@@ -138,8 +138,8 @@ type leaderPeriodJSON struct {
 }
 
 // cluster responds with the state of the nsqlookupds and the leaders of the last hour.
-func (h *API) cluster(r *http.Request) (any, error) {
-	v, message, err := h.backend.Current(r)
+func (a *API) cluster(r *http.Request) (any, error) {
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (h *API) cluster(r *http.Request) (any, error) {
 		answer.Lookupds = append(answer.Lookupds, newLookupd(l))
 	}
 
-	for _, period := range h.backend.LeaderPeriods(time.Hour) {
+	for _, period := range a.backend.LeaderPeriods(time.Hour) {
 		row := leaderPeriodJSON{Node: period.Node, Term: period.Term, From: period.From}
 		if !period.To.IsZero() {
 			row.To = &period.To
@@ -169,8 +169,8 @@ func (h *API) cluster(r *http.Request) (any, error) {
 		answer.Reigns = append(answer.Reigns, row)
 	}
 
-	if a, b, _ := audit.DivergentMembers(v); a != "" {
-		answer.Differ = []string{a, b}
+	if one, other, _ := audit.DivergentMembers(v); one != "" {
+		answer.Differ = []string{one, other}
 	}
 
 	return answer, nil
@@ -199,7 +199,7 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 
 // listActivity responds with the newest events, newest first. Parameters: limit (100,
 // at most 1000), kind, topic, channel, node.
-func (h *API) listActivity(r *http.Request) (any, error) {
+func (a *API) listActivity(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func (h *API) listActivity(r *http.Request) (any, error) {
 		return nil, err
 	}
 	matches := func(name, value string) bool { return !params.Has(name) || params.Get(name) == value }
-	events := h.backend.Events(limit, func(e *audit.Event) bool {
+	events := a.backend.Events(limit, func(e *audit.Event) bool {
 		return matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
 	})
 	return struct {
@@ -219,7 +219,7 @@ func (h *API) listActivity(r *http.Request) (any, error) {
 
 // showHistory responds with points of one metric. Parameters: metric (depth, published,
 // finished, in_flight, requeued, timed_out), topic, channel, span (10m; at most 24h).
-func (h *API) showHistory(r *http.Request) (any, error) {
+func (a *API) showHistory(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -244,7 +244,7 @@ func (h *API) showHistory(r *http.Request) (any, error) {
 		Points []pointJSON `json:"points"`
 	}{[]pointJSON{}}
 	key := series.Key{Topic: params.Get("topic"), Channel: params.Get("channel")}
-	for _, p := range h.backend.Series(key, series.Metric(m), span) {
+	for _, p := range a.backend.Series(key, series.Metric(m), span) {
 		row := pointJSON{At: p.At.UTC()}
 		if p.Value == p.Value { // not NaN, which JSON does not have
 			row.Value = &p.Value

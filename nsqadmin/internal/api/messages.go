@@ -40,16 +40,16 @@ const maxDefer = 365 * 24 * time.Hour
 //
 // If n is absent and the topic has a channel named "peek", it shows that channel instead, as
 // upstream nsqadmin does.
-func (h *API) showMessages(r *http.Request) (any, error) {
+func (a *API) showMessages(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
 	}
 
 	topic := chi.URLParam(r, "topic")
-	if t := h.backend.FirstView(r.Context()).Topic(topic); !params.Has("n") && t != nil && t.Channel("peek") != nil {
+	if t := a.backend.FirstView(r.Context()).Topic(topic); !params.Has("n") && t != nil && t.Channel("peek") != nil {
 		chi.RouteContext(r.Context()).URLParams.Add("channel", "peek")
-		return h.showChannel(r)
+		return a.showChannel(r)
 	}
 
 	n, err := intParam(params, "n", 1, backend.MaxPeeked, 10, backend.ErrInvalidCount)
@@ -63,7 +63,7 @@ func (h *API) showMessages(r *http.Request) (any, error) {
 		}
 	}
 
-	messages, left, err := h.backend.PeekWithWarnings(r, topic, n, wait)
+	messages, left, err := a.backend.PeekWithWarnings(r, topic, n, wait)
 	if err != nil {
 		return nil, err
 	}

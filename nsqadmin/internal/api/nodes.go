@@ -59,8 +59,8 @@ func markOutOfDate(nodes []*nodeJSON) {
 }
 
 // listNodes responds with the nsqds, except those that no nsqlookupd lists any more.
-func (h *API) listNodes(r *http.Request) (any, error) {
-	v, message, err := h.backend.Current(r)
+func (a *API) listNodes(r *http.Request) (any, error) {
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}
@@ -68,19 +68,19 @@ func (h *API) listNodes(r *http.Request) (any, error) {
 	nodes := []*nodeJSON{}
 	for _, n := range v.Nodes {
 		if n.GoneSince.IsZero() {
-			nodes = append(nodes, h.newNode(n))
+			nodes = append(nodes, a.newNode(n))
 		}
 	}
 
 	markOutOfDate(nodes)
-	slices.SortStableFunc(nodes, func(a, b *nodeJSON) int { return strings.Compare(a.Hostname, b.Hostname) })
+	slices.SortStableFunc(nodes, func(x, y *nodeJSON) int { return strings.Compare(x.Hostname, y.Hostname) })
 	return struct {
 		Nodes   []*nodeJSON `json:"nodes"`
 		Message string      `json:"message"`
 	}{nodes, message}, nil
 }
 
-func (h *API) newNode(n *clusterinfo.Node) *nodeJSON {
+func (a *API) newNode(n *clusterinfo.Node) *nodeJSON {
 	row := &nodeJSON{
 		RemoteAddresses:  append([]string{}, n.RemoteAddresses...),
 		Hostname:         n.Hostname,
@@ -105,7 +105,7 @@ func (h *API) newNode(n *clusterinfo.Node) *nodeJSON {
 	if len(n.RemoteAddresses) > 0 {
 		_, row.RemoteAddress, _ = strings.Cut(n.RemoteAddresses[0], "/")
 	}
-	if f, ok := h.backend.NodeRates(n.Address); ok {
+	if f, ok := a.backend.NodeRates(n.Address); ok {
 		row.Published, row.Finished = &f.Published, &f.Finished
 	}
 	if n.Err != nil {
@@ -115,9 +115,9 @@ func (h *API) newNode(n *clusterinfo.Node) *nodeJSON {
 }
 
 // showNode responds with all topics, channels and clients of an nsqd.
-func (h *API) showNode(r *http.Request) (any, error) {
+func (a *API) showNode(r *http.Request) (any, error) {
 	name := chi.URLParam(r, "node")
-	v, message, err := h.backend.Current(r)
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (h *API) showNode(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	stats, missing := h.nodeStats(r.Context(), n)
+	stats, missing := a.nodeStats(r.Context(), n)
 	answer := struct {
 		Node          string       `json:"node"`
 		Topics        []*topicJSON `json:"topics"`
@@ -137,7 +137,7 @@ func (h *API) showNode(r *http.Request) (any, error) {
 		TotalClients  int64        `json:"total_clients"`
 		Message       string       `json:"message"`
 		Info          *nodeJSON    `json:"info"` // nsqraft extension
-	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: h.newNode(n)}
+	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: a.newNode(n)}
 
 	if stats != nil {
 		for _, t := range stats.Topics {
@@ -154,8 +154,8 @@ func (h *API) showNode(r *http.Request) (any, error) {
 
 // nodeStats returns the statistics of n, including its clients if it responds in time.
 // Otherwise it returns the last polled statistics, and n's address as missing.
-func (h *API) nodeStats(ctx context.Context, n *clusterinfo.Node) (*clusterinfo.NodeStats, []string) {
-	lists, missing := h.backend.Clients(ctx, "", "", n.Address)
+func (a *API) nodeStats(ctx context.Context, n *clusterinfo.Node) (*clusterinfo.NodeStats, []string) {
+	lists, missing := a.backend.Clients(ctx, "", "", n.Address)
 	if stats := lists[n.Address]; stats != nil {
 		return stats, nil
 	}

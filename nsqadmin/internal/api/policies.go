@@ -18,8 +18,8 @@ type policiesJSON struct {
 
 // listPolicies handles GET /api/policies. The status is 404 if the nsqlookupds do not support policies,
 // and 502 if none responds.
-func (h *API) listPolicies(r *http.Request) (any, error) {
-	v, message, err := h.backend.Current(r)
+func (a *API) listPolicies(r *http.Request) (any, error) {
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}

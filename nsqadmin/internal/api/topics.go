@@ -133,18 +133,18 @@ func statsAt(n *clusterinfo.Node) *time.Time {
 	return &n.StatsAt
 }
 
-func (h *API) listTopics(r *http.Request) (any, error) {
+func (a *API) listTopics(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
 	}
-	v, message, err := h.backend.Current(r)
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}
 
 	if params.Get("detail") == "1" || params.Get("detail") == "true" {
-		return h.detailedTopics(v, message, params)
+		return a.detailedTopics(v, message, params)
 	}
 
 	if params.Get("inactive") == "true" {
@@ -200,8 +200,8 @@ var errNotPolled = errors.New("no response yet")
 
 // statisticsOf is Backend.ViewWith, with requireStatistics for the topic's nsqds. That error precedes
 // a 404, because an nsqd that was never read may have the channel.
-func (h *API) statisticsOf(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
-	v, message, err := h.backend.ViewWith(r, topic, channel)
+func (a *API) statisticsOf(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
+	v, message, err := a.backend.ViewWith(r, topic, channel)
 	if v == nil {
 		return nil, "", err
 	}
@@ -214,8 +214,8 @@ func (h *API) statisticsOf(r *http.Request, topic, channel string) (*clusterinfo
 	return v, message, cmp.Or(requireStatistics(nodes), err)
 }
 
-func (h *API) showTopic(r *http.Request) (any, error) {
-	v, message, err := h.statisticsOf(r, chi.URLParam(r, "topic"), "")
+func (a *API) showTopic(r *http.Request) (any, error) {
+	v, message, err := a.statisticsOf(r, chi.URLParam(r, "topic"), "")
 	if err != nil {
 		return nil, err
 	}
@@ -342,15 +342,15 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 	return on
 }
 
-func (h *API) showChannel(r *http.Request) (any, error) {
+func (a *API) showChannel(r *http.Request) (any, error) {
 	topic, channel := chi.URLParam(r, "topic"), chi.URLParam(r, "channel")
-	v, message, err := h.statisticsOf(r, topic, channel)
+	v, message, err := a.statisticsOf(r, topic, channel)
 	if err != nil {
 		return nil, err
 	}
 
 	c := v.Topic(topic).Channel(channel)
-	lists, missing := h.backend.Clients(r.Context(), topic, channel, "")
+	lists, missing := a.backend.Clients(r.Context(), topic, channel, "")
 	all := newChannel(c)
 	all.Nodes = []*channelJSON{}
 	for _, on := range c.Nodes {
@@ -364,7 +364,7 @@ func (h *API) showChannel(r *http.Request) (any, error) {
 		all.Clients = append(all.Clients, row.Clients...)
 	}
 
-	slices.SortStableFunc(all.Clients, func(a, b *clientJSON) int { return strings.Compare(a.Hostname, b.Hostname) })
+	slices.SortStableFunc(all.Clients, func(x, y *clientJSON) int { return strings.Compare(x.Hostname, y.Hostname) })
 	return struct {
 		*channelJSON
 		Message string `json:"message"`
@@ -401,8 +401,8 @@ func withMissing(message string, nodes []string) string {
 	return message + "; " + text
 }
 
-func (h *API) counter(r *http.Request) (any, error) {
-	v, message, err := h.backend.Current(r)
+func (a *API) counter(r *http.Request) (any, error) {
+	v, message, err := a.backend.Current(r)
 	if err != nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ const (
 //	cursor  from the previous response
 //
 // When paging in the order of a changing value, a topic may appear twice or not at all.
-func (h *API) detailedTopics(v *clusterinfo.View, message string, params url.Values) (any, error) {
+func (a *API) detailedTopics(v *clusterinfo.View, message string, params url.Values) (any, error) {
 	matches, err := nameMatcher(params.Get("q"))
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (h *API) detailedTopics(v *clusterinfo.View, message string, params url.Val
 			topics = append(topics, t)
 		}
 	}
-	if err := h.sortTopics(topics, params.Get("sort")); err != nil {
+	if err := a.sortTopics(topics, params.Get("sort")); err != nil {
 		return nil, err
 	}
 
@@ -115,7 +115,7 @@ func (h *API) detailedTopics(v *clusterinfo.View, message string, params url.Val
 	from = min(from, len(topics))
 	to := min(from+limit, len(topics))
 	for _, t := range topics[from:to] {
-		answer.Topics = append(answer.Topics, h.topicDetail(t))
+		answer.Topics = append(answer.Topics, a.topicDetail(t))
 	}
 	if to < len(topics) {
 		answer.Cursor = strconv.Itoa(to)
@@ -142,7 +142,7 @@ func nameMatcher(q string) (func(string) bool, error) {
 
 // sortTopics sorts topics according to the sort parameter by. topics must be sorted by name,
 // and ties keep that order.
-func (h *API) sortTopics(topics []*clusterinfo.Topic, by string) error {
+func (a *API) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	by, turned := strings.CutPrefix(by, "-")
 	if by == "" || by == "name" {
 		if turned {
@@ -156,18 +156,18 @@ func (h *API) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	}
 	values := make(map[*clusterinfo.Topic]float64, len(topics))
 	for _, t := range topics {
-		values[t] = value(h.backend, t)
+		values[t] = value(a.backend, t)
 	}
-	slices.SortStableFunc(topics, func(a, b *clusterinfo.Topic) int {
+	slices.SortStableFunc(topics, func(x, y *clusterinfo.Topic) int {
 		if turned {
-			return cmp.Compare(values[a], values[b])
+			return cmp.Compare(values[x], values[y])
 		}
-		return cmp.Compare(values[b], values[a])
+		return cmp.Compare(values[y], values[x])
 	})
 	return nil
 }
 
-func (h *API) topicDetail(t *clusterinfo.Topic) *topicDetail {
+func (a *API) topicDetail(t *clusterinfo.Topic) *topicDetail {
 	return &topicDetail{
 		TopicName:  t.Name,
 		Depth:      t.Depth,
@@ -184,7 +184,7 @@ func (h *API) topicDetail(t *clusterinfo.Topic) *topicDetail {
 		Paused:     t.Paused,
 		PausedOn:   t.PausedOn,
 		Inactive:   t.Inactive(),
-		Published:  h.rate(series.Key{Topic: t.Name}, series.Published),
-		Finished:   h.rate(series.Key{Topic: t.Name}, series.Finished),
+		Published:  a.rate(series.Key{Topic: t.Name}, series.Published),
+		Finished:   a.rate(series.Key{Topic: t.Name}, series.Finished),
 	}
 }

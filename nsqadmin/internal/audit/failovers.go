@@ -10,7 +10,7 @@ import (
 
 // observeFailovers records each failover that the registry reports. The key is the same in every
 // nsqadmin, so the log has the event once.
-func (w *Observer) observeFailovers(v *clusterinfo.View) {
+func (o *Observer) observeFailovers(v *clusterinfo.View) {
 	c, _ := v.Cluster()
 	if c == nil {
 		return
@@ -20,13 +20,13 @@ func (w *Observer) observeFailovers(v *clusterinfo.View) {
 			continue
 		}
 		key := fmt.Sprintf("failover %s %d", f.ID, f.Since.Unix())
-		if len(w.activity.Newest(1, func(e *Event) bool { return e.key == key })) > 0 {
+		if len(o.activity.Newest(1, func(e *Event) bool { return e.key == key })) > 0 {
 			continue
 		}
 		text := fmt.Sprintf("nsqd %s took over the messages of nsqd %s", f.Keeper, f.NSQD)
 		if f.Imported {
 			text += fmt.Sprintf(" (%s, completeness: %s)", format.Count(f.Messages, "message"), f.Completeness)
 		}
-		w.activity.Add(&Event{Event: cluster.Event{At: f.Since, Kind: "nsqd", Node: f.NSQD, Text: text}, key: key})
+		o.activity.Add(&Event{Event: cluster.Event{At: f.Since, Kind: "nsqd", Node: f.NSQD, Text: text}, key: key})
 	}
 }

@@ -38,13 +38,13 @@ const (
 
 // merge adds journal entries to the Log. Entries may arrive in any order and more than
 // once. The journal's version of an event replaces a local event with the same key.
-func (a *Log) merge(entries []clusterinfo.JournalEntry) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (l *Log) merge(entries []clusterinfo.JournalEntry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
 	for _, entry := range entries {
 		key, _, _ := strings.Cut(entry.ID, cluster.Renewed)
-		known := a.byKey[key]
+		known := l.byKey[key]
 		if known != nil && known.stored {
 			continue
 		}
@@ -59,35 +59,35 @@ func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 		switch {
 		case known != nil:
 			e.seq = known.seq
-			a.events = slices.DeleteFunc(a.events, func(other *Event) bool { return other == known })
-		case e.ID < a.firstID:
+			l.events = slices.DeleteFunc(l.events, func(other *Event) bool { return other == known })
+		case e.ID < l.firstID:
 			e.seq = e.ID // it predates this process, so streams do not announce it
 		default:
-			e.seq = a.next
-			a.next++
+			e.seq = l.next
+			l.next++
 		}
-		a.insert(e)
+		l.insert(e)
 	}
 
-	a.signal()
+	l.signal()
 }
 
 // nextUnwritten returns the oldest unwritten event, or nil, and a channel that is closed when the
 // next event is added.
-func (a *Log) nextUnwritten() (*Event, <-chan struct{}) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	if len(a.unwritten) == 0 {
-		return nil, a.changed
+func (l *Log) nextUnwritten() (*Event, <-chan struct{}) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if len(l.unwritten) == 0 {
+		return nil, l.changed
 	}
-	return a.unwritten[0], a.changed
+	return l.unwritten[0], l.changed
 }
 
 // markWritten removes e from the unwritten events.
-func (a *Log) markWritten(e *Event) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.unwritten = slices.DeleteFunc(a.unwritten, func(other *Event) bool { return other == e })
+func (l *Log) markWritten(e *Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unwritten = slices.DeleteFunc(l.unwritten, func(other *Event) bool { return other == e })
 }
 
 // entry encodes e for the journal. It omits results that exceed maxEntry, successful ones

@@ -48,59 +48,59 @@ func NewLog(now time.Time) *Log {
 }
 
 // Add takes ownership of e and assigns its ID. It drops an event whose key is already known.
-func (a *Log) Add(e *Event) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (l *Log) Add(e *Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if e.key == "" {
 		e.key = rand.Text()
 	}
-	if a.byKey[e.key] != nil {
+	if l.byKey[e.key] != nil {
 		return
 	}
 	// Keep IDs in step with the clock, so that all nsqadmins order events in the same way.
-	a.next = uint64(max(int64(a.next), e.At.UnixMilli()))
-	e.ID, e.seq = a.next, a.next
-	a.next++
-	a.insert(e)
-	a.unwritten = append(a.unwritten, e)
-	a.unwritten = a.unwritten[max(0, len(a.unwritten)-MaxEvents):]
-	a.signal()
+	l.next = uint64(max(int64(l.next), e.At.UnixMilli()))
+	e.ID, e.seq = l.next, l.next
+	l.next++
+	l.insert(e)
+	l.unwritten = append(l.unwritten, e)
+	l.unwritten = l.unwritten[max(0, len(l.unwritten)-MaxEvents):]
+	l.signal()
 }
 
 // insert adds e in ID order. If the log is full, it drops the oldest event, which may be e. The
 // caller must hold mu.
-func (a *Log) insert(e *Event) {
-	i := len(a.events)
-	for i > 0 && a.events[i-1].ID > e.ID {
+func (l *Log) insert(e *Event) {
+	i := len(l.events)
+	for i > 0 && l.events[i-1].ID > e.ID {
 		i--
 	}
-	if len(a.events) == MaxEvents {
+	if len(l.events) == MaxEvents {
 		if i == 0 {
 			return
 		}
-		delete(a.byKey, a.events[0].key)
-		a.events = slices.Delete(a.events, 0, 1)
+		delete(l.byKey, l.events[0].key)
+		l.events = slices.Delete(l.events, 0, 1)
 		i--
 	}
-	a.events = slices.Insert(a.events, i, e)
-	a.byKey[e.key] = e
+	l.events = slices.Insert(l.events, i, e)
+	l.byKey[e.key] = e
 }
 
 // signal wakes the goroutines that wait for an event. The caller must hold mu.
-func (a *Log) signal() {
-	close(a.changed)
-	a.changed = make(chan struct{})
+func (l *Log) signal() {
+	close(l.changed)
+	l.changed = make(chan struct{})
 }
 
 // Newest returns up to limit events for which keep returns true, newest first. A nil keep
 // selects all events.
-func (a *Log) Newest(limit int, keep func(*Event) bool) []*Event {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
+func (l *Log) Newest(limit int, keep func(*Event) bool) []*Event {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
 	var list []*Event
-	for i := len(a.events) - 1; i >= 0 && len(list) < limit; i-- {
-		if keep == nil || keep(a.events[i]) {
-			list = append(list, a.events[i])
+	for i := len(l.events) - 1; i >= 0 && len(list) < limit; i-- {
+		if keep == nil || keep(l.events[i]) {
+			list = append(list, l.events[i])
 		}
 	}
 	return list
@@ -108,39 +108,39 @@ func (a *Log) Newest(limit int, keep func(*Event) bool) []*Event {
 
 // After returns the events that follow position, ordered by position, and a channel that is closed
 // when the next event is added.
-func (a *Log) After(position uint64) ([]*Event, <-chan struct{}) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	if position+1 >= a.next {
-		return nil, a.changed
+func (l *Log) After(position uint64) ([]*Event, <-chan struct{}) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if position+1 >= l.next {
+		return nil, l.changed
 	}
 	var list []*Event
-	for _, e := range a.events {
+	for _, e := range l.events {
 		if e.seq > position {
 			list = append(list, e)
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *Event) int { return cmp.Compare(a.seq, b.seq) })
-	return list, a.changed
+	return list, l.changed
 }
 
 // LastPosition returns the position of the newest event. If there is none, the result is lower
 // than the position of any future event.
-func (a *Log) LastPosition() uint64 {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return a.next - 1
+func (l *Log) LastPosition() uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.next - 1
 }
 
 // PositionOf returns the position of the event with the given ID. For an unknown ID, such as one
 // from another process, it returns a position that precedes all later events.
-func (a *Log) PositionOf(id uint64) uint64 {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	for _, e := range a.events {
+func (l *Log) PositionOf(id uint64) uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, e := range l.events {
 		if e.ID == id {
 			return e.seq
 		}
 	}
-	return min(id, a.next-1)
+	return min(id, l.next-1)
 }

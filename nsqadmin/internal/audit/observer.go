@@ -33,67 +33,67 @@ func NewObserver(a *Log) *Observer {
 
 // Observe records the changes in v, which was seen at now: daemons that appeared, failed or
 // recovered, and registries that differ. A daemon that is up in the first View causes no event.
-func (w *Observer) Observe(v *clusterinfo.View, now time.Time) {
+func (o *Observer) Observe(v *clusterinfo.View, now time.Time) {
 	for _, l := range v.Lookupds {
-		w.observeDaemon("nsqlookupd", w.lookupds, l.Address, l.State, l.Err, now)
+		o.observeDaemon("nsqlookupd", o.lookupds, l.Address, l.State, l.Err, now)
 	}
 	listed := make(map[string]bool, len(v.Nodes))
 	for _, n := range v.Nodes {
 		listed[n.Address] = true
-		w.observeDaemon("nsqd", w.nodes, n.Address, n.State, n.Err, now)
+		o.observeDaemon("nsqd", o.nodes, n.Address, n.State, n.Err, now)
 	}
-	for address := range w.nodes {
+	for address := range o.nodes {
 		if !listed[address] {
-			delete(w.nodes, address)
-			w.recordDaemonEvent(now, "nsqd", address, "gone",
+			delete(o.nodes, address)
+			o.recordDaemonEvent(now, "nsqd", address, "gone",
 				"nsqd "+address+" is unreachable and no longer registered with any nsqlookupd")
 		}
 	}
-	w.observeRegistries(v, now)
-	w.observeFailovers(v)
-	w.sawNSQDs = w.sawNSQDs || len(listed) > 0
+	o.observeRegistries(v, now)
+	o.observeFailovers(v)
+	o.sawNSQDs = o.sawNSQDs || len(listed) > 0
 }
 
 // observeDaemon records a change of a daemon's state. A single slow response causes no event.
-func (w *Observer) observeDaemon(
+func (o *Observer) observeDaemon(
 	kind string, states map[string]clusterinfo.State, address string, state clusterinfo.State, err error, now time.Time,
 ) {
 	was, known := states[address]
 	if state == clusterinfo.Unknown || state == clusterinfo.Suspect {
 		return
 	}
-	if !known && w.lastDaemonEvent(kind, address).hasType("down") {
+	if !known && o.lastDaemonEvent(kind, address).hasType("down") {
 		was = clusterinfo.Down // since before this process started
 	}
 	states[address] = state
 
 	switch {
-	case !known && kind == "nsqd" && w.sawNSQDs && state == clusterinfo.Up:
-		w.recordDaemonEvent(now, kind, address, "appeared", "nsqd "+address+" was discovered")
+	case !known && kind == "nsqd" && o.sawNSQDs && state == clusterinfo.Up:
+		o.recordDaemonEvent(now, kind, address, "appeared", "nsqd "+address+" was discovered")
 	case state == clusterinfo.Down && was != clusterinfo.Down:
 		text := kind + " " + address + " is unreachable"
 		if err != nil {
 			text += ": " + clusterinfo.Cause(err)
 		}
-		w.recordDaemonEvent(now, kind, address, "down", text)
+		o.recordDaemonEvent(now, kind, address, "down", text)
 	case was == clusterinfo.Down && state != clusterinfo.Down:
-		w.recordDaemonEvent(now, kind, address, "up", kind+" "+address+" is reachable again")
+		o.recordDaemonEvent(now, kind, address, "up", kind+" "+address+" is reachable again")
 	case known && state == clusterinfo.Draining && was != clusterinfo.Draining:
-		w.recordDaemonEvent(now, kind, address, "draining", kind+" "+address+" is draining and rejects publishes")
+		o.recordDaemonEvent(now, kind, address, "draining", kind+" "+address+" is draining and rejects publishes")
 	}
 }
 
 // observeRegistries records an event when the members' registries start to differ. It requires two
 // consecutive Views, because a hash and its index are not always read atomically.
-func (w *Observer) observeRegistries(v *clusterinfo.View, now time.Time) {
+func (o *Observer) observeRegistries(v *clusterinfo.View, now time.Time) {
 	a, b, index := DivergentMembers(v)
 	if a == "" {
-		w.differing = 0
+		o.differing = 0
 		return
 	}
-	w.differing++
-	if w.differing == 2 {
-		w.recordDaemonEvent(now, "registry", b, "differs", fmt.Sprintf("%s and %s hold different registries at index %d", a, b, index))
+	o.differing++
+	if o.differing == 2 {
+		o.recordDaemonEvent(now, "registry", b, "differs", fmt.Sprintf("%s and %s hold different registries at index %d", a, b, index))
 	}
 }
 
@@ -131,12 +131,12 @@ func DivergentMembers(v *clusterinfo.View) (a, b string, index uint64) {
 }
 
 // RecordLeader records a leader change. node is empty if there is no leader.
-func (w *Observer) RecordLeader(node string, term uint64, now time.Time) {
+func (o *Observer) RecordLeader(node string, term uint64, now time.Time) {
 	text := fmt.Sprintf("member %s is the leader in term %d", node, term)
 	if node == "" {
 		text = fmt.Sprintf("no leader (term %d): lookups are served, but changes cannot be committed", term)
 	}
-	w.activity.Add(&Event{
+	o.activity.Add(&Event{
 		Event: cluster.Event{At: now, Kind: "leader", Node: node, Text: text},
 		key:   fmt.Sprintf("leader %s %d", node, term),
 	})
@@ -145,18 +145,18 @@ func (w *Observer) RecordLeader(node string, term uint64, now time.Time) {
 // recordDaemonEvent records an event about a daemon, unless an nsqadmin has just recorded the
 // same one. what is a one-word type, and text is the message. If two nsqadmins record the event
 // simultaneously, they give it the same key.
-func (w *Observer) recordDaemonEvent(now time.Time, kind, node, what, text string) {
-	if last := w.lastDaemonEvent(kind, node); last.hasType(what) && now.Sub(last.At).Abs() < time.Minute {
+func (o *Observer) recordDaemonEvent(now time.Time, kind, node, what, text string) {
+	if last := o.lastDaemonEvent(kind, node); last.hasType(what) && now.Sub(last.At).Abs() < time.Minute {
 		return
 	}
 	key := fmt.Sprintf("%s %s %s %d ", kind, node, what, now.Unix()/60)
-	again := w.activity.Newest(MaxEvents, func(e *Event) bool { return strings.HasPrefix(e.key, key) })
-	w.activity.Add(&Event{Event: cluster.Event{At: now, Kind: kind, Node: node, Text: text}, key: key + strconv.Itoa(len(again))})
+	again := o.activity.Newest(MaxEvents, func(e *Event) bool { return strings.HasPrefix(e.key, key) })
+	o.activity.Add(&Event{Event: cluster.Event{At: now, Kind: kind, Node: node, Text: text}, key: key + strconv.Itoa(len(again))})
 }
 
 // lastDaemonEvent returns the newest event that recordDaemonEvent recorded about a daemon, or nil.
-func (w *Observer) lastDaemonEvent(kind, node string) *Event {
-	for _, e := range w.activity.Newest(1, func(e *Event) bool { return strings.HasPrefix(e.key, kind+" "+node+" ") }) {
+func (o *Observer) lastDaemonEvent(kind, node string) *Event {
+	for _, e := range o.activity.Newest(1, func(e *Event) bool { return strings.HasPrefix(e.key, kind+" "+node+" ") }) {
 		return e
 	}
 	return nil

@@ -19,13 +19,13 @@ const absenceDelay = 10 * time.Second
 // RecordProblems stores in the registry how many messages an unreachable nsqd holds, or how many
 // were missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
 // the number too.
-func (w *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, now time.Time) {
+func (o *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()
 	if c == nil {
 		c = new(clusterinfo.Cluster)
 	}
 	for _, p := range found {
-		if w.recorded[p.ID()].Equal(p.Since) {
+		if o.recorded[p.ID()].Equal(p.Since) {
 			continue
 		}
 		var e *Event
@@ -36,8 +36,8 @@ func (w *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, n
 			e = absenceEvent(&p, v.Node(p.NSQD), c, now)
 		}
 		if e != nil {
-			w.recorded[p.ID()] = p.Since
-			w.activity.Add(e)
+			o.recorded[p.ID()] = p.Since
+			o.activity.Add(e)
 		}
 	}
 }

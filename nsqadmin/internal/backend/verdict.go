@@ -135,36 +135,36 @@ func pauses(src HealthSource) (done []cluster.Event) {
 
 // NewVerdict combines found, the health check's result for v, with the rates in src and the silences.
 func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, silences map[string]health.Silence) *Verdict {
-	w := &Verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, Topics: make([]TopicHealth, len(found.Topics))}
+	vd := &Verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, Topics: make([]TopicHealth, len(found.Topics))}
 	for i := range found.Topics {
-		w.Topics[i] = newTopicHealth(src, v.Topics[i], &found.Topics[i])
+		vd.Topics[i] = newTopicHealth(src, v.Topics[i], &found.Topics[i])
 	}
 
 	open, aside := found.Aside(silences)
 	for _, g := range health.Grouped(open) {
 		if p := newProblem(src, v, g); p.Level == Notice {
-			w.Notes = append(w.Notes, p)
+			vd.Notes = append(vd.Notes, p)
 		} else {
-			w.Problems = append(w.Problems, p)
+			vd.Problems = append(vd.Problems, p)
 		}
 	}
 	for _, k := range aside {
-		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Silence, k.Key})
+		vd.Known = append(vd.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Silence, k.Key})
 	}
-	w.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Silenced) bool { return k.Planned() })
+	vd.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Silenced) bool { return k.Planned() })
 
 	for _, p := range found.Problems {
-		w.Ungrouped = append(w.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
-		if t := w.Topic(p.Topic); t != nil {
+		vd.Ungrouped = append(vd.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
+		if t := vd.Topic(p.Topic); t != nil {
 			t.add(&p)
 		}
-		if c := w.Channel(p.Topic, p.Channel); c != nil {
+		if c := vd.Channel(p.Topic, p.Channel); c != nil {
 			c.add(&p)
 		}
 	}
 
-	w.setBanner(v, found, aside)
-	return w
+	vd.setBanner(v, found, aside)
+	return vd
 }
 
 // About returns the query string of the page that silences the problem.
@@ -245,70 +245,70 @@ func GrowthOf(src HealthSource, k series.Key) float64 {
 }
 
 // findings returns all problems, including silenced ones, as the health check reported them.
-func (w *Verdict) findings() []health.Problem {
-	found := make([]health.Problem, len(w.Ungrouped))
-	for i, p := range w.Ungrouped {
+func (vd *Verdict) findings() []health.Problem {
+	found := make([]health.Problem, len(vd.Ungrouped))
+	for i, p := range vd.Ungrouped {
 		found[i] = p.Problem
 	}
 	return found
 }
 
 // setBanner sets the health banner of every page from the worst problem.
-func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Silenced) {
+func (vd *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Silenced) {
 	switch {
 	case v.At.IsZero():
-		w.Level = Neutral
-		w.Text = "Starting."
-		w.Do = "Waiting for the first response from a daemon."
+		vd.Level = Neutral
+		vd.Text = "Starting."
+		vd.Do = "Waiting for the first response from a daemon."
 		return
-	case len(w.Problems) == 0:
-		calm, well := found.Headline(known)
-		w.Level = Good
-		w.Text = calm + "."
-		w.Do = w.healthySummary(v)
+	case len(vd.Problems) == 0:
+		headline, well := found.Headline(known)
+		vd.Level = Good
+		vd.Text = headline + "."
+		vd.Do = vd.healthySummary(v)
 		if !well {
-			w.Level = Notice
-			w.LinkText = "Details"
+			vd.Level = Notice
+			vd.LinkText = "Details"
 		}
-		if n := len(w.Notes); n > 0 {
-			w.LinkText = format.Count(n, "note")
+		if n := len(vd.Notes); n > 0 {
+			vd.LinkText = format.Count(n, "note")
 		}
 		return
 	}
-	first := w.Problems[0]
-	w.Level = first.Level
-	w.Text = first.What
-	w.Do = first.Do
-	w.Path = first.Path
-	w.Query = first.Query
-	w.LinkText = "Details"
-	if more := len(w.Problems) - 1; more > 0 {
-		w.LinkText = fmt.Sprintf("View all %d problems", more+1)
-		w.Path = nil
+	first := vd.Problems[0]
+	vd.Level = first.Level
+	vd.Text = first.What
+	vd.Do = first.Do
+	vd.Path = first.Path
+	vd.Query = first.Query
+	vd.LinkText = "Details"
+	if more := len(vd.Problems) - 1; more > 0 {
+		vd.LinkText = fmt.Sprintf("View all %d problems", more+1)
+		vd.Path = nil
 	}
 }
 
 // Mark returns a symbol for the browser tab's title, where space is short. It is "" if the
 // cluster is healthy.
-func (w *Verdict) Mark() string { return map[Level]string{Bad: "✖", Caution: "⚠"}[w.Level] }
+func (vd *Verdict) Mark() string { return map[Level]string{Bad: "✖", Caution: "⚠"}[vd.Level] }
 
 // Spoken returns the text that screen readers announce when the verdict changes.
-func (w *Verdict) Spoken() string {
-	switch w.Level {
+func (vd *Verdict) Spoken() string {
+	switch vd.Level {
 	case Bad:
-		return "Critical: " + w.Text
+		return "Critical: " + vd.Text
 	case Caution:
-		return "Needs attention: " + w.Text
+		return "Needs attention: " + vd.Text
 	}
-	return w.Text
+	return vd.Text
 }
 
 // healthySummary returns a one-sentence summary of the daemons.
-func (w *Verdict) healthySummary(v *clusterinfo.View) string {
-	stale := len(filter(w.NSQDs, (*clusterinfo.Node).Stale))
-	text := format.Count(len(w.NSQDs), "nsqd") + " up"
+func (vd *Verdict) healthySummary(v *clusterinfo.View) string {
+	stale := len(filter(vd.NSQDs, (*clusterinfo.Node).Stale))
+	text := format.Count(len(vd.NSQDs), "nsqd") + " up"
 	if stale > 0 {
-		text = fmt.Sprintf("%d of %s up", len(w.NSQDs)-stale, format.Count(len(w.NSQDs), "nsqd"))
+		text = fmt.Sprintf("%d of %s up", len(vd.NSQDs)-stale, format.Count(len(vd.NSQDs), "nsqd"))
 	}
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
 		return fmt.Sprintf("%s; %s leads %s, %s.", text, c.Leader, format.Count(c.Voters, "voter"), health.Tolerance(c.FailureTolerance))
@@ -320,25 +320,25 @@ func (w *Verdict) healthySummary(v *clusterinfo.View) string {
 }
 
 // OfTopic returns the problems of topic, restricted to channel unless that is "".
-func (w *Verdict) OfTopic(topic, channel string) []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool {
+func (vd *Verdict) OfTopic(topic, channel string) []Problem {
+	return filter(vd.Ungrouped, func(p Problem) bool {
 		return p.Topic == topic && topic != "" && (channel == "" || p.Channel == channel)
 	})
 }
 
 // OfNSQD returns the problems of the nsqd at address.
-func (w *Verdict) OfNSQD(address string) []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.NSQD == address })
+func (vd *Verdict) OfNSQD(address string) []Problem {
+	return filter(vd.Ungrouped, func(p Problem) bool { return p.NSQD == address })
 }
 
 // OfNSQDs returns the problems that concern the nsqds as a whole, or their clients.
-func (w *Verdict) OfNSQDs() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.OfAllNSQDs() || p.OfClients() })
+func (vd *Verdict) OfNSQDs() []Problem {
+	return filter(vd.Ungrouped, func(p Problem) bool { return p.OfAllNSQDs() || p.OfClients() })
 }
 
 // OfCluster returns the problems that concern the nsqlookupds.
-func (w *Verdict) OfCluster() []Problem {
-	return filter(w.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && !p.OfAllNSQDs() && !p.OfClients() })
+func (vd *Verdict) OfCluster() []Problem {
+	return filter(vd.Ungrouped, func(p Problem) bool { return p.Topic == "" && p.NSQD == "" && !p.OfAllNSQDs() && !p.OfClients() })
 }
 
 func filter[T any](all []T, keep func(T) bool) (out []T) {

@@ -68,17 +68,17 @@ func newTopicHealth(src HealthSource, t *clusterinfo.Topic, found *health.Topic)
 func (t *TopicHealth) Total() int64 { return series.Backlog(t.Topic) }
 
 // Topic returns the health of a topic, or nil if the verdict's View does not have it.
-func (w *Verdict) Topic(name string) *TopicHealth {
-	i, ok := slices.BinarySearchFunc(w.Topics, name, func(t TopicHealth, name string) int { return strings.Compare(t.Name, name) })
+func (vd *Verdict) Topic(name string) *TopicHealth {
+	i, ok := slices.BinarySearchFunc(vd.Topics, name, func(t TopicHealth, name string) int { return strings.Compare(t.Name, name) })
 	if !ok {
 		return nil
 	}
-	return &w.Topics[i]
+	return &vd.Topics[i]
 }
 
 // Channel returns the health of a channel, or nil if the verdict's View does not have it.
-func (w *Verdict) Channel(topic, name string) *ChannelHealth {
-	t := w.Topic(topic)
+func (vd *Verdict) Channel(topic, name string) *ChannelHealth {
+	t := vd.Topic(topic)
 	if t == nil {
 		return nil
 	}

@@ -15,13 +15,13 @@ const minRateInterval = 250 * time.Millisecond
 // Rates holds the rates of a topic or channel, in messages/s.
 type Rates struct{ Published, Finished, Requeued, TimedOut float64 }
 
-func (f Rates) plus(g Rates) Rates {
-	return Rates{f.Published + g.Published, f.Finished + g.Finished, f.Requeued + g.Requeued, f.TimedOut + g.TimedOut}
+func (r Rates) plus(g Rates) Rates {
+	return Rates{r.Published + g.Published, r.Finished + g.Finished, r.Requeued + g.Requeued, r.TimedOut + g.TimedOut}
 }
 
 // storeIn stores the rates in s.
-func (f Rates) storeIn(s *sample) {
-	s[Published], s[Finished], s[Requeued], s[TimedOut] = f.Published, f.Finished, f.Requeued, f.TimedOut
+func (r Rates) storeIn(s *sample) {
+	s[Published], s[Finished], s[Requeued], s[TimedOut] = r.Published, r.Finished, r.Requeued, r.TimedOut
 }
 
 // rateTracker holds the rates of one nsqd, computed from its last two responses.
@@ -86,36 +86,36 @@ func (h *History) NodeRates(address string) (sum Rates, ok bool) {
 }
 
 // update computes the rates between the previous response and stats, and stores stats.
-func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptied map[Key]time.Time) {
-	old, from := nr.stats, nr.at
-	nr.stats, nr.at = stats, at
+func (t *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptied map[Key]time.Time) {
+	old, from := t.stats, t.at
+	t.stats, t.at = stats, at
 	if old == nil {
 		return
 	}
 
 	restarted := stats.StartTime != old.StartTime
 	elapsed := at.Sub(from)
-	was := nr.rates
-	nr.valid = true
-	nr.rates = make(map[Key]Rates)
+	was := t.rates
+	t.valid = true
+	t.rates = make(map[Key]Rates)
 
-	next := finderByName(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
-	for _, t := range stats.Topics {
-		before := next(t.Name)
+	next := finderByName(old.Topics, func(topic *clusterinfo.TopicStats) string { return topic.Name })
+	for _, topic := range stats.Topics {
+		before := next(topic.Name)
 		if before == nil || restarted {
 			before = new(clusterinfo.TopicStats) // all its messages arrived since the previous response
 		}
-		r := Rates{Published: resetRate(before.MessageCount, t.MessageCount, elapsed)}
+		r := Rates{Published: resetRate(before.MessageCount, topic.MessageCount, elapsed)}
 
 		nextChannel := finderByName(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
-		for _, c := range t.Channels {
-			k := Key{t.Name, c.Name}
+		for _, c := range topic.Channels {
+			k := Key{topic.Name, c.Name}
 			cr := channelRate(nextChannel(c.Name), c, elapsed)
 			if c.FinishCount == nil && emptied[k].After(from) { // keep the previous rate: the estimate includes dropped messages
 				cr.Finished = was[k].Finished
 			}
 			if cr != (Rates{}) {
-				nr.rates[k] = cr
+				t.rates[k] = cr
 			}
 			r.Finished += cr.Finished
 			r.Requeued += cr.Requeued
@@ -123,7 +123,7 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 		}
 
 		if r != (Rates{}) {
-			nr.rates[Key{Topic: t.Name}] = r
+			t.rates[Key{Topic: topic.Name}] = r
 		}
 	}
 }

@@ -18,17 +18,17 @@ import (
 // A confirmation is the page that asks the user to confirm an irreversible action. With
 // JavaScript, it is shown as a dialog.
 type confirmation struct {
-	Title   string
-	Effects []string // what will happen, with numbers
-	Beware  []string // additional warnings
-	Type    string   // text that the user must type; "": none
-	Button  string
-	Ask     string // an action that the button opens another confirmation for; "": the button acts
-	Danger  bool
-	To      string // path of the form
-	Fields  []field
-	Back    string // where Cancel leads
-	Err     string
+	Title    string
+	Effects  []string // what will happen, with numbers
+	Warnings []string // risks and side effects
+	Type     string   // text that the user must type; "": none
+	Button   string
+	Ask      string // an action that the button opens another confirmation for; "": the button acts
+	Danger   bool
+	To       string // path of the form
+	Fields   []field
+	Back     string // where Cancel leads
+	Err      string
 }
 
 type field struct{ Name, Value string }
@@ -75,13 +75,13 @@ var formActions = map[string]formAction{
 }
 
 // allows reports whether the user of r may perform the action.
-func (d formAction) allows(r *http.Request) bool {
+func (a formAction) allows(r *http.Request) bool {
 	_, role := auth.UserOf(r)
-	return role >= d.needs
+	return role >= a.needs
 }
 
 // button returns the label of the button for the object what.
-func (d formAction) button(what string) string { return d.verb + " " + what }
+func (a formAction) button(what string) string { return a.verb + " " + what }
 
 // titleOf names a topic or channel in a sentence.
 func titleOf(topic, channel string) string {
@@ -141,7 +141,7 @@ func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes 
 		c.deleting(plan)
 	case "tombstone":
 		c.Title = fmt.Sprintf("Tombstone topic %s on nsqd %s?", topic, nodes[0])
-		c.Effects, c.Beware = tombstoning(plan, nodes[0])
+		c.Effects, c.Warnings = tombstoning(plan, nodes[0])
 	}
 	c.addPlans(plan)
 
@@ -200,7 +200,7 @@ func (c *confirmation) deleting(plan *clusterinfo.Plan) {
 		kind = "topic"
 		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.",
 			format.Count(plan.OnNSQDs(), "message"), format.Count(len(plan.NSQDs), "nsqd"), format.Count(plan.Channels, "channel")))
-		c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
+		c.Warnings = append(c.Warnings, "Publishing to the topic recreates it.")
 	} else {
 		c.Effects = append(c.Effects, drops(plan, ""))
 	}
@@ -221,11 +221,11 @@ func (c *confirmation) addPlans(plans ...*clusterinfo.Plan) {
 		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.",
 			format.List(copies.Primaries), format.Count(copies.Messages, "message")))
 	}
-	c.Beware = slices.Concat(c.Beware, clusterinfo.Warnings(plans...), clusterinfo.Caveats(plans...))
+	c.Warnings = slices.Concat(c.Warnings, clusterinfo.Warnings(plans...), clusterinfo.Caveats(plans...))
 	c.Fields = append(c.Fields, field{"scope", clusterinfo.Scope(plans...)})
 }
 
-func tombstoning(plan *clusterinfo.Plan, node string) (effects, beware []string) {
+func tombstoning(plan *clusterinfo.Plan, node string) (effects, warnings []string) {
 	effects = []string{
 		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", plan.Topic, node),
 		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
@@ -351,32 +351,32 @@ func (p *Pages) finish(text string, outcome backend.Outcome, again []field, to, 
 }
 
 // succeeded redirects with the message text, or shows the caveats if there are any.
-func (o *report) succeeded(text string) *page {
-	if len(o.Caveats) == 0 {
-		return &page{redirect: o.Back, flash: text + "."}
+func (r *report) succeeded(text string) *page {
+	if len(r.Caveats) == 0 {
+		return &page{redirect: r.Back, flash: text + "."}
 	}
-	o.Title = "The action had a limited effect"
-	o.Text = text + "."
-	o.Retry = nil
-	return &page{Template: "outcome", Title: o.Title, Frozen: true, Data: o}
+	r.Title = "The action had a limited effect"
+	r.Text = text + "."
+	r.Retry = nil
+	return &page{Template: "outcome", Title: r.Title, Frozen: true, Data: r}
 }
 
-func (o *report) page(text string) *page {
-	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: o}
-	if o.Unknown > 0 {
-		o.Text = strings.TrimSpace(o.Text + " Targets marked unknown did not confirm the action, but it may still take effect. " +
+func (r *report) page(text string) *page {
+	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: r}
+	if r.Unknown > 0 {
+		r.Text = strings.TrimSpace(r.Text + " Targets marked unknown did not confirm the action, but it may still take effect. " +
 			"Check their state before you retry.")
 	}
-	if o.Unknown == o.Failed {
-		if o.Succeed == 0 {
+	if r.Unknown == r.Failed {
+		if r.Succeed == 0 {
 			pg.Status = http.StatusGatewayTimeout
 		}
-		o.Title = "Outcome unknown: " + strings.ToLower(text[:1]) + text[1:]
-	} else if o.Succeed == 0 && o.Unknown == 0 {
+		r.Title = "Outcome unknown: " + strings.ToLower(text[:1]) + text[1:]
+	} else if r.Succeed == 0 && r.Unknown == 0 {
 		pg.Status = http.StatusBadGateway
-		o.Title = "Failed everywhere: " + strings.ToLower(text[:1]) + text[1:]
+		r.Title = "Failed everywhere: " + strings.ToLower(text[:1]) + text[1:]
 	} else {
-		o.Title = "Partially failed: " + strings.ToLower(text[:1]) + text[1:]
+		r.Title = "Partially failed: " + strings.ToLower(text[:1]) + text[1:]
 	}
 	return pg
 }

@@ -119,7 +119,7 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	case "delete":
 		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.",
 			format.Count(messages, "message"), format.Count(consumers, "consumer")))
-		c.Beware = []string{"Publishing to a deleted topic recreates it."}
+		c.Warnings = []string{"Publishing to a deleted topic recreates it."}
 	case "empty":
 		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.",
 			format.Count(messages, "message")))

@@ -211,7 +211,7 @@ func planPolicyChange(doc *policy.Document, verb string, f *policyForm) (*cluste
 func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyChange, f *policyForm, wrong string) *page {
 	preview := change.Preview(v)
 	c := &confirmation{Title: "Set policy " + f.String() + "?", Button: "Set policy", Danger: preview.Discards(), Err: wrong,
-		To: p.base + "/policies", Back: p.base + "/policies", Beware: preview.Sentences()}
+		To: p.base + "/policies", Back: p.base + "/policies", Warnings: preview.Sentences()}
 
 	verb := "set"
 	back := url.Values{"edit": {"1"}}
@@ -242,12 +242,12 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	}
 
 	if removed := change.RemovedSettings(); len(removed) > 0 {
-		c.Beware = append(c.Beware, "This change removes "+format.FullList(removed)+".")
+		c.Warnings = append(c.Warnings, "This change removes "+format.FullList(removed)+".")
 	}
-	c.Beware = append(c.Beware, change.LostSettings()...)
-	c.Beware = append(c.Beware, change.DeadLetterWarnings()...)
+	c.Warnings = append(c.Warnings, change.LostSettings()...)
+	c.Warnings = append(c.Warnings, change.DeadLetterWarnings()...)
 	if warning := clusterinfo.AttemptsWarning(change.New); warning != "" {
-		c.Beware = append(c.Beware, warning)
+		c.Warnings = append(c.Warnings, warning)
 	}
 
 	return &page{Template: "confirm", Title: c.Title, Nav: "policies", Frozen: true, Status: refused(wrong), Data: c}

@@ -265,8 +265,8 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 		d.Button = "Remove"
 		d.Danger = true
 		d.Type = node
-		d.Effects, d.Beware = removal(c, m)
-		if d.Beware != nil {
+		d.Effects, d.Warnings = removal(c, m)
+		if d.Warnings != nil {
 			d.Button, d.Type = "", ""
 		}
 	default:
@@ -276,9 +276,9 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	return &page{Template: "confirm", Title: d.Title, Nav: "cluster", Frozen: true, Status: refused(wrong), Data: d}, nil
 }
 
-// removal describes the cluster after the removal of m. beware is non-nil if the removal must
+// removal describes the cluster after the removal of m. warnings is non-nil if the removal must
 // be refused, and gives the reason.
-func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []string) {
+func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, warnings []string) {
 	voters, healthy := 0, 0
 	for _, o := range c.Members {
 		if o.Voter && o != m {
@@ -300,14 +300,14 @@ func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []s
 
 	switch {
 	case voters == 0:
-		beware = []string{"The only voter cannot be removed."}
+		warnings = []string{"The only voter cannot be removed."}
 	case c.Leader == "":
-		beware = []string{"There is no leader to commit the removal. Restore the quorum first."}
+		warnings = []string{"There is no leader to commit the removal. Restore the quorum first."}
 	case healthy < quorum:
-		beware = []string{"The remaining healthy voters would not form a quorum, so no change could be committed. " +
+		warnings = []string{"The remaining healthy voters would not form a quorum, so no change could be committed. " +
 			"Restore another voter first."}
 	}
-	return effects, beware
+	return effects, warnings
 }
 
 func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -329,7 +329,7 @@ func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 	case name == "remove":
 		if m := findMember(c, node); m == nil {
 			return nil, backend.ErrInvalidAction
-		} else if _, beware := removal(c, m); beware != nil {
+		} else if _, warnings := removal(c, m); warnings != nil {
 			return p.confirmMember(r, v, name, node, "Nothing was done.")
 		}
 		if r.PostForm.Get("typed") != node {

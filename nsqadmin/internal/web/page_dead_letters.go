@@ -252,11 +252,11 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		groups, unknown = groups.Split(clusterinfo.HasOrigin)
 	}
 	if unknown != nil {
-		c.Beware = append(c.Beware, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. "+
+		c.Warnings = append(c.Warnings, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. "+
 			"To move such messages, run: nsqctl redrive "+wire.NameArguments("--reason=unknown --to=TOPIC --channel=CHANNEL", d.Topic))
 	}
 	if groups == nil {
-		d.Problem = strings.Join(append([]string{"Nothing was done, because no such dead letter was found."}, c.Beware...), " ")
+		d.Problem = strings.Join(append([]string{"Nothing was done, because no such dead letter was found."}, c.Warnings...), " ")
 		return p.listDeadLetters(r, d)
 	}
 
@@ -267,7 +267,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		return nil, err
 	}
 	c.Fields = append(c.Fields, field{"counted", counted.Encode()}, field{"scope", string(scope)})
-	c.Beware = append(c.Beware, list.Warnings...)
+	c.Warnings = append(c.Warnings, list.Warnings...)
 
 	what := format.Count(groups.Total(), groups.Noun()) + " of " + d.Topic + "?"
 	if verb == "delete" {
@@ -277,7 +277,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		c.Effects = []string{"The " + groups.Noun() + "s from " + groups.Sources() + " are permanently removed."}
 		warning := groups.DeletionWarning(d.Topic)
 		if warning != "" {
-			c.Beware = append(c.Beware, warning)
+			c.Warnings = append(c.Warnings, warning)
 		}
 	} else {
 		c.Title = "Return " + what
@@ -286,10 +286,10 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 			"Each message returns to its source: " + groups.Sources() + ".",
 			"It gets a new ID and publish time, and its attempts start again.",
 		}
-		c.Beware = append(c.Beware, list.Overflows.Warnings()...)
+		c.Warnings = append(c.Warnings, list.Overflows.Warnings()...)
 	}
 	if list.ConsumerWarning != "" {
-		c.Beware = append(c.Beware, list.ConsumerWarning)
+		c.Warnings = append(c.Warnings, list.ConsumerWarning)
 	}
 
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil

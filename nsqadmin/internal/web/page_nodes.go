@@ -259,13 +259,14 @@ func (p *Pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error
 			"The nsqd rejects new messages. Producers get an error and must publish to another nsqd.",
 			"The nsqd continues to deliver its " + format.Count(n.Depth+n.InFlight, "message") + " and unregisters when it is empty.",
 		},
-		Beware: []string{"To cancel the drain, restart the nsqd."},
+		Warnings: []string{"To cancel the drain, restart the nsqd."},
 	}
 	if pending := n.PendingDeadLetters(); pending > 0 {
-		c.Beware = append(c.Beware, "The nsqd also has "+format.Count(pending, "pending dead letter")+", which a drain does not deliver.")
+		c.Warnings = append(c.Warnings,
+			"The nsqd also has "+format.Count(pending, "pending dead letter")+", which a drain does not deliver.")
 	}
 	if n.Clients == 0 && n.Depth > 0 {
-		c.Beware = append(c.Beware, "The nsqd has no consumers. The drain cannot finish until a consumer connects.")
+		c.Warnings = append(c.Warnings, "The nsqd has no consumers. The drain cannot finish until a consumer connects.")
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "nodes", Frozen: true, Data: c}, nil
 }

@@ -274,7 +274,7 @@ func (p *Pages) confirmSelection(verb string, a backend.Action, self string) *pa
 		c.Title = "Move " + selectionTitle(a) + "?"
 		c.Button = "Move"
 		c.Danger = false
-		c.Beware = v.MoveWarnings(a.To)
+		c.Warnings = v.MoveWarnings(a.To)
 		c.Effects = []string{
 			subject + " published to topic " + a.To + " on the same nsqd, and removed from this channel.",
 			"A moved message gets a new ID and publish time. Its attempt count and deferral are reset.",

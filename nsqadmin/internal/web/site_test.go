@@ -77,22 +77,22 @@ func (s *site) post(path string, pairs ...string) *response {
 }
 
 // want checks the status of the response, and that its visible text contains each of texts.
-func (sh *response) want(t *testing.T, status int, texts ...string) {
+func (r *response) want(t *testing.T, status int, texts ...string) {
 	t.Helper()
-	if sh.status != status {
-		t.Errorf("%s: status %d, want %d", sh.path, sh.status, status)
+	if r.status != status {
+		t.Errorf("%s: status %d, want %d", r.path, r.status, status)
 	}
-	words := sh.text()
+	words := r.text()
 	for _, text := range texts {
 		if !strings.Contains(words, text) {
-			t.Errorf("%s lacks %q in:\n%s", sh.path, text, words)
+			t.Errorf("%s lacks %q in:\n%s", r.path, text, words)
 		}
 	}
 }
 
 // text returns the text of the page with single spaces.
-func (sh *response) text() string {
-	doc, err := html.Parse(strings.NewReader(sh.body))
+func (r *response) text() string {
+	doc, err := html.Parse(strings.NewReader(r.body))
 	if err != nil {
 		return err.Error()
 	}

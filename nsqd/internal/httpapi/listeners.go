@@ -69,136 +69,136 @@ func NewListeners(opts *options.Options, log hclog.Logger, clients *clientwatch.
 
 // Open opens the configured listeners and starts serving handler. config is nil if there is no
 // certificate, which disables HTTPS. After an error, nothing is left open.
-func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error) {
+func (l *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error) {
 	defer func() {
 		if err != nil {
-			h.Close()
+			l.Close()
 		}
 	}()
 
-	if h.opts.HTTPAddress != "" {
-		if h.plain, err = h.Listen(h.opts.HTTPAddress); err != nil {
+	if l.opts.HTTPAddress != "" {
+		if l.plain, err = l.Listen(l.opts.HTTPAddress); err != nil {
 			return fmt.Errorf("listen for HTTP: %w; check --http-address", err)
 		}
 	}
-	if config != nil && h.opts.HTTPSAddress != "" {
-		if h.secure, err = h.ListenSecure(h.opts.HTTPSAddress); err != nil {
+	if config != nil && l.opts.HTTPSAddress != "" {
+		if l.secure, err = l.ListenSecure(l.opts.HTTPSAddress); err != nil {
 			return fmt.Errorf("listen for HTTPS: %w; check --https-address", err)
 		}
 	}
 
-	if h.plain != nil {
+	if l.plain != nil {
 		var plain http.Handler = handler
-		if h.opts.TLSRequired == options.TLSRequiredForAll {
-			plain = refusePlain(handler, listen.Port(h.HTTPSAddr()))
+		if l.opts.TLSRequired == options.TLSRequiredForAll {
+			plain = refusePlain(handler, listen.Port(l.HTTPSAddr()))
 		}
-		h.serve("HTTP", h.plain.Addr(), httpapi.Listener(h.plain, maxHTTPConns), plain)
+		l.serve("HTTP", l.plain.Addr(), httpapi.Listener(l.plain, maxHTTPConns), plain)
 	}
-	if h.secure != nil {
+	if l.secure != nil {
 		// TLS must be the outermost layer, because net/http recognizes a TLS connection by its
 		// type.
-		h.serve("HTTPS", h.secure.Addr(), tls.NewListener(httpapi.Listener(h.secure, maxHTTPConns), config), handler)
+		l.serve("HTTPS", l.secure.Addr(), tls.NewListener(httpapi.Listener(l.secure, maxHTTPConns), config), handler)
 	}
 	return nil
 }
 
-func (h *Listeners) serve(proto string, addr net.Addr, ln net.Listener, handler http.Handler) {
-	srv := httpapi.NewServer(handler, h.log, httpapi.ServerOptions{})
-	srv.ConnState = h.track
-	h.servers = append(h.servers, srv)
-	h.log.Info(proto + ": listening on " + addr.String())
-	h.wg.Go(func() {
+func (l *Listeners) serve(proto string, addr net.Addr, ln net.Listener, handler http.Handler) {
+	srv := httpapi.NewServer(handler, l.log, httpapi.ServerOptions{})
+	srv.ConnState = l.track
+	l.servers = append(l.servers, srv)
+	l.log.Info(proto + ": listening on " + addr.String())
+	l.wg.Go(func() {
 		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			h.fail(fmt.Errorf("serve %s: %w", proto, err))
+			l.fail(fmt.Errorf("serve %s: %w", proto, err))
 		}
-		h.log.Info(proto + ": closing " + addr.String())
+		l.log.Info(proto + ": closing " + addr.String())
 	})
 }
 
-// track is the http.Server.ConnState hook that maintains h.tlsConns.
-func (h *Listeners) track(conn net.Conn, state http.ConnState) {
+// track is the http.Server.ConnState hook that maintains l.tlsConns.
+func (l *Listeners) track(conn net.Conn, state http.ConnState) {
 	secure, ok := conn.(*tls.Conn)
 	if !ok {
 		return
 	}
 	switch state {
 	case http.StateActive:
-		h.requestBegan(secure)
+		l.requestBegan(secure)
 	case http.StateClosed, http.StateHijacked:
-		h.closed(secure)
+		l.closed(secure)
 	}
 }
 
 // requestBegan records conn at its first request.
-func (h *Listeners) requestBegan(conn *tls.Conn) {
+func (l *Listeners) requestBegan(conn *tls.Conn) {
 	state := conn.ConnectionState()
-	h.mu.Lock()
-	_, known := h.tlsConns[conn]
+	l.mu.Lock()
+	_, known := l.tlsConns[conn]
 	if !known {
-		h.tlsConns[conn] = tlsClient{state, h.clients.Connected(conn.RemoteAddr().String(), &state)}
+		l.tlsConns[conn] = tlsClient{state, l.clients.Connected(conn.RemoteAddr().String(), &state)}
 	}
-	h.mu.Unlock()
+	l.mu.Unlock()
 
 	// A revocation between the handshake and the first request has missed this connection.
-	if check := h.check.Load(); !known && check != nil {
-		h.closeIfRejected(conn, (*check)(state))
+	if check := l.check.Load(); !known && check != nil {
+		l.closeIfRejected(conn, (*check)(state))
 	}
 }
 
 // closed forgets conn, and records the failure of its handshake.
-func (h *Listeners) closed(conn *tls.Conn) {
-	h.mu.Lock()
-	client := h.tlsConns[conn]
-	delete(h.tlsConns, conn)
-	h.mu.Unlock()
+func (l *Listeners) closed(conn *tls.Conn) {
+	l.mu.Lock()
+	client := l.tlsConns[conn]
+	delete(l.tlsConns, conn)
+	l.mu.Unlock()
 	client.record.Close()
 
 	// net/http only logs that error. Handshake returns it again, without any I/O.
 	if err := conn.Handshake(); err != nil {
-		h.clients.HandshakeFailed(conn.RemoteAddr().String(), err)
+		l.clients.HandshakeFailed(conn.RemoteAddr().String(), err)
 	}
 }
 
 // CloseRejected closes each HTTPS connection for which check returns an error.
-func (h *Listeners) CloseRejected(check func(tls.ConnectionState) error) {
-	h.check.Store(&check)
-	h.mu.Lock()
-	conns := maps.Clone(h.tlsConns)
-	h.mu.Unlock()
+func (l *Listeners) CloseRejected(check func(tls.ConnectionState) error) {
+	l.check.Store(&check)
+	l.mu.Lock()
+	conns := maps.Clone(l.tlsConns)
+	l.mu.Unlock()
 	for conn, client := range conns {
-		h.closeIfRejected(conn, check(client.state))
+		l.closeIfRejected(conn, check(client.state))
 	}
 }
 
-func (h *Listeners) closeIfRejected(conn *tls.Conn, rejection error) {
+func (l *Listeners) closeIfRejected(conn *tls.Conn, rejection error) {
 	if rejection != nil {
-		h.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "reason", rejection)
+		l.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "reason", rejection)
 		conn.NetConn().Close() // closing the TLS layer could block
 	}
 }
 
 // Close stops the HTTP servers, and gives requests in progress httpDrain to finish. It may be
 // called twice, and without Open.
-func (h *Listeners) Close() {
+func (l *Listeners) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), httpDrain)
 	defer cancel()
-	for _, srv := range h.servers {
+	for _, srv := range l.servers {
 		if srv.Shutdown(ctx) != nil {
 			srv.Close()
 		}
 	}
 	// Close the listeners that are not being served yet.
-	for _, ln := range []net.Listener{h.plain, h.secure} {
+	for _, ln := range []net.Listener{l.plain, l.secure} {
 		if ln != nil {
 			ln.Close()
 		}
 	}
-	h.wg.Wait()
+	l.wg.Wait()
 }
 
 // HTTPAddr and HTTPSAddr return the listening address, or nil if the listener is disabled.
-func (h *Listeners) HTTPAddr() net.Addr  { return addrOf(h.plain) }
-func (h *Listeners) HTTPSAddr() net.Addr { return addrOf(h.secure) }
+func (l *Listeners) HTTPAddr() net.Addr  { return addrOf(l.plain) }
+func (l *Listeners) HTTPSAddr() net.Addr { return addrOf(l.secure) }
 
 func addrOf(ln net.Listener) net.Addr {
 	if ln == nil {

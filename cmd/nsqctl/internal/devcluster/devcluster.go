@@ -122,8 +122,8 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 // awaitReady waits until cluster is ready or timeout has passed, and reports progress if that takes long.
 func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Cluster, timeout time.Duration) error {
 	begun := time.Now()
-	for patience := progressDelay; ; patience *= 2 {
-		readying, cancel := context.WithTimeout(ctx, patience)
+	for wait := progressDelay; ; wait *= 2 {
+		readying, cancel := context.WithTimeout(ctx, wait)
 		err := cluster.Ready(readying)
 		cancel()
 		var ended *localcluster.EndedError

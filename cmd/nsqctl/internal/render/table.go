@@ -59,41 +59,41 @@ type Writer struct {
 }
 
 // Paint returns s in the style of tone, or unchanged if colours are disabled.
-func (t *Writer) Paint(tone Tone, s string) string {
-	if !t.Coloured || tone == Plain {
+func (w *Writer) Paint(tone Tone, s string) string {
+	if !w.Coloured || tone == Plain {
 		return s
 	}
 	return tones[tone].Render(s)
 }
 
 // Line writes one formatted line, with control characters escaped.
-func (t *Writer) Line(tone Tone, format string, args ...any) {
-	fmt.Fprintln(t.Out, t.Paint(tone, Escape(fmt.Sprintf(format, args...))))
+func (w *Writer) Line(tone Tone, format string, args ...any) {
+	fmt.Fprintln(w.Out, w.Paint(tone, Escape(fmt.Sprintf(format, args...))))
 }
 
 // Prose is Line for sentences. In a terminal, it wraps text, and indents further lines by the length of
 // prefix. A command between backticks stays on one line, so that it can be copied.
-func (t *Writer) Prose(tone Tone, prefix, text string) {
-	fmt.Fprintln(t.Out, t.wrap(tone, Escape(prefix), Escape(text)))
+func (w *Writer) Prose(tone Tone, prefix, text string) {
+	fmt.Fprintln(w.Out, w.wrap(tone, Escape(prefix), Escape(text)))
 }
 
 // wrap returns the painted lines of Prose. prefix and text are escaped.
-func (t *Writer) wrap(tone Tone, prefix, text string) string {
+func (w *Writer) wrap(tone Tone, prefix, text string) string {
 	const fixedSpace = "\x00" // escaped text has none
 	parts := strings.Split(text, "`")
 	for i := 1; i < len(parts)-1; i += 2 {
 		parts[i] = strings.ReplaceAll(parts[i], " ", fixedSpace)
 	}
 
-	lines := strings.Split(wrap.Line(prefix, strings.Join(parts, "`"), t.Width), "\n")
+	lines := strings.Split(wrap.Line(prefix, strings.Join(parts, "`"), w.Width), "\n")
 	for i, line := range lines { // a style would pad several lines to the same width
-		lines[i] = t.Paint(tone, strings.ReplaceAll(line, fixedSpace, " "))
+		lines[i] = w.Paint(tone, strings.ReplaceAll(line, fixedSpace, " "))
 	}
 	return strings.Join(lines, "\n")
 }
 
 // Blank writes an empty line.
-func (t *Writer) Blank() { fmt.Fprintln(t.Out) }
+func (w *Writer) Blank() { fmt.Fprintln(w.Out) }
 
 // Table writes a header line and rows in aligned columns.
 func Table[T any](t *Writer, columns []Column[T], rows []T) {
