@@ -27,7 +27,7 @@ type problem struct {
 	Subject  string          `json:"subject"`
 	Text     string          `json:"text"`
 	Hint     string          `json:"hint"`
-	Kind     string          `json:"kind"`  // stable identifier, such as no-consumer
+	Kind     health.Kind     `json:"kind"`  // stable identifier, such as no-consumer
 	Since    time.Time       `json:"since"` // start time or, if that is unknown, when it was first seen
 
 	problemParts `csv:"-"`

@@ -54,29 +54,42 @@ func (c Check) Label() string {
 // its problems. It is nil for a check that names no function, or has no problem of severity Down.
 var checks = []struct {
 	name, title string
-	kinds       []string
+	kinds       []Kind
 	basis       func(*evaluation) (Answer, string)
 	works       func(*evaluation, []Problem) bool
 }{
-	{"publish", "Publishing", strings.Fields(`
-		no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung
-		nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails client-refused client-revoked
-		client-denied unknown-clients draining versions`), (*evaluation).publishBasis, (*evaluation).acceptsPublishes},
-	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis, (*evaluation).servesLookups}, // all other kinds
-	{"progress", "Channel progress", strings.Fields(`
-		no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows
-		stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored
-		registry-only dead-letters dead-letters-blocked`), (*evaluation).progressBasis, nil},
-	{"durability", "Data safety", strings.Fields(`
-		nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished
-		disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals
-		channel-expiring nsqd-awaited`), (*evaluation).durabilityBasis, nil},
-	{"resources", "Resources", strings.Fields(`
-		little-disk disk-fills no-room nsqd-full certificate client-certificate reload-failed restart-required
-		flags-ignored policies-not-enforced`), (*evaluation).resourceBasis, nil},
+	{"publish", "Publishing", []Kind{
+		KindNoNSQD, KindNoNSQDYet, KindAllDraining, KindNSQDSilent, KindNSQDWrongAnswer, KindNSQDNotReachedHere,
+		KindNSQDIll, KindDiskHung, KindNSQDCrashes, KindPublishesRefused, KindQueueFull, KindExceedsLimit,
+		KindAuthFails, KindClientRefused, KindClientRevoked, KindClientDenied, KindUnknownClients, KindDraining,
+		KindVersions,
+	}, (*evaluation).publishBasis, (*evaluation).acceptsPublishes},
+	{"discovery", "Discovery", []Kind{
+		KindChannelElsewhere, KindConsumersElsewhere, KindNoLookupd, KindLookupdSilent, KindUnregistered, KindOrphaned,
+		KindPartlyRegistered, KindNamesakes, KindNSQDDeaf, KindTopicUnlisted, KindSlowDisk, KindDataPathLost,
+		KindNoLeader, KindMemberDown, KindLinkBroken, KindNoTolerance, KindElections, KindRegistriesDiffer,
+		KindMemberBehind, KindMemberMoving, KindNotReachedHere, KindRemoved, KindNotReplicated, KindOneVoter,
+		KindTwoVoters, KindSeveralClusters, KindLeftBehind, KindClock, KindDrillRunning,
+	}, (*evaluation).discoveryBasis, (*evaluation).servesLookups},
+	{"progress", "Channel progress", []Kind{
+		KindNoChannel, KindNoConsumer, KindConsumersCrash, KindConsumersFail, KindTimeOuts, KindNotReady, KindHighLoss,
+		KindPoison, KindDelayed, KindGrows, KindStuck, KindPaused, KindPartlyPaused, KindTopicPaused,
+		KindTopicPartlyPaused, KindPausedInRegistry, KindPauseIgnored, KindRegistryOnly, KindDeadLetters,
+		KindDeadLettersBlocked,
+	}, (*evaluation).progressBasis, nil},
+	{"durability", "Data safety", []Kind{
+		KindNSQDGone, KindNoCopies, KindOneCopy, KindReplicaNotReplicated, KindReplicationUntrusted, KindCopiesLeft,
+		KindFailoverUnfinished, KindDiskFailed, KindClones, KindMessagesLost, KindMessagesMissing, KindMessagesDamaged,
+		KindBadFiles, KindNSQDCrashed, KindPolicyRemovals, KindChannelExpiring, KindNSQDAwaited,
+	}, (*evaluation).durabilityBasis, nil},
+	{"resources", "Resources", []Kind{
+		KindLittleDisk, KindDiskFills, KindNoRoom, KindNSQDFull, KindCertificate, KindClientCertificate,
+		KindReloadFailed, KindRestartRequired, KindFlagsIgnored, KindPoliciesNotEnforced,
+	}, (*evaluation).resourceBasis, nil},
 }
 
-// Check returns the name of the check that p belongs to.
+// Check returns the name of the check that p belongs to. A kind without a constant, which only a stored silence
+// can have, belongs to discovery.
 func (p *Problem) Check() string {
 	for _, c := range checks {
 		if slices.Contains(c.kinds, p.Kind) {
@@ -234,7 +247,7 @@ func (v *Verdict) Headline(known []Silenced) (text string, well bool) {
 	if !well {
 		return text, false
 	}
-	if slices.ContainsFunc(v.Problems, func(p Problem) bool { return p.Kind == "no-nsqd-yet" }) {
+	if slices.ContainsFunc(v.Problems, func(p Problem) bool { return p.Kind == KindNoNSQDYet }) {
 		return "No problems found; no nsqd is registered yet", false
 	}
 	var unknown []string

@@ -29,7 +29,7 @@ func (e *evaluation) clientCertificates(groups ...[]clientReport) {
 			continue
 		}
 
-		p := Problem{Kind: clientCertificate, Severity: Note, Client: name,
+		p := Problem{Kind: KindClientCertificate, Severity: Note, Client: name,
 			What: fmt.Sprintf("The certificate of client %s needs renewal.", name), Do: renewClient}
 		if left < certificateLate {
 			p.Severity = Degraded

@@ -12,39 +12,33 @@ import (
 	"nsqraft/internal/api/progress"
 )
 
-// The kinds of problems with the credentials of clients.
-const (
-	clientRefused     = "client-refused"
-	clientRevoked     = "client-revoked"
-	clientDenied      = "client-denied"
-	clientCertificate = "client-certificate"
-	unknownClients    = "unknown-clients"
-)
-
 const renewClient = "Issue a new certificate with the same name, for example with `nsqctl tls issue`. " +
 	"Install it, then restart the application and reload its proxy."
 
 // refusalKinds describes the problem of each kind. what contains %s for the client's name.
-var refusalKinds = map[string]struct {
+var refusalKinds = map[Kind]struct {
 	severity Severity
 	what, do string
 }{
-	clientRefused: {Down, "Client %s cannot connect with its certificate.", renewClient},
-	clientRevoked: {Degraded, "Client %s keeps presenting a revoked certificate.",
+	KindClientRefused: {Down, "Client %s cannot connect with its certificate.", renewClient},
+	KindClientRevoked: {Degraded, "Client %s keeps presenting a revoked certificate.",
 		"If the client is still trusted, issue and install a new certificate. Otherwise, stop it or block its address."},
-	clientDenied: {Degraded, "Client %s is denied access to a topic.",
+	KindClientDenied: {Degraded, "Client %s is denied access to a topic.",
 		"Give the client the role and the topic in the --auth-file of every nsqd, or correct the application's topic or credentials."},
 }
 
 // refusalReasons has the explanation of each reason, and the kind of its problem if the name is verified.
-var refusalReasons = map[cluster.RefusalReason]struct{ kind, why string }{
-	cluster.CertificateExpired:     {clientRefused, "The certificate has expired"},
-	cluster.CertificateNotYetValid: {clientRefused, "The certificate is not yet valid by the daemon's clock"},
-	cluster.CertificateCARemoved:   {clientRefused, "The certificate's CA is no longer trusted"},
-	cluster.CertificateRevoked:     {clientRevoked, "The certificate was revoked"},
-	cluster.PublishDenied:          {clientDenied, "The client may not publish"},
-	cluster.SubscribeDenied:        {clientDenied, "The client may not subscribe"},
-	cluster.TokenUnknown:           {clientDenied, "A publish had an unknown token"},
+var refusalReasons = map[cluster.RefusalReason]struct {
+	kind Kind
+	why  string
+}{
+	cluster.CertificateExpired:     {KindClientRefused, "The certificate has expired"},
+	cluster.CertificateNotYetValid: {KindClientRefused, "The certificate is not yet valid by the daemon's clock"},
+	cluster.CertificateCARemoved:   {KindClientRefused, "The certificate's CA is no longer trusted"},
+	cluster.CertificateRevoked:     {KindClientRevoked, "The certificate was revoked"},
+	cluster.PublishDenied:          {KindClientDenied, "The client may not publish"},
+	cluster.SubscribeDenied:        {KindClientDenied, "The client may not subscribe"},
+	cluster.TokenUnknown:           {KindClientDenied, "A publish had an unknown token"},
 	cluster.CertificateUnknownCA:   {"", "No trusted CA signed the certificate"},
 	cluster.CertificateInvalid:     {"", "The certificate is not valid for a client"},
 	cluster.CertificateMissing:     {"", "The client presented no certificate"},
@@ -84,7 +78,10 @@ func (e *evaluation) clients() {
 
 // refusedClients reports the ongoing refusals.
 func (e *evaluation) refusedClients(reports []clientReport) {
-	type key struct{ kind, client string }
+	type key struct {
+		kind   Kind
+		client string
+	}
 	verified := make(map[key][]refusedAt)
 	var unverified []refusedAt
 	for _, report := range reports {
@@ -92,7 +89,7 @@ func (e *evaluation) refusedClients(reports []clientReport) {
 			switch {
 			case !r.Ongoing:
 			case r.Verified:
-				k := key{cmp.Or(refusalReasons[r.Reason].kind, clientDenied), r.Name} // a newer daemon may have other reasons
+				k := key{cmp.Or(refusalReasons[r.Reason].kind, KindClientDenied), r.Name} // a newer daemon may have other reasons
 				verified[k] = append(verified[k], refusedAt{report.daemon, r})
 			default:
 				unverified = append(unverified, refusedAt{report.daemon, r})
@@ -113,7 +110,7 @@ func (e *evaluation) refusedClients(reports []clientReport) {
 			What: fmt.Sprintf(kind.what, k.client), Do: kind.do}, verified[k])
 	}
 	if unverified != nil {
-		e.addRefusals(Problem{Kind: unknownClients, Severity: Note,
+		e.addRefusals(Problem{Kind: KindUnknownClients, Severity: Note,
 			What: "Unidentified clients are being refused.", Do: unverifiedAdvice(unverified)}, unverified)
 	}
 }

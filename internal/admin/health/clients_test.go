@@ -6,8 +6,8 @@ import (
 )
 
 func TestSilenceOfAClientCoversNoOtherSubject(t *testing.T) {
-	silenced := Problem{Kind: clientRevoked, Severity: Degraded, Client: "shop|eu"}
-	other := Problem{Kind: clientRevoked, Severity: Degraded, Client: "shop"}
+	silenced := Problem{Kind: KindClientRevoked, Severity: Degraded, Client: "shop|eu"}
+	other := Problem{Kind: KindClientRevoked, Severity: Degraded, Client: "shop"}
 	wholeCluster := Problem{Kind: plannedKind}
 	silences := map[string]Silence{silenced.ID(): {Severity: Down}, wholeCluster.ID(): {Severity: Down}}
 

@@ -17,7 +17,7 @@ func (e *evaluation) ignoredFlags(subject Problem, daemon string, names []string
 	}
 
 	p := subject
-	p.Kind = "flags-ignored"
+	p.Kind = KindFlagsIgnored
 	p.Severity = Degraded
 	p.What = fmt.Sprintf("%s has ignored %s.", daemon, format.List(flags))
 	p.Why = "Flags have no effect after an argument that is not a flag, or after an unclosed quote."

@@ -12,12 +12,6 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// The kinds of problems with files whose content a daemon does not use.
-const (
-	reloadFailed    = "reload-failed"
-	restartRequired = "restart-required"
-)
-
 // AdminFiles sets the files that nsqadmins have not applied, by address. A View does not include
 // nsqadmins. Each call replaces the previous map.
 func (c *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
@@ -74,7 +68,7 @@ func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 
 		if f.Reason == cluster.FileNeedsRestart {
 			p := subject
-			p.Kind = restartRequired
+			p.Kind = KindRestartRequired
 			p.Severity = Note
 			p.Since = since
 			p.What = fmt.Sprintf("%s needs a restart to apply %s.", daemon, f.File)
@@ -94,7 +88,7 @@ func (e *evaluation) unapplied(subject Problem, daemon string, files []cluster.U
 	if names == nil {
 		return
 	}
-	failed.Kind = reloadFailed
+	failed.Kind = KindReloadFailed
 	failed.Severity = Degraded
 	failed.What = fmt.Sprintf("%s could not reload %s.", daemon, format.List(names))
 	failed.Why = "The previous content remains in use. " + strings.Join(causes, " ")

@@ -27,7 +27,7 @@ func (s Severity) Rank() int { return slices.Index([]Severity{Fine, Note, Degrad
 
 // A Problem is one finding of the health checks.
 type Problem struct {
-	Kind     string // stable identifier, such as "no-consumer"
+	Kind     Kind
 	Severity Severity
 
 	// The subject of the problem. If all are empty, the subject is the nsqlookupd cluster.
@@ -57,7 +57,7 @@ type Problem struct {
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.
 func (p *Problem) ID() string {
-	id := strings.Join([]string{p.Kind, p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
+	id := strings.Join([]string{string(p.Kind), p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
 	if p.Client != "" { // the stored keys of other subjects have five parts
 		id += "|" + p.Client
 	}
@@ -66,12 +66,12 @@ func (p *Problem) ID() string {
 
 // OfClients reports whether the subject is one client or the unidentified clients.
 func (p *Problem) OfClients() bool {
-	return p.Client != "" || p.Kind == unknownClients
+	return p.Client != "" || p.Kind == KindUnknownClients
 }
 
 // OfAllNSQDs reports whether the subject is the nsqds as a whole.
 func (p *Problem) OfAllNSQDs() bool {
-	return slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind)
+	return slices.Contains([]Kind{KindNoNSQD, KindNoNSQDYet, KindAllDraining, KindVersions}, p.Kind)
 }
 
 // Subject returns the problem's subject as text, such as "topic orders" or "cluster".
@@ -87,11 +87,11 @@ func (p *Problem) Subject() string {
 		return "nsqlookupd " + p.Lookupd
 	case p.Client != "":
 		return "client " + p.Client
-	case p.Kind == unknownClients:
+	case p.Kind == KindUnknownClients:
 		return "clients"
 	case p.OfAllNSQDs():
 		return "nsqds"
-	case p.Kind == reloadFailed, p.Kind == restartRequired:
+	case p.Kind == KindReloadFailed, p.Kind == KindRestartRequired:
 		return "nsqadmin"
 	}
 	return "cluster"
@@ -203,21 +203,21 @@ func (e *evaluation) sortProblems() {
 // messages that only wait, and a backlog whose consumers fail precedes one that nobody consumes.
 func (p *Problem) rank() int {
 	switch {
-	case p.Kind == "no-nsqd", p.Kind == "all-draining":
+	case p.Kind == KindNoNSQD, p.Kind == KindAllDraining:
 		return -2
-	case p.Kind == "queue-full" && p.Severity == Down:
+	case p.Kind == KindQueueFull && p.Severity == Down:
 		return -1
-	case p.Kind == "elections", p.Kind == clientCertificate, p.Kind == unknownClients: // they do not affect the delivery of messages
-		return 5
+	case p.Kind == KindElections, p.Kind == KindClientCertificate, p.Kind == KindUnknownClients:
+		return 5 // they do not affect the delivery of messages
 	case p.Topic == "" && p.NSQD == "" && p.Client == "":
 		return 0
-	case p.Topic == "", p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
+	case p.Topic == "", p.Kind == KindTopicUnlisted: // it explains why the topic's channels have no consumer
 		return 1
-	case p.Kind == "queue-full", p.Kind == "exceeds-limit":
+	case p.Kind == KindQueueFull, p.Kind == KindExceedsLimit:
 		return 2
-	case p.Kind == string(progress.HighLoss):
+	case p.Kind == KindHighLoss:
 		return 3
-	case p.Kind != string(progress.NoConsumer) && slices.Contains(progress.Troubles, progress.Trouble(p.Kind)):
+	case p.Kind != KindNoConsumer && slices.Contains(progress.Troubles, progress.Trouble(p.Kind)):
 		return 4
 	}
 	return 5

@@ -72,7 +72,7 @@ func (e *evaluation) lookupds() {
 
 		switch {
 		case c != nil && c.RecoveredBy != "":
-			p := Problem{Kind: "left-behind", Severity: Degraded, Lookupd: u.Address,
+			p := Problem{Kind: KindLeftBehind, Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("nsqlookupd %s has outdated data from a cluster that was recovered without it.", u.Address),
 				Why:  "It serves lookups from that data and rejects registrations. The recovered cluster is at " + c.RecoveredBy + ".",
 				Do:   joinRecovered}
@@ -90,13 +90,13 @@ func (e *evaluation) lookupds() {
 		}
 
 		if c != nil && c.Moving != "" {
-			e.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
+			e.add(Problem{Kind: KindMemberMoving, Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
 				Why:  capitalize(strings.TrimSuffix(c.Moving, ".")) + ".",
 				Do:   "Start the other members, and check that they can reach its --raft-advertise address."})
 		}
 		if c != nil && c.DataPathLost {
-			e.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
+			e.add(Problem{Kind: KindDataPathLost, Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it was running.", u.Address),
 				Why:  "All of its data will be lost when it exits.",
 				Do: "Restart it with an empty --data-path while the other members are running; they bring it up to date. " +
@@ -116,7 +116,7 @@ func (e *evaluation) lookupds() {
 			what, cause = "No nsqlookupd serves lookups.", silent[i].Err
 		}
 		why, do := explainFailure(cause, "Start an nsqlookupd.")
-		e.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
+		e.add(Problem{Kind: KindNoLookupd, Severity: Down, What: what,
 			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.",
 			Do:  do})
 		return
@@ -131,7 +131,7 @@ func (e *evaluation) lookupds() {
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
 			parts = append(parts, format.List(clusters[id]))
 		}
-		e.add(Problem{Kind: "several-clusters", Severity: Degraded,
+		e.add(Problem{Kind: KindSeveralClusters, Severity: Degraded,
 			What: fmt.Sprintf("The nsqlookupds belong to %d clusters: %s.", len(clusters), strings.Join(parts, "; ")),
 			Why:  "Separate clusters do not share registrations.",
 			Do:   "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only."})
@@ -175,7 +175,7 @@ func (e *evaluation) leftBehind() {
 			}
 			reported[id] = true
 			reported[u.Cluster.NodeID] = true // id may report the same about u; only one of the two must be reset
-			e.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
+			e.add(Problem{Kind: KindLeftBehind, Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
 				Why: "If other old members are also running, there are now two clusters that do not share registrations. " +
 					"The recovered cluster is at " + at + ".",
@@ -187,7 +187,7 @@ func (e *evaluation) leftBehind() {
 func (e *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	m := memberAt(e.cluster, u.Address)
 	why, do := explainFailure(u.Err, "Start it, or remove its address from the configuration.")
-	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address,
+	p := Problem{Kind: KindLookupdSilent, Severity: Degraded, Lookupd: u.Address,
 		What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
 
 	own := u.Status()
@@ -201,14 +201,14 @@ func (e *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	case own != nil:
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
-		p.Kind = "removed"
+		p.Kind = KindRemoved
 		p.What = fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
 		p.Why = "It rejects nsqd connections and lookups."
 		p.Do = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. " +
 			"To add it to the cluster again, restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	case errors.As(u.Err, new(*tlsconfig.RevokedError)): // whatever the other members report
 	case m != nil && m.Healthy:
-		p.Kind = "not-reached-here"
+		p.Kind = KindNotReachedHere
 		p.Severity = Note
 		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
 		p.Why = sentence(why) + "nsqds and consumers also use this address."

@@ -52,7 +52,7 @@ func (e *evaluation) clocks(c *clusterinfo.Cluster) {
 	}
 
 	if len(wrong) > 0 && 2*len(wrong) >= len(reachable) {
-		e.add(Problem{Kind: "clock", Severity: Note, What: "The clocks of the members differ.",
+		e.add(Problem{Kind: KindClock, Severity: Note, What: "The clocks of the members differ.",
 			Why: fmt.Sprintf("The clocks of %s are up to %s apart, and no majority shows which is correct. %s",
 				format.List(reachable), format.Span(latest-earliest), effect),
 			Do: advice, Command: e.nsqctl("doctor")}) // doctor compares each clock with that of its own host
@@ -63,7 +63,7 @@ func (e *evaluation) clocks(c *clusterinfo.Cluster) {
 		if offsets[id] < 0 {
 			direction = "behind"
 		}
-		e.add(Problem{Kind: "clock", Severity: Note, Lookupd: id, What: fmt.Sprintf("The clock of member %s is wrong.", id),
+		e.add(Problem{Kind: KindClock, Severity: Note, Lookupd: id, What: fmt.Sprintf("The clock of member %s is wrong.", id),
 			Why: fmt.Sprintf("It is %s %s the clocks of most members. %s", format.Span(offsets[id].Abs()), direction, effect),
 			Do:  advice})
 	}

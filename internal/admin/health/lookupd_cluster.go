@@ -94,7 +94,7 @@ func (e *evaluation) members() {
 	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported by evaluation.lookupds
 		return
 	case c.Role == "alone":
-		p := Problem{Kind: "not-replicated", Severity: Note,
+		p := Problem{Kind: KindNotReplicated, Severity: Note,
 			What: "One nsqlookupd runs without a cluster.", Why: "Its registry is lost when it exits.",
 			Do: "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster."}
 		if n := Standalone(e.view); n > 1 {
@@ -131,7 +131,7 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 
 	for _, id := range apart {
 		if led && !(slices.ContainsFunc(links, touches(id)) && e.reachedByAnother(c, id)) {
-			e.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
+			e.add(Problem{Kind: KindMemberDown, Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id),
 				Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 				Do: "Members must be able to reach each other at their --raft-advertise addresses. " +
@@ -146,12 +146,12 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 	case !led && answer >= need:
 		e.add(e.unavailable(c, answer, links))
 		if len(missing) > 0 {
-			e.add(Problem{Kind: "member-down", Severity: Degraded, member: soleMember(missing), What: notAnswering(missing),
+			e.add(Problem{Kind: KindMemberDown, Severity: Degraded, member: soleMember(missing), What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
 				Do:  restartOrReplace(missing)})
 		}
 	case !led:
-		e.add(Problem{Kind: "no-leader", Severity: Down,
+		e.add(Problem{Kind: KindNoLeader, Severity: Down,
 			What: "The nsqlookupd cluster has lost its quorum.",
 			Why:  fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, e.serviceWithoutLeader()),
 			Do:   restartOrRecover(missing)})
@@ -162,19 +162,19 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 				unheard = max(unheard, time.Duration(m.LastContactMS)*time.Millisecond)
 			}
 		}
-		e.add(Problem{Kind: "member-down", Severity: Degraded, Since: e.ago(unheard), member: soleMember(missing),
+		e.add(Problem{Kind: KindMemberDown, Severity: Degraded, Since: e.ago(unheard), member: soleMember(missing),
 			What: notAnswering(missing),
 			Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 			Do:   restartOrReplace(missing)})
 	case c.Voters == 1:
-		e.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
+		e.add(Problem{Kind: KindOneVoter, Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
 			Do: "To tolerate one failure, start two more nsqlookupds with --join."})
 	case c.Voters == 2 && c.Whole():
-		e.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.",
+		e.add(Problem{Kind: KindTwoVoters, Severity: Degraded, What: "The cluster has two voters.",
 			Why: "It loses its quorum if either of them fails.",
 			Do:  "Start a third nsqlookupd with --join."})
 	case c.FailureTolerance == 0 && apart == nil && waiting == nil && len(links) == 0:
-		e.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
+		e.add(Problem{Kind: KindNoTolerance, Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
 			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. " +
 				"This usually resolves without intervention."})
 	}
@@ -183,7 +183,7 @@ func (e *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 // unavailable returns the problem of a cluster that cannot commit, although a quorum of its voters
 // responds. answer is their number.
 func (e *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []cluster.BrokenLink) Problem {
-	p := Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have no leader.",
+	p := Problem{Kind: KindNoLeader, Severity: Down, What: "The nsqlookupds have no leader.",
 		Why: fmt.Sprintf("%d of %d voters respond. ", answer, c.Voters), Do: awaitElection}
 	if c.Leader != "" {
 		p.What = fmt.Sprintf("The leader %s has no working connection to a quorum.", c.Leader)
@@ -208,7 +208,7 @@ func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
 		do = "Fix the cause; it retries automatically. " +
 			"If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members."
 	}
-	return Problem{Kind: "member-down", Severity: Degraded, Lookupd: e.NodeID,
+	return Problem{Kind: KindMemberDown, Severity: Degraded, Lookupd: e.NodeID,
 		What: fmt.Sprintf("Member %s is running without its data, and is waiting to join the cluster.", e.NodeID),
 		Why:  strings.TrimSpace(sentence(why)), Do: do}
 }
@@ -302,7 +302,7 @@ func (e *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 	case st.Word == WordDataLost: // reported as data-path-lost
 	case st.Word == WordSlowDisk: // reported below, whatever else is wrong
 	case st.Severity != Fine:
-		e.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
+		e.add(Problem{Kind: KindMemberBehind, Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
 			Do: awaitCatchUp})
 	}
@@ -313,7 +313,7 @@ func (e *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkB
 		_, disk.Why = diskLatency(m)
 	}
 	if disk.Severity != Fine {
-		e.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
+		e.add(Problem{Kind: KindSlowDisk, Severity: disk.Severity, Lookupd: m.ID,
 			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
 			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
@@ -397,7 +397,7 @@ func (e *evaluation) disk(p Problem, of string, free, little int64) {
 
 // lowDisk returns the problem that disk reports.
 func lowDisk(p Problem, of string, free, little int64) Problem {
-	p.Kind = "little-disk"
+	p.Kind = KindLittleDisk
 	p.Severity = Degraded
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
 	p.Why = format.Size(free) + " are free. When the disk is full, writes are rejected."
@@ -422,7 +422,7 @@ func (e *evaluation) certificate(p Problem, of string, expires int64) {
 	if expires == 0 || left >= certificateSoon {
 		return
 	}
-	p.Kind = "certificate"
+	p.Kind = KindCertificate
 	p.Severity = Note
 	p.What = fmt.Sprintf("A certificate of %s expires soon.", of)
 	p.Why = fmt.Sprintf("It is valid until %s. After that, clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
@@ -441,7 +441,7 @@ func (e *evaluation) certificate(p Problem, of string, expires int64) {
 // elections reports a problem if the members have recorded many elections that no transfer caused.
 func (e *evaluation) elections(c *clusterinfo.Cluster) {
 	if n := c.UnplannedElections; n >= manyElections {
-		e.add(Problem{Kind: "elections", Severity: Degraded,
+		e.add(Problem{Kind: KindElections, Severity: Degraded,
 			What: "The nsqlookupd cluster has frequent leader elections.",
 			Why: fmt.Sprintf("%s in %s. Nothing is committed during an election.",
 				format.Count(n, "election"), format.Span(cluster.ElectionSpan)),
@@ -523,7 +523,7 @@ func majorityAgrees(c *clusterinfo.Cluster) bool {
 
 func (e *evaluation) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
-		e.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.",
+		e.add(Problem{Kind: KindRegistriesDiffer, Severity: Down, What: "The registries of the members differ.",
 			Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
 			Do: "Run `nsqctl debug bundle` to collect data for a bug report. " +
 				"Start all stopped members with their existing data. " +

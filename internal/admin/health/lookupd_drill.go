@@ -12,7 +12,7 @@ func (e *evaluation) runningDrill() {
 		return
 	}
 	e.add(Problem{
-		Kind: "drill-running", Severity: Note,
+		Kind: KindDrillRunning, Severity: Note,
 		What: "nsqdrill is testing the cluster.",
 		Why: fmt.Sprintf("It has registered %s, which publishers and health checks ignore. "+
 			"Its topics have the prefix drill-. Its faults may cause other problems.",

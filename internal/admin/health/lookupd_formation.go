@@ -40,14 +40,14 @@ func (e *evaluation) formation() {
 			reasons = append(reasons, fmt.Sprintf("Member %s reports: %s.", cmp.Or(err.NodeID, u.Address), cmp.Or(err.Why, "no reason yet")))
 		case u.State == clusterinfo.Up && !e.awaitsReplacement(u): // unresponsiveLookupd reports one that rejects lookups
 			why, do := explainFailure(err, "")
-			e.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: u.Address,
+			e.add(Problem{Kind: KindMemberDown, Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("nsqlookupd %s is running outside the cluster.", u.Address),
 				Why:  sentence(why) + "It lists only the nsqds that are connected to it.", Do: do})
 		}
 	}
 
 	if unformed {
-		e.add(Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have not formed a cluster.",
+		e.add(Problem{Kind: KindNoLeader, Severity: Down, What: "The nsqlookupds have not formed a cluster.",
 			Why: strings.Join(reasons, " "),
 			Do: "Start every member of --initial-cluster, and check that the members can reach each other at the addresses in that flag. " +
 				"Each member's --raft-address must listen there, and a firewall must allow that port."})

@@ -131,7 +131,7 @@ func (e *evaluation) reportLinks(c *clusterinfo.Cluster, links []cluster.BrokenL
 
 // linkProblem describes the broken links of the member id.
 func (e *evaluation) linkProblem(c *clusterinfo.Cluster, id string, links []cluster.BrokenLink) Problem {
-	p := Problem{Kind: "link-broken", Severity: Degraded, Lookupd: id, Do: repairMTU,
+	p := Problem{Kind: KindLinkBroken, Severity: Degraded, Lookupd: id, Do: repairMTU,
 		What: fmt.Sprintf("Member %s has %s: %s.", id, format.Count(len(links), "broken link"), LinkNames(links))}
 	if len(links) == 1 {
 		p.What = fmt.Sprintf("The link from member %s to member %s is broken.", links[0].From, links[0].To)

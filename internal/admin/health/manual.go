@@ -4,7 +4,7 @@ package health
 const manualPage = "docs/reference/health-checks.md"
 
 // Manual returns the address of the manual's section about the problems of a kind.
-func Manual(kind string) string { return manualPage + "#" + kind }
+func Manual(kind Kind) string { return manualPage + "#" + string(kind) }
 
 // Manual returns the address of the manual's section about p.
 func (p *Problem) Manual() string { return Manual(p.Kind) }

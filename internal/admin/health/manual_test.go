@@ -25,7 +25,7 @@ func TestManualHasASectionForEachProblemKind(t *testing.T) {
 func TestEachAlertRefersToASectionThatNamesIt(t *testing.T) {
 	sections := manualSections(t)
 	for _, a := range alerts(t) {
-		kind := a.Labels["problem"]
+		kind := Kind(a.Labels["problem"])
 		if got := a.Annotations["manual"]; got != Manual(kind) {
 			t.Errorf("%s: the annotation manual is %q, want %q", a.Alert, got, Manual(kind))
 		}
@@ -40,9 +40,9 @@ func TestEachAlertRefersToASectionThatNamesIt(t *testing.T) {
 
 // manualSections returns the third-level sections of manualPage by heading. Consecutive headings share
 // the text that follows them.
-func manualSections(t *testing.T) map[string]string {
+func manualSections(t *testing.T) map[Kind]string {
 	t.Helper()
-	sections := make(map[string]string)
+	sections := make(map[Kind]string)
 	var headings []string
 	for _, section := range strings.Split(fileText(t, "../../../"+manualPage), "\n### ")[1:] {
 		heading, text, _ := strings.Cut(section, "\n")
@@ -53,18 +53,19 @@ func manualSections(t *testing.T) map[string]string {
 
 		text, _, _ = strings.Cut(text, "\n## ")
 		for _, h := range headings {
-			sections[h] = strings.TrimSpace(text)
+			sections[Kind(h)] = strings.TrimSpace(text)
 		}
 		headings = nil
 	}
 	return sections
 }
 
-// problemKinds returns the kinds that a check lists, that a situation produces, or that the source assigns.
-// None of the three has all kinds.
-func problemKinds(t *testing.T) map[string]bool {
+// problemKinds returns the kinds that have a constant. It adds those that a check lists, that a situation produces,
+// or that the source assigns as a literal, because a kind without a constant compiles too.
+func problemKinds(t *testing.T) map[Kind]bool {
 	t.Helper()
-	kinds := map[string]bool{plannedKind: true}
+	kinds := declaredKinds(t)
+	kinds[plannedKind] = true
 	for _, c := range checks {
 		for _, kind := range c.kinds {
 			kinds[kind] = true
@@ -73,7 +74,7 @@ func problemKinds(t *testing.T) map[string]bool {
 
 	reported := regexp.MustCompile(`(?m)^(?:note|degraded|down) ([a-z-]+): `)
 	for _, m := range reported.FindAllStringSubmatch(fileText(t, "testdata/situations.txt"), -1) {
-		kinds[m[1]] = true
+		kinds[Kind(m[1])] = true
 	}
 
 	files, err := filepath.Glob("*.go")
@@ -86,7 +87,7 @@ func problemKinds(t *testing.T) map[string]bool {
 			continue
 		}
 		for _, m := range assigned.FindAllStringSubmatch(fileText(t, file), -1) {
-			kinds[m[1]] = true
+			kinds[Kind(m[1])] = true
 		}
 	}
 	return kinds

@@ -108,7 +108,7 @@ func (e *evaluation) nsqds() {
 
 	if e.cluster != nil {
 		for _, n := range e.cluster.Namesakes {
-			e.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
+			e.add(Problem{Kind: KindNamesakes, Severity: Degraded, NSQD: n.Address,
 				What: fmt.Sprintf("Several nsqds advertise the address %s: %s.", n.Address, format.List(n.NSQDs)),
 				Why:  "Consumers find only one of them.",
 				Do:   "Give each nsqd a unique --broadcast-address or unique ports."})
@@ -121,7 +121,7 @@ func (e *evaluation) nsqds() {
 		for _, v := range slices.SortedFunc(maps.Keys(versions), oldestFirst) {
 			names = append(names, fmt.Sprintf("%s on %s", v, format.Count(versions[v], "nsqd")))
 		}
-		e.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.",
+		e.add(Problem{Kind: KindVersions, Severity: Note, What: "The nsqds run different versions.",
 			Why: format.List(names) + ".",
 			Do:  "This is expected during an upgrade. Upgrade the remaining nsqds."})
 	}
@@ -134,7 +134,7 @@ func (e *evaluation) departed(n *clusterinfo.Node) bool {
 		return false
 	}
 	left, known := remainingMessages(n)
-	switch notice := e.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
+	switch notice := e.checker.silences[(&Problem{Kind: KindNSQDGone, NSQD: n.Address}).ID()]; {
 	case e.moved(n), notice.permanent() && e.isSilenced(n), e.exitedEmpty(n), e.retiredSuccessor(n):
 		return true
 	case e.delivered(n):
@@ -217,13 +217,13 @@ func (e *evaluation) nsqd(n *clusterinfo.Node) {
 		return
 	}
 
-	add := func(kind, what, why, do string) {
+	add := func(kind Kind, what, why, do string) {
 		e.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
 	if diskHangs(n) {
 		e.hungDisk(n)
 	} else if unhealthy(n) {
-		e.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
+		e.add(Problem{Kind: KindNSQDIll, Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
 			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")),
 			Do:  "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}
@@ -232,31 +232,31 @@ func (e *evaluation) nsqd(n *clusterinfo.Node) {
 	switch {
 	case n.State == clusterinfo.Draining:
 		left, _ := remainingMessages(n)
-		e.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
+		e.add(Problem{Kind: KindDraining, Severity: Note, NSQD: n.Address, Size: left,
 			What: fmt.Sprintf("nsqd %s is draining.", n.Address),
 			Why:  format.Count(left, "message") + " left.",
 			Do:   "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
 	case len(n.Lookupds) == 0 && len(e.view.Lookupds) > 0:
-		add("unregistered", "is running, but is not registered with any nsqlookupd.",
+		add(KindUnregistered, "is running, but is not registered with any nsqlookupd.",
 			"Consumers cannot discover it.",
 			"Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
 	case clusterinfo.Orphaned(e.cluster, n):
-		add("orphaned", "is not connected to any running nsqlookupd.",
+		add(KindOrphaned, "is not connected to any running nsqlookupd.",
 			"Its registrations will expire soon, and new consumers will not discover it.",
 			"Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
 	case missing > 0 && !Replicated(e.view):
-		add("partly-registered", "is not registered with all nsqlookupds.",
+		add(KindPartlyRegistered, "is not registered with all nsqlookupds.",
 			"Consumers that query only the other nsqlookupds cannot discover it.",
 			"Give it a --lookupd-tcp-address for every nsqlookupd.")
 	}
 
 	if n.Full {
-		add("nsqd-full", "has reached its connection limit.",
+		add(KindNSQDFull, "has reached its connection limit.",
 			"All connections allowed by --max-connections or by its open file limit are in use, so new clients must wait.",
 			"Raise its --max-connections and its open file limit, or find the clients that open so many connections.")
 	}
 	if n.Deaf {
-		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.",
+		add(KindNSQDDeaf, "advertises a TCP address at which nothing is listening.",
 			"Consumers are directed to "+n.TCPAddress()+".",
 			"Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
@@ -289,7 +289,7 @@ func (e *evaluation) undeliveredReplicas() {
 				continue
 			}
 			if e.stranded(&k) {
-				e.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
+				e.add(Problem{Kind: KindCopiesLeft, Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
 					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
 					Why: fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.",
 						n.Address, format.Count(k.Messages, "message"), k.Problem),
@@ -306,7 +306,7 @@ func (e *evaluation) undeliveredReplicas() {
 		if messages[owner] > 0 {
 			copies += " of " + format.Count(messages[owner], "message")
 		}
-		e.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
+		e.add(Problem{Kind: KindCopiesLeft, Severity: Degraded, NSQD: owner, Size: messages[owner],
 			Command: e.nsqctl("nsqd failover", owner),
 			What:    fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
 			Why: fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.",
@@ -437,7 +437,7 @@ func (e *evaluation) gone(n *clusterinfo.Node) {
 		left, known = e.recordedMessages(n)
 	}
 
-	p := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: n.GoneSince, Size: left}
+	p := Problem{Kind: KindNSQDGone, NSQD: n.Address, Since: n.GoneSince, Size: left}
 	heir, succeeded := e.failoverTarget(n)
 	keeper := e.replica(n)
 	switch {
@@ -501,7 +501,7 @@ func (e *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, know
 // unresponsive reports an nsqd that is registered or explicitly configured, but does not respond.
 func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 	st := NSQDState(n, e.view.At)
-	p := Problem{Kind: "nsqd-silent", Severity: st.Severity, NSQD: n.Address}
+	p := Problem{Kind: KindNSQDSilent, Severity: st.Severity, NSQD: n.Address}
 	left, known := remainingMessages(n)
 	p.Size = left
 	if known {
@@ -513,7 +513,7 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 	p.Do = do
 	switch {
 	case st.Word == WordWrongAnswer:
-		p.Kind = "nsqd-wrong-answer"
+		p.Kind = KindNSQDWrongAnswer
 		p.What = fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
 		p.Why = sentence(st.Why)
 		p.Do = "Check its log, and check that the process at this address is an nsqd. " +
@@ -524,12 +524,12 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 		e.add(p)
 		return
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
-		p.Kind = "nsqd-not-reached-here"
+		p.Kind = KindNSQDNotReachedHere
 		p.What = fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. " +
 			"Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
 	case !known && errors.As(n.Err, new(*clusterinfo.LoopbackError)):
-		p.Kind = "nsqd-not-reached-here"
+		p.Kind = KindNSQDNotReachedHere
 		p.What = fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 	case do != "": // the cause may be local to this host
 		p.Severity = Degraded
@@ -556,7 +556,7 @@ func (e *evaluation) unresponsive(n *clusterinfo.Node) {
 	case failedOver:
 		p.Why = sentence(why) + "Its messages have failed over to nsqd " + f.Keeper + "."
 		p.Size = 0
-		gone := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}
+		gone := Problem{Kind: KindNSQDGone, NSQD: n.Address, Since: f.Since, Size: left}
 		if e.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
 			e.add(gone)
 		}
@@ -642,7 +642,7 @@ func (e *evaluation) filling(n *clusterinfo.Node) {
 		return
 	}
 	full := time.Duration(seconds) * time.Second
-	p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
+	p := Problem{Kind: KindDiskFills, Severity: Degraded, NSQD: n.Address,
 		What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
 		Why: fmt.Sprintf("%s are free. That lasts %s at the average growth of the last 30 minutes, "+
 			"and less if the growth began later. nsqd then rejects messages.",

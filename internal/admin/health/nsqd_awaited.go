@@ -17,7 +17,7 @@ func (e *evaluation) awaitedNSQDs() {
 	}
 	reported := make(map[string]bool)
 	for _, p := range e.verdict.Problems {
-		if p.Kind == "nsqd-gone" {
+		if p.Kind == KindNSQDGone {
 			reported[p.NSQD] = true
 		}
 	}
@@ -29,7 +29,7 @@ func (e *evaluation) awaitedNSQDs() {
 			continue
 		}
 		reported[a.NSQD] = true
-		e.add(Problem{Kind: "nsqd-awaited", Severity: Note, NSQD: a.NSQD, Since: a.Since,
+		e.add(Problem{Kind: KindNSQDAwaited, Severity: Note, NSQD: a.NSQD, Since: a.Since,
 			What: fmt.Sprintf("The registry waits for an nsqd that disconnected unexpectedly from the address %s.", a.NSQD),
 			Why:  "Idle channels and the copies of deleted channels stay until an nsqd registers with its data directory.",
 			Do: "If that data directory is permanently lost, silence this problem without an expiry, " +

@@ -22,7 +22,7 @@ func (e *evaluation) damage(n *clusterinfo.Node) {
 		if n.Replication() != nil {
 			outcome = "Its replica restores those that it has."
 		}
-		e.add(Problem{Kind: "messages-damaged", Severity: Degraded, NSQD: n.Address, Since: e.ago(age), Size: d.Messages,
+		e.add(Problem{Kind: KindMessagesDamaged, Severity: Degraded, NSQD: n.Address, Since: e.ago(age), Size: d.Messages,
 			What: fmt.Sprintf("nsqd %s has skipped damaged messages.", n.Address),
 			Why: fmt.Sprintf("It could not read %s since its start, most recently in %s. %s",
 				format.Count(d.Messages, "message"), strings.Replace(d.LastQueue, ":", "/", 1), outcome),
@@ -32,7 +32,7 @@ func (e *evaluation) damage(n *clusterinfo.Node) {
 	}
 
 	if d.BadFiles > 0 {
-		e.add(Problem{Kind: "bad-files", Severity: Note, NSQD: n.Address,
+		e.add(Problem{Kind: KindBadFiles, Severity: Note, NSQD: n.Address,
 			What: fmt.Sprintf("nsqd %s keeps unreadable data in .bad files.", n.Address),
 			Why:  fmt.Sprintf("It has %s with %s.", format.Count(d.BadFiles, "file"), format.Size(d.BadBytes)),
 			Do:   "Inspect the files named *.bad in its --data-path, and then delete them. nsqd does not need them."})

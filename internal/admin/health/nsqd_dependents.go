@@ -22,7 +22,7 @@ func (e *evaluation) dependents() {
 		return
 	}
 	for _, address := range c.FallbackOnly.Addresses {
-		e.add(Problem{Kind: "partly-registered", Severity: Note, NSQD: address,
+		e.add(Problem{Kind: KindPartlyRegistered, Severity: Note, NSQD: address,
 			What: "nsqd " + address + " is registered only through its fallback.",
 			Why:  "It is not connected to a configured member, so after a restart, consumers discover it only if its stored members still apply.",
 			Do:   "Set its --lookupd-tcp-address to the current members."})
@@ -39,7 +39,7 @@ func (e *evaluation) dependents() {
 		}
 	}
 	if evidence != nil {
-		e.add(Problem{Kind: "partly-registered", Severity: Note,
+		e.add(Problem{Kind: KindPartlyRegistered, Severity: Note,
 			What: "Some nsqds depend on one member.",
 			Why:  strings.Join(evidence, " "),
 			Do:   "Give each of them a --lookupd-tcp-address for every member."})

@@ -41,7 +41,7 @@ func (e *evaluation) disconnectedCopies() (all []heldCopy) {
 }
 
 // reported tells whether a problem of one of the kinds, and worse than a note, concerns that nsqd.
-func (e *evaluation) reported(nsqd string, kinds ...string) bool {
+func (e *evaluation) reported(nsqd string, kinds ...Kind) bool {
 	return slices.ContainsFunc(e.verdict.Problems, func(p Problem) bool {
 		return p.NSQD == nsqd && p.Severity != Note && slices.Contains(kinds, p.Kind)
 	})
@@ -65,16 +65,15 @@ func (e *evaluation) takingOver(f cluster.Copy) bool {
 
 // unfinishedFailovers reports the failovers that have not moved all messages into the replica's queues.
 func (e *evaluation) unfinishedFailovers() {
-	const kind = "failover-unfinished"
 	problem := func(primary, holder string) Problem {
-		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: e.nsqctl("nsqd replication"),
+		return Problem{Kind: KindFailoverUnfinished, Severity: Degraded, NSQD: primary, Command: e.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("nsqd %s has not finished a failover.", holder),
 			Do: "Keep the primary's disk until the failover ends. " +
 				"If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
 	}
 
 	for _, c := range e.disconnectedCopies() {
-		if !e.importing(c) || e.reported(c.Owner, kind) {
+		if !e.importing(c) || e.reported(c.Owner, KindFailoverUnfinished) {
 			continue
 		}
 		p := problem(c.Owner, c.holder.Address)
@@ -91,7 +90,7 @@ func (e *evaluation) unfinishedFailovers() {
 		return
 	}
 	for _, f := range e.cluster.Taken {
-		if unimported(f) && e.isRegistered(f.Keeper) && !e.reported(f.NSQD, kind) {
+		if unimported(f) && e.isRegistered(f.Keeper) && !e.reported(f.NSQD, KindFailoverUnfinished) {
 			p := problem(f.NSQD, f.Keeper)
 			p.Why = fmt.Sprintf("It has not confirmed that it has taken over all messages of nsqd %s. "+
 				"The number of messages left is unknown.",
@@ -105,7 +104,7 @@ func (e *evaluation) unfinishedFailovers() {
 // check has reported those messages.
 func (e *evaluation) orphanedCopies() {
 	for _, c := range e.disconnectedCopies() {
-		if c.Messages == 0 || e.view.Serving(c.ID, c.Owner) || e.reported(c.Owner, "copies-left", "failover-unfinished", "disk-failed") {
+		if c.Messages == 0 || e.view.Serving(c.ID, c.Owner) || e.reported(c.Owner, KindCopiesLeft, KindFailoverUnfinished, KindDiskFailed) {
 			continue
 		}
 		n := e.view.Node(c.Owner)
@@ -113,10 +112,10 @@ func (e *evaluation) orphanedCopies() {
 		if c.Bytes > 0 && !c.PrimaryDown && n != nil && n.GoneSince.IsZero() && n.Stale() {
 			continue
 		}
-		if n != nil && n.Is(c.ID, c.Owner) && e.replica(n) != "" && e.reported(c.Owner, "nsqd-gone") {
+		if n != nil && n.Is(c.ID, c.Owner) && e.replica(n) != "" && e.reported(c.Owner, KindNSQDGone) {
 			continue
 		}
-		e.add(Problem{Kind: "copies-left", Severity: e.waitSeverity(&c.Kept), NSQD: c.Owner,
+		e.add(Problem{Kind: KindCopiesLeft, Severity: e.waitSeverity(&c.Kept), NSQD: c.Owner,
 			Size: int64(c.Messages), Since: c.Heard, Command: e.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
 			Why: fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s",
@@ -173,7 +172,7 @@ func (e *evaluation) diskFailure(n *clusterinfo.Node) {
 	if n.DiskFailure() == "" {
 		return
 	}
-	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
+	p := Problem{Kind: KindDiskFailed, Severity: Down, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("nsqd %s cannot serve its messages, because its disk has failed.", n.Address),
 		Why:  sentence(strings.TrimSuffix(n.DiskFailure(), ".")),
 		Do: "Repair its disk, or replace the nsqd. " +

@@ -14,7 +14,7 @@ func diskHangs(n *clusterinfo.Node) bool { return n.Stats != nil && n.Stats.Disk
 // hungDisk reports n, whose disk hangs.
 func (e *evaluation) hungDisk(n *clusterinfo.Node) {
 	age := progress.Duration(n.Stats.DiskHung)
-	p := Problem{Kind: "disk-hung", Severity: Degraded, NSQD: n.Address, Since: e.ago(age),
+	p := Problem{Kind: KindDiskHung, Severity: Degraded, NSQD: n.Address, Since: e.ago(age),
 		What: fmt.Sprintf("The disk of nsqd %s hangs.", n.Address),
 		Why:  "An operation has been blocked for " + format.Span(age.Round(time.Second)) + ". ",
 		Do:   "Check the volume of its --data-path and the kernel log. nsqd continues when the disk responds; a restart does not help."}
@@ -32,5 +32,5 @@ func (e *evaluation) hungDisk(n *clusterinfo.Node) {
 
 // followsFromHungDisk reports whether a hung disk of the same nsqd explains p.
 func followsFromHungDisk(p *Problem) bool {
-	return p.Kind == "disk-failed" || p.Kind == "no-copies" || p.reason == progress.NotReplicated || p.reason == progress.WriteFailed
+	return p.Kind == KindDiskFailed || p.Kind == KindNoCopies || p.reason == progress.NotReplicated || p.reason == progress.WriteFailed
 }

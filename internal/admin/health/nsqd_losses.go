@@ -73,7 +73,7 @@ func (e *evaluation) losses() {
 		}
 
 		if gone, ok := lost[n.Address]; ok {
-			e.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
+			e.add(Problem{Kind: KindMessagesLost, Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 				Why: format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. " +
 					"Messages that are only in memory are lost when nsqd is killed.",

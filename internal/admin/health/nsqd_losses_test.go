@@ -15,7 +15,7 @@ func TestRemovalOfACopiedChannelAtRestartIsNotALoss(t *testing.T) {
 			at = at.Add(time.Minute)
 			stats := &clusterinfo.NodeStats{StartTime: started.Unix(), Topics: []*clusterinfo.TopicStats{{Name: "t", Channels: channels}}}
 			v := clusterinfo.NewView(at, nil, []*clusterinfo.Node{{Address: "a:4151", State: clusterinfo.Up, Stats: stats}})
-			return slices.ContainsFunc(checker.Check(v).Problems, func(p Problem) bool { return p.Kind == "messages-lost" })
+			return slices.ContainsFunc(checker.Check(v).Problems, func(p Problem) bool { return p.Kind == KindMessagesLost })
 		}
 		kept, removed, started := &clusterinfo.ChannelStats{Name: "kept", Depth: 70}, &clusterinfo.ChannelStats{Name: "removed", Depth: 70, Copied: copied}, at
 		lost(started, kept, removed)

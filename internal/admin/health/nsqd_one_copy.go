@@ -37,7 +37,7 @@ func (e *evaluation) singleCopies() {
 		}
 
 		slices.Sort(primaries)
-		p := Problem{Kind: "one-copy", Severity: Degraded, NSQD: n.Address, Size: min(taken, n.Stats.Left()),
+		p := Problem{Kind: KindOneCopy, Severity: Degraded, NSQD: n.Address, Size: min(taken, n.Stats.Left()),
 			What: fmt.Sprintf("nsqd %s may hold the only copy of messages that it has taken over.", n.Address),
 			Why:  "They come from nsqd " + format.List(slices.Compact(primaries)) + ". ",
 			Do:   "Let consumers finish them, or restart this nsqd with --copies=2."}
@@ -101,7 +101,7 @@ func (e *evaluation) unreplicatingReplica(n *clusterinfo.Node) {
 		return
 	}
 	if r := e.view.Responding(own.KeeperID, own.Keeper); r != nil && r.Measures() && r.Replication() == nil {
-		e.add(Problem{Kind: "replica-not-replicated", Severity: Note, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
+		e.add(Problem{Kind: KindReplicaNotReplicated, Severity: Note, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("The replica of nsqd %s runs with --copies=1.", n.Address),
 			Why:  fmt.Sprintf("After a failover or hand-over to nsqd %s, the messages have one copy.", r.Address),
 			Do:   "To keep two copies after a failover, restart the replica with --copies=2."})

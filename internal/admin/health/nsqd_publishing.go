@@ -71,7 +71,7 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 	if unready && !progress.ServerFault(worst) {
 		worst = ""
 	}
-	p := Problem{Kind: "publishes-refused", Severity: Degraded,
+	p := Problem{Kind: KindPublishesRefused, Severity: Degraded,
 		What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address), reason: cmp.Or(worst, progress.NotReplicated)}
 	if _, total := all.PublishProblem(worst); total || unready {
 		p.Severity = Down
@@ -98,7 +98,7 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 		}
 	}
 	if worst != "" {
-		p := Problem{Kind: "auth-fails", Severity: Degraded, What: fmt.Sprintf("Clients of nsqd %s fail to authenticate.", n.Address)}
+		p := Problem{Kind: KindAuthFails, Severity: Degraded, What: fmt.Sprintf("Clients of nsqd %s fail to authenticate.", n.Address)}
 		c := authCauses[worst]
 		if all.Auths[worst].ByRole {
 			c = roleCause
@@ -120,7 +120,7 @@ func (e *evaluation) crashes(n *clusterinfo.Node) {
 		restart := e.ago(progress.Duration(c.Since))
 		counted := e.checker.lost[n.Address].at.After(restart.Add(-startTolerance))
 		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
-			e.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
+			e.add(Problem{Kind: KindNSQDCrashed, Severity: Note, NSQD: n.Address, Since: restart,
 				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),
 				Why:  "Any messages that were only in memory are lost. Their number is unknown.",
 				Do:   "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2."})
@@ -133,7 +133,7 @@ func (e *evaluation) crashes(n *clusterinfo.Node) {
 	if n.Replication() == nil {
 		why += " Each crash loses the messages that are only in memory."
 	}
-	e.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: e.ago(progress.Duration(c.For)),
+	e.add(Problem{Kind: KindNSQDCrashes, Severity: Degraded, NSQD: n.Address, Since: e.ago(progress.Duration(c.For)),
 		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
 		Why:  why,
 		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
@@ -151,7 +151,7 @@ func (e *evaluation) allDraining() {
 		draining = draining || (n.State == clusterinfo.Draining && !e.exiting(n))
 	}
 	if draining {
-		e.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
+		e.add(Problem{Kind: KindAllDraining, Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
 			Do: "Start another nsqd, unless the whole deployment is being shut down."})
 	}
 }
@@ -176,15 +176,15 @@ func (e *evaluation) noNSQD() {
 	}
 	switch {
 	case lost:
-		e.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+		e.add(Problem{Kind: KindNoNSQD, Severity: Down, What: "No nsqd responds.",
 			Why: "Messages can be neither published nor consumed.",
 			Do:  "Restore the nsqds. See the problem reported for each of them."})
 	case listed || !slices.ContainsFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
 	case slices.ContainsFunc(e.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
-		e.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.",
+		e.add(Problem{Kind: KindNoNSQD, Severity: Down, What: "No nsqd responds.",
 			Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.",
 			Do:  "Start nsqd with --lookupd-tcp-address."})
 	default:
-		e.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
+		e.add(Problem{Kind: KindNoNSQDYet, Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
 	}
 }

@@ -49,7 +49,7 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		return
 	}
 
-	p := Problem{Kind: "no-copies", Severity: Degraded, NSQD: n.Address,
+	p := Problem{Kind: KindNoCopies, Severity: Degraded, NSQD: n.Address,
 		What: "nsqd " + n.Address + " has messages that are not replicated.",
 		Why:  "It runs with --copies=2, but no replica has all of its messages.",
 		Do:   "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."}
@@ -95,7 +95,7 @@ func (e *evaluation) missingMessages(n *clusterinfo.Node) {
 	if len(own.MissingOn) > 0 {
 		holders = "nsqd " + format.List(own.MissingOn)
 	}
-	e.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: e.nsqctl("nsqd replication"),
+	e.add(Problem{Kind: KindMessagesMissing, Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: e.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("Messages of nsqd %s are missing from its queues.", n.Address),
 		Why:  fmt.Sprintf("Only %s may still have %s, counted per channel.", holders, format.Count(own.Missing, "message")),
 		Do:   "Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them."})
@@ -108,7 +108,7 @@ func (e *evaluation) clones() {
 	}
 	for _, c := range e.cluster.Clones {
 		if len(c.NSQDs) > 0 {
-			e.add(Problem{Kind: "clones", Severity: Degraded, NSQD: c.NSQDs[0],
+			e.add(Problem{Kind: KindClones, Severity: Degraded, NSQD: c.NSQDs[0],
 				What: fmt.Sprintf("Several nsqds use copies of one data directory: %s.", format.List(c.NSQDs)),
 				Why:  "They have the same ID, " + c.ID + ", so replicas cannot tell them apart.",
 				Do: "If the nsqd has just restarted, wait one minute. " +

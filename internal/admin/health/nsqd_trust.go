@@ -18,7 +18,7 @@ func (e *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo
 	if len(d.NSQDs) == 0 {
 		return false
 	}
-	p := Problem{Kind: "pause-ignored", Severity: Note, Topic: topic, Channel: channel}
+	p := Problem{Kind: KindPauseIgnored, Severity: Note, Topic: topic, Channel: channel}
 	kind := "topic"
 	if channel != "" {
 		kind = "channel"
@@ -38,7 +38,7 @@ func (e *evaluation) untrustedReplication(n *clusterinfo.Node) {
 		return
 	}
 	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {
-		e.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
+		e.add(Problem{Kind: KindReplicationUntrusted, Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("nsqd replication"),
 			What: "nsqd " + n.Address + " does not use the registry for message replication.",
 			Why: "It has access control, but " + untrusted[0].Reason +
 				". It chooses no new replica, and does not fail over automatically.",

@@ -19,13 +19,13 @@ func (e *evaluation) unrecoveredDirectories() {
 	// The latest loss gives the problem its start, so that the silence of an earlier one does not cover it.
 	for i, u := range slices.Backward(all) {
 		e.verdict.Problems = slices.DeleteFunc(e.verdict.Problems, func(p Problem) bool {
-			return p.Kind == "messages-lost" && p.NSQD == u.NSQD && u.Since.Sub(p.Since) > sameDeparture
+			return p.Kind == KindMessagesLost && p.NSQD == u.NSQD && u.Since.Sub(p.Since) > sameDeparture
 		})
-		if e.reported(u.NSQD, "messages-lost") {
+		if e.reported(u.NSQD, KindMessagesLost) {
 			continue
 		}
 
-		p := Problem{Kind: "messages-lost", Severity: Degraded, NSQD: u.NSQD, Since: u.Since, Size: u.Messages, Unconfirmed: true,
+		p := Problem{Kind: KindMessagesLost, Severity: Degraded, NSQD: u.NSQD, Since: u.Since, Size: u.Messages, Unconfirmed: true,
 			What: fmt.Sprintf("Messages of nsqd %s may be lost.", u.NSQD),
 			Why:  explainUnrecovered(u),
 			Do: "If its previous data directory or that of its replica still exists, start an nsqd with that --data-path. " +
@@ -42,7 +42,7 @@ func (e *evaluation) accountedFor(u cluster.Unrecovered) bool {
 	if n := e.view.Responding(u.ID, u.NSQD); n != nil && n.DataID() == u.ID {
 		return true
 	}
-	return !u.Replaced && e.reported(u.NSQD, "nsqd-gone")
+	return !u.Replaced && e.reported(u.NSQD, KindNSQDGone)
 }
 
 func explainUnrecovered(u cluster.Unrecovered) string {

@@ -24,7 +24,7 @@ func (e *evaluation) mergeProblems() {
 	var missing []*Problem
 	unsilenced, _ := e.verdict.Aside(e.checker.silences)
 	for _, p := range unsilenced {
-		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone" || p.Kind == "disk-hung") &&
+		if (p.Kind == KindNSQDSilent || p.Kind == KindNSQDGone || p.Kind == KindDiskHung) &&
 			p.Severity != Note && e.mainProblem(&p, open, nil) == nil {
 			missing = append(missing, open[p.ID()])
 		}
@@ -46,30 +46,30 @@ func (e *evaluation) mergeProblems() {
 
 // mainProblem returns the problem that p is part of, or nil. The result is not part of another problem.
 func (e *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing []*Problem) *Problem {
-	sameSubject := func(kind string) *Problem {
+	sameSubject := func(kind Kind) *Problem {
 		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
 	}
 
 	switch {
-	case followsFromHungDisk(p) && sameSubject("disk-hung") != nil:
-		return sameSubject("disk-hung")
-	case p.Kind == "nsqd-silent":
-		return sameSubject("nsqd-gone")
-	case p.Kind == "copies-left" && sameSubject("nsqd-silent") != nil:
-		return cmp.Or(sameSubject("nsqd-gone"), sameSubject("nsqd-silent"))
-	case (p.Kind == "no-copies" || p.reason == progress.NotReplicated) && e.unformed(): // a replica requires a cluster
-		return open[(&Problem{Kind: "no-leader"}).ID()]
-	case p.Kind == "no-copies", p.reason == progress.NotReplicated, p.Kind == "one-copy" && sameSubject("no-copies") != nil:
+	case followsFromHungDisk(p) && sameSubject(KindDiskHung) != nil:
+		return sameSubject(KindDiskHung)
+	case p.Kind == KindNSQDSilent:
+		return sameSubject(KindNSQDGone)
+	case p.Kind == KindCopiesLeft && sameSubject(KindNSQDSilent) != nil:
+		return cmp.Or(sameSubject(KindNSQDGone), sameSubject(KindNSQDSilent))
+	case (p.Kind == KindNoCopies || p.reason == progress.NotReplicated) && e.unformed(): // a replica requires a cluster
+		return open[(&Problem{Kind: KindNoLeader}).ID()]
+	case p.Kind == KindNoCopies, p.reason == progress.NotReplicated, p.Kind == KindOneCopy && sameSubject(KindNoCopies) != nil:
 		return e.missingReplica(e.view.Node(p.NSQD), missing)
-	case p.Kind == "nsqd-ill", p.reason == progress.WriteFailed:
-		if disk := sameSubject("little-disk"); disk != nil && disk.Severity == Down {
+	case p.Kind == KindNSQDIll, p.reason == progress.WriteFailed:
+		if disk := sameSubject(KindLittleDisk); disk != nil && disk.Severity == Down {
 			return disk
 		}
-		if p.Kind != "nsqd-ill" {
-			return sameSubject("nsqd-ill")
+		if p.Kind != KindNSQDIll {
+			return sameSubject(KindNSQDIll)
 		}
-	case p.Kind == string(progress.NoConsumer):
-		return sameSubject("queue-full")
+	case p.Kind == KindNoConsumer:
+		return sameSubject(KindQueueFull)
 	}
 	return nil
 }
@@ -95,12 +95,12 @@ func (p *Problem) include(part *Problem) {
 	if part.Severity.Rank() > p.Severity.Rank() {
 		p.Severity = part.Severity
 	}
-	if part.Kind == "copies-left" && p.Kind == "nsqd-silent" { // a failover makes the messages available
+	if part.Kind == KindCopiesLeft && p.Kind == KindNSQDSilent { // a failover makes the messages available
 		p.Do = part.Do
 		p.Command = part.Command
 		p.Size = part.Size
 	}
-	if part.Kind == "disk-failed" {
+	if part.Kind == KindDiskFailed {
 		p.Command = part.Command
 		p.Size = part.Size
 	}

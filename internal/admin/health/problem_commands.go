@@ -35,7 +35,8 @@ func (e *evaluation) nsqctl(command string, args ...string) string {
 // otherwise the command that shows its details.
 func (e *evaluation) defaultCommand(p *Problem) string {
 	verb := "describe"
-	if strings.Contains(p.Kind, "paused") {
+	switch p.Kind {
+	case KindTopicPaused, KindPaused, KindTopicPartlyPaused, KindPartlyPaused, KindPausedInRegistry:
 		verb = "unpause"
 	}
 	switch {
@@ -43,11 +44,11 @@ func (e *evaluation) defaultCommand(p *Problem) string {
 		return e.nsqctl("channel "+verb, p.Topic, p.Channel)
 	case p.Topic != "":
 		return e.nsqctl("topic "+verb, p.Topic)
-	case p.Kind == reloadFailed, p.Kind == restartRequired, p.OfClients():
+	case p.Kind == KindReloadFailed, p.Kind == KindRestartRequired, p.OfClients():
 		return e.nsqctl("doctor")
-	case p.Kind == "no-copies", p.reason == progress.NotReplicated:
+	case p.Kind == KindNoCopies, p.reason == progress.NotReplicated:
 		return e.nsqctl("nsqd replication")
-	case p.Kind == "nsqd-gone", p.OfAllNSQDs():
+	case p.Kind == KindNSQDGone, p.OfAllNSQDs():
 		return e.nsqctl("nsqd ls")
 	case p.NSQD != "" && e.view.Node(p.NSQD) != nil && !e.view.Node(p.NSQD).Stale():
 		return e.nsqctl("nsqd describe", p.NSQD)

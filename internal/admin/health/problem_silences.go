@@ -58,7 +58,7 @@ func (s Silence) Limits() string {
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
 func (s *Silence) covers(p *Problem, at time.Time) bool {
-	again := (p.Kind == "nsqd-gone" || p.Kind == "nsqd-awaited" || p.Kind == "messages-lost") &&
+	again := (p.Kind == KindNSQDGone || p.Kind == KindNSQDAwaited || p.Kind == KindMessagesLost) &&
 		!s.Since.IsZero() && p.Since.Sub(s.Since) > sameDeparture
 	return !again && !s.Exceeded(p, at) && p.Severity.Rank() <= s.Severity.Rank() && (s.Until.IsZero() || at.Before(s.Until))
 }
@@ -124,11 +124,12 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 			continue
 		}
 		lookupd, client, _ := strings.Cut(key[4], "|")
-		what := "The silence of " + key[0] + " does not currently apply."
-		if key[0] == plannedKind {
+		kind := Kind(key[0])
+		what := "The silence of " + string(kind) + " does not currently apply."
+		if kind == plannedKind {
 			what = "Future problems are silenced, up to the severity " + string(n.Severity) + "."
 		}
-		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3],
+		dormant = append(dormant, Silenced{Problem{Kind: kind, Topic: key[1], Channel: key[2], NSQD: key[3],
 			Lookupd: lookupd, Client: client,
 			Severity: n.Severity, Since: n.Since, What: what}, n, id})
 	}
@@ -140,9 +141,9 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 func (g *Group) brief() string {
 	switch {
 	case len(g.Members) > 0:
-	case g.Kind == "nsqd-gone":
+	case g.Kind == KindNSQDGone:
 		return "nsqd " + g.NSQD + " is down"
-	case g.Kind == "nsqd-silent":
+	case g.Kind == KindNSQDSilent:
 		return "nsqd " + g.NSQD + " does not respond"
 	}
 	return strings.TrimSuffix(g.What, ".")
@@ -154,7 +155,7 @@ func (g *Group) brief() string {
 func quietHeadline(known []Silenced) (text string, well bool) {
 	var wrong []Problem
 	for _, k := range known {
-		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Silence.permanent()) {
+		if k.Severity != Note && !(k.Kind == KindNSQDGone && k.Silence.permanent()) {
 			wrong = append(wrong, k.Problem)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // plannedKind replaces the kind in the key of a silence that was set in advance. Such a silence covers
 // problems of every kind. Older versions list it, but do not apply it.
-const plannedKind = "planned"
+const plannedKind Kind = "planned"
 
 // ErrEndlessPlan refuses a silence in advance that would hide every future problem of its subject.
 var ErrEndlessPlan = errors.New("a silence in advance requires an expiry or a limit")
@@ -122,4 +122,4 @@ func soleMember(ids []string) string {
 }
 
 // Planned reports whether the silence was set in advance.
-func (s *Silenced) Planned() bool { return strings.HasPrefix(s.Key, plannedKind+"|") }
+func (s *Silenced) Planned() bool { return strings.HasPrefix(s.Key, string(plannedKind)+"|") }

@@ -57,7 +57,7 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 
 func TestSilenceInAdvanceDoesNotCoverAnOutage(t *testing.T) {
 	silences := map[string]Silence{"planned|t|c||": {Severity: Degraded, MaxMessages: 1}, "planned||||": {Severity: Degraded, MaxMessages: 1}}
-	v := &Verdict{Problems: []Problem{{Kind: "queue-full", Severity: Down, Topic: "t", Channel: "c"}, {Kind: "no-leader", Severity: Down}, {Kind: reloadFailed, Severity: Degraded}}}
+	v := &Verdict{Problems: []Problem{{Kind: KindQueueFull, Severity: Down, Topic: "t", Channel: "c"}, {Kind: KindNoLeader, Severity: Down}, {Kind: KindReloadFailed, Severity: Degraded}}}
 	if _, known := v.Aside(silences); known != nil {
 		t.Errorf("%+v are silenced", known)
 	}

@@ -10,12 +10,12 @@ import (
 // A silence applies until it expires, and only while the problem does not get worse.
 func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 	at := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
-	p := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c"}
-	large := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c", Size: 5001, Age: 2 * time.Hour}
+	p := Problem{Kind: KindNoConsumer, Severity: Degraded, Topic: "t", Channel: "c"}
+	large := Problem{Kind: KindNoConsumer, Severity: Degraded, Topic: "t", Channel: "c", Size: 5001, Age: 2 * time.Hour}
 	worse := p
 	worse.Severity = Down
-	gone := Problem{Kind: "nsqd-gone", Severity: Down, NSQD: "a:4151", Since: at}
-	lost := Problem{Kind: "messages-lost", Severity: Degraded, NSQD: "a:4151", Since: at}
+	gone := Problem{Kind: KindNSQDGone, Severity: Down, NSQD: "a:4151", Since: at}
+	lost := Problem{Kind: KindMessagesLost, Severity: Degraded, NSQD: "a:4151", Since: at}
 	tests := map[string]struct {
 		notice  string
 		problem Problem
@@ -37,7 +37,7 @@ func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 	}
 	for name, tt := range tests {
 		silences := Silences([]clusterinfo.Notice{{Problem: tt.problem.ID(), Text: []byte(tt.notice)}})
-		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: "grows", Severity: Degraded, Topic: "t"}}}).Aside(silences)
+		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: KindGrows, Severity: Degraded, Topic: "t"}}}).Aside(silences)
 		if (len(known) == 1) != tt.known || len(open)+len(known) != 2 {
 			t.Errorf("%s: open %v, silenced %v; want silenced = %v", name, open, known, tt.known)
 		}
@@ -46,9 +46,9 @@ func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 
 func TestHeadlineMentionsSilencedProblems(t *testing.T) {
 	gone := func(nsqd string) Silenced {
-		return Silenced{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Silence: Silence{Until: time.Unix(1, 0)}}
+		return Silenced{Problem: Problem{Kind: KindNSQDGone, Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Silence: Silence{Until: time.Unix(1, 0)}}
 	}
-	hint := Silenced{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
+	hint := Silenced{Problem: Problem{Kind: KindVersions, Severity: Note, What: "The nsqds run different versions."}}
 	tests := []struct {
 		known []Silenced
 		want  string
@@ -70,7 +70,7 @@ func TestHeadlineMentionsSilencedProblems(t *testing.T) {
 func TestDormantSilences(t *testing.T) {
 	now := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 	problem := func(channel string, size int64) Problem {
-		return Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: channel, Size: size}
+		return Problem{Kind: KindNoConsumer, Severity: Degraded, Topic: "t", Channel: channel, Size: size}
 	}
 	v := &Verdict{At: now, Problems: []Problem{problem("applies", 100), problem("exceeded", 300)}}
 	limited := Silence{Severity: Degraded, MaxMessages: 200}

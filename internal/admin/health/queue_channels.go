@@ -180,7 +180,7 @@ func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 		s.copied.explain(&p, len(s.unattended))
 	case s.unattended != nil:
 		word = "consumers elsewhere"
-		p.Kind = "consumers-elsewhere"
+		p.Kind = KindConsumersElsewhere
 		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), format.List(s.unattended))
 		p.Why = format.Count(s.waiting, "message") + " " + format.Verb(s.waiting, "is", "are") + " queued"
 		e.undiscovered(&p, min(s.unattendedFor, s.servedFor))
@@ -196,7 +196,7 @@ func (e *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
 
-	out.State = e.channelPolicy(c, out.State, p.Kind == string(progress.HighLoss))
+	out.State = e.channelPolicy(c, out.State, p.Kind == KindHighLoss)
 	e.idleChannel(c)
 	return out
 }
@@ -235,7 +235,7 @@ func queued(depth int64, age time.Duration) string {
 
 // noConsumer completes p for a channel that has messages and no consumer, and returns its state word.
 func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
-	p.Kind = string(progress.NoConsumer)
+	p.Kind = KindNoConsumer
 	p.What = "Channel " + p.name() + " has messages and no consumer."
 	p.Why = queued(p.Size, p.Age)
 	p.Since = e.ago(s.unattendedFor)
@@ -263,7 +263,7 @@ func (e *evaluation) noConsumer(p *Problem, s *survey) Word {
 func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word Word) {
 	d := &s.worst
 	name := p.name()
-	p.Kind = string(d.trouble)
+	p.Kind = Kind(d.trouble)
 	p.Since = e.ago(d.lasted)
 	switch d.trouble {
 	case progress.Crashing:

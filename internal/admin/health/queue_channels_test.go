@@ -23,7 +23,7 @@ func TestFailingConsumersAreReportedWithoutFlapping(t *testing.T) {
 			fails := func() bool {
 				w.now = w.now.Add(time.Second)
 				w.evaluate()
-				return len(w.last.Problems) == 1 && w.last.Problems[0].Kind == "consumers-fail"
+				return len(w.last.Problems) == 1 && w.last.Problems[0].Kind == KindConsumersFail
 			}
 			w.now = w.now.Add(time.Minute)
 			w.evaluate()

@@ -52,7 +52,7 @@ func (c *copiedChannels) explain(p *Problem, unattended int) {
 	if c.inTopic > 0 {
 		p.Why += fmt.Sprintf(", and the topic keeps %s for its first consumer", format.Count(c.inTopic, "message"))
 	}
-	if p.Kind == string(progress.NoConsumer) && len(c.nsqds) == unattended {
+	if p.Kind == KindNoConsumer && len(c.nsqds) == unattended {
 		p.Do = "No consumer of this channel has connected to that nsqd yet. Start one that discovers it."
 	}
 	p.Do += " " + stopCopying

@@ -49,7 +49,7 @@ func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 		return p, false
 	}
 
-	p.Kind = "dead-letters"
+	p.Kind = KindDeadLetters
 	p.Severity = Note
 	p.Topic = t.Name
 	p.Since = e.ago(p.Age)

@@ -36,7 +36,7 @@ func (e *evaluation) idleChannel(c *clusterinfo.Channel) {
 		return
 	}
 	applied := stored.Set.Resolve(c.Topic, c.Name)
-	p := Problem{Kind: "channel-expiring", Severity: Note, Topic: c.Topic, Channel: c.Name,
+	p := Problem{Kind: KindChannelExpiring, Severity: Note, Topic: c.Topic, Channel: c.Name,
 		Since: e.ago(idle), Size: c.Depth + c.Deferred + c.InFlight,
 		Command: e.nsqctl("policy show"+channelFlag(c.Name), c.Topic),
 		Do:      "No action is needed if the channel is abandoned. To keep it, start a consumer, pause it or change the policy."}

@@ -115,17 +115,17 @@ func (e *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *que
 	p.Do = unpauseChannel
 	switch paused, older := past.pausedSince(); {
 	case c.PausedOn < len(c.Nodes):
-		p.Kind = "partly-paused"
+		p.Kind = KindPartlyPaused
 		p.What = "Channel " + p.name() + " is paused on only some nsqds."
 		p.Do = "Pause or unpause it on all nsqds."
 		p.Why = fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes))
 	case e.view.At.Sub(paused) > longPause:
-		p.Kind = "paused"
+		p.Kind = KindPaused
 		p.Since = paused
 		p.Older = older
 		p.Why = "its consumers have received no messages for over an hour"
 	case past.accumulates(c.Depth, e.view.At):
-		p.Kind = "paused"
+		p.Kind = KindPaused
 		p.Severity = Note
 		p.Since = past.pausedAt()
 		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(e.view.At)
@@ -178,7 +178,7 @@ func (e *evaluation) registryPauses(t *clusterinfo.Topic) {
 		return // the state on its nsqds is unknown
 	}
 	add := func(channel, kind, name string) {
-		e.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
+		e.add(Problem{Kind: KindPausedInRegistry, Severity: Note, Topic: t.Name, Channel: channel,
 			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
 			Why:  "It will start paused on the next nsqd that creates it.",
 			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, wire.NameArguments("", strings.Split(name, " / ")...))})

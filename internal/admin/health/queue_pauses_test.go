@@ -24,9 +24,9 @@ func TestFirstEvaluationDatesAPauseByTheNSQDsReport(t *testing.T) {
 			if tt.reported > 0 {
 				start, age = w.now.Add(-tt.reported).Unix(), tt.reported
 			}
-			action, kind := "pause_channel", "paused"
+			action, kind := "pause_channel", KindPaused
 			if channel == "" {
-				action, kind = "pause_topic", "topic-paused"
+				action, kind = "pause_topic", KindTopicPaused
 				topic.Depth, topic.Paused, topic.PausedTime = 5, true, start
 			} else {
 				topic.Channels[0].Paused, topic.Channels[0].PausedTime = true, start

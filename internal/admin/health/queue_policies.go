@@ -142,7 +142,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 		}
 		do := "While it is full, no channel of the topic receives new messages from that nsqd. " +
 			"Start or add consumers, or raise the limit with `nsqctl policy update`."
-		p := Problem{Kind: "queue-full", Severity: Degraded, Since: e.ago(enf.rejectingFor), Size: enf.rejections,
+		p := Problem{Kind: KindQueueFull, Severity: Degraded, Since: e.ago(enf.rejectingFor), Size: enf.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
 		if what, do := e.publishOutage(e.view.Topic(queue.Topic)); what != "" {
 			p.Severity = Down
@@ -157,7 +157,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 	}
 
 	if enf.oversized != nil {
-		report("publishes too large", Problem{Kind: "exceeds-limit", Severity: Degraded,
+		report("publishes too large", Problem{Kind: KindExceedsLimit, Severity: Degraded,
 			Since: e.ago(enf.oversizedFor), Size: enf.oversizedCount,
 			What: "Publishes are larger than the size limit of " + name + ".",
 			Why: fmt.Sprintf("%s rejected on nsqd %s, because a single publish exceeded %s",
@@ -166,7 +166,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 	}
 
 	if enf.blocked != nil {
-		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: e.ago(enf.blockedFor), Size: enf.pending,
+		p := Problem{Kind: KindDeadLettersBlocked, Severity: Degraded, Since: e.ago(enf.blockedFor), Size: enf.pending,
 			What: "The dead-letter topic of " + name + " accepts no messages.",
 			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(enf.blocked), enf.blockedBy),
 			Do: "No message is lost. " +
@@ -181,7 +181,7 @@ func (e *evaluation) enforced(queue Problem, enf *enforcement, st State) State {
 	}
 
 	if word, why, all := enf.removals(); all.total > 0 && !enf.losing {
-		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: e.ago(all.span), Size: all.total,
+		report(word, Problem{Kind: KindPolicyRemovals, Severity: Note, Since: e.ago(all.span), Size: all.total,
 			What: "A policy has removed or rejected messages of " + name + ".", Why: why,
 			Do: "No action is needed if this is intended. Otherwise, check the consumers or change the policy."})
 	}
@@ -259,7 +259,7 @@ func (e *evaluation) unenforced(n *clusterinfo.Node) {
 		return
 	}
 
-	e.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("policy ls"),
+	e.add(Problem{Kind: KindPoliciesNotEnforced, Severity: Degraded, NSQD: n.Address, Command: e.nsqctl("policy ls"),
 		What: "nsqd " + n.Address + " does not enforce the current policies.",
 		Why:  capitalize(strings.TrimSuffix(n.Enforcement.Reason, "; "+cluster.TrustAdvice)) + ".",
 		Do:   do})

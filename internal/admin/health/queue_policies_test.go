@@ -27,7 +27,7 @@ func TestRedriveCommand(t *testing.T) {
 			}
 		}
 		w.evaluate()
-		i := slices.IndexFunc(w.last.Problems, func(p Problem) bool { return p.Kind == "dead-letters" })
+		i := slices.IndexFunc(w.last.Problems, func(p Problem) bool { return p.Kind == KindDeadLetters })
 		if i < 0 || w.last.Problems[i].Command != tt.want || w.last.Topics[0].Word != "dead letters" || w.last.Severity() != Note {
 			t.Errorf("%s: got %+v and state %+v, want the command %q", tt.name, w.last.Problems, w.last.Topics[0].State, tt.want)
 		}

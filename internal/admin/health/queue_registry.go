@@ -47,7 +47,7 @@ func (e *evaluation) registryOnly(t *clusterinfo.Topic) {
 		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || (u != nil && u.Absent > 0) || len(e.unknownNSQDs) > 0 {
 			continue
 		}
-		e.add(Problem{Kind: "registry-only", Severity: Note, Topic: t.Name, Channel: c.Name,
+		e.add(Problem{Kind: KindRegistryOnly, Severity: Note, Topic: t.Name, Channel: c.Name,
 			What: fmt.Sprintf("Channel %s / %s is in the registry, but not on any nsqd.", t.Name, c.Name),
 			Why:  RegistryOnly(c, e.view.At), Do: deleteRegistryOnly, Command: e.nsqctl("channel delete", t.Name, c.Name)})
 	}
@@ -130,7 +130,7 @@ func (e *evaluation) unlistedTopics() {
 	confirmed, _ := e.checker.observeUnlisted(e.view)
 	for _, t := range e.view.Topics {
 		if nsqds := confirmed[t.Name]; nsqds != nil {
-			e.add(Problem{Kind: "topic-unlisted", Severity: Degraded, Topic: t.Name,
+			e.add(Problem{Kind: KindTopicUnlisted, Severity: Degraded, Topic: t.Name,
 				What: fmt.Sprintf("Topic %s is on nsqd %s, but the registry does not list it there.", t.Name, format.List(nsqds)),
 				Why: "New consumers cannot discover its messages. " +
 					"Either the nsqd cannot reach the nsqlookupds, or the topic was deleted only on the nsqlookupds.",

@@ -75,7 +75,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 
 	switch {
 	case t.Paused && e.view.At.Sub(paused) > longPause:
-		p.Kind = "topic-paused"
+		p.Kind = KindTopicPaused
 		p.Since = paused
 		p.Older = older
 		p.What = fmt.Sprintf("Topic %s is paused.", t.Name)
@@ -83,7 +83,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		p.Do = unpauseTopic
 		e.add(p)
 	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, e.view.At):
-		p.Kind = "topic-paused"
+		p.Kind = KindTopicPaused
 		p.Severity = Note
 		p.Since = out.PausedAt
 		p.What = fmt.Sprintf("Topic %s is paused.", t.Name)
@@ -91,7 +91,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		p.Do = unpauseTopic
 		e.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
-		p.Kind = "topic-partly-paused"
+		p.Kind = KindTopicPartlyPaused
 		p.What = fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
 		p.Why = "Messages published to those nsqds stay in the topic."
 		p.Do = "Pause or unpause it on all nsqds."
@@ -100,7 +100,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		e.add(deadLetters)
 	case len(t.Receivers()) == 0 && reachable > 0 && !t.Paused:
 		p.Since = e.ago(oldest)
-		p.Kind = "no-channel"
+		p.Kind = KindNoChannel
 		p.What = fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
 		p.Why = queuedSentence(reachable) + " Messages are not delivered until the topic has a channel."
 		p.Do = "Start a consumer; subscribing creates its channel. " +
@@ -113,7 +113,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		}
 		e.add(p)
 	case full != nil && !t.Paused:
-		p.Kind = "no-room"
+		p.Kind = KindNoRoom
 		p.What = fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
 		p.Why = queuedSentence(stuck) + fullDisksSentence(full)
 		p.Do = "Free up space on that disk. Delivery then resumes automatically."
@@ -124,7 +124,7 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
 		})
 		if nsqds != nil {
-			p.Kind = "channel-elsewhere"
+			p.Kind = KindChannelElsewhere
 			p.What = fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds))
 			p.Why = queuedSentence(depth)
 			e.undiscovered(&p, min(oldest, served))
@@ -150,7 +150,7 @@ func (e *evaluation) unknown() (nsqds []string) {
 func (e *evaluation) isSilenced(n *clusterinfo.Node) bool {
 	return slices.ContainsFunc(e.verdict.Problems, func(p Problem) bool {
 		notice, ok := e.checker.silences[p.ID()]
-		return ok && p.Kind == "nsqd-gone" && p.NSQD == n.Address && notice.covers(&p, e.view.At)
+		return ok && p.Kind == KindNSQDGone && p.NSQD == n.Address && notice.covers(&p, e.view.At)
 	})
 }
 

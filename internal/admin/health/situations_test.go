@@ -726,7 +726,7 @@ func TestProblemStartTimes(t *testing.T) {
 		"no-consumer|t|d": {Since: w.now},
 	}
 	for _, p := range w.last.Problems {
-		if w := want[strings.Join([]string{p.Kind, p.Topic, p.Channel}, "|")]; !p.Since.Equal(w.Since) || p.Older != w.Older {
+		if w := want[strings.Join([]string{string(p.Kind), p.Topic, p.Channel}, "|")]; !p.Since.Equal(w.Since) || p.Older != w.Older {
 			t.Errorf("%s: since %v, older %v; want %v, %v", p.What, p.Since, p.Older, w.Since, w.Older)
 		}
 	}

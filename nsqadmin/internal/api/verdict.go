@@ -18,7 +18,7 @@ type verdictJSON struct {
 }
 
 type problemJSON struct {
-	Kind    string        `json:"kind"`  // a stable identifier, such as no-consumer
+	Kind    health.Kind   `json:"kind"`  // a stable identifier, such as no-consumer
 	Level   backend.Level `json:"level"` // info, warn or bad
 	Text    string        `json:"text"`
 	Why     string        `json:"why"`

@@ -187,9 +187,9 @@ func TestProblemIsRecordedOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	since := now.Add(-time.Minute)
 	found := []health.Problem{
-		{Severity: health.Degraded, Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7},
-		{Severity: health.Degraded, Kind: "messages-lost", NSQD: "uncounted:1", Since: since, Unconfirmed: true},
-		{Severity: health.Down, Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9},
+		{Severity: health.Degraded, Kind: health.KindMessagesLost, NSQD: "x:1", Since: since, Size: 7},
+		{Severity: health.Degraded, Kind: health.KindMessagesLost, NSQD: "uncounted:1", Since: since, Unconfirmed: true},
+		{Severity: health.Down, Kind: health.KindNSQDGone, NSQD: "y:1", Since: since, Size: 9},
 	}
 	viewOf := func(c *clusterinfo.Cluster) *clusterinfo.View {
 		stock := &clusterinfo.Node{Address: "y:1", Producer: clusterinfo.Producer{Version: "1.3.0"}}
@@ -222,7 +222,7 @@ func TestProblemIsRecordedOnce(t *testing.T) {
 // absence without a count.
 func TestAbsenceWaitsForTheNSQLookupds(t *testing.T) {
 	now := time.Unix(1000, 0)
-	p := health.Problem{Severity: health.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
+	p := health.Problem{Severity: health.Down, Kind: health.KindNSQDGone, NSQD: "x:1", Size: 9}
 	n := &clusterinfo.Node{Address: "x:1", Producer: clusterinfo.Producer{Version: "1.3.0+raft.1"}}
 	for _, tt := range []struct {
 		absent   []cluster.Absence

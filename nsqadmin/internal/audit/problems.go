@@ -30,9 +30,9 @@ func (o *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, n
 		}
 		var e *Event
 		switch {
-		case p.Kind == "messages-lost" && !p.Unconfirmed:
+		case p.Kind == health.KindMessagesLost && !p.Unconfirmed:
 			e = lossEvent(&p, c)
-		case p.Kind == "nsqd-gone" && p.Severity == health.Down:
+		case p.Kind == health.KindNSQDGone && p.Severity == health.Down:
 			e = absenceEvent(&p, v.Node(p.NSQD), c, now)
 		}
 		if e != nil {

@@ -170,7 +170,7 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 // About returns the query string of the page that silences the problem.
 func (p Problem) About() string {
 	if len(p.Members) > 0 {
-		return "?" + url.Values{"kind": {p.Kind}}.Encode()
+		return "?" + url.Values{"kind": {string(p.Kind)}}.Encode()
 	}
 	return "?" + url.Values{"id": {p.ID()}}.Encode()
 }
@@ -201,7 +201,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 		p.Path, p.Query = p.List()
 	}
 
-	if one.Kind == "no-leader" { // the leader log has a more exact start time
+	if one.Kind == health.KindNoLeader { // the leader log has a more exact start time
 		if periods := src.LeaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
 			p.Since = periods[len(periods)-1].From
 			p.Older = false

@@ -24,10 +24,10 @@ func everyProblem(t *testing.T) []health.Problem {
 		t.Fatal(err)
 	}
 	severities := map[string]health.Severity{"note": health.Note, "degraded": health.Degraded, "down": health.Down}
-	seen := make(map[string]bool)
+	seen := make(map[health.Kind]bool)
 	var problems []health.Problem
 	for _, m := range regexp.MustCompile(`(?m)^(note|degraded|down) ([a-z-]+): (.*?\.)( |$)`).FindAllStringSubmatch(string(text), -1) {
-		p := health.Problem{Severity: severities[m[1]], Kind: m[2], What: m[3]}
+		p := health.Problem{Severity: severities[m[1]], Kind: health.Kind(m[2]), What: m[3]}
 		if seen[p.Kind] {
 			continue
 		}
@@ -107,8 +107,8 @@ func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 }
 
 func TestNotesAreNotCountedAsProblems(t *testing.T) {
-	note := health.Problem{Kind: "paused", Severity: health.Note, Topic: "t0", Channel: "c", What: "This is a note."}
-	problem := health.Problem{Kind: "stuck", Severity: health.Degraded, Topic: "t1", Channel: "c", What: "This is a problem."}
+	note := health.Problem{Kind: health.KindPaused, Severity: health.Note, Topic: "t0", Channel: "c", What: "This is a note."}
+	problem := health.Problem{Kind: health.KindStuck, Severity: health.Degraded, Topic: "t1", Channel: "c", What: "This is a problem."}
 	other := health.Problem{Kind: "other", Severity: health.Down, What: "This is another problem."}
 
 	s := siteWithProblems(t, healthyFake(), note)

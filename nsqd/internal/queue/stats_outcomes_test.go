@@ -370,7 +370,7 @@ func checkOnce(t testing.TB, routes http.Handler) (*clusterinfo.View, map[string
 	view, alarms := clusterinfo.NewView(time.Now(), nil, []*clusterinfo.Node{node}), make(map[string][]string)
 	for _, p := range new(checks.Checker).Check(view).Problems {
 		if p.Severity != checks.Note {
-			alarms[p.Topic] = append(alarms[p.Topic], p.Kind)
+			alarms[p.Topic] = append(alarms[p.Topic], string(p.Kind))
 		}
 	}
 	return view, alarms

@@ -160,7 +160,7 @@ func (w *workload) alarms(j *checks.Checker, upstream bool) (kinds []string) {
 	node.Lookupds, node.Topics = []string{registry.Address}, []clusterinfo.ProducerTopic{{Topic: "t"}}
 	for _, p := range j.Check(clusterinfo.NewView(time.Now(), []*clusterinfo.Lookupd{registry}, []*clusterinfo.Node{node})).Problems {
 		if p.Severity != checks.Note {
-			kinds = append(kinds, p.Kind)
+			kinds = append(kinds, string(p.Kind))
 		}
 	}
 	return kinds
