@@ -102,7 +102,9 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 		select {
 		case m := <-r.messages:
 			r.record(m)
-			if len(r.pending) >= r.opts.source.Config.MaxInFlight || (len(r.messages) == 0 && (r.stopping || r.consumer.IsStarved())) {
+			// Waiting for a larger batch is pointless if no message can arrive before the pending ones are finished.
+			batchFull := len(r.pending) >= r.opts.source.Config.MaxInFlight
+			if batchFull || (len(r.messages) == 0 && (r.stopping || r.consumer.IsStarved())) {
 				r.sync()
 			}
 		case <-r.ticker.C:

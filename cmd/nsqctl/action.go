@@ -144,14 +144,16 @@ func (s *selection) bulk() bool { return s.match.given() || s.inactive }
 
 // selectsTopic reports whether the flags select t.
 func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
-	return s.bulk() && s.match.ok(t.Name) &&
-		(!s.inactive || (t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD)))
+	mayBeOnMissingNSQD := s.unread != nil || slices.ContainsFunc(t.Channels, onAbsentNSQD)
+	unused := t.Inactive() && !mayBeOnMissingNSQD
+	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || unused)
 }
 
 // selectsChannel reports whether the flags select c, a channel of t. name is compared with --match. As for the expiry
 // of names, no channel is unused while no nsqd has its topic: its consumers cannot subscribe.
 func (s *selection) selectsChannel(t *clusterinfo.Topic, c *clusterinfo.Channel, name string) bool {
-	unused := c.Inactive() && !t.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && s.unread == nil
+	mayBeOnMissingNSQD := t.StaleNodes > 0 || onAbsentNSQD(c) || s.unread != nil
+	unused := c.Inactive() && !t.Inactive() && !mayBeOnMissingNSQD
 	return s.match.ok(name) && (!s.inactive || unused)
 }
 

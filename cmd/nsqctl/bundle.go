@@ -319,7 +319,9 @@ func (b *bundle) options(ctx context.Context, address, folder string) {
 // fileName converts an address to a safe file name.
 func fileName(address string) string {
 	return strings.Map(func(r rune) rune {
-		if (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune(".-_", r) {
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		digit := r >= '0' && r <= '9'
+		if letter || digit || strings.ContainsRune(".-_", r) {
 			return r
 		}
 		return '_'

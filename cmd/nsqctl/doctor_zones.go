@@ -60,7 +60,9 @@ func betterReplica(v *clusterinfo.View, primary *clusterinfo.Node) (replica, bet
 
 // canBeReplica reports whether n is a registered nsqraft nsqd that responds, stores copies and is not draining.
 func canBeReplica(n *clusterinfo.Node) bool {
-	return n.State == clusterinfo.Up && n.GoneSince.IsZero() && n.DataID() != "" && (n.Copies == nil || !n.Copies.StoresNone)
+	isNSQRaft := n.DataID() != ""
+	storesCopies := n.Copies == nil || !n.Copies.StoresNone
+	return n.State == clusterinfo.Up && n.GoneSince.IsZero() && isNSQRaft && storesCopies
 }
 
 // locationOf returns the labels of n that decide the placement of replicas.

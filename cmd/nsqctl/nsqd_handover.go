@@ -57,8 +57,12 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 	if f != nil && f.Imported && f.Completeness == "complete" {
 		r := handOverResult{text: fmt.Sprintf("%s has taken over %s", f.Keeper, format.Count(f.Messages, "message")), final: true}
 		heir := v.Responding(f.KeeperID, f.Keeper)
-		if f.Messages > 0 && heir != nil && (heir.Replication() == nil || (!heir.Replication().Complete && !f.Replicated)) {
-			r.text += "; they have only this one copy"
+		if f.Messages > 0 && heir != nil {
+			own := heir.Replication()
+			replicated := own != nil && (own.Complete || f.Replicated)
+			if !replicated {
+				r.text += "; they have only this one copy"
+			}
 		}
 		return r
 	}

@@ -153,8 +153,10 @@ func (s *podState) copyRisk(k cluster.Kept, deadline time.Time) (r risk, found b
 	r = risk{subject: "copy " + k.ID, outlook: uncertain}
 	messages := format.Count(k.Messages, "message")
 
+	inSync := k.Connected && k.Complete
+	empty := !k.Importing && k.Messages == 0
 	switch {
-	case k.Connected && k.Complete, !k.Importing && k.Messages == 0 && (k.Complete || k.PrimaryDown):
+	case inSync, empty && (k.Complete || k.PrimaryDown):
 		return risk{}, false
 	case k.Connected: // the primary may be restoring lost messages from this copy
 		r.text = fmt.Sprintf("%s is still synchronizing with its copy of %s", k.Owner, messages)

@@ -76,7 +76,9 @@ func (p *program) removeCopy(ctx context.Context, primary, replica string, yes, 
 // the nsqd replica, unless that is empty.
 func removableCopy(rows []replicaRow, primary, replica string) (replicaRow, error) {
 	copies := slices.DeleteFunc(slices.Clone(rows), func(r replicaRow) bool {
-		return r.Keeper == "" || (r.Owner != primary && r.ID != primary) || (replica != "" && r.Keeper != replica)
+		ofPrimary := r.Owner == primary || r.ID == primary
+		onReplica := replica == "" || r.Keeper == replica
+		return r.Keeper == "" || !ofPrimary || !onReplica // a row without a replica describes no copy
 	})
 	if len(copies) == 0 {
 		return replicaRow{}, &failure{exitFailed, fmt.Errorf("found no copy of %q", primary),

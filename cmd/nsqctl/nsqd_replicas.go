@@ -148,10 +148,13 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 	}
 
 	for i, a := range answers { // add the state that primaries report about their replicas
+		if a == nil || a.Own == nil {
+			continue
+		}
+		replica := replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}
 		for j := range rows {
 			r := &rows[j]
-			if a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address &&
-				r.heldBy(replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}) {
+			if r.Connected && r.Owner == v.Nodes[i].Address && r.heldBy(replica) {
 				r.Problem = cmp.Or(a.Own.Problem, r.Problem)
 				r.State = a.Own.State
 				r.Lag = a.Own.Lag

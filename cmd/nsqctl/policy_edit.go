@@ -117,8 +117,9 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 			return err
 		}
 
+		mayAsk := !edit.yes && !edit.dry
 		// Scripts rely on policy set to replace the whole policy, so only a terminal is asked about that.
-		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || (plan.losesSettings() && p.console.interactive()))
+		ask := mayAsk && (plan.needsConfirmation() || (plan.losesSettings() && p.console.interactive()))
 		if ask {
 			if err := p.confirmPolicy(ctx, plan); err != nil {
 				return err

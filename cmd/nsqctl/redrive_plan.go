@@ -149,8 +149,10 @@ func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.De
 			if q.status == nil || q.status.Applied == nil || q.String() == pl.destination() {
 				continue
 			}
+			p := q.status.Applied
 			// A topic's own queue delivers nothing, so only expiry moves its messages.
-			if p := q.status.Applied; p.DeadLetterTopic == pl.Topic && (q.Channel != "" || p.MaxAge > 0 || q.status.ExpiredMoved > 0) {
+			makesDeadLetters := q.Channel != "" || p.MaxAge > 0 || q.status.ExpiredMoved > 0
+			if p.DeadLetterTopic == pl.Topic && makesDeadLetters {
 				others = append(others, q.String())
 			}
 		}

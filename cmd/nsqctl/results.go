@@ -59,8 +59,9 @@ func newActionResult(action, topic, channel string, results []clusterinfo.Result
 // noted reports whether r is a pause or unpause that was only stored in the registry, to be
 // applied by nsqds that create the topic later.
 func (r actionResult) noted() bool {
-	return (r.Action == string(clusterinfo.Pause) || r.Action == string(clusterinfo.Unpause)) && r.Failed+r.Unknown == 0 &&
-		!slices.ContainsFunc(r.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
+	changesPause := r.Action == string(clusterinfo.Pause) || r.Action == string(clusterinfo.Unpause)
+	onlyLookupds := !slices.ContainsFunc(r.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
+	return changesPause && r.Failed+r.Unknown == 0 && onlyLookupds
 }
 
 var resultColumns = []render.Column[actionResult]{

@@ -165,7 +165,11 @@ func (t *toAny) tryEach(ctx context.Context, batch []load.Record) error {
 		}
 
 		failure = c.send(batch, &t.progress)
-		if failure == nil || refusedEverywhere(failure) || (len(batch) > 1 && classify(failure) != load.Other) {
+		if failure == nil || refusedEverywhere(failure) {
+			return failure
+		}
+		smallerMaySucceed := len(batch) > 1 && classify(failure) != load.Other
+		if smallerMaySucceed {
 			return failure
 		}
 

@@ -214,8 +214,12 @@ func (v *View) silentHolders() (holders []string) {
 // primaries whose copies d changes; such a primary drops the discarded messages when it returns.
 func (v *View) mayRestore(d Discard, reached []string) (absent []string) {
 	for _, n := range v.Nodes {
-		if n.Stale() && !n.GoneSince.IsZero() &&
-			(n.Stats == nil || (n.failedOver && n.Stats.hasTopic(d.Topic))) && !(d.Empty && v.FailedOver(n)) {
+		if !n.departed() {
+			continue
+		}
+		mayHaveQueue := n.Stats == nil || (n.failedOver && n.Stats.hasTopic(d.Topic))
+		emptiedOnReplica := d.Empty && v.FailedOver(n) // the replica has taken over its messages
+		if mayHaveQueue && !emptiedOnReplica {
 			absent = append(absent, n.Address)
 		}
 	}

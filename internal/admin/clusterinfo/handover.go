@@ -33,7 +33,8 @@ func (v *View) HandOverWarnings(n *Node) (warnings []string) {
 	}
 
 	third := func(o *Node) bool {
-		return o != n && o != replica && o.State == Up && o.Copies != nil && o.DiskFailure() == ""
+		canStoreCopy := o.State == Up && o.Copies != nil && o.DiskFailure() == ""
+		return o != n && o != replica && canStoreCopy
 	}
 	if replica.Replication() == nil {
 		warnings = append(warnings, fmt.Sprintf("The messages will have one copy, because nsqd %s runs with --copies=1.", replica.Address))

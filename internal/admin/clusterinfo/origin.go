@@ -81,7 +81,9 @@ func (c *Client) noteOrigins(lookupd string, listing []*Producer, complete bool)
 			continue
 		}
 		o, known := c.origins[address]
-		if (known && o == nil && !complete) || (!known && len(c.origins) >= maxAlternativeURLs) {
+		stillShared := known && o == nil && !complete // a partial listing may omit the other nsqd at the address
+		overLimit := !known && len(c.origins) >= maxAlternativeURLs
+		if stillShared || overLimit {
 			continue
 		}
 		hostnames[address] = p.Hostname

@@ -79,7 +79,9 @@ func overlap(a, b policy.Selector) bool {
 	covers := func(a, b policy.Selector) bool {
 		return a.MatchesTopic(strings.TrimSuffix(b.Topic, "*"))
 	}
-	return (covers(a, b) || covers(b, a)) && (a.Channel == b.Channel || a.Channel == "" || b.Channel == "")
+	topicsOverlap := covers(a, b) || covers(b, a)
+	channelsOverlap := a.Channel == b.Channel || a.Channel == "" || b.Channel == ""
+	return topicsOverlap && channelsOverlap
 }
 
 // compareSpecificity orders overlapping selectors by precedence, the least specific first.

@@ -25,20 +25,21 @@ func tighter[T ~int | ~int64](limit, old T) bool { return limit > 0 && (old == 0
 
 // dropsMore reports whether the new policy drops messages that the old one keeps.
 func (c queueChange) dropsMore() bool {
-	return c.now.Overflow == policy.DropOldest &&
-		(c.old.Overflow != policy.DropOldest || tighter(c.now.MaxDepth, c.old.MaxDepth) || tighter(c.now.MaxBytes, c.old.MaxBytes))
+	smaller := tighter(c.now.MaxDepth, c.old.MaxDepth) || tighter(c.now.MaxBytes, c.old.MaxBytes)
+	return c.now.Overflow == policy.DropOldest && (c.old.Overflow != policy.DropOldest || smaller)
 }
 
 // admitsMore reports whether the new policy accepts messages that the old one rejects.
 func (c queueChange) admitsMore() bool {
-	return c.old.Overflow == policy.Reject &&
-		(c.now.Overflow != policy.Reject || tighter(c.old.MaxDepth, c.now.MaxDepth) || tighter(c.old.MaxBytes, c.now.MaxBytes))
+	larger := tighter(c.old.MaxDepth, c.now.MaxDepth) || tighter(c.old.MaxBytes, c.now.MaxBytes)
+	return c.old.Overflow == policy.Reject && (c.now.Overflow != policy.Reject || larger)
 }
 
 // expiresMore reports whether the new policy expires messages that the old one keeps in the queue or in
 // a dead-letter topic.
 func (c queueChange) expiresMore() bool {
-	return tighter(c.now.MaxAge, c.old.MaxAge) || (c.now.MaxAge > 0 && c.old.DeadLetterTopic != "" && c.now.DeadLetterTopic == "")
+	losesDeadLetterTopic := c.old.DeadLetterTopic != "" && c.now.DeadLetterTopic == ""
+	return tighter(c.now.MaxAge, c.old.MaxAge) || (c.now.MaxAge > 0 && losesDeadLetterTopic)
 }
 
 // exhaustsMore reports whether the new policy allows fewer attempts.
@@ -52,14 +53,14 @@ func (c queueChange) redirects() bool {
 // mayKeepPending reports whether pending dead letters can remain dead letters. nsqd does not report
 // whether they were exhausted or had expired, so mayReturnPending can be true as well.
 func (c queueChange) mayKeepPending() bool {
-	return c.now.DeadLetterTopic != "" &&
-		(!c.mayReturnPending() || (c.now.MaxAttempts > 0 && c.now.MaxAttempts <= c.old.MaxAttempts))
+	stillExhausted := c.now.MaxAttempts > 0 && c.now.MaxAttempts <= c.old.MaxAttempts
+	return c.now.DeadLetterTopic != "" && (stillExhausted || !c.mayReturnPending())
 }
 
 // mayReturnPending reports whether pending dead letters can return to their queue.
 func (c queueChange) mayReturnPending() bool {
-	return c.old.DeadLetterTopic != "" &&
-		(c.now.DeadLetterTopic == "" || tighter(c.old.MaxAttempts, c.now.MaxAttempts) || tighter(c.old.MaxAge, c.now.MaxAge))
+	looser := tighter(c.old.MaxAttempts, c.now.MaxAttempts) || tighter(c.old.MaxAge, c.now.MaxAge)
+	return c.old.DeadLetterTopic != "" && (c.now.DeadLetterTopic == "" || looser)
 }
 
 // mayDiscard reports whether the change can discard messages on an nsqd whose queues are unknown.
@@ -69,6 +70,7 @@ func (c *PolicyChange) mayDiscard() bool {
 	}
 
 	broader, _ := c.Overlaps()
+	// Without p, a queue has one of the broader policies or none, depending on its name.
 	candidates := func(p *policy.Policy) []policy.Policy {
 		if p.Enforces() {
 			return []policy.Policy{*p}
@@ -80,18 +82,24 @@ func (c *PolicyChange) mayDiscard() bool {
 		return source.DeadLetterTopic != "" && c.MatchesTopic(source.DeadLetterTopic) && search.topicLoses(source.DeadLetterTopic)
 	}
 
-	opens := false
+	admitsMore := false
 	for _, old := range candidates(c.Old) {
 		for _, now := range candidates(c.New) {
 			q := queueChange{old, now}
-			if q.dropsMore() || (q.expiresMore() && now.DeadLetterTopic == "") || (q.mayReturnPending() && search.loses(now)) ||
-				((q.expiresMore() || q.exhaustsMore() || q.redirects()) && search.topicLoses(now.DeadLetterTopic)) {
+			discardsItself := q.dropsMore() || (q.expiresMore() && now.DeadLetterTopic == "")
+			if discardsItself || (q.mayReturnPending() && search.loses(now)) {
 				return true
 			}
-			opens = opens || q.admitsMore()
+			sendsNewDeadLetters := q.expiresMore() || q.exhaustsMore() || q.redirects()
+			if sendsNewDeadLetters && search.topicLoses(now.DeadLetterTopic) {
+				return true
+			}
+			admitsMore = admitsMore || q.admitsMore()
 		}
 	}
-	return opens && slices.ContainsFunc(search.all, feedsLossyQueue)
+	// A dead-letter topic that no longer rejects messages receives the dead letters that have waited in their
+	// sources, and its queues may discard them.
+	return admitsMore && slices.ContainsFunc(search.all, feedsLossyQueue)
 }
 
 // A lossSearch finds the policies that discard messages, directly or through dead-letter topics.
@@ -111,7 +119,8 @@ func (s lossSearch) topicLoses(topic string) bool {
 	loses, ok := s.known[topic]
 	if !ok {
 		loses = slices.ContainsFunc(s.all, func(p policy.Policy) bool {
-			return p.Enforces() && p.MatchesTopic(topic) && s.set.Resolve(topic, p.Channel).Selector == p.Selector && s.loses(p)
+			applies := p.Enforces() && p.MatchesTopic(topic) && s.set.Resolve(topic, p.Channel).Selector == p.Selector
+			return applies && s.loses(p)
 		})
 		s.known[topic] = loses
 	}

@@ -72,8 +72,8 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 // ignoresSetting reports whether an nsqd has the registry's revision without the setting that has detects.
 // Version 0.5.0 exempts the queues of a policy with a setting that it does not know.
 func ignoresSetting(registry, enforced *policy.Document, has func(policy.Policy) bool) bool {
-	return enforced.Revision == registry.Revision && enforced.Changed == registry.Changed &&
-		slices.ContainsFunc(registry.Policies, has) && !slices.ContainsFunc(enforced.Policies, has)
+	upToDate := enforced.Revision == registry.Revision && enforced.Changed == registry.Changed
+	return upToDate && slices.ContainsFunc(registry.Policies, has) && !slices.ContainsFunc(enforced.Policies, has)
 }
 
 // exemptsInstead reports whether an nsqd has the registry's revision, but an exemption in place of one of its

@@ -161,7 +161,8 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 	ready := f.readyMessages(t, q)
 	groups := []messageGroup{ready, {count: max(q.DeferredCount, 0), size: ready.size, age: unknownAge}}
 	held := mergeGroups(groups)
-	if f.node.Measures() && change.old != now && now.Overflow == policy.Reject && held.count > 0 && held.count >= capacity(now, held) {
+	newlyLimited := f.node.Measures() && change.old != now && now.Overflow == policy.Reject
+	if newlyLimited && held.count > 0 && held.count >= capacity(now, held) {
 		effect.FullOn++
 	}
 

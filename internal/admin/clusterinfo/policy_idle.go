@@ -22,7 +22,8 @@ type IdleEffect struct {
 func (c *PolicyChange) idleEffects(v *View) (effects []IdleEffect) {
 	for _, t := range v.Topics {
 		for _, ch := range t.Channels {
-			if ch.Clients > 0 || ch.Paused || ch.PausedInRegistry || t.PausedInRegistry || pausesChannel(t, ch) {
+			paused := ch.Paused || ch.PausedInRegistry || t.PausedInRegistry || pausesChannel(t, ch)
+			if ch.Clients > 0 || paused {
 				continue
 			}
 			if maxIdle := c.after.MaxIdle(t.Name, ch.Name); maxIdle > 0 && maxIdle != c.before.MaxIdle(t.Name, ch.Name) {

@@ -57,7 +57,8 @@ func (c *PolicyChange) LostSettings() (sentences []string) {
 	for _, channel := range sortedSet(channels) {
 		lost := missingSettings(effectiveSettings(c.before, c.Topic, channel), effectiveSettings(c.after, c.Topic, channel))
 		lost = slices.DeleteFunc(lost, func(setting string) bool { return slices.Contains(removed, setting) })
-		if len(lost) == 0 || (len(lost) == 1 && isOverflow(lost[0])) || slices.Equal(lost, general) {
+		onlyOverflow := len(lost) == 1 && isOverflow(lost[0])
+		if len(lost) == 0 || onlyOverflow || slices.Equal(lost, general) {
 			continue
 		}
 		if channel == "" {

@@ -368,7 +368,9 @@ func (p *Poller) finish(
 	}
 
 	signal(p.dirty)
-	if (p.refreshing > 0 && p.refreshedLocked() == p.generation) || (before == Unknown && !p.unknownLocked()) {
+	completesRefresh := p.refreshing > 0 && p.refreshedLocked() == p.generation
+	completesFirstPolls := before == Unknown && !p.unknownLocked()
+	if completesRefresh || completesFirstPolls {
 		signal(p.urgent)
 	}
 

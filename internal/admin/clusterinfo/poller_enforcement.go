@@ -47,8 +47,11 @@ func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Du
 func (p *Poller) policiesForLocked(n *nodePoll) (newest *RegistryPolicies) {
 	for _, l := range p.lookupds {
 		stored := l.answer.policies
-		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) &&
-			(newest == nil || stored.Changed > newest.Changed) {
+		listsNSQD := n.listed != nil && slices.Contains(n.listed.lookupds, l.address)
+		if stored == nil || l.state != Up || !listsNSQD {
+			continue
+		}
+		if newest == nil || stored.Changed > newest.Changed {
 			newest = stored
 		}
 	}

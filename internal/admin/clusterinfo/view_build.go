@@ -99,9 +99,10 @@ func (p *Poller) reconcile(now time.Time) {
 			n.goneSince = now
 		}
 		alive := n.state == Up || n.state == Draining
+		reported := strays[address] || !absent[address].IsZero() // the registry still names it
 		retention := n.retention(recordsAbsences)
-		if !alive && !strays[address] && absent[address].IsZero() &&
-			now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
+		expired := now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention
+		if !alive && !reported && expired {
 			p.dropLocked(&n.pollState)
 			delete(p.nodes, address)
 		}

@@ -295,8 +295,10 @@ func (e *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink)
 // end of a broken link.
 func (e *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
 	st := MemberState(m)
+	noWorkingLeader := c.Leader == "" || c.FailureTolerance < 0
+	notReady := st.Word == WordNoLeader || st.Word == WordNotReady
 	switch {
-	case st.Word == WordDown, (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == WordNoLeader || st.Word == WordNotReady):
+	case st.Word == WordDown, noWorkingLeader && notReady:
 		// Already reported for the cluster as a whole. Without a working leader, no member is ready.
 	case linkBroken && st.Word != WordCatchingUp: // the link is the cause
 	case st.Word == WordDataLost: // reported as data-path-lost
@@ -355,11 +357,13 @@ func restartOrRecover(missing []string) string {
 func NotReady(c *clusterinfo.Cluster) (why, do string) {
 	var full, missing []string
 	for _, m := range c.Members {
+		diskFull := m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/criticalDiskDivisor
+		// With a leader, the disk of another follower does not keep this member from catching up.
+		mayBeCause := c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader
 		switch {
 		case m.Role == "unreachable" && m.Voter:
 			missing = append(missing, m.ID)
-		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/criticalDiskDivisor &&
-			(c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
+		case diskFull && mayBeCause:
 			full = append(full, m.ID)
 		}
 	}

@@ -13,7 +13,9 @@ import (
 // waitingError returns why u has not joined a cluster, or nil if it is not waiting for one. A waiting
 // nsqlookupd rejects lookups at first, but serves them once nsqds have registered with it.
 func waitingError(u *clusterinfo.Lookupd) *clusterinfo.WaitingError {
-	if c := u.Cluster; u.State == clusterinfo.Up && c != nil && c.Voters == 0 && c.Role != "removed" && c.Role != "alone" {
+	c := u.Cluster
+	awaitsCluster := c != nil && c.Voters == 0 && c.Role != "removed" && c.Role != "alone"
+	if u.State == clusterinfo.Up && awaitsCluster {
 		return &clusterinfo.WaitingError{NodeID: c.NodeID, Why: c.Waits}
 	}
 	e, _ := errors.AsType[*clusterinfo.WaitingError](u.Err)

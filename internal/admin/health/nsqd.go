@@ -140,15 +140,21 @@ func (e *evaluation) departed(n *clusterinfo.Node) bool {
 	case e.delivered(n):
 		return n.Failover.HandedOver
 	}
-	return n.Stale() && known && !e.absent(n) && (left == 0 || e.drained(n, left))
+	leftNothing := known && (left == 0 || e.drained(n, left))
+	return n.Stale() && !e.absent(n) && leftNothing
 }
 
 // exitedEmpty reports whether the departed nsqd n left nothing to its failover, which therefore lost nothing
 // even if it was not complete. The registry records an absence for a graceful exit with messages.
 func (e *evaluation) exitedEmpty(n *clusterinfo.Node) bool {
 	f := n.Failover
+	if f == nil || !f.Stopped {
+		return false
+	}
+	importedNothing := f.Imported && f.Messages == 0 && f.Backlog == 0
 	left, known := remainingMessages(n)
-	return f != nil && f.Stopped && f.Imported && f.Messages == 0 && f.Backlog == 0 && known && left == 0 && !e.absent(n)
+	wasEmpty := known && left == 0
+	return importedNothing && wasEmpty && !e.absent(n)
 }
 
 // retiredSuccessor reports whether the departed nsqd n exited without messages, and the absences at its
@@ -325,7 +331,11 @@ func (e *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 		return false
 	}
 	n := e.view.Node(k.Owner)
-	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || (n.Copies != nil && n.Copies.Own != nil) {
+	if n == nil || n.Stale() || n.Stats == nil {
+		return false
+	}
+	replicates := n.Replication() != nil || (n.Copies != nil && n.Copies.Own != nil)
+	if replicates {
 		return false
 	}
 	// Within replicationGrace of its start, the replica has not counted the messages yet.

@@ -53,9 +53,14 @@ func unimported(f cluster.Copy) bool { return f.Taken && f.Completeness != "" &&
 
 // importing reports whether the holder is taking over c. A holder of version 0.5.0 does not say so.
 func (e *evaluation) importing(c heldCopy) bool {
-	return c.Importing || (e.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
-		return unimported(f) && f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
-	}))
+	if c.Importing {
+		return true
+	}
+	mayBeOldHolder := c.Bytes == 0 // later versions report the size of a copy
+	return mayBeOldHolder && e.cluster != nil && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
+		sameCopy := f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
+		return sameCopy && unimported(f)
+	})
 }
 
 // takingOver reports whether a holder is still taking over a copy of the primary of f.
@@ -109,7 +114,9 @@ func (e *evaluation) orphanedCopies() {
 		}
 		n := e.view.Node(c.Owner)
 		// A holder that reports sizes also reports whether the registry confirms that the primary works.
-		if c.Bytes > 0 && !c.PrimaryDown && n != nil && n.GoneSince.IsZero() && n.Stale() {
+		confirmedWorking := c.Bytes > 0 && !c.PrimaryDown
+		registeredButSilent := n != nil && n.GoneSince.IsZero() && n.Stale()
+		if confirmedWorking && registeredButSilent {
 			continue
 		}
 		if n != nil && n.Is(c.ID, c.Owner) && e.replica(n) != "" && e.reported(c.Owner, KindNSQDGone) {

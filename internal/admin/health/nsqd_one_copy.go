@@ -58,8 +58,12 @@ func (e *evaluation) unprotected(f cluster.Copy, heir *clusterinfo.Node) bool {
 		return false
 	}
 	own := heir.Replication()
+	if own == nil {
+		return true
+	}
+	awaitsReplication := f.Imported && !f.Replicated && !own.Complete
 	// A primary that has returned keeps its messages until the heir has replicated them.
-	return own == nil || (!own.Complete && f.Imported && !f.Replicated && !e.view.Serving(f.ID, f.NSQD))
+	return awaitsReplication && !e.view.Serving(f.ID, f.NSQD)
 }
 
 // mayHold reports whether n may have an unfinished message that was published before the given time.
@@ -85,8 +89,9 @@ func mayHold(n *clusterinfo.Node, before time.Time) bool {
 		for _, c := range t.Channels {
 			s := c.State()
 			slow := elapsed < usualDelivery || progress.Duration(s.OldestInFlight) >= notableAge
-			if !wire.Ephemeral(c.Name) &&
-				(old(s.Depth, s.OldestAge) || (s.InFlight > 0 && slow) || (s.Deferred > 0 && elapsed < usualDeferral)) {
+			oldInFlight := s.InFlight > 0 && slow
+			oldDeferred := s.Deferred > 0 && elapsed < usualDeferral
+			if !wire.Ephemeral(c.Name) && (old(s.Depth, s.OldestAge) || oldInFlight || oldDeferred) {
 				return true
 			}
 		}

@@ -170,9 +170,10 @@ func (e *evaluation) noNSQD() {
 		if !n.Stale() || n.State == clusterinfo.Unknown {
 			return
 		}
-		listed = listed || n.GoneSince.IsZero()
-		lost = lost || (n.GoneSince.IsZero() && (NSQDState(n, e.view.At).Severity == Down || silentSinceStart(n))) ||
-			(e.absent(n) && !e.isSilenced(n))
+		registered := n.GoneSince.IsZero()
+		down := registered && (NSQDState(n, e.view.At).Severity == Down || silentSinceStart(n))
+		listed = listed || registered
+		lost = lost || down || (e.absent(n) && !e.isSilenced(n))
 	}
 	switch {
 	case lost:

@@ -45,7 +45,8 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		alone = !own.Complete && own.DiskFailure == ""
 	}
 	// Without a leader no failover is possible, which is reported separately.
-	if !alone || e.young(n) || (e.cluster != nil && e.cluster.Leader == "") {
+	leaderless := e.cluster != nil && e.cluster.Leader == ""
+	if !alone || e.young(n) || leaderless {
 		return
 	}
 

@@ -34,7 +34,12 @@ func (e *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo
 
 // untrustedReplication reports a responding primary or replica that trusts none of its nsqlookupds.
 func (e *evaluation) untrustedReplication(n *clusterinfo.Node) {
-	if n.Stale() || n.Stats == nil || (n.Replication() == nil && (n.Copies == nil || len(n.Copies.Kept) == 0)) {
+	if n.Stale() || n.Stats == nil {
+		return
+	}
+	isPrimary := n.Replication() != nil
+	isReplica := n.Copies != nil && len(n.Copies.Kept) > 0
+	if !isPrimary && !isReplica {
 		return
 	}
 	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {

@@ -24,8 +24,8 @@ func (e *evaluation) mergeProblems() {
 	var missing []*Problem
 	unsilenced, _ := e.verdict.Aside(e.checker.silences)
 	for _, p := range unsilenced {
-		if (p.Kind == KindNSQDSilent || p.Kind == KindNSQDGone || p.Kind == KindDiskHung) &&
-			p.Severity != Note && e.mainProblem(&p, open, nil) == nil {
+		unavailable := p.Kind == KindNSQDSilent || p.Kind == KindNSQDGone || p.Kind == KindDiskHung
+		if unavailable && p.Severity != Note && e.mainProblem(&p, open, nil) == nil {
 			missing = append(missing, open[p.ID()])
 		}
 	}

@@ -30,6 +30,9 @@ type Silence struct {
 // permanent reports whether the silence has neither an expiry nor a limit.
 func (s *Silence) permanent() bool { return s.Until.IsZero() && s.MaxMessages == 0 && s.MaxAge == 0 }
 
+// expired reports whether the silence has ended by the given time.
+func (s *Silence) expired(at time.Time) bool { return !s.Until.IsZero() && !at.Before(s.Until) }
+
 // Exceeded reports whether p exceeds a limit of the silence. If the age of its messages is unknown, as
 // on upstream nsqd, the age of the problem counts.
 func (s *Silence) Exceeded(p *Problem, at time.Time) bool {
@@ -58,9 +61,10 @@ func (s Silence) Limits() string {
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
 func (s *Silence) covers(p *Problem, at time.Time) bool {
-	again := (p.Kind == KindNSQDGone || p.Kind == KindNSQDAwaited || p.Kind == KindMessagesLost) &&
-		!s.Since.IsZero() && p.Since.Sub(s.Since) > sameDeparture
-	return !again && !s.Exceeded(p, at) && p.Severity.Rank() <= s.Severity.Rank() && (s.Until.IsZero() || at.Before(s.Until))
+	isIncident := p.Kind == KindNSQDGone || p.Kind == KindNSQDAwaited || p.Kind == KindMessagesLost
+	again := isIncident && !s.Since.IsZero() && p.Since.Sub(s.Since) > sameDeparture
+	worse := p.Severity.Rank() > s.Severity.Rank()
+	return !again && !worse && !s.Exceeded(p, at) && !s.expired(at)
 }
 
 // Cover raises the silence's Since and Severity so that it covers the problems in their current state.
@@ -119,8 +123,7 @@ func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dorma
 	for _, id := range slices.Sorted(maps.Keys(silences)) {
 		n := silences[id]
 		key := strings.SplitN(id, "|", 5)
-		if len(key) != 5 || (!n.Until.IsZero() && !at.Before(n.Until)) ||
-			slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
+		if len(key) != 5 || n.expired(at) || slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue
 		}
 		lookupd, client, _ := strings.Cut(key[4], "|")

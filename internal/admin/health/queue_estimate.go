@@ -66,7 +66,8 @@ const (
 func newEstimator(now time.Time, r reading) *estimator {
 	e := &estimator{meter: progress.NewMeter(0), began: now, last: r}
 	failing := r.finished <= 0 && r.requeued+r.timedOut > 0
-	if r.consumers > 0 && (failing || (r.depth > 0 && r.inFlight == 0 && r.unready == r.consumers)) {
+	allUnready := r.depth > 0 && r.inFlight == 0 && r.unready == r.consumers
+	if r.consumers > 0 && (failing || allUnready) {
 		e.meter.SetServed(-firstReading, true)
 		e.nonEmpty = -firstReading
 	}

@@ -44,7 +44,9 @@ func (e *evaluation) registryOnly(t *clusterinfo.Topic) {
 		return
 	}
 	for _, c := range t.Channels {
-		if u := c.Unregistered; !c.Inactive() || wire.Ephemeral(c.Name) || (u != nil && u.Absent > 0) || len(e.unknownNSQDs) > 0 {
+		onAbsentNSQD := c.Unregistered != nil && c.Unregistered.Absent > 0
+		mayBeOnMissingNSQD := onAbsentNSQD || len(e.unknownNSQDs) > 0
+		if !c.Inactive() || wire.Ephemeral(c.Name) || mayBeOnMissingNSQD {
 			continue
 		}
 		e.add(Problem{Kind: KindRegistryOnly, Severity: Note, Topic: t.Name, Channel: c.Name,

@@ -138,8 +138,12 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 // that have moved, are silenced, or whose messages have failed over.
 func (e *evaluation) unknown() (nsqds []string) {
 	for _, n := range e.view.Nodes {
-		if n.State != clusterinfo.Unknown && neverResponded(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 &&
-			!e.moved(n) && !e.isSilenced(n) && !e.delivered(n) {
+		missing := n.State != clusterinfo.Unknown && neverResponded(n) // an Unknown nsqd has not been polled yet
+		unlisted := len(n.Topics) == 0 && len(n.Lookupds) == 0
+		if !missing || !unlisted {
+			continue
+		}
+		if !e.moved(n) && !e.isSilenced(n) && !e.delivered(n) {
 			nsqds = append(nsqds, n.Address)
 		}
 	}

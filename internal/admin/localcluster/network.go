@@ -36,7 +36,9 @@ type transfer struct {
 
 // holds reports whether s holds t back.
 func (s Shape) holds(t transfer) bool {
-	return s.Cut || (s.NoConnections && t.request) || (s.HoldFrom > 0 && t.size >= s.HoldFrom)
+	blockedRequest := s.NoConnections && t.request
+	tooLarge := s.HoldFrom > 0 && t.size >= s.HoldFrom
+	return s.Cut || blockedRequest || tooLarge
 }
 
 // Traffic counts the chunks sent over a Link since the cluster was opened.

@@ -133,7 +133,9 @@ const failoverGrace = 10 * time.Second
 // reboot, and whose automatic failover is neither blocked nor overdue at the time now. The health checks and
 // the alerts do not report such a wait as an outage.
 func WithinStopDelay(k *Kept, now time.Time) bool {
-	return k.Left && k.Complete && k.Problem == "" && k.TakeoverAfterStop > 0 && now.Sub(k.Heard) < k.TakeoverAfterStop+failoverGrace
+	failoverPlanned := k.TakeoverAfterStop > 0 && k.Problem == ""
+	overdue := now.Sub(k.Heard) >= k.TakeoverAfterStop+failoverGrace
+	return k.Left && k.Complete && failoverPlanned && !overdue
 }
 
 // Discarded is the response of an nsqd to POST /copies/delete and POST /copies/empty. They apply the

@@ -54,7 +54,11 @@ func (s *Set) limiting(topic, channel string) iter.Seq[*Policy] {
 			if s.deadLetterTopics[topic] && p.Topic != topic {
 				return
 			}
-			if used := (p.DelayLimit != 0 && !hasDelay) || (p.LossLimit != 0 && !hasLoss); (used && !yield(p)) || p.Exempt {
+			used := (p.DelayLimit != 0 && !hasDelay) || (p.LossLimit != 0 && !hasLoss)
+			if used && !yield(p) {
+				return
+			}
+			if p.Exempt {
 				return
 			}
 			hasDelay, hasLoss = hasDelay || p.DelayLimit != 0, hasLoss || p.LossLimit != 0

@@ -97,8 +97,9 @@ func RemovedRecently(s *policy.Status, now int64) bool {
 	recent := func(c policy.Counter) bool {
 		return c.Total > 0 && time.Duration(now-c.Last)*time.Second < RemovalReportedFor
 	}
-	return recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped) ||
-		(recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now))
+	removed := recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped)
+	stillRejects := Rejecting(s, now) || s.Oversized.Recent(now)
+	return removed || (recent(s.Rejected) && !stillRejects)
 }
 
 // BlocksTopic reports whether a topic's own queue refuses all publishes: it is full, and nothing has
@@ -135,43 +136,59 @@ func (s *State) Diagnose() (Trouble, time.Duration) {
 	return trouble, Duration(seconds)
 }
 
+// diagnose is Diagnose with the duration in seconds. The first case that applies decides, and causes precede their
+// effects: consumers that crash or fail also cause a loss, a growing backlog and a delay.
 func (s *State) diagnose() (Trouble, float64) {
 	served := s.served()
-	failing := served && s.finishesNothing()
 	losing := s.exceededBy(s.Result)
+
 	// Each dead letter would end and restart a run of requeues, so the loss decides once it is known.
-	excused := losing || (s.Result.Discarded > 0 && s.AcceptedLoss() == 100)
+	discardsAccepted := s.Result.Discarded > 0 && s.AcceptedLoss() == 100
+	lossDecides := losing || discardsAccepted
+	requeuing := s.requeuesAll() || s.backingOff() || (s.Unresolved && s.mostlyRequeues())
+
+	// The messages of a consumer that has exited always time out, so only timeouts that began before its exit count.
+	allTimeOut := served && s.finishesNothing() && !s.mostlyRequeues() && s.FailingFor > s.UnservedFor
+	manyTimeOut := served && s.TimingOutFor > s.UnservedFor
+
+	// While a consumer may be restarting, the channel keeps the bad outcome that it had.
+	keepsOutcome := served && (losing || s.delayed())
+
+	failuresCauseLoss := losing && s.Result.MostlyExhausted()
+	retrying := s.Retrying && s.RequeueRate != 0 // the usual retries of a message are progress
+	stalled := s.Consumers > 0 && s.Depth > 0 && s.stalledFor() >= stuckFor
+	keepsGrowing := s.Growth > 0 && !s.Capped && Duration(s.GrowingFor) >= min(longGrowth, s.AcceptedDelay())
+
 	switch {
 	case s.Paused:
 		return None, 0
 	case s.Abandons >= manyAbandons && served:
 		return Crashing, s.AbandonsFor
-	case !excused && (s.requeuesAll() || s.backingOff() || (s.Unresolved && s.mostlyRequeues())):
+	case requeuing && !lossDecides:
 		return Requeuing, s.FailingFor
-	case failing && !s.mostlyRequeues() && s.FailingFor > s.UnservedFor, s.leftHung():
+	case allTimeOut, s.leftHung():
 		return TimingOut, s.FailingFor
-	case served && s.TimingOutFor > s.UnservedFor, s.HungConsumers > 0: // the messages of a consumer that has exited always time out
+	case manyTimeOut, s.HungConsumers > 0:
 		return TimingOut, s.TimingOutFor
-	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() &&
-		(!served || (!losing && !s.delayed())): // a restart interrupts no outcome
+	case s.unattended() && !keepsOutcome:
 		return NoConsumer, s.UnattendedFor()
 	case s.Discarding() && s.DiscardsTimedOut:
 		return TimingOut, 0
 	case s.Discarding():
 		return Requeuing, 0
-	case s.unready() && s.stalledFor() >= idleFor && !(losing && s.Result.MostlyExhausted()):
+	case s.unready() && s.stalledFor() >= idleFor && !failuresCauseLoss:
 		return NotReady, s.stalledFor()
 	case losing:
 		return HighLoss, 0
 	case s.Consumers > 0 && s.MaxAttempts >= poisonAttempts:
 		return Poison, s.RequeuingFor
-	case s.Consumers > 0 && s.Depth > 0 && s.stalledFor() >= stuckFor && (!s.Retrying || s.RequeueRate == 0) && !s.WaitAccepted():
+	case stalled && !retrying && !s.WaitAccepted():
 		return Stuck, s.stalledFor()
 	case s.holdsWithoutFinishing():
 		return Stuck, s.heldFor()
-	case !s.delayed():
+	case !s.delayed(): // growth alone is harmless, as during an import
 		return None, 0
-	case served && s.Growth > 0 && !s.Capped && Duration(s.GrowingFor) >= min(longGrowth, s.AcceptedDelay()):
+	case served && keepsGrowing:
 		return Growing, s.GrowingFor
 	}
 	return Delayed, 0
@@ -182,11 +199,16 @@ func (s *State) served() bool {
 	return s.Consumers > 0 || (s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption)
 }
 
+// unattended reports whether ready messages have no consumer, and are not meant to wait for one.
+func (s *State) unattended() bool {
+	return s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted()
+}
+
 // leftHung reports whether the last consumer disconnected after it had let messages time out. A hung handler
 // blocks the heartbeats of go-nsq, so nsqd closes its connection.
 func (s *State) leftHung() bool {
-	unattended := s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted()
-	return unattended && s.UnservedFor > 0 && s.FailingFor > s.UnservedFor && s.RequeuesSinceFinish == 0
+	failedBeforeLeaving := s.UnservedFor > 0 && s.FailingFor > s.UnservedFor
+	return s.unattended() && failedBeforeLeaving && s.RequeuesSinceFinish == 0
 }
 
 // requeuesAll reports whether the consumers requeue every message, beyond their usual retries.
@@ -216,11 +238,11 @@ func (s *State) unready() bool { return s.Consumers > 0 && s.Depth > 0 && s.InFl
 
 // backingOff reports whether failures keep the consumers at RDY 0. An occasional success does not end that.
 func (s *State) backingOff() bool {
-	if s.Consumers == 0 || s.Depth == 0 || s.ReadyConsumers > 0 ||
-		s.LatestRequeues < backoffRequeues || min(s.OldestAge, s.ServedFor) < idleFor {
+	allAtZero := s.unready() && s.ReadyConsumers == 0
+	if !allAtZero || s.LatestRequeues < backoffRequeues || min(s.OldestAge, s.ServedFor) < idleFor {
 		return false
 	}
-	return s.InFlight == 0 && (s.stalledFor() >= idleFor || s.LatestRequeues >= 2*backoffRequeues)
+	return s.stalledFor() >= idleFor || s.LatestRequeues >= 2*backoffRequeues
 }
 
 // holdsWithoutFinishing reports whether consumers hold messages for too long and finish none. With TOUCH and a
@@ -261,10 +283,15 @@ func (s *State) UnattendedFor() float64 {
 // that is requeued with a delay causes no events meanwhile, so this does not depend on recent rates.
 func (s *State) finishesNothing() bool {
 	failures := int64(s.RequeuesSinceFinish + s.TimeoutsSinceFinish)
-	out := s.InFlight + s.Deferred
-	return (failures >= manyFailures && s.FailingFor >= failingFor && s.steady()) ||
-		(failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out)) ||
-		(failures > 0 && s.Growth > 0 && s.steady() && s.stalledFor() >= noneFinishedGrowing)
+	if failures <= 0 || !s.steady() {
+		return false
+	}
+
+	failsOften := failures >= manyFailures && s.FailingFor >= failingFor
+	failsRepeatedly := failures > s.InFlight+s.Deferred // more than once for each delivered message
+	failsForLong := s.FailingFor >= noneFinished && (s.Depth > 0 || failsRepeatedly)
+	backlogGrows := s.Growth > 0 && s.stalledFor() >= noneFinishedGrowing
+	return failsOften || failsForLong || backlogGrows
 }
 
 // steady reports whether the current consumers have had time to finish a message.

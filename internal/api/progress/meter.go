@@ -237,10 +237,12 @@ func (m *Meter) updateLatch(l *latch, now time.Duration, weight int64, failures 
 			oldest = n
 		}
 	}
+	manyFail := failed >= manyFailures && weight*failed > finished
+	spansThreeSteps := oldest-newest >= 2
 	switch {
 	case newest >= quietSteps || 2*weight*failed <= finished:
 		l.on = false
-	case !l.on && failed >= manyFailures && weight*failed > finished && oldest-newest >= 2:
+	case !l.on && manyFail && spansThreeSteps:
 		*l = latch{true, now - time.Duration(oldest)*step}
 	}
 }

@@ -122,7 +122,10 @@ func Apply(c Config, p Proposal, f Facts) (Config, error) {
 	next.Former = next.Former[max(0, len(next.Former)-MaxListed):]
 	next.Obsolete = next.Obsolete[max(0, len(next.Obsolete)-MaxListed):]
 	next.Epoch++
-	ended := next.State == Single || (p.Kind == Release && len(f.Instances) == 0 && (next.Stopped || next.State == FailedOver))
+
+	// The record is removed once no primary replicates under it, and no nsqd has a copy left to deliver or delete.
+	primaryGone := len(f.Instances) == 0 && (next.Stopped || next.State == FailedOver)
+	ended := next.State == Single || (p.Kind == Release && primaryGone)
 	if ended && len(next.Holders()) == 0 && len(next.Obsolete) == 0 {
 		return Config{}, nil
 	}

@@ -260,7 +260,11 @@ func (n *Network) notifyLocked() {
 
 // connectsLocked reports whether the connections that the host from opens to the host to work.
 func (n *Network) connectsLocked(from, to string) bool {
-	return from == to || (!n.isolated[from] && !n.isolated[to] && !n.cut[linkOf(from, to)] && !n.blocked[[2]string{from, to}])
+	if from == to {
+		return true
+	}
+	isolated := n.isolated[from] || n.isolated[to]
+	return !isolated && !n.cut[linkOf(from, to)] && !n.blocked[[2]string{from, to}]
 }
 
 // addr is "host:port" on a Network.

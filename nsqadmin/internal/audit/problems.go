@@ -61,7 +61,8 @@ func absenceEvent(p *health.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster
 	ours := n != nil && strings.Contains(n.Version, "+raft")
 	// An nsqraft nsqd reports a count with its PINGs, which are less frequent than polls.
 	recorded := known.Messages > 0 && (!ours || known.Messages == p.Size)
-	if recorded || (ours && (!found || now.Sub(known.Since) < absenceDelay)) {
+	confirmed := found && now.Sub(known.Since) >= absenceDelay
+	if recorded || (ours && !confirmed) {
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}

@@ -38,8 +38,10 @@ func Unenforced(v *clusterinfo.View) []clusterinfo.Enforcement {
 		if n.Stale() {
 			e = clusterinfo.Enforcement{NSQD: n.Address, State: clusterinfo.Unreachable, Reason: "it does not respond"}
 		}
+		notYetKnown := e.State == "" || n.State == clusterinfo.Unknown
+		departed := n.Stale() && !n.GoneSince.IsZero()
 		switch {
-		case e.State == "" || e.State == clusterinfo.Enforcing || n.State == clusterinfo.Unknown || (n.Stale() && !n.GoneSince.IsZero()):
+		case notYetKnown, departed, e.State == clusterinfo.Enforcing:
 		case len(stored.Policies) > 0 || e.HasOtherPolicies():
 			list = append(list, e)
 		}

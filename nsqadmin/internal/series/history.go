@@ -255,11 +255,13 @@ func (h *History) sweep() {
 	coarsest := tiers[len(tiers)-1]
 	reach := time.Duration(coarsest.slots) * coarsest.step
 	for k, t := range h.tracks {
-		if t.rings != nil && k != (Key{}) && (h.at.Sub(t.changed) > reach || h.at.Sub(t.seen) > deletedRetention) {
+		constant := h.at.Sub(t.changed) > reach
+		deleted := h.at.Sub(t.seen) > deletedRetention
+		if t.rings != nil && k != (Key{}) && (constant || deleted) {
 			t.rings, t.since = nil, t.changed
 			h.allocated--
 		}
-		if h.at.Sub(t.seen) > deletedRetention {
+		if deleted {
 			delete(h.tracks, k)
 		}
 	}

@@ -107,7 +107,8 @@ func actionName(name, channel string) string {
 // any.
 func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes []string, wrong string) (*page, error) {
 	d, ok := formActions[name]
-	if !ok || !d.confirm || (name == "tombstone" && (channel != "" || len(nodes) != 1)) {
+	topicOnOneNSQD := channel == "" && len(nodes) == 1
+	if !ok || !d.confirm || (name == "tombstone" && !topicOnOneNSQD) {
 		return nil, backend.ErrInvalidAction
 	}
 	if !d.allows(r) {

@@ -247,7 +247,8 @@ func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	}
 	c, _ := v.Cluster()
 	m := findMember(c, node)
-	if (m == nil && (node != "" || name != "transfer")) || c == nil {
+	stepsDown := name == "transfer" && node == "" // the only action that names no member
+	if c == nil || (m == nil && !stepsDown) {
 		return nil, backend.ErrInvalidAction
 	}
 

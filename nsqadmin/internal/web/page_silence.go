@@ -71,7 +71,10 @@ func setLimits(n *health.Silence, messages, age string) (err error) {
 func (p *Pages) problemsOf(id, kind string) []backend.Problem {
 	w := p.src.Verdict(p.src.View())
 	return filter(w.Ungrouped, func(x backend.Problem) bool {
-		return (id != "" && x.ID() == id) || (id == "" && kind != "" && x.Kind == health.Kind(kind))
+		if id != "" {
+			return x.ID() == id
+		}
+		return kind != "" && x.Kind == health.Kind(kind)
 	})
 }
 

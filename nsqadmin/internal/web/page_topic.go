@@ -266,7 +266,9 @@ func (p *Pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 	out := &pause{Since: at}
 	pausing := actionName("pause", channel)
 	last := p.src.Events(1, func(e *audit.Event) bool {
-		return (e.Action == pausing || e.Action == "un"+pausing) && e.Topic == topic && e.Channel == channel &&
+		changesPause := e.Action == pausing || e.Action == "un"+pausing
+		sameQueue := e.Topic == topic && e.Channel == channel
+		return changesPause && sameQueue &&
 			slices.ContainsFunc(e.Results, func(r cluster.EventResult) bool { return r.Error == "" })
 	})
 	if len(last) == 1 && last[0].Action == pausing && at.Sub(last[0].At) < pauseShown {

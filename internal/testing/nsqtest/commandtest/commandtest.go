@@ -84,7 +84,8 @@ func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
 		cancel()
 		code := run(ctx, strings.Fields(w.Args), strings.NewReader(""), &stdout, &stderr)
 		said := stderr.String()
-		if code != w.Code || !strings.Contains(said, w.Says) || (code == 1 && strings.Count(said, "\n") != 1) || stdout.String() != "" {
+		notOneLine := code == 1 && strings.Count(said, "\n") != 1
+		if code != w.Code || !strings.Contains(said, w.Says) || notOneLine || stdout.String() != "" {
 			t.Errorf("%s: exit code %d, want %d with %q; stdout %q, stderr:\n%s", w.Args, code, w.Code, w.Says, stdout.String(), said)
 		}
 	}
