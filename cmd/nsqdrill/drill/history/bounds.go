@@ -26,6 +26,11 @@ const (
 	// change of the leader. A commit is synced by the leader and then by a follower.
 	commitFsyncs   = 2
 	electionFsyncs = 11
+
+	// throttlePeriod is the interval at which throttled-members lets a member run.
+	throttlePeriod = 250 * time.Millisecond
+	// electionAfterPause raises the bound of pause-all to that of no-quorum, which includes an election.
+	electionAfterPause = 500 * time.Millisecond
 )
 
 // BoundOf is like the function BoundOf, but adds the time of the necessary fsyncs if the disk of the
@@ -36,8 +41,16 @@ func (h *Header) BoundOf(drill string) (b Bound, ok bool) {
 		return b, ok
 	}
 	wait := electionFsyncs * h.Fsync
-	if b.LeaderChanges == 0 {
+	switch {
+	case b.LeaderChanges == 0:
 		wait = commitFsyncs * h.Fsync
+	case drill == "throttled-members":
+		// A member is stopped before a slow fsync returns, and continues only in its next period. The
+		// elections that the drill allows can follow each other without a write.
+		wait = time.Duration(b.LeaderChanges) * electionFsyncs * max(h.Fsync, throttlePeriod)
+	case drill == "pause-all":
+		// The leader is usually paused in an fsync. It then steps down, because its write seems to have stalled.
+		wait += electionAfterPause
 	}
 	for _, limit := range []*time.Duration{&b.WriteGap, &b.Recovery, &b.EachMember} {
 		if *limit > 0 {

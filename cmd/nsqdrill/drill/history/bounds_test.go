@@ -13,6 +13,18 @@ func TestBoundsStayOnAFastDisk(t *testing.T) {
 	}
 }
 
+func TestSlowDiskCostsMoreInDrillsThatStopMembers(t *testing.T) {
+	h := &Header{Fsync: 20 * ms}
+	paused, _ := h.BoundOf("pause-all")
+	elected, _ := h.BoundOf("no-quorum")
+	if paused.Recovery != elected.Recovery {
+		t.Errorf("pause-all has the bound %s, want the %s of an election", paused.Recovery, elected.Recovery)
+	}
+	if b, _ := h.BoundOf("throttled-members"); b.WriteGap != 16_250*ms || b.LeaderChanges != 3 {
+		t.Errorf("throttled-members has the bounds %+v, want 16.25 s and 3 leader changes", b)
+	}
+}
+
 func TestSlowDiskAddsTheNecessaryFsyncsToABound(t *testing.T) {
 	for _, tt := range []struct {
 		drill  string
