@@ -264,7 +264,7 @@ func strays(v *fsm.View, now time.Time) (addresses []string) {
 // ProducerID.
 func findDuplicateAddresses(v *fsm.View) (all []cluster.Namesakes) {
 	for p := range v.Producers() {
-		if infos := p.Namesakes(); len(infos) > 1 {
+		if infos := p.Namesakes(); len(infos) > 1 && !presence.Simulated(p.Info) {
 			shared := cluster.Namesakes{Address: Announced(p.Info)}
 			for _, info := range infos {
 				shared.NSQDs = append(shared.NSQDs, fsm.Whereabouts(info))
