@@ -1,6 +1,8 @@
 // Package fsm implements the replicated registry: a deterministic state machine that
 // records which nsqds have which topics and channels.
 //
+// This package is exported for compatibility with earlier releases, and is not meant for new programs.
+//
 // It provides three guarantees:
 //
 //   - Replicas that have applied the same log return identical results, byte for byte, and

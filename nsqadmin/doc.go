@@ -1,5 +1,7 @@
 // Package nsqadmin is the web UI and JSON API for a set of nsqlookupds and nsqds.
 //
+// This package is exported for compatibility with earlier releases, and is not meant for new programs.
+//
 // This package holds the options and connects the components. It also holds what concerns the process
 // as a whole: TLS, authentication and the role of each route, the health probes, the metrics and
 // /config/{opt}. A route without a declared role requires the admin role.

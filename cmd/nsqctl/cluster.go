@@ -214,8 +214,8 @@ func newClusterRemoveCommand(cc *clusterCommands) *cobra.Command {
 			"join as a new member. The removal is refused if the remaining members would have\n" +
 			"no quorum.\n\n" +
 			"The command first lists the nsqds that are registered only through this member.\n" +
-			"Consumers cannot discover those nsqds after the removal, at the latest after\n" +
-			"their next restart.",
+			"Give them another --lookupd-tcp-address first. After the removal, consumers\n" +
+			"cannot discover such an nsqd unless it falls back to the other members.",
 		Args:              exactly("MEMBER"),
 		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -2,6 +2,8 @@
 // uses it only to work with those versions, and to convert their files. Its identifiers use these
 // terms:
 //
+// This package is exported for compatibility with earlier releases, and is not meant for new programs.
+//
 //	owner   the primary: the nsqd that accepted a message from its publisher
 //	keeper  the replica: another nsqd, which stores a copy until the message is finished
 //	queue   a topic, or a channel written as "topic:channel", as in file names

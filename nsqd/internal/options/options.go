@@ -46,7 +46,7 @@ type Options struct {
 	// Queues and disk.
 	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`
 	MemQueueSize    int64         `flag:"mem-queue-size" usage:"number of messages to keep in memory per topic and per channel; 0 queues all messages on disk"`
-	MemQueueBytes   Size          `flag:"mem-queue-bytes" usage:"size of the queued messages that all durable topics and channels together keep in memory, such as 256MiB; the rest is queued on disk; with 0, messages are queued on disk while the nsqd command uses half of the memory of its cgroup or machine, or while they fill a quarter of a lower MemoryHigh"`
+	MemQueueBytes   Size          `flag:"mem-queue-bytes" usage:"size of the queued messages that all durable topics and channels together keep in memory, such as 256MiB; the rest is queued on disk; with 0, nsqd queues messages on disk while it uses half of the memory of its cgroup or machine; if systemd's MemoryHigh is lower than that memory, 0 means a quarter of MemoryHigh"`
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
 	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`

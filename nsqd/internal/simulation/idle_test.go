@@ -127,7 +127,7 @@ func (w *world) observeIdle(history *idleHistory) {
 			continue
 		}
 		// After a hand-over, an nsqd counts only once it has reached a member.
-		// See "Idle channels and absent nsqds" in docs/concepts/queue-policies.md.
+		// See "Idle channels and absent nsqds" in docs/reference/rare-cases.md.
 		if h.set(&h.handedOver, false) {
 			delete(history.reachable, d)
 			delete(history.since, d)
@@ -176,7 +176,7 @@ func (w *world) checkExpiry(history *idleHistory, began time.Time) error {
 		return fmt.Errorf("idle: %w", err)
 	}
 	// An nsqd that has failed over completely postpones nothing.
-	// See "Idle channels and absent nsqds" in docs/concepts/queue-policies.md.
+	// See "Idle channels and absent nsqds" in docs/reference/rare-cases.md.
 	failedOver := func(h *host, at time.Time) bool {
 		return slices.ContainsFunc(slices.Concat(status.Taken, status.Returned), func(c cluster.Copy) bool {
 			return c.NSQD == h.httpAddress() && c.Completeness == "complete" && !c.Since.After(at)

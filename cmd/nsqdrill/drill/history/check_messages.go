@@ -197,7 +197,7 @@ const (
 )
 
 // failoverDuplicate reports whether another nsqd delivered the message again, and a failover before fin can
-// explain its copy; see "Duplicates" in docs/concepts/message-replication.md. A client that records
+// explain its copy; see "Duplicates" in docs/reference/replication.md. A client that records
 // finishes consumes from one nsqd.
 func (m *messages) failoverDuplicate(e *evidence, fin, again *Op) bool {
 	from := m.published[fin.Message]
