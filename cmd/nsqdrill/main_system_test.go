@@ -55,7 +55,7 @@ func TestCustomFaultThatKillsItsTargetsIsSafe(t *testing.T) {
 	code, stdout, stderr := call(t.Context(), "run", "custom", "--env=processes", "--no-disks", "--seed=3", "--sessions=10", "--messages=10", binDir(t), "--out="+dir,
 		"--fault-target=leader,nsqd1", "--fault-duration=1s", "--exec-begin=custom=test -d {data-path} && kill -9 {pid}", "--exec-end=custom=echo {data} | grep -q ^.data.$")
 	busy := code == 2 || strings.Contains(stdout, "Inconclusive because the machine was busy")
-	if code != 0 && !busy || !strings.Contains(stdout, "custom, 1 time:\n  - the longest write outage was") {
+	if (code != 0 && !busy) || !strings.Contains(stdout, "custom, 1 time:\n  - the longest write outage was") {
 		t.Fatalf("exit code %d, want 0, or a missed bound on a slow machine, and a write outage:\n%s\n%s", code, stdout, stderr)
 	}
 	if !strings.Contains(stderr, "did you mean {data-path}?") || !strings.Contains(stdout, "nsqd1 exited") {

@@ -33,7 +33,7 @@ func TestNewRunKeepsAnEarlierRunThatDidNotPass(t *testing.T) {
 				t.Fatalf("the run is kept in %q, error %v; want kept: %v", kept, err, tt.kept)
 			}
 			for _, file := range tt.files {
-				if exists(dir, file) || tt.kept && !exists(kept, file) {
+				if exists(dir, file) || (tt.kept && !exists(kept, file)) {
 					t.Errorf("%s is still in place, or was not kept", file)
 				}
 			}

@@ -122,7 +122,7 @@ func pending(want, got state) string {
 		}
 	}
 	for _, q := range sortedQueues(got.queues) {
-		if _, ok := want.queues[q]; !ok && (ephemeral(q.Channel) || q.Channel == "" && ephemeral(q.Topic)) {
+		if _, ok := want.queues[q]; !ok && (ephemeral(q.Channel) || (q.Channel == "" && ephemeral(q.Topic))) {
 			return fmt.Sprintf("%v is not deleted", q)
 		}
 	}
@@ -163,7 +163,7 @@ func TestChecksReportTheirSymptoms(t *testing.T) {
 		if verifyEqual(before, base(), got) == nil {
 			t.Errorf("%s: equal passes", name)
 		}
-		if f := verifyAtLeast(before, base(), got); (f == nil) != (tt.atLeast == "") || f != nil && f.symptom != tt.atLeast {
+		if f := verifyAtLeast(before, base(), got); (f == nil) != (tt.atLeast == "") || (f != nil && f.symptom != tt.atLeast) {
 			t.Errorf("%s: at-least reports %v, want %q", name, f, tt.atLeast)
 		}
 	}

@@ -102,7 +102,7 @@ func (o operation) String() string {
 
 func parseOperation(line string) (o operation, err error) {
 	words := strings.Fields(line)
-	if len(words) < 2 || words[0] != lookupd && !slices.Contains(nsqds, words[0]) {
+	if len(words) < 2 || (words[0] != lookupd && !slices.Contains(nsqds, words[0])) {
 		return o, fmt.Errorf("parse %q: want A, B or lookupd, and a verb", line)
 	}
 	o.Queue.Daemon, o.Verb = words[0], verb(words[1])

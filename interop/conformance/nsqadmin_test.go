@@ -219,7 +219,7 @@ func TestNSQAdminActionsMatchUpstream(t *testing.T) {
 		upstream, nsqraft := run("stock"), run("ours")
 		for i, step := range steps {
 			a, b := upstream[i], nsqraft[i]
-			if a.Status != b.Status || harness.MessageOf(a.Response) != harness.MessageOf(b.Response) || a.Header.Get("Allow") != "" && b.Header.Get("Allow") == "" {
+			if a.Status != b.Status || harness.MessageOf(a.Response) != harness.MessageOf(b.Response) || (a.Header.Get("Allow") != "" && b.Header.Get("Allow") == "") {
 				t.Errorf("%s %s %s: %d %s in upstream, %d %s in nsqraft", step.method, step.target, step.body, a.Status, a.Body, b.Status, b.Body)
 			}
 			if a.state != b.state {

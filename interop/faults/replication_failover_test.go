@@ -206,7 +206,7 @@ func wantPaused(b *broker, kind string) error {
 		return err
 	}
 	for _, topic := range stats.Topics {
-		if len(topic.Channels) == 1 && (kind == "topic" && topic.Paused || kind == "channel" && topic.Channels[0].Paused) {
+		if len(topic.Channels) == 1 && ((kind == "topic" && topic.Paused) || (kind == "channel" && topic.Channels[0].Paused)) {
 			return nil
 		}
 	}

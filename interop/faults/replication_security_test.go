@@ -98,7 +98,7 @@ func TestReplicationKeepsTheCopyFromAnEmptyNSQDWithTheSameID(t *testing.T) {
 			}
 			sameID.start()
 			s.awaitCopies(sameID, "the nsqd has contacted the replica", func(now copiesStatus) bool {
-				return now.Own.Complete || c.secret != "writer" && strings.Contains(now.Own.Problem, "E_UNAUTHORIZED")
+				return now.Own.Complete || (c.secret != "writer" && strings.Contains(now.Own.Problem, "E_UNAUTHORIZED"))
 			})
 			if c.secret != "writer" {
 				s.awaitHeld(b, a, 200)

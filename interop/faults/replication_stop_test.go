@@ -127,7 +127,7 @@ func TestRebootIsDegraded(t *testing.T) {
 			if p.Severity == "down" {
 				return false
 			}
-			waits = waits || p.Severity == "degraded" && strings.Contains(p.Text, "have not failed over yet")
+			waits = waits || (p.Severity == "degraded" && strings.Contains(p.Text, "have not failed over yet"))
 		}
 		return waits
 	})

@@ -177,7 +177,7 @@ func (s *reloadingSite) apply(f fileFault, daemons ...*reloadingDaemon) {
 func (s *reloadingSite) wantSecured() {
 	s.T.Helper()
 	for d, target := range map[*reloadingDaemon]string{s.member: "/topic/create?topic=t", s.nsqd: "/topic/create?topic=t", s.admin: "/api/topics"} {
-		if r, err := harness.Request("POST", d.http, target, `{"topic":"t"}`); err != nil || r.Status != http.StatusUnauthorized && r.Status != http.StatusForbidden {
+		if r, err := harness.Request("POST", d.http, target, `{"topic":"t"}`); err != nil || (r.Status != http.StatusUnauthorized && r.Status != http.StatusForbidden) {
 			s.T.Errorf("%s returns %d, %v to an anonymous client", d.name, r.Status, err)
 		}
 	}

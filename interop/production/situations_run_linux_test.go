@@ -197,7 +197,7 @@ func (o *operation) run(s situation) bool {
 func (o *operation) awaitRecovery(next situation) bool {
 	start := time.Now()
 	last, ok := o.watch(outage{}, 0, func(v verdict) bool {
-		return v.overall > next.want || next.want != healthy && v.describes(next)
+		return v.overall > next.want || (next.want != healthy && v.describes(next))
 	})
 	o.t.Logf("recovered: %t, after %.0f s", ok, time.Since(start).Seconds())
 	if !ok {

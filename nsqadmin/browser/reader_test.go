@@ -164,7 +164,7 @@ func (s *response) forms() (out []form) {
 		f.action, _ = s.at.Parse(attr(n, "action"))
 		for _, in := range all(n, atom.Input, atom.Textarea, atom.Select) {
 			kind := attr(in, "type")
-			if attr(in, "name") == "" || kind == "submit" || (kind == "checkbox" || kind == "radio") && !has(in, "checked") {
+			if attr(in, "name") == "" || kind == "submit" || ((kind == "checkbox" || kind == "radio") && !has(in, "checked")) {
 				continue
 			}
 			value := attr(in, "value")

@@ -56,7 +56,7 @@ func illFormed(text string) (faults []string) {
 					fault("two elements have the id %s", a.Val)
 				case a.Key == "id":
 					ids[a.Val] = true
-				case a.Key == "for" || a.Key == "list" || strings.HasPrefix(a.Key, "aria-") && slices.Contains([]string{"aria-labelledby", "aria-describedby", "aria-controls"}, a.Key):
+				case a.Key == "for" || a.Key == "list" || (strings.HasPrefix(a.Key, "aria-") && slices.Contains([]string{"aria-labelledby", "aria-describedby", "aria-controls"}, a.Key)):
 					refers = append(refers, strings.Fields(a.Val)...)
 				case a.Key == "style" || strings.HasPrefix(a.Key, "on"):
 					fault("<%s> has %s, which the content security policy forbids", tok.Data, a.Key)

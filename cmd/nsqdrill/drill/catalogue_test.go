@@ -126,7 +126,7 @@ func TestPlanRejectsInvalidOptions(t *testing.T) {
 func TestReconnectStormRequiresEnoughOpenFiles(t *testing.T) {
 	storm, can := Named("reconnect-storm"), func(env.Kind) string { return "" }
 	for files, want := range map[uint64]string{0: "", 20_000: "", 4096: "need about 7000 open files, but the limit is 4096"} {
-		if why := storm.missing(can, files); !strings.Contains(why, want) || want == "" && why != "" {
+		if why := storm.missing(can, files); !strings.Contains(why, want) || (want == "" && why != "") {
 			t.Errorf("open file limit %d: reason %q, want %q", files, why, want)
 		}
 	}

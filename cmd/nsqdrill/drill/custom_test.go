@@ -47,7 +47,7 @@ func TestCustomFaultAlwaysRunsItsEndCommand(t *testing.T) {
 				} else {
 					failure = strings.Join(run.Header.Failed, "; ")
 				}
-				if !strings.Contains(failure, tt.fails) || tt.fails == "" && failure != "" {
+				if !strings.Contains(failure, tt.fails) || (tt.fails == "" && failure != "") {
 					t.Fatalf("the failure is %q, want %q", failure, tt.fails)
 				}
 				if failure == "" && run.Faults[0].End-run.Faults[0].Began != long {

@@ -288,7 +288,7 @@ func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			running := decode(t, "", render(t, tt.from)).statefulSets
 			_, err := helm(t, "template", tt.to, "-server="+serveStatefulSets(t, running))
-			if (err != nil) != (tt.refusal != "") || err != nil && !strings.Contains(err.Error(), tt.refusal) {
+			if (err != nil) != (tt.refusal != "") || (err != nil && !strings.Contains(err.Error(), tt.refusal)) {
 				t.Errorf("got %v, want the refusal %q", err, tt.refusal)
 			}
 		})

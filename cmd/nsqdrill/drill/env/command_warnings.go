@@ -60,7 +60,7 @@ func nearestPlaceholder(word string, known []string) int {
 func (c Commands) NetworkWarning(e Env) string {
 	tool := networkTool.FindStringSubmatch(c.Begin)
 	_, local := e.(*Processes)
-	if tool == nil || !local || e.Name() == "netns" && strings.Contains(c.Begin, "nsenter") {
+	if tool == nil || !local || (e.Name() == "netns" && strings.Contains(c.Begin, "nsenter")) {
 		return ""
 	}
 	return fmt.Sprintf("%s changes the network of this host; "+

@@ -24,7 +24,7 @@ func TestLikelyMisspeltPlaceholdersGetAWarning(t *testing.T) {
 		{Custom, "echo ${data} %{http_code} {} {a,b} | awk '{print}'", ""},
 	} {
 		got := strings.Join(PlaceholderWarnings(tt.kind, tt.command), "\n")
-		if !strings.HasSuffix(got, tt.want) || tt.want == "" && got != "" {
+		if !strings.HasSuffix(got, tt.want) || (tt.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", tt.command, got, tt.want)
 		}
 	}

@@ -56,7 +56,7 @@ func TestPartialLinkFaultsDropOnlyTheirPackets(t *testing.T) {
 				wait := map[bool]time.Duration{true: time.Minute, false: 100 * time.Millisecond}[tt.passes]
 				server.SetDeadline(time.Now().Add(wait))
 				_, err = io.ReadFull(server, make([]byte, tt.size))
-				if tt.passes && err != nil || !tt.passes && !errors.Is(err, os.ErrDeadlineExceeded) {
+				if (tt.passes && err != nil) || (!tt.passes && !errors.Is(err, os.ErrDeadlineExceeded)) {
 					t.Errorf("%s: reading %d bytes from %s at %s returned %v; want them to pass: %v", tt.fault, tt.size, tt.from, tt.to, err, tt.passes)
 				}
 			}

@@ -158,7 +158,7 @@ func (m *runBuilder) write(t time.Duration, node string, client int, up bool, le
 	switch {
 	case !up:
 		op.Return, op.Outcome, op.Error = t+40*ms, history.Refused, "connection refused"
-	case leader.Node == "" || node == "n2" && t > 22*time.Second && t < 30*time.Second:
+	case leader.Node == "" || (node == "n2" && t > 22*time.Second && t < 30*time.Second):
 		op.Return, op.Outcome, op.Error = t+45*ms, history.Unknown, "E_NO_LEADER"
 	}
 	m.run.Ops = append(m.run.Ops, op)

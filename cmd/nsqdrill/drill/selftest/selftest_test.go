@@ -241,7 +241,7 @@ func drill(t *testing.T, tool, daemons string, d defect.Defect, names ...string)
 	begun := time.Now()
 	err := cmd.Run()
 	result := drillResult{code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String(), took: time.Since(begun)}
-	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) || ctx.Err() != nil {
+	if exit := (*exec.ExitError)(nil); (err != nil && !errors.As(err, &exit)) || ctx.Err() != nil {
 		t.Fatalf("nsqdrill %s: %v\n%s", strings.Join(args, " "), err, result.stderr)
 	}
 	if result.code <= 3 {

@@ -77,7 +77,7 @@ func TestReadAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		got, err := readAnswer(&tt.r)
-		if (err == nil) != (tt.want != nil) || err == nil && !reflect.DeepEqual(got, tt.want) {
+		if (err == nil) != (tt.want != nil) || (err == nil && !reflect.DeepEqual(got, tt.want)) {
 			t.Errorf("%s: %+v, %v; want %+v", tt.name, got, err, tt.want)
 		}
 	}

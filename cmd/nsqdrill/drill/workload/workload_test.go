@@ -236,9 +236,9 @@ func checkHistory(t *testing.T, l *memoryRecorder) {
 		switch {
 		case op.Call > op.Return || op.Return > l.Now():
 			t.Errorf("invalid call and return times: %+v", op)
-		case op.Outcome == "" || op.Outcome != history.Done && op.Error == "" && op.Kind != history.Disconnect && op.Kind != history.Vanish:
+		case op.Outcome == "" || (op.Outcome != history.Done && op.Error == "" && op.Kind != history.Disconnect && op.Kind != history.Vanish):
 			t.Errorf("missing outcome or error: %+v", op)
-		case op.Client == 0 && op.Kind != history.Lost && op.Kind != history.Disconnect || op.Node == "":
+		case (op.Client == 0 && op.Kind != history.Lost && op.Kind != history.Disconnect) || op.Node == "":
 			t.Errorf("missing client or node: %+v", op)
 		case op.Client > 0 && op.Call < busy[op.Client].Return:
 			t.Errorf("concurrent calls of one client: %+v and %+v", busy[op.Client], op)
