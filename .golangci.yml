@@ -27,8 +27,8 @@ linters:
       require-explanation: true
       require-specific: true
     staticcheck:
-      # The default checks of the staticcheck command. The others are matters of style.
-      checks: [all, -QF*, -SA9003, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+      # The default checks of the staticcheck command, and ST1016, which requires one receiver name for each type.
+      checks: [all, -QF*, -SA9003, -ST1000, -ST1003, -ST1020, -ST1021, -ST1022, -ST1023]
   exclusions:
     rules:
       # An ignored error needs a comment on its line that gives the reason.
