@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// StartEmptyAdvice is the remedy for damaged data. Nothing is repaired in place, because a member
+	// StartEmptyAdvice is the remedy for damaged data. Damage is not repaired in place, because a member
 	// must not guess the entries or votes that it has lost.
 	StartEmptyAdvice = "move the data directory away and start this member with an empty one: it will catch up from the other members"
 	// upgradeAdvice is the remedy for intact data in a newer format.
@@ -93,17 +93,18 @@ func (s *Store) CheckComplete(path string, snapshots []*raft.SnapshotMeta, mark,
 // checkTimeout is how long checkLog waits for another process to release the file lock.
 const checkTimeout = time.Second
 
-// checkLog verifies the whole raft-boltdb file at path. It returns the index from which the log
-// has no gaps, or 0 if the log is empty or the file does not exist. Call it before anything else
-// opens the file.
+// checkLog verifies the whole raft-boltdb file at path. It returns the index from which the log has no gaps, or 0 if
+// the log is empty or the file does not exist. Call it before anything else opens the file.
 //
-// bbolt memory-maps the file and trusts its content. Damage would cause a fault or a panic on an
-// arbitrary goroutine, or look like a shorter log. checkLog encounters it on one goroutine and
-// returns an error. It costs one pass over the log, about as much as Raft's own scan.
+// bbolt memory-maps the file and trusts its content. Damage would cause a fault or a panic on an arbitrary goroutine,
+// or look like a shorter log. checkLog reads everything on the calling goroutine, where it can turn such a panic into
+// an error. That costs one pass over the log, about as much as Raft's own scan.
 func checkLog(path string) (contiguousFrom uint64, err error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
-		return 0, nil // OpenBolt creates the file, and bindIdentity detects whether an earlier one was lost
+		// bbolt initializes a missing or empty file as a new one. If a log was lost, Open detects that later,
+		// because the new file lacks the member's instance ID.
+		return 0, nil
 	}
 	if err != nil {
 		return 0, err
@@ -123,7 +124,9 @@ func checkLog(path string) (contiguousFrom uint64, err error) {
 		}
 	}()
 
-	if err := fsutil.SyncAndEvict(path); err != nil { // to check the content that OpenBolt will see
+	// After a failed write of an earlier process, the page cache can hold bytes that the disk lacks. The cached pages
+	// are dropped, so that the check reads only durable content.
+	if err := fsutil.SyncAndEvict(path); err != nil {
 		return 0, err
 	}
 	// The file is opened twice: raft-boltdb decodes the entries, and only bbolt exposes the keys and the size.
@@ -203,7 +206,8 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err
 		if index <= last {
 			return fmt.Errorf("log entry %d is out of order: it follows entry %d", index, last)
 		}
-		// A gap is no damage if a snapshot covers it. CheckComplete verifies that.
+		// The part without gaps begins at the first entry, for which contiguousFrom is still 0, and again after
+		// each gap. A gap is no damage if a snapshot covers it, which CheckComplete verifies later.
 		if afterGap := index != last+1; afterGap || contiguousFrom == 0 {
 			contiguousFrom = index
 		}
@@ -228,7 +232,8 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err
 		_, err := verifyChecksum(key, sealed)
 		return err
 	})
-	// A member that has lost its term could vote twice in one term. Only entry 1 can be stored before any term.
+	// A member that has lost its term could vote twice in one term, so a missing term is damage. A log with at most
+	// entry 1 is exempt. That entry is the initial configuration, which precedes the first election.
 	if err == nil && last > 1 && !found[string(currentTermKey)] {
 		err = errNoTerm
 	}

@@ -1,6 +1,7 @@
 // Package storage implements the data directory of an nsqlookupd member: its identity, the Raft
 // log and stable values, the snapshots and the commit mark. It does not run Raft or interpret
-// log entries. Open verifies the files and repairs nothing; its errors include the remedy.
+// log entries. Open verifies the files, and repairs only the effects of an interrupted write. It
+// reports any other damage with an error that includes the remedy.
 //
 // A data directory contains:
 //

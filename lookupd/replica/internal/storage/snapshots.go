@@ -282,13 +282,16 @@ func (s *snapshotStore) reap(retain int) {
 	}
 	for _, name := range names {
 		kept := slices.ContainsFunc(valid[:min(len(valid), retain)], func(m *snapshotMeta) bool { return m.ID == name })
-		mayBeValid := inaccessible[name] != nil
-		mayBeInProgress := strings.HasSuffix(name, unfinishedSuffix) // otherwise, the next start removes it
+		mayBeValid := inaccessible[name] != nil // it could not be read, which is no evidence of damage
+		// An unfinished snapshot may still be being written. If a crash has left it, the next start removes it.
+		mayBeInProgress := strings.HasSuffix(name, unfinishedSuffix)
 		if kept || mayBeValid || mayBeInProgress {
 			continue
 		}
 		path := filepath.Join(s.dir, name)
-		err := os.Rename(path, path+unfinishedSuffix) // a partly removed snapshot must not look damaged
+		// The rename comes first, so that a crash during the removal leaves an unfinished snapshot and not a damaged
+		// one.
+		err := os.Rename(path, path+unfinishedSuffix)
 		if err == nil {
 			err = os.RemoveAll(path + unfinishedSuffix)
 		}

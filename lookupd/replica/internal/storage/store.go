@@ -50,13 +50,14 @@ var instanceKey = []byte("NsqraftInstance")
 
 var currentTermKey = []byte("CurrentTerm") // Raft's
 
-// Open opens or creates the data directory dir of node and migrates its log to
-// store. Without enough disk space for that, it logs a warning and keeps the current store.
-// fail is called once, when the log can no longer be written. took observes the duration of
-// each append in seconds.
+// Open opens or creates the data directory dir of the member with the ID node, and migrates its log to store. Without
+// enough disk space for the migration, it logs a warning and keeps the current store. fail is called once, when the log
+// can no longer be written. took observes the duration of each append in seconds.
 //
-// Open verifies each file before anything relies on it: first the identity, then raft.db, then that both belong
-// together, and only then the log entries. It fails if any of them is damaged, and repairs nothing.
+// Open verifies each file before anything relies on it. It checks the identity first, then raft.db with any log entries
+// in it, then that these two belong together, and then the WAL. It repairs the effects of an interrupted write, such as
+// a torn end of the WAL or a snapshot that lacks only its meta.crc. It does not repair other damage, and fails if the
+// identity, raft.db or the WAL has any.
 func Open(store LogStore, dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (_ *Store, err error) {
 	if err := store.Validate(); err != nil {
 		return nil, err
@@ -66,7 +67,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
-	id, fresh, err := loadIdentity(dir, node)
+	id, fresh, err := loadIdentity(dir, node) // fresh: the identity has just been created
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +97,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		}
 	}()
 
-	// The identity is checked first, because opening the log may migrate it.
+	// bindIdentity checks that raft.db belongs to this identity. That precedes opening the log, because a migration
+	// must not change the log of another member.
 	values := checksummedValues{bolt}
 	if err := bindIdentity(values, id, dir, fresh); err != nil {
 		return nil, err
@@ -117,7 +119,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	log.Info("opened the raft log", "store", inUse, "member", node, "path", dir)
 
 	onFailure := func(err error) {
-		if errors.Is(err, raftguard.ErrLaterVersion) { // the remedy is an upgrade, and the disk is intact
+		// The leader has sent an entry in a newer format. The disk is intact, and the remedy is an upgrade.
+		if errors.Is(err, raftguard.ErrLaterVersion) {
 			fail(Unusable("a replicated Raft log entry", err))
 			return
 		}
@@ -152,7 +155,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
 		return nil, err
 	}
-	// A new member ID is checked last, because it is allowed only if the log and the snapshots have no state.
+	// If node differs from the stored member ID, rename replaces that ID. It comes last, because it must read the log
+	// and the snapshots: only a member without any Raft state may change its ID.
 	if err := s.rename(dir, node); err != nil {
 		return nil, err
 	}
