@@ -217,9 +217,9 @@ func (r *Registry) dropAllAside(id *SessionID, topic, name string) {
 // restoreAside registers the set-aside names of s again, because the session has proved to be alive without
 // unregistering them. It returns the updated session, which has no set-aside names.
 //
-// A durable name that no longer exists was removed on purpose, and is not recreated. An ephemeral name is
-// recreated: it may have disappeared only because its last registration was set aside, and this nsqd still
-// has it.
+// A name may no longer exist in the registry. An ephemeral name is then recreated, because it may have disappeared only
+// because its last registration was set aside. A durable name was removed on purpose, and is not recreated. The
+// exception is a durable channel of an ephemeral topic before EnableLifeCycle, which is recreated too.
 func (r *Registry) restoreAside(s *session) *session {
 	if s.aside.len() == 0 {
 		return s
@@ -241,6 +241,7 @@ func (r *Registry) restoreAside(s *session) *session {
 			if name == "" { // the topic itself, which addHolding has registered
 				continue
 			}
+			// The channel is registered if it still exists, or if it may have disappeared without a deletion.
 			if t.channels.Contains(name) || ephemeral(name) || lostWithTopic {
 				t = r.addHeldChannel(r.createChannel(t, name), name, s)
 			}

@@ -104,8 +104,8 @@ func check(b *fsmpb.Batch) error {
 // registry stores. It does not depend on the registry's state, so the proposer and all replicas reach the
 // same verdict. A kind without a case has no such requirement.
 func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
-	// Reject unknown fields even next to a known kind: a later version might apply the unknown
-	// kind instead.
+	// A kind of a later version is decoded as an unknown field. Such a field is rejected even if m also has a known
+	// kind, because the later version might apply the other kind.
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		return ErrUnknownKind
 	}
@@ -135,9 +135,9 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
-		needsWriter = k.OrphanNode.GetTerm() == 0 // with term 0, the writer orphans its own incarnation
+		needsWriter = k.OrphanNode.GetTerm() == 0 // term 0 means that the writer orphans its own incarnation
 	case *fsmpb.Mutation_DeleteChannel:
-		needsWriter = true // the registry records which members have asked; see deletions.go
+		needsWriter = true // the registry records which members have requested the deletion
 
 	case *fsmpb.Mutation_Record:
 		if len(k.Record.GetEntry()) == 0 {
@@ -151,7 +151,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	case *fsmpb.Mutation_SetReplicaSet:
-		if next := k.SetReplicaSet.GetNext(); next != nil { // nil removes the record
+		if next := k.SetReplicaSet.GetNext(); next != nil { // nil removes the replica set, and needs no check
 			if err := checkReplicaSet(k.SetReplicaSet.Primary, next); err != nil {
 				return fmt.Errorf("%w: %w", ErrMalformed, err)
 			}
@@ -172,7 +172,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		if !validInstance(k.RecordExit.GetInstance()) {
 			return fmt.Errorf("%w: an exit has an empty or too long instance", ErrMalformed)
 		}
-	case *fsmpb.Mutation_Acknowledge: // unlike an entry, a notice may be empty, which removes it
+	case *fsmpb.Mutation_Acknowledge: // an empty text is valid here, and removes the problem's silence
 		if err := checkNote(k.Acknowledge.GetProblem(), k.Acknowledge.GetNotice(), MaxNotice); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}

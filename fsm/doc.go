@@ -24,12 +24,22 @@
 //	session      one connection from an nsqd to a member
 //	incarnation  one run of a member's process, identified by an epoch; it holds sessions and writes batches
 //	orphaned     describes an incarnation, and its sessions, whose process is believed dead or unreachable
+//	writer       the member that proposed a batch
 //	holding      the registrations of one session for one topic
 //	listing      all holdings of one producer for one topic
+//	set aside    describes a registration that is hidden until its session proves to be alive; see aside.go
+//	declared     describes a channel that an operator has created with /channel/create
+//	life cycle   the rules for deleting and expiring names, which apply after the mutation EnableLifeCycle
+//	dormant      describes an ephemeral topic that has no registration, and is kept for its durable channels
 //	abandoned    a channel that the last connected nsqd that had it has deleted; see expiry.go
 //	fence        the log index from which deletions reject a delayed command; see fences.go
+//	trailer      the last record of a snapshot
 //	fact         one element of the state, as it contributes to the hash
 //	owned        describes an object that the current batch has copied and may modify; see state
+//
+// There are two rules for the expiry of channels. After the mutation EnableAbandonment, only an abandoned
+// channel expires. Before it, the legacy rule applies: a channel can expire if it has no registration and no
+// absent holder. An absent holder is an nsqd that had the channel when it disconnected.
 //
 // # Structure
 //

@@ -94,7 +94,7 @@ func (r *Registry) enableAbandonment() Result {
 // its channels, because an nsqd that creates the topic again must start with them.
 func (r *Registry) reviewAbandonment(producer string, n queue, before []holding) {
 	if !r.abandonment {
-		return // the rule of expiry_legacy.go applies
+		return // the legacy expiry rule applies, which abandons no channel
 	}
 	if !slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) }) {
 		return // the command has removed no registration
@@ -104,6 +104,8 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return // an ephemeral topic has disappeared with its last registration
 	}
 
+	// The command has unregistered one channel. That channel is abandoned if it can expire and no session still
+	// registers it.
 	if n.channel != "" {
 		canExpire := r.usageOf(n.topic, n.channel) != nil
 		if canExpire && !t.registers(n.channel) {
@@ -113,14 +115,15 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return
 	}
 
-	// An nsqd deletes an ephemeral topic because its last channel was deleted, so that channel stays
-	// abandoned.
+	// The command has unregistered the whole topic. An nsqd deletes an ephemeral topic because its last channel was
+	// deleted. That deletion of the channel was intended, so the channel stays abandoned.
 	if ephemeral(n.topic) {
 		return
 	}
 
 	// The UNREGISTERs of a deleted topic's channels can precede that of the topic. The channels that this
-	// producer has just abandoned were part of this deletion, so their abandonment is undone.
+	// producer has just abandoned were part of this deletion, so their abandonment is undone. The two
+	// times may come from the clocks of different members, so either can be the later one.
 	for _, c := range t.abandonedChannels() {
 		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(TopicDeletionTime) {
 			r.cancelExpiry(queue{n.topic, c.name})
@@ -262,11 +265,11 @@ func usageRecords(t *Topic) (records []*fsmpb.SnapshotUsage) {
 	return records
 }
 
-// addUsages restores the expiry state of the channels of t, which must have been added. Only a channel that
-// can expire has a record, which refers to it by its position in topic.Channels.
+// addUsages restores the expiry state of the channels of t. t must already have its channels, and topic is its snapshot
+// record. Only a channel that can expire has a usage record, which names the channel by its position in topic.Channels.
 //
-// The expiry rule is stored later, in the trailer. addUsages therefore only notes which rule the records
-// need, and addLifeCycle checks it.
+// The trailer, which is read later, states which expiry rule applies. addUsages therefore only sets needsLifeCycle and
+// needsAbandonment, and addLifeCycle compares them with the trailer.
 func (r *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 	for i, rec := range topic.GetUsages() {
 		inRange := int64(rec.GetChannel()) < int64(len(topic.Channels))
@@ -274,7 +277,7 @@ func (r *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 		if !inRange || !inOrder {
 			return errors.New("the usage of a channel is out of range or out of order")
 		}
-		// Absent and AbsentSince are parallel lists. Only the rule of expiry_legacy.go has absent holders.
+		// Absent is the sorted list of the channel's absent holders. AbsentSince has one log index for each of them.
 		if n := len(rec.GetAbsent()); n > maxAbsentHolders || n != len(rec.GetAbsentSince()) || !ascending(rec.GetAbsent()) {
 			return errors.New("the absent holders of a channel are too many, incomplete or out of order")
 		}

@@ -2,19 +2,19 @@ package fsm
 
 import "slices"
 
-// Forget removes the names that exist only because of registrations in the Fork that have ended since.
-// These are the names that base, the forked View, lacks and that no session of the Fork has registered.
-// Forget examines one channel, or the topic and all its channels if name is empty.
+// Forget removes from the Fork the names that base lacks and that no session of the Fork still registers. base is the
+// committed View from which the Fork was made. Forget examines the channel name, or the topic and all its channels if
+// name is empty.
 //
-// A durable name normally outlives its registrations. Forget lets an uncommitted REGISTER and its
-// UNREGISTER cancel out, as if the name had never been registered.
+// A durable name normally outlives its registrations. Forget lets an uncommitted REGISTER and its UNREGISTER cancel
+// out, as if the name had never been registered.
 func (f *Fork) Forget(base *View, topic, name string) {
 	r := &f.registry
 	t, known := r.topics.Get(topic)
 	if !known {
 		return
 	}
-	committed := base.TopicOrDormant(topic)
+	committed := base.TopicOrDormant(topic) // nil if the topic exists only in the Fork
 	if committed == nil && !t.Registered() {
 		r.dropTopic(r.ownTopic(t)) // with all its channels
 		return
@@ -22,7 +22,7 @@ func (f *Fork) Forget(base *View, topic, name string) {
 
 	names := []string{name}
 	if name == "" {
-		names = t.channels.Keys() // Topic.Channels would cache a list that the loop may change
+		names = t.channels.Keys() // not t.Channels, whose cached result the loop could make outdated
 	}
 	for _, name := range names {
 		onlyInFork := t.channels.Contains(name) && (committed == nil || !committed.channels.Contains(name))

@@ -125,34 +125,38 @@ func (r *Registry) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
 	return ResultOK
 }
 
-// finishIdleCheck ends a check, and removes those of the proposed channels that may still expire. The
-// registry may have changed since the member made the proposal, so each condition is tested again. It
-// returns ResultStale if the check was already finished or replaced.
+// finishIdleCheck ends a check of idle channels, and removes the channels in m.Expiries that are still allowed to
+// expire. The registry may have changed since the member proposed m, so each condition is tested again. It returns
+// ResultStale if the check was already finished or replaced.
 //
-// Like expireChannel, it records no deletion for the fences: a pending registration revives the channel.
+// The removal sets no fence, so a REGISTER that is still on its way creates the channel again.
 func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
 	c := r.openIdleCheck(m.GetCheck())
 	if c == nil {
 		return ResultStale
 	}
 
-	// In a later term, the answers may be as old as an outage of the quorum. Other policies may have another
-	// max-idle. An nsqd that has neither answered nor sent all its registrations may have any of the channels.
-	// In these cases, the check ends without removing a channel.
+	// The check ends without removing a channel unless all of these hold:
+	//   - The Raft term is the same. Otherwise, the answers may predate a long loss of the quorum.
+	//   - The policies are the same. Otherwise, max-idle may have changed.
+	//   - Each nsqd has answered, or has finished sending its registrations. Any other nsqd may have the channels.
 	answersValid := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
 	for _, e := range m.GetExpiries() {
+		// An expiry names its channel by the position in c.Channels. Decode could not validate that position.
 		inCheck := int64(e.GetChannel()) < int64(len(c.Channels)) // Decode cannot know the check's length
 		if !answersValid || !inCheck {
 			continue
 		}
 
-		// Every nsqd with the topic must have answered, and none may have asked to wait.
+		// Every nsqd with the topic must have answered, and none may have asked for more time in ch.Wait. Even an idle
+		// channel is kept while it or its topic is paused, or while no nsqd has the topic. Under the legacy expiry
+		// rule, an absent holder replaces the last condition.
 		ch := c.Channels[e.GetChannel()]
 		idleEverywhere := ch.Wait == 0 && r.holdersAnswered(ch.Topic)
 		if !idleEverywhere || r.keepsIdle(ch.Topic, ch.Channel) {
 			continue
 		}
-		if r.removeChannel(ch.Topic, ch.Channel) { // false if it was deleted during the check
+		if r.removeChannel(ch.Topic, ch.Channel) { // false if the channel was deleted during the check
 			ch.Expired = true
 			r.record(e.Audit)
 		}

@@ -65,9 +65,10 @@ func (r *Registry) updateIncidents(m *fsmpb.UpdateIncidents) Result {
 	return ResultOK
 }
 
-// incidentsAfter returns a new list of the incidents, oldest first, after the removals and then the
-// additions of m. The list has at most one incident for each key (see sameKey), and only the newest
-// maxIncidents.
+// incidentsAfter returns a new list of the incidents, oldest first, after the removals and then the additions of m. The
+// list has at most one incident for each key, and only the newest maxIncidents. A key is the kind of the incident
+// together with the nsqd. The nsqd is identified by its data ID, which is the ID of its data directory, or by its
+// address if it has none.
 func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 	all := slices.Clone(s.incidents)
 	for _, gone := range m.GetRemove() {
@@ -76,21 +77,22 @@ func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 	}
 
 	for _, next := range m.GetSet() {
-		// Every member that was connected to the process reports its absence, and only the first report
-		// counts. A report with a message count is no repetition, because it adds that count.
+		// Every member that was connected to an nsqd process reports its absence, and only the first report counts.
+		// Instance identifies the process, so a repetition cannot be recognized without it. A report with a message
+		// count is not treated as a repetition, because the earlier report may lack that count.
 		repeated := next.GetInstance() != "" && next.GetMessages() == 0 &&
 			slices.ContainsFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, next) && i.GetInstance() == next.Instance })
 		if repeated {
 			continue
 		}
 
-		// An nsqd is not absent if it has a session, or if its process has sent BYE.
+		// An nsqd is not absent if it has a session, or if its process has announced a graceful exit with BYE.
 		if next.GetKind() == fsmpb.Incident_ABSENCE && (s.hasDataID(next.GetDataId()) || s.exited(next.GetInstance())) {
 			continue
 		}
 
-		// next replaces the nsqd's earlier incident of this kind. If that incident has no data ID, only its
-		// address can identify the nsqd.
+		// next replaces the nsqd's earlier incident of this kind. An earlier incident without a data ID is matched
+		// by its address, even if next has a data ID.
 		all = slices.DeleteFunc(all, func(i *fsmpb.Incident) bool {
 			matchesByAddress := i.GetDataId() == "" && i.GetAddress() == next.GetAddress()
 			return sameKey(i, next) || (i.GetKind() == next.GetKind() && matchesByAddress)

@@ -105,18 +105,20 @@ func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
 	}
 }
 
-// addLifeCycle restores the state of the life cycle: when it was enabled, its expiry rule and the record of
-// deleted names. rec is nil if EnableLifeCycle was never applied. The topics must have been restored,
-// because addLifeCycle checks that their state is possible under that rule.
+// addLifeCycle restores the state of the life cycle: the index at which it was enabled, the expiry rule and the record
+// of deleted names. rec is nil if EnableLifeCycle was never applied. The topics must have been restored, because
+// addLifeCycle checks that the expiry rule allows their state.
 func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	if rec == nil {
 		if r.needsLifeCycle {
 			return errors.New("a topic has life cycle state, but the life cycle is not enabled")
 		}
-		r.deleted.unrecorded = r.index // any entry of the snapshot may have deleted a name without a record
+		r.deleted.unrecorded = r.index // no deletion up to the snapshot's index was recorded
 		return nil
 	}
 
+	// Since and Evicted are log indexes, so neither can be after the snapshot. Since is the index of EnableLifeCycle,
+	// which cannot be 0.
 	if rec.GetSince() == 0 || rec.Since > r.index || rec.GetEvicted() > r.index {
 		return errors.New("the life cycle has an invalid index")
 	}
@@ -125,8 +127,8 @@ func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	r.deleted.evicted = rec.Evicted
 	r.facts += r.lifeCycleFact()
 
-	// The current expiry rule requires snapshot version 10, and has no absent holders. The legacy rule has no
-	// abandoned channels.
+	// Abandonment selects the current expiry rule. That rule requires snapshot version 10, and has no absent holders.
+	// The legacy rule has no abandoned channels.
 	r.abandonment = rec.Abandonment
 	fitsCurrentRule := r.version >= 10 && r.absent.Len() == 0
 	fitsLegacyRule := !r.needsAbandonment

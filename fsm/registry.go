@@ -272,9 +272,9 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	switch k := m.GetKind().(type) {
 	// Sessions and their registrations.
 	case *fsmpb.Mutation_OpenSession:
-		return r.openSession(b, k.OpenSession, false)
+		return r.openSession(b, k.OpenSession, false) // ends the producer's other sessions in this incarnation
 	case *fsmpb.Mutation_OpenBeside:
-		return r.openSession(b, k.OpenBeside, true)
+		return r.openSession(b, k.OpenBeside, true) // keeps the producer's other sessions
 	case *fsmpb.Mutation_Register:
 		return r.register(b, k.Register)
 	case *fsmpb.Mutation_Unregister:

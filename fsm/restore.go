@@ -178,7 +178,8 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		applied:    rec.GetIndex(),
 	}
 
-	// These are the results of the last batch, which a duplicate of that batch receives.
+	// These are the results of the incarnation's last batch, which a duplicate of that batch receives. ResultOK and
+	// ResultStale are the lowest and the highest valid code.
 	for i, code := range rec.GetResults() {
 		inc.results[i] = Result(code)
 		if inc.results[i] < ResultOK || inc.results[i] > ResultStale {
@@ -188,7 +189,8 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	if inc.applied > r.index {
 		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, inc.applied, r.index)
 	}
-	// Only an orphaned incarnation has this index. It may lack it, because older versions did not store it.
+	// orphanedAt is a log index, so it cannot be after the snapshot. It must be 0 unless the incarnation is orphaned.
+	// It may be 0 for an orphaned incarnation too, because older versions did not store it.
 	if inc.orphanedAt > r.index || (inc.orphanedAt > 0 && !inc.orphaned) {
 		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)",
 			id, inc.orphanedAt, r.index, inc.orphaned)
@@ -256,11 +258,11 @@ func (r *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 // finishSessions runs after the last session record. It gives each producer its sessions in the order in
 // which they were opened, and checks the invariants that involve several sessions.
 //
-// The producers are independent of each other, so the order of the map does not affect the restored state.
+// The producers are independent of each other, so the iteration order of r.opened does not affect the restored state.
 func (r *restorer) finishSessions() error {
 	for p, sessions := range r.opened {
-		// Version 1 allows a producer only one session in each incarnation. The sessions are still sorted by
-		// node and epoch, so two of one incarnation would be adjacent.
+		// Snapshot version 1 allows a producer only one session in each incarnation. The sessions are still sorted
+		// by node and epoch, so two of one incarnation would be adjacent.
 		for i := range sessions[1:] {
 			if a, b := sessions[i].id, sessions[i+1].id; r.version == 1 && sameIncarnation(a, b) {
 				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, b)
@@ -279,7 +281,8 @@ func (r *restorer) finishSessions() error {
 		r.facts += p.fact()
 	}
 
-	// An incarnation other than the newest is orphaned, and is kept only while it has sessions; see node.
+	// A member's next start orphans its earlier incarnations, and the registry removes such an incarnation with its
+	// last session. Every incarnation but the newest must therefore be orphaned and have sessions.
 	var err error
 	r.nodes.Scan(func(_ string, n *node) bool {
 		for _, inc := range n.incarnations {
@@ -301,12 +304,13 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if r.topics.Len() > 0 && rec.GetName() <= r.lastName {
 		return fmt.Errorf("out of order after topic %q", r.lastName)
 	}
-	// The empty name stands for the topic itself, so no channel has it. It would sort first.
+	// The channels must be sorted, and none may have the empty name, which stands for the topic itself. An empty name
+	// would sort first.
 	if !ascending(rec.GetChannels()) || (len(rec.Channels) > 0 && rec.Channels[0] == "") {
 		return fmt.Errorf("channels are not in order")
 	}
-	// Declared has one index for each channel, which is 0 unless an operator has created the channel.
-	// topicRecord omits a list that has only zeros.
+	// Declared has one element for each channel: the log index at which the channel was declared, or 0. The list is
+	// omitted if no channel is declared, so a list of only zeros is invalid too.
 	if n := len(rec.GetDeclared()); n > 0 && (n != len(rec.Channels) || slices.Max(rec.Declared) == 0) {
 		return fmt.Errorf("the declarations do not match the channels")
 	}
@@ -327,7 +331,7 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		}
 	}
 
-	// A tombstone is removed with its producer's listing, so it cannot exist without one; see dropHolding.
+	// The registry removes a tombstone together with its producer's listing, so every tombstone must have a listing.
 	for i, tomb := range rec.GetTombstones() {
 		producer := tomb.GetProducer()
 		if _, listed := t.listings.Get(producer); !listed {
@@ -398,7 +402,8 @@ func (r *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		r.counts.Registrations += 1 + len(h.channels) // the topic and its channels
 	}
 
-	// The channels come last, because an ephemeral channel stores the number of its holders.
+	// The channels are created last, because the loop above counts their holdings. Only an ephemeral channel
+	// stores that count, because it is removed when the count reaches 0.
 	for i, name := range rec.GetChannels() {
 		c := channel{name: name}
 		if len(rec.Declared) > 0 { // the list is omitted if no channel is declared
@@ -434,9 +439,9 @@ func (r *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 	return nil
 }
 
-// finish restores the parts of the state that the trailer holds, and verifies the snapshot as a whole. Each
-// frame has its own checksum, but only the number of records and the registry's hash reveal a frame that is
-// missing. count is the number of records before the trailer.
+// finish restores the parts of the state that the trailer holds, and verifies the snapshot as a whole. Each record has
+// its own checksum, but only the number of records and the registry's hash reveal a missing record. count is the number
+// of records before the trailer.
 func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
@@ -474,7 +479,8 @@ func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if hash := mix(r.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
-	r.strays = straysOf(rec.GetStrays()) // they are not part of the hash
+	// Strays are the nsqds that were removed after their sessions had been orphaned. They are not part of the hash.
+	r.strays = straysOf(rec.GetStrays())
 	return nil
 }
 

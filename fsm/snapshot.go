@@ -112,12 +112,13 @@ func (v *View) snapshotVersion() uint32 {
 	return max(version, v.versionWithoutPolicies())
 }
 
-// versionWithoutPolicies returns the oldest format version that can hold the state of v other than its
-// policies, so that an older release can read the snapshot until a newer feature is used. Each version
-// includes the earlier ones, so the newest feature in use decides. View.snapshotVersion lists the features;
-// version 7 adds only policies.
+// versionWithoutPolicies returns the oldest format version that can hold the state of v other than its policies. An
+// older release can thus read the snapshot until a newer feature is used.
+//
+// Each condition tests for the state that its version added to the format. A version includes all earlier ones, so the
+// newest version is tested first. Version 7 is missing, because it added only policies.
 func (v *View) versionWithoutPolicies() uint32 {
-	if v.abandonment || len(v.exits) > 0 {
+	if v.abandonment || len(v.exits) > 0 { // the current expiry rule, and the graceful exits of nsqds
 		return 10
 	}
 	if v.idleCheck != nil {
@@ -126,16 +127,17 @@ func (v *View) versionWithoutPolicies() uint32 {
 	if v.lifeCycleSince > 0 {
 		return 8
 	}
+	// importedThrough records how much of the audit log has been converted to incidents.
 	if v.replicaSets.Len() > 0 || len(v.incidents) > 0 || v.importedThrough > 0 {
 		return 6
 	}
-	if v.copies.Len() > 0 {
+	if v.copies.Len() > 0 { // the older records of message replication, which preceded replica sets
 		return 5
 	}
-	if v.paused.Len() > 0 || len(stateRecords(v)) > 0 {
+	if v.paused.Len() > 0 || len(stateRecords(v)) > 0 { // pauses, and the states that nsqds report, such as draining
 		return 4
 	}
-	if len(v.journal)+len(v.notices) > 0 {
+	if len(v.journal)+len(v.notices) > 0 { // the audit log and the silences
 		return 3
 	}
 
@@ -148,7 +150,7 @@ func (v *View) versionWithoutPolicies() uint32 {
 				version = 2
 			}
 		}
-		return version == 1 // the first such session ends the scan
+		return version == 1 // the scan ends once version 2 is needed
 	})
 	return version
 }
@@ -347,9 +349,9 @@ func truncated(err error) error {
 	return err
 }
 
-// next reads one frame, verifies its checksum and returns its record. The error wraps ErrCorruptSnapshot,
-// unless the underlying reader has failed. The end of the data is corruption too, because the caller stops
-// after the trailer.
+// next reads one frame, verifies its checksum and returns its record. The error wraps ErrCorruptSnapshot, unless the
+// underlying reader has failed. Reaching the end of the data is always corruption, because the caller does not call
+// next after the trailer.
 func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 	// The checksum covers the bytes of the length, so they are collected in buf before they are decoded.
 	buf := sr.buf[:0]
@@ -367,7 +369,7 @@ func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 		}
 	}
 	size, lengthBytes := binary.Uvarint(buf)
-	if lengthBytes <= 0 || size > maxRecord { // the first case means that the length overflows
+	if lengthBytes <= 0 || size > maxRecord { // Uvarint returns a negative count if the length overflows
 		return nil, fmt.Errorf("%w: record length %d exceeds the limit of %d", ErrCorruptSnapshot, size, maxRecord)
 	}
 

@@ -106,7 +106,7 @@ type Topic struct {
 	owner      uint64
 	name       string
 	changed    uint64
-	dormant    bool                   // see lifecycle.go
+	dormant    bool                   // ephemeral, not registered, and kept only for its durable channels
 	channels   tree[string, channel]  // by name
 	listings   tree[string, *listing] // by ProducerID
 	tombstones tree[string, int64]    // by ProducerID, of listed producers only
