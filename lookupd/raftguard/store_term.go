@@ -53,21 +53,27 @@ func (s *termStore) SetUint64(key []byte, term uint64) error {
 	if string(key) != currentTermKey {
 		return s.Store.SetUint64(key, term)
 	}
-	// Raft also saves an unchanged term: in NewRaft, whose caller must not block, and whenever
-	// a candidate returns to its leader. An absent term reads as 0.
+	// Raft also saves an unchanged term: in NewRaft, and whenever a candidate becomes a follower of its old leader
+	// again. That write is skipped, so that a full disk does not block NewRaft. The read error is ignored, because an
+	// absent term is the same as term 0.
+	//
+	// The write is not skipped if the Store has failed permanently, because the term that was read may then not be
+	// durable. Such a Store blocks below until stop is closed, so it must not be passed to NewRaft.
 	if stored, _ := s.GetUint64(key); stored == term && s.failure() == nil {
 		return nil
 	}
 
-	s.term.Store(&termWrite{term: term}) // for electing, the election has begun
+	// A new term indicates an election. The start and the end of the write are recorded, so that the transport can
+	// refuse pre-votes that would disturb that election.
+	s.term.Store(&termWrite{term: term})
 	for first := true; ; first = false {
 		err := s.Store.SetUint64(key, term)
 		if err == nil {
 			s.term.Store(&termWrite{term, time.Now()})
 			return nil
 		}
-		// A full disk does not fail the Store, so it is logged here. onFailure has reported any other error,
-		// and the loop then only waits for stop.
+		// If the Store has not failed permanently, the error is a full disk, which is logged once. A permanent failure
+		// has already been reported to onFailure. Every retry then fails too, until stop is closed.
 		if first && s.failure() == nil {
 			s.log.Error("cannot save the Raft term: the disk is full; "+
 				"this member cannot vote or replicate until you free space in --data-path", "term", term, "err", err)

@@ -66,11 +66,11 @@ func (l *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (s
 	return peer.writeLatency > slowTransfer/2
 }
 
-// adapt updates the peer's size limit after req, which took the given time and ended with err. The limit
-// follows the largest request that the link can carry well within rpcTimeout.
+// adapt updates the size limit of peer id after req, which took the given time and ended with err. The limit follows
+// the largest request that the link can carry well within rpcTimeout.
 //
-// Requests without entry data measure the round trip. It is subtracted from the duration of the other
-// requests, as is the peer's write latency, because a smaller request would shorten neither.
+// Requests without entry data measure the round-trip time. That time and the peer's write latency are subtracted from
+// the duration of the other requests, because a smaller request would shorten neither.
 func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, took time.Duration, err error) {
 	size := 0
 	for _, entry := range req.Entries {
@@ -80,6 +80,8 @@ func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, to
 	defer l.mu.Unlock()
 	peer := l.peers[id]
 	transfer := took - peer.roundTrip - peer.writeLatency // the part that depends on the size
+	// maxBytes is 0 for a new peer, which starts at the minimum. The first three cases handle all requests without
+	// entry data, so only a request with data changes the limit.
 	switch limit := max(peer.maxBytes, minRequestBytes); {
 	case size == 0 && err != nil:
 		// The failure measures no round trip, and the size cannot have caused it.
@@ -90,10 +92,11 @@ func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, to
 		// Other requests have probably delayed this one, so the estimate rises only slowly.
 		peer.roundTrip += (took - peer.roundTrip) / 16
 	case err != nil || transfer > slowTransfer:
-		// The request came close to the timeout, or may have exceeded it.
+		// A failed request may have timed out because of its size, and a slow one came close to that.
 		peer.maxBytes = max(limit/2, minRequestBytes)
 	case size > limit/2 && 2*transfer < fastTransfer:
-		// A request of twice the size would be in time too. A request far below the limit cannot show that.
+		// A request of twice this size would be in time too. Only a request of more than half the limit counts,
+		// because a small one says little about a request at the limit.
 		peer.maxBytes = min(2*limit, maxRequestBytes)
 	}
 	l.peers[id] = peer

@@ -65,13 +65,14 @@ func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 	}
 }
 
-// forwardSnapshot checks the completely received snapshot s with the function of CheckSnapshots. It then
-// delivers s to Raft, or answers the sender itself. It runs in forwardRPCs, so no other request of a peer
-// changes the log between the check and the installation.
+// forwardSnapshot passes the completely received snapshot s to the check that CheckSnapshots has set, if any. It then
+// delivers s to Raft, or answers the sender itself. It runs on the one goroutine that forwards the peers' requests to
+// Raft, so no other request changes the log between the check and the installation.
 func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 	defer s.buffer.discard()
 
-	// The check reads the log, so Raft must first finish any earlier append. r is nil only before Attach.
+	// The check reads the log, so awaitRaft waits until Raft has handled all earlier requests. r is nil while Raft is
+	// still being created, and there is then no Raft to wait for.
 	r := t.raft.Load()
 	if r != nil && !t.awaitRaft() {
 		return // the transport is closed
@@ -92,10 +93,11 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 		return
 	}
 
-	// Raft would discard the snapshot after an election, and a transfer that saturates a link can cause
-	// one at every attempt. A snapshot holds only committed entries, which every later leader has too,
-	// so it is installed on behalf of the current leader. The response deposes the sender.
-	if s.req.Term < term { // r is not nil, because term would be 0
+	// An election has happened during the transfer, so Raft would discard the snapshot. A transfer that saturates a
+	// link can cause an election at every attempt. The request is therefore changed to come from the current leader.
+	// That is safe, because a snapshot holds only committed entries, which every later leader has too. The response
+	// carries the new term, which makes the sender step down.
+	if s.req.Term < term { // term is 0 without a Raft, so r is not nil here
 		address, id := r.LeaderWithID()
 		s.req.Term = term
 		s.req.ID = []byte(id)
@@ -104,7 +106,9 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 	}
 	s.rpc.Reader = data
 	if t.deliver(s.rpc) && r != nil {
-		t.awaitRaft() // the function of RewriteEntries must see the log that the snapshot leaves
+		// Wait for the installation. A hook (see RewriteEntries) compares the next AppendEntries request with the
+		// log before Raft receives that request, and must see the log as the snapshot leaves it.
+		t.awaitRaft()
 	}
 }
 

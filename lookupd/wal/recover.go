@@ -43,7 +43,8 @@ func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
 // entries. The segments must be loaded oldest first. Afterwards, the segment's end is the offset after its
 // last valid frame, and l.next is the number that the next frame must have.
 //
-// Frames are numbered consecutively across all segments, so a gap reveals a lost file or frame.
+// Frames are numbered consecutively across all segments, so a gap reveals a lost file or frame. verify is
+// called for each entry, and its error fails the load.
 func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -81,8 +82,8 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		l.next++
 	}
 
-	// If an invalid frame has ended the replay, it is either a torn append, which was never acknowledged and
-	// may be dropped, or corruption.
+	// checkTail examines the bytes after the last valid frame. It accepts padding, and a torn append, which was
+	// never acknowledged and may be dropped. It reports anything else as corruption.
 	if err := checkTail(b[s.end:], s.salt); err != nil {
 		return fmt.Errorf("frame %d: %w", l.next, err)
 	}
