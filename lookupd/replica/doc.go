@@ -11,10 +11,21 @@
 //   - An instance is one data directory of a member. A member that loses its data rejoins as
 //     a new instance, which is a different Raft server.
 //   - An incarnation is one run of a member's process, identified by the node ID and an epoch.
+//   - A placeholder is the old instance of a member that has lost its data. It stays in Raft's configuration
+//     with an unreachable ("vacated") address, and counts as a voter until the new instance has caught up.
+//   - A lease shows the leader that an incarnation is running. Each member renews its lease periodically. It is
+//     unrelated to Raft's leader lease.
 //   - A session is the registry's record of one nsqd connection. It is orphaned when its incarnation
 //     has stopped or lost its lease, and is removed after --session-grace.
 //   - A link is the set of connections that one member opens to another. Two members are connected if
-//     both links between them work.
+//     both links between them work. A link is stalled if it carries small requests but no large ones, as in an
+//     MTU black hole. It is broken if it is stalled or the other member is unreachable.
+//   - A member is better connected than another if it is connected to more voters. The members send each other
+//     that number in the reports that their link probes carry.
+//   - A forced recovery makes one surviving member a new cluster, with a new cluster ID, after a permanent loss
+//     of the quorum. The lineage of a cluster lists the IDs and member addresses of the clusters that it has
+//     replaced in this way.
+//   - The commit mark is a file with the highest log index that the member has applied.
 //   - A command set is a version number for the mutations that a member can apply.
 //
 // # Components

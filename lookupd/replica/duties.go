@@ -62,21 +62,22 @@ type term struct {
 
 // lead runs the leader's work for the term with the given number. The caller cancels ctx when leadership ends.
 //
-// A leader may treat another member's silence as a failure only for the time in which it could have heard that
-// member. Any other time counts towards no lease and no grace period, because the leader would otherwise remove
-// running nsqds for a fault of its own.
+// A member's silence counts against its lease and grace period only while this leader could have heard that
+// member. The leader would otherwise remove running nsqds because of a fault of its own.
 func (d *duties) lead(ctx context.Context, number uint64) {
+	// An election that no leadership transfer has caused is recorded as unplanned, for the cluster's status.
 	if !d.transferred(number) {
-		d.elections.merge(map[uint64]uint32{number: 0}) // an unplanned election, 0 seconds ago
+		d.elections.merge(map[uint64]uint32{number: 0}) // the value is the election's age in seconds
 	}
-	// Until an entry of this term is applied, the local registry may lack acknowledged writes, and is no basis for
-	// reads or decisions.
+	// begin commits and applies an empty entry. Until then, the local registry may lack acknowledged writes, and must
+	// not be used for reads or decisions.
 	if err := d.begin(ctx, number); err != nil {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
 		return
 	}
 
-	// The state of the term is prepared before d.term is set, because handleRenewal uses it from then on.
+	// The handler of lease renewals accepts requests as soon as d.term is set, so the timers and the succession are
+	// prepared first.
 	t := &term{number: number, since: time.Now()}
 	d.graceTimers.start(t.since)
 	defer d.graceTimers.stop()
@@ -89,7 +90,9 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 
 	tick := time.NewTimer(cadence.Until(dutyTick))
 	defer tick.Stop()
-	diskCheck := time.NewTimer(d.succession.nextYieldCheck()) // more often than tick, because writes are waiting
+	// A leader with a slow disk delays every write, so it checks more often than tick whether to transfer its
+	// leadership to a member with a faster disk.
+	diskCheck := time.NewTimer(d.succession.nextYieldCheck())
 	defer diskCheck.Stop()
 	last := time.Now()
 	for {
@@ -108,17 +111,21 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		wasPaused := now.Sub(last) > lateTick
 		last = now
 		if wasPaused || !d.hearsQuorum(t, now) {
-			// This leader may have missed renewals, so it discards the time since the last tick.
+			// This process was paused, or fewer than a quorum of voters are renewing their leases. In both cases,
+			// the fault is probably this leader's. The time since the last tick therefore counts towards no grace
+			// period, and every lease starts again.
 			d.graceTimers.start(now)
 			t.leases.restart(now)
 		}
-		// After a pause, the work waits for the next tick. Missing renewals must not stop it, because they can last,
-		// and tombstones and promotions do not depend on them.
+		// A late tick does no work. No lease can expire right after its restart, and the other work is left to the next
+		// tick. A leader that hears no quorum does continue, because that state can last, and clearing tombstones and
+		// promoting members do not depend on renewals.
 		if wasPaused {
 			continue
 		}
 
-		// One run ends only a limited number of sessions, and the rest does not wait for the next tick.
+		// d.run commits the due decisions, but ends only a limited number of sessions. It is repeated immediately while
+		// more remain. An error is not logged if it is due to the end of the leadership.
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = d.run(ctx, t); err != nil && ctx.Err() == nil {
@@ -199,20 +206,22 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 	return more, nil
 }
 
-// dueDecisions returns the decisions that are due. more reports that sessions remain to be ended,
-// because one entry ends at most endChunk of them.
+// dueDecisions returns the mutations that are due: those that orphan, reclaim or end the sessions of an incarnation,
+// and those that clear expired tombstones. more reports that sessions remain to be ended, because one mutation ends at
+// most endChunk of them.
 //
-// The sessions of a member's incarnation disappear in two steps. When its lease expires, they are orphaned but
-// stay listed. When --session-grace has passed as well, they are ended. A renewal in between reclaims them. The
-// decisions follow from the registry and the timers, so one that is not committed is made again at the next tick.
+// The sessions of an incarnation disappear in two steps. When its lease expires, they are orphaned but stay listed.
+// When --session-grace has passed as well, they are ended. A renewal in between reclaims them, so that they are no
+// longer orphaned. A decision that is not committed is made again at the next tick, because the decisions follow only
+// from the registry and the timers.
 func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
 	view := d.local.view()
 	known := make(map[incarnation]bool)   // the incarnations in the registry, which need a lease
 	inGrace := make(map[incarnation]bool) // those with orphaned sessions, which need a grace timer
 	d.graceTimers.advance(now)
-	lives := view.Lives()
-	// The leader sends itself no renewals. Once it is stopping, a renewal would reclaim the sessions that
-	// Member.Leave has orphaned.
+	lives := view.Lives() // one for each incarnation, sorted by member and epoch
+	// The leader renews its own lease here. A stopping leader does not, because it orphans its own sessions during the
+	// shutdown, and a renewal would reclaim them.
 	if !d.quorum.stopping.Load() {
 		t.leases.renewed(incarnation{d.quorum.node, d.proposer.epoch()})
 	}
@@ -222,27 +231,28 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 		known[id] = true
 		silent, renewedSinceOrphaned := t.leases.status(id, l.Orphaned, now)
 		leaseExpired := silent > leaseTTL
-		mayBeRunning := isNewestIncarnation(lives, i) // an earlier process of the member has been replaced
-		var waited time.Duration
+		mayBeRunning := isNewestIncarnation(lives, i) // only a member's newest process can still be running
+		var waited time.Duration                      // the elapsed part of the grace period; 0 without orphaned sessions
 		if l.Orphaned && l.Sessions > 0 {
 			inGrace[id] = true
 			waited = d.graceTimers.elapsed(l, silent)
 		}
 		graceExpired := waited > d.opts.SessionGrace
 
+		// The cases exclude each other. An incarnation that is renewing again is reclaimed even after the grace period.
 		switch {
 		case !l.Orphaned && leaseExpired:
 			t.leases.setDecision(id, decidedOrphan)
 			decisions = append(decisions, fsm.OrphanNode(l.Node, l.Epoch, t.number))
 		case renewedSinceOrphaned && !leaseExpired && mayBeRunning:
-			// The member was only unreachable. A fresh lease alone would not show that, because a new leader gives
-			// one to every incarnation.
+			// The incarnation was only unreachable, and is still renewing. An unexpired lease alone would not show
+			// that, because a new leader gives every incarnation a full lease.
 			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
 		case graceExpired && (leaseExpired || !mayBeRunning):
 			// The grace period may have passed under earlier leaders. An incarnation that may still be running
 			// therefore first gets one lease period to contact this leader.
-			if t.leases.markExpiring(id) {
+			if t.leases.markExpiring(id) { // true only the first time
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member",
 					"member", l.Node, "sessions", l.Sessions)
 			}
@@ -254,8 +264,8 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	t.leases.forget(known)
 	d.graceTimers.retain(inGrace)
 
-	// Every member ignores a tombstone after its lifetime. Clearing it removes it from the registry too, so that a
-	// restart cannot give it a new lifetime; see tombstoneTimes.
+	// Every member already ignores a tombstone after its lifetime, which it measures with a local timer. The tombstone
+	// must also leave the registry, because a restarted member could otherwise give it a new lifetime.
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
 			break

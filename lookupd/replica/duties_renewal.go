@@ -44,9 +44,9 @@ func (d *duties) renew(ctx context.Context) {
 		}
 		d.renewWith(ctx, leader, addr)
 
-		// A starting member becomes ready only after a response has reported that the other members hold no
-		// uncommitted registrations (see settling), so it asks more often until then. That cannot help a node
-		// outside the configuration.
+		// A starting member delays its readiness until the other members have committed the registrations that they
+		// accepted without a quorum. The response to a renewal reports that, and sets settling.index. Until then, the
+		// member renews more often. A node outside Raft's configuration does not, because it cannot catch up anyway.
 		awaitsSettling := !d.reads.ready.Load() && d.reads.settling.index.Load() == nil
 		if awaitsSettling && d.quorum.isMember() {
 			soon = time.After(renewEvery / 4)

@@ -72,8 +72,8 @@ func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
 	}
-	// Only the newest snapshot is tried. The log may have been compacted up to it, and then does not continue
-	// an older one.
+	// Only the newest snapshot, which is first in the list, is tried. An older one may be useless, because compaction
+	// may have deleted the log entries between the two.
 	if len(snapshots) > 0 {
 		meta, rd, err := store.Snapshots.Open(snapshots[0].ID)
 		if err == nil {
@@ -82,7 +82,9 @@ func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 		if err != nil {
 			return 0, storage.Unusable("snapshot "+snapshots[0].ID, err)
 		}
-		r.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
+		// The index in the metadata can be ahead of the registry's own index, because the snapshot of a forced recovery
+		// may end with a log entry that the registry does not apply.
+		r.registry.Advance(meta.Index, meta.Term)
 		log.Info("restored snapshot", "id", meta.ID, "index", meta.Index)
 	}
 

@@ -127,7 +127,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	// Raft's timeouts adapt to the write latency, and the first election already needs that on a slow disk.
+	// Raft's timeouts adapt to the measured write latency. On a slow disk, the first election already needs a
+	// measurement.
 	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
@@ -151,7 +152,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		log:       log,
 	}
 
-	// A forced recovery rewrites the stored state, so it precedes the restore.
+	// forceNewCluster does nothing unless an operator has requested a forced recovery before this start. The recovery
+	// rewrites the stored state, so it precedes the restore.
 	if err := forceNewCluster(m.store, m.raftConfig(), opts.address()); err != nil {
 		return nil, err
 	}
@@ -162,6 +164,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
+	// Raft would mistake the remains of an interrupted bootstrap for an existing cluster.
 	if err := m.store.ResetUnfinishedBootstrap(); err != nil {
 		return nil, err
 	}
@@ -174,7 +177,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 			m.port.Close()
 		}
 	}()
-	// A new member whose flags name no peer forms its cluster immediately. With peers, it uses joinOrBootstrap.
+	// initial includes this member, so the flags name no peer if it has at most one entry and --join is empty. A new
+	// member then forms its cluster immediately. With peers, it joins or forms a cluster in the background.
 	alone := len(initial) <= 1 && opts.Join == ""
 	if err := m.openRaft(env, alone); err != nil {
 		return nil, err

@@ -99,21 +99,22 @@ func hasPlaceholder(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && isVacated(o) })
 }
 
-// acceptJoin adds a node as a non-voter; promote makes it a voter once it has caught up. It must
-// run on the leader.
+// acceptJoin adds a node as a non-voter; promote makes it a voter once it has caught up. acceptJoin must run on the
+// leader.
 //
-// A node with a known ID and an empty data directory is a new instance. The old instance's terms
-// and votes are lost, so it must never vote again. It stays as a placeholder (see vacated) until
-// the new instance is promoted.
+// A node with a known member ID and an empty data directory is a new instance. The old instance has lost its terms and
+// votes, and must never vote again. If the old instance was a voter, it stays as a placeholder until the new instance
+// is promoted.
 //
-// A member that has moved with its data also sends a join request, to have its new address recorded. Every
-// request may be repeated, because its response can be lost.
+// A member that has moved with its data also sends a join request, to have its new address recorded. Every request may
+// be repeated, because its response can be lost.
 func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) error {
 	if !m.quorum.leads() {
 		return ErrNotLeader
 	}
-	// The request comes from outside the cluster, and its values go into the configuration. A generated instance ID
-	// has 16 characters, so a short one is not genuine.
+	// The request comes from outside the cluster, and its IDs go into Raft's configuration. An instance ID has the same
+	// syntax as a member ID. Members generate instance IDs of 16 characters, so the minimum of 8 is only a plausibility
+	// check that no real member fails.
 	if !validNodeID(req.Node) || len(req.Instance) < 8 || !validNodeID(req.Instance) {
 		return fmt.Errorf("%w: invalid member ID %q or instance ID %q", ErrRejected, req.Node, req.Instance)
 	}
@@ -121,6 +122,8 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 		return fmt.Errorf("%w: address %q: %w", ErrRejected, req.Address, err)
 	}
 
+	// Each existing server is compared with the request. The cases go from the closest match to the weakest, and each
+	// excludes those before it. A placeholder of the same member needs no action.
 	id := serverID(req.Node, req.Instance)
 	for _, s := range m.quorum.servers() {
 		sameInstance := s.ID == id
@@ -130,14 +133,14 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 		case sameInstance && sameAddress:
 			return nil // added by an earlier attempt
 		case sameInstance:
-			// The instance has moved, unless the request comes from a copy of its data. AddNonvoter then changes
-			// only its address, and a voter keeps its vote.
+			// The instance has moved. If it still runs at its old address, the request comes from a copy of its
+			// data and is rejected. Otherwise, AddNonvoter below changes only the address, and a voter stays one.
 			if err := m.checkOldAddress(ctx, s); err != nil {
 				return err
 			}
 		case sameMember && !isVacated(s):
-			// s is the old instance. It must give up its address first, because the new instance usually has the
-			// same one, and Raft rejects duplicates.
+			// s is the member's old instance, which may be replaced only if it no longer runs. vacate frees its
+			// address, because the new instance usually has the same address, and Raft rejects duplicates.
 			if err := m.checkReplaceable(ctx, s, req.Address); err != nil {
 				return err
 			}
@@ -296,7 +299,9 @@ func (m *membership) remove(ctx context.Context, id string) error {
 // leader. To remove itself, the leader transfers leadership and asks the new leader, so that the
 // followers need not wait for an election timeout.
 func (m *membership) removeLocally(ctx context.Context, id string) error {
+	// voters is the number of voters that would remain, and live is how many of those this leader can reach.
 	instances, voters, live := m.planRemoval(id)
+
 	// A new leader has had no contact with its followers yet. They get recentContact to respond before their
 	// silence prevents the removal.
 	for begun := time.Now(); live < voters/2+1 && m.quorum.leads(); {
@@ -307,13 +312,15 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		instances, voters, live = m.planRemoval(id)
 	}
 
-	// Only a leader knows which voters are live. If this member has lost its leadership, RemoveServer reports that.
+	// Only a leader knows which voters are live, and only a leader can transfer leadership. A member that has lost
+	// its leadership therefore skips those two cases, and gets ErrNotLeader below. The quorum is checked before the
+	// transfer, so that a refused removal does not change the leader.
 	switch {
 	case len(instances) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
 	case m.quorum.leads() && live < voters/2+1:
-		// The remaining voters must commit the removal. Until enough of them return, neither they
-		// nor the removed member could become the leader.
+		// A quorum of the remaining voters must commit the removal. Without one, the cluster would have no leader
+		// until enough of them return.
 		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable",
 			id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():

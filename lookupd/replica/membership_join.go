@@ -77,42 +77,44 @@ func (m *membership) joinOrBootstrap(ctx context.Context) {
 func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	switch m.opts.Join {
 	case "": // --initial-cluster decides, below
-	case joinWait:
+	case joinWait: // an operator adds this node with POST /cluster/add
 		return m.awaitInvite(ctx)
 	default:
 		return m.joinVia(ctx, m.opts.joinAddresses()...)
 	}
 	if len(m.initial) == 0 {
-		// A cluster added this node, but the node stopped before it stored the cluster ID.
+		// Without either flag, an empty node forms its own cluster at startup, and does not get here. This node
+		// is therefore not empty: a cluster added it, but it stopped before it stored the cluster ID.
 		return errors.New("this nsqlookupd was stopped while joining a cluster; restart it with --join")
 	}
 
+	// others has the statuses of the members that have responded, and silent has the errors of the rest.
 	others, silent := m.askInitialMembers(ctx)
-	joined := ""     // a member that used --join, and so cannot confirm --initial-cluster
-	leaderless := "" // a member without a leader; after a recovery, another member may have one
+	joined := ""     // the ID of a member that was started without --initial-cluster, or ""
+	leaderless := "" // the ID of a member with the same --initial-cluster that knows no leader, or ""
 	for _, id := range sortedIDs(m.initial) {
 		st := others[id]
 		if st == nil || st.Empty {
-			continue // it is no evidence of an existing cluster
+			continue // a silent or empty node is no evidence of an existing cluster
 		}
-		// The cluster already exists. Only an initial member that has lost its data may rejoin
-		// this way. Other nodes must use --join.
+		// The cluster already exists. This node may rejoin it without --join only if the other member's
+		// --initial-cluster has the same member IDs. The addresses are not compared, because they may have changed.
 		switch idsOf(st.Initial) {
 		case "":
 			joined = id
-		case idsOf(m.initialKey()): // addresses may have changed since
+		case idsOf(m.initialKey()):
 			if st.LeaderAddress != "" {
 				return m.joinVia(ctx, m.initial[id])
 			}
-			leaderless = id
+			leaderless = id // after a forced recovery, a later member in the list may still know a leader
 		default:
 			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; "+
 				"to join that cluster, use --join instead", id, st.Initial, m.initialKey())
 		}
 	}
 
-	// No member that confirms --initial-cluster has named a leader. joinVia asks one of them again, and reports the
-	// missing leader.
+	// No member with the same --initial-cluster has named a leader. joinVia asks one of them again, and otherwise
+	// reports the missing leader. This precedes the next error, because that member has confirmed the flag.
 	if leaderless != "" {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
@@ -131,20 +133,22 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 				id, m.initial[id], peernet.Explain(err))
 		}
 	}
-	// All members reach this point together, and each would choose another cluster ID. Only the first one proceeds.
+	// All initial members reach this point, and each would choose a different cluster ID. Only the member with the
+	// lowest ID therefore forms the cluster.
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
 		return fmt.Errorf(cluster.WaitingPrefix+"for %s to form the cluster", first)
 	}
 	return m.bootstrap(ctx, others)
 }
 
-// checkCluster stops a member whose data belongs to one cluster while its flags point to another.
-// Otherwise it would continue in its old cluster, or without one, while the operator expects it
-// in the new cluster. It polls until every listed member has responded once.
+// checkCluster stops a member whose data belongs to one cluster while its flags point to another. The member would
+// otherwise stay in its old cluster, while the operator expects it in the other one.
 //
-// A single foreign member, which is one of an unrelated cluster, is probably misconfigured itself and is only
-// logged. The error is fatal if a majority of --join or of --initial-cluster is foreign. movedFrom is this
-// member's previous address, if it has one, and serves only the error message.
+// It polls the members in --join or --initial-cluster until each has responded once, or a majority has proved to be
+// foreign. A foreign member is one that belongs to an unrelated cluster. A foreign minority is probably misconfigured
+// itself, and is only logged. A foreign majority is fatal, with the two exceptions at the end.
+//
+// movedFrom is this member's previous address, or "". It is used only in the error message.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 	unanswered, majority := m.seedAddresses()
 	foreign := 0
@@ -161,13 +165,13 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			own := m.store.ClusterID()
 			switch {
 			case st.Empty || st.Cluster == own:
-				// It is in no cluster yet, or in this one.
+				// The other member is in no cluster yet, or in this one.
 			case m.lineage.replaced(st.Cluster):
-				// A forced recovery changes the cluster ID, so the flags are right although the IDs differ.
+				// A forced recovery has replaced the other member's cluster with this one, so it is not foreign.
 				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; "+
 					"restart it with an empty --data-path to join this cluster", "address", addr)
 			case m.leftBehind(st):
-				// Its cluster was recovered from this one, which leftBehind has logged.
+				// A forced recovery has replaced this cluster with the other member's, which leftBehind has logged.
 			default:
 				foreign++
 				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster",
@@ -183,10 +187,12 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 		return
 	}
 	if m.store.Identity().Former != "" {
-		// A recovered member has the surviving data. The cluster that was formed without it is the mistake.
+		// Former is set if this member has performed a forced recovery. It has the surviving data and keeps
+		// running, because the mistake is the cluster that the others have formed without it.
 		return
 	}
-	// A leader shows that this member's own cluster works, so the member keeps serving it despite its flags.
+	// A member that is shutting down needs no error. If a leader appears within --serve-stale-after, this member's own
+	// cluster works, and the member keeps serving that cluster despite its flags.
 	if ctx.Err() != nil || m.awaitLeader(ctx) {
 		return
 	}
@@ -343,15 +349,17 @@ func (m *membership) askForLeader(ctx context.Context, addr string) (*peerpb.Sta
 	return st, nil
 }
 
-// findLeader asks the members at all addresses at once, and returns the status with the newest
-// knowledge of a leader. After the first such status, it waits for the others for introTimeout. It
-// fails if they belong to different clusters, because the choice would depend on timing.
+// findLeader asks the members at all addresses concurrently for their status. A status is usable if it names a leader.
+// findLeader returns the usable status with the highest term. After the first usable status, it waits at most
+// introTimeout for the others. It fails if two usable statuses come from different clusters, because the choice between
+// them would depend on timing.
 func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerpb.StatusResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	statuses := make([]*peerpb.StatusResponse, len(addresses))
 	errs := make([]error, len(addresses))
-	// The first usable status starts this timer, so that one unreachable address does not use up the time of the join.
+	// This timer does not fire until the first usable status resets it. It keeps one unreachable address from using up
+	// the time of the join.
 	stragglers := time.AfterFunc(math.MaxInt64, cancel)
 	defer stragglers.Stop()
 
@@ -367,11 +375,11 @@ func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerp
 	}
 	wg.Wait()
 
-	best := -1
+	best := -1 // the index of the best status so far; -1: none
 	var problems []string
 	for i, st := range statuses {
 		switch {
-		case st == nil:
+		case st == nil: // no response, or an unusable one
 			problems = append(problems, errs[i].Error())
 		case best >= 0 && st.Cluster != statuses[best].Cluster:
 			return nil, fmt.Errorf("%s and %s belong to different clusters; remove one of them from --join", addresses[best], addresses[i])

@@ -92,24 +92,26 @@ func recoveredFrom(st *peerpb.StatusResponse, cluster string) bool {
 	return cluster != "" && (st.Former == cluster || inLineage)
 }
 
-// spreadLineage sends the lineage of a recovered cluster to its current and former members. It
-// records those that still run in a former cluster, or were recovered from one separately, so that /cluster
-// reports the split.
+// spreadLineage sends the lineage of a recovered cluster to its current and former members, and examines their
+// responses for a split. A split exists if a member still runs in a replaced cluster, or in another cluster that was
+// recovered from a replaced one. Such members are recorded, so that /cluster reports them.
 func (m *membership) spreadLineage(ctx context.Context) {
 	lineage := m.lineage.current.Load()
 	own := m.store.ClusterID()
+	// The lineage can contain this cluster's own ID, so its length does not show whether a cluster was replaced.
 	if own == "" || !slices.ContainsFunc(lineage.Clusters, m.lineage.replaced) {
 		return // this member has no cluster, or one that no recovery has created
 	}
 	req := &peerpb.StatusRequest{Cluster: own, Address: m.opts.address(), Lineage: lineage}
 	for _, st := range m.survey(ctx, append(m.knownAddresses(), lineage.Addresses...), req) {
-		// An empty or removed node serves no registry, so it cannot be the other side of a split.
+		// A node serves no registry if it is empty, or if Out gives a reason for its removal. Neither such a node
+		// nor a member of this cluster can be the other side of a split.
 		inNoCluster := st.Empty || st.Out != ""
 		if st.Cluster == own || inNoCluster {
 			continue
 		}
 		if m.leftBehind(st) {
-			continue // its cluster has replaced this one in turn, so this member is the outdated one
+			continue // a later recovery has replaced this cluster with that of st, so this member is the outdated one
 		}
 		// The old address may now belong to an unrelated cluster, which is no split.
 		related := slices.ContainsFunc(lineage.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) })

@@ -152,8 +152,8 @@ func (o *Options) validateCluster() error {
 		return fmt.Errorf("--raft-advertise %w", err)
 	}
 
-	joinsByAddress := o.Join != "" && o.Join != joinWait
-	if joinsByAddress && len(o.joinAddresses()) == 0 { // for example, the value is only a comma
+	joinsByAddress := o.Join != "" && o.Join != joinWait // with joinWait, the node waits to be added by an operator
+	if joinsByAddress && len(o.joinAddresses()) == 0 {   // for example, the value is only a comma
 		return fmt.Errorf("--join %q has no address", o.Join)
 	}
 	for _, addr := range o.joinAddresses() {

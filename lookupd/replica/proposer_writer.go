@@ -152,10 +152,11 @@ func (s settlement) resolve() {
 	}
 }
 
-// run commits batches until ctx is done, and then fails the remaining proposals. Each iteration handles one
-// batch, and resolves its proposals unless they go into the next batch.
+// run commits batches until ctx is done, and then fails the remaining proposals. A proposal is a submitted mutation
+// whose caller waits for the result, and resolving the proposal delivers that result. Each iteration handles one batch.
+// It resolves the batch's proposals, unless they have to go into the next batch.
 func (w *writer) run(ctx context.Context) {
-	// A commit can wake many sessions. Another goroutine does that, so that the next batch need not wait.
+	// Resolving a batch can wake many callers. Another goroutine does that, so that the next batch need not wait.
 	var resolving sync.WaitGroup
 	resolving.Go(func() {
 		for s := range w.settled {
@@ -164,13 +165,15 @@ func (w *writer) run(ctx context.Context) {
 	})
 	defer resolving.Wait()
 	defer close(w.settled)
-	defer w.drain() // runs first, because it sends to w.settled
+	defer w.drain() // fails the remaining proposals through w.settled, so it must run before the close
 
+	// begin commits an empty first batch, which announces this incarnation to the registry.
 	if w.begin(ctx) != nil {
 		return
 	}
 	for {
-		// After requeue, w.held already has proposals, and they must not wait for a new one.
+		// If the last batch found no leader, w.held still has its proposals. They are sent again without waiting for a
+		// new proposal.
 		if len(w.held) == 0 {
 			select {
 			case p := <-w.queue:
@@ -193,8 +196,9 @@ func (w *writer) run(ctx context.Context) {
 		outcome, err := w.deliver(ctx, batch)
 		switch {
 		case err == nil:
-			// A follower learns the outcome before its own registry has applied the batch. The batch is recorded
-			// before settle acknowledges it, so that Member.Unapplied has every such acknowledged write.
+			// A follower can learn the outcome before its own registry has applied the batch. w.unapplied keeps the
+			// batch for readers until then, and must have it before settle reports the results to the callers. With
+			// any other status, the registry has refused the epoch or sequence number, and settle starts a new epoch.
 			if outcome.Status == fsm.StatusApplied {
 				w.unapplied.add(outcome.Index, withoutRejected(batch, outcome.Results))
 			}
@@ -308,7 +312,7 @@ func (w *writer) nextSequence(batch *fsmpb.Batch) {
 // deliver sends batch until its outcome is known or ctx ends. ErrNotLeader and
 // ErrRejected are returned only if no attempt can have reached a log.
 func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, error) {
-	// Decode validates the batch. In the log, an invalid batch would stop every member.
+	// The batch is decoded again as a check, because a log entry that cannot be decoded would stop every member.
 	data, err := fsm.Encode(batch)
 	if err == nil {
 		_, err = fsm.Decode(data)
@@ -323,14 +327,17 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 		begun := time.Now()
 		outcome, err := w.attempt(ctx, data)
 		took := time.Since(begun)
+		// An outcome or a rejection is final, so it is returned even if ctx has ended. The cases after the check of
+		// ctx all lead to another attempt, here or in the caller.
 		switch {
 		case err == nil:
 			// The timeout follows the last commit: it stays long on slow disks, and shrinks when they recover.
 			w.attemptLimit = min(max(attemptTimeout, 2*took), maxAttempt)
 			return outcome, nil
 		case errors.Is(err, ErrRejected) && mayBeInLog:
-			// One leader may have appended the batch, but its successor, an older version,
-			// rejects it. The next valid sequence number is unknown, so start a new epoch.
+			// An earlier leader may have appended the batch, but the current leader runs an older version and
+			// rejects it. The next valid sequence number is then unknown. StatusGap makes the caller start a new
+			// epoch, whose numbers begin again.
 			return fsm.Outcome{Status: fsm.StatusGap, Epoch: batch.Epoch, Sequence: batch.Sequence}, nil
 		case errors.Is(err, ErrRejected):
 			return fsm.Outcome{}, err
@@ -342,10 +349,10 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			sleep(ctx, retryPause)
 			return fsm.Outcome{}, err
 		case errors.Is(err, ErrNotLeader):
-			// The refusal says nothing about the earlier attempt. Only a leader can report its outcome.
+			// An earlier attempt may be in a log, and only a leader can report its outcome. The batch is sent again.
 		default:
 			mayBeInLog = true
-			if took >= w.attemptLimit { // it timed out; see attemptTimeout
+			if took >= w.attemptLimit { // the attempt timed out, perhaps because the disks are slow
 				w.attemptLimit = min(2*w.attemptLimit, maxAttempt)
 			}
 			w.log.Debug("the outcome of a batch is unknown; sending it again", "sequence", batch.Sequence, "err", err)

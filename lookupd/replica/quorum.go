@@ -279,13 +279,16 @@ func (q *quorum) dependableVoters() int {
 // connected only through the leader do not survive its failure, although they form a quorum now.
 func dependable(voters, live, successor int) int { return min(live, max(successor, voters/2+1)) }
 
-// watch follows Raft's leadership until ctx is done. It runs lead for each term that this member
-// leads, calls ended when it steps down, and notifies q.leading of leader changes. It waits for each call of lead
-// before it starts the next, so the work of two terms never overlaps.
+// watch follows Raft's leadership until ctx is done, and notifies q.leading of leader changes. It runs lead in a
+// goroutine for each term that this member leads. It waits for each call of lead before it starts the next, so the work
+// of two terms never overlaps.
 //
-// An observation only wakes the loop, which then reads Raft's current state. It is therefore harmless that Raft
-// drops observations while the channel is full.
-func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term uint64), ended func(term uint64)) {
+// watch calls steppedDown when it finds that this member no longer leads. That function may delay this member's next
+// candidacy, so that another member is elected.
+//
+// An observation only wakes the loop, which then reads Raft's current state. It is therefore harmless that Raft drops
+// observations while the channel is full.
+func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term uint64), steppedDown func(term uint64)) {
 	events := make(chan raft.Observation, 64)
 	observer := raft.NewObserver(events, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -307,13 +310,15 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 		switch {
 		case !q.leads():
 			if leadTerm != 0 {
-				ended(leadTerm) // before the wait in stopLead, because the election timer is already running
+				// This precedes stopLead, which waits for lead. Raft could start a candidacy during that wait.
+				steppedDown(leadTerm)
 			}
 			stopLead()
 			stopLead = func() {}
 			leadTerm = 0
 		case current != leadTerm:
-			// This member was elected, possibly again without this loop having seen it step down.
+			// This member was elected. It may have stepped down and won again since the last iteration. steppedDown
+			// is not called for that earlier term, because there is no candidacy left to delay.
 			stopLead()
 			stopLead = during(ctx, func(ctx context.Context) { lead(ctx, current) })
 			leadTerm = current
@@ -324,8 +329,8 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 			q.recordLeader()
 		case <-poll.C:
 			poll.Reset(cadence.Until(leaderPoll))
-			// Notify only on a real change, because a notification cancels commit attempts in
-			// flight.
+			// recordLeader notifies q.leading, which cancels the commit attempts in flight. A poll therefore calls
+			// it only if the leader has changed.
 			_, leader := q.raft.LeaderWithID()
 			if leaderChanged(q.lastLeader.Load(), leader) {
 				q.recordLeader()

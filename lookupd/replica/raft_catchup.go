@@ -44,56 +44,60 @@ func (l *raftLog) advanceBase(p logPosition) {
 
 // skipCovered removes from a leader's request the entries that a snapshot has replaced in this log.
 //
-// Raft looks for the request's previous entry only in the log, unless that entry is its last one. After a
-// lost response, it would therefore reject the repeated request and all earlier ones, and receive the same
-// snapshot forever. skipCovered compares the request with the snapshot instead, and clears the previous
-// entry, so that Raft omits its own check. It invents no entry, so none can be replicated.
+// A request names the entry that precedes its entries, and Raft checks that this member has that previous entry. Raft
+// does not find an entry that a snapshot has replaced, unless it is the member's very last entry. After a lost
+// response, Raft would therefore reject the repeated request, and the leader would send the same snapshot forever.
+// skipCovered compares the request with the snapshot instead. It then clears the previous entry, so that Raft omits its
+// own check.
 //
-// A request that skipCovered changes commits no entry that has not been compared with the leader's log.
+// A changed request never makes this member commit an entry that has not been compared with the leader's log.
 func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 	base := l.base.Load()
 	if base == nil || req.PrevLogEntry > base.index {
 		return // the request refers to no entry that a snapshot has replaced
 	}
-	// Raft's own check works while the log has the previous entry. A request that begins the log has no
-	// previous entry, and Raft then looks for entry 1.
+	// If the log still has the previous entry, Raft's own check works, and the request stays unchanged. Any read error
+	// other than a missing entry is left to Raft too. PrevLogEntry is 0 if the request begins with entry 1, and Raft
+	// then needs to find that entry instead.
 	if err := l.GetLog(max(req.PrevLogEntry, 1), new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
 		return
 	}
 
-	// The snapshot covers the first entries of the request. last is the request's newest position that is not
-	// after the base, and is therefore the one to compare with it.
+	// covered is the number of the request's entries that the snapshot covers. last is the last of them, or the
+	// previous entry if there are none. It is the position that is compared with the base.
 	covered := min(base.index-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := logPosition{req.PrevLogEntry, req.PrevLogTerm}
 	if covered > 0 {
 		last = logPosition{req.Entries[covered-1].Index, req.Entries[covered-1].Term}
 	}
 
-	// A leader counts a successful response towards a commit only for uncommitted entries of its own term.
+	// A successful response helps the leader to commit only if the request has an entry (covered > 0) that is from the
+	// leader's own term and is not committed yet. That matters only in the last two cases, in which last is before the
+	// base and can be neither confirmed nor refuted.
 	responseCouldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
 	switch {
 	case last == *base:
-		// Both logs are equal up to the base, so the remaining entries continue this one. Raft commits up to the
-		// end of its own log, which may have other entries than the leader's after the end of the request. The
-		// commit index therefore stops at that end.
+		// Both logs are equal up to the base, so the remaining entries continue this member's log. After the
+		// request's last entry, this log may still differ from the leader's. The commit index is therefore limited
+		// to that entry.
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	case base.excludes(last):
-		// The sender's log conflicts with the snapshot, and Raft rejects the unchanged request. An uncommitted
-		// entry may come from a deposed leader. If the sender has committed it, however, two committed
-		// histories differ, and this member must stop; see raft_divergence.go.
+		// The sender's entry at last conflicts with the snapshot, and Raft rejects the unchanged request. That is
+		// harmless if the entry is uncommitted, because the sender may be a deposed leader. If the sender has
+		// committed the entry, two committed histories differ, and this member must stop.
 		if last.index <= req.LeaderCommitIndex {
 			l.contradicted(last.index, l.applied()) // it reports the error as fatal
 		}
 		return
 	case !responseCouldCommit:
-		// The request ends before the base, so it cannot be verified. Every leader has these committed entries,
-		// and accepting them lets it proceed to the base. Nothing has been compared, so the request must commit
-		// nothing here. Raft ignores a commit index of 0.
+		// The request cannot be verified, but a success commits nothing on the leader. It only lets the leader
+		// send the next entries, until a request reaches the base. Nothing has been compared, so the request must
+		// commit nothing on this member either. Raft ignores a commit index of 0.
 		req.LeaderCommitIndex = 0
 	default:
-		// The request cannot be verified either, and the leader may be waiting for this response to commit. If
-		// old copies of the data were restored, it is reusing the snapshot's indexes for new entries, which this
-		// member would acknowledge without having them. Raft rejects the unchanged request.
+		// The request cannot be verified, and the leader may commit entries because of a success. A leader that
+		// was restored from an old copy of its data reuses the snapshot's indexes for new entries. This member must
+		// not acknowledge entries that it lacks, so the request stays unchanged and Raft rejects it.
 		return
 	}
 	req.PrevLogEntry, req.PrevLogTerm = 0, 0
@@ -147,12 +151,13 @@ func (l *raftLog) resume() error {
 	return err
 }
 
-// continueFrom makes the log continue the snapshot that ends at end. It deletes a log that ends before
-// that entry or conflicts with it, and returns the last deleted index, or 0. Such entries may not be the
-// cluster's and must never be replicated, but Raft would keep them (hashicorp/raft#697).
+// continueFrom makes the log fit a snapshot whose last entry is at the position end, and makes end the base. It deletes
+// the whole log if the log stops before end, or has an entry of another term at that index. The entries of such a log
+// may not be the cluster's and must never be replicated, but Raft would keep them (hashicorp/raft#697). It returns the
+// last deleted index, or 0 if it keeps the log.
 //
-// It keeps a log that has the entry end, because that log equals the snapshot up to there. It also keeps a
-// log that begins after end, because those entries were appended to the snapshot.
+// A log that has the entry at end is kept, because it equals the snapshot up to there. A log that begins after end is
+// kept too, because its entries were appended after the snapshot.
 func (l *raftLog) continueFrom(end logPosition) (deleted uint64, err error) {
 	last, err := l.LastIndex()
 	if err != nil {
@@ -169,7 +174,7 @@ func (l *raftLog) continueFrom(end logPosition) (deleted uint64, err error) {
 	if conflicts || endsBefore {
 		first, err := l.FirstIndex()
 		if err == nil {
-			// raftLog.DeleteRange would refuse this, because the range includes applied indexes.
+			// This bypasses raftLog.DeleteRange, which refuses to delete the end of a log that has applied entries.
 			err = l.LogCache.DeleteRange(first, last)
 		}
 		if err != nil {

@@ -34,8 +34,11 @@ type tuner struct {
 	floor   time.Duration // the backoff that is in effect; owned by run
 }
 
-// run adapts the timeouts until ctx is done. It also supplies both inputs of the backoff: whether the leader
-// is stable, and how late the timer of this goroutine fires.
+// run adapts the timeouts until ctx is done.
+//
+// It also drives the backoff, which is a minimum for all timeouts. The backoff rises if leadership is unstable while
+// this process is repeatedly delayed, as on a throttled CPU. run supplies both inputs: whether the leader is the same
+// as in the last iteration, and how late its own timer fires.
 func (t *tuner) run(ctx context.Context) {
 	tick := time.NewTimer(tuneInterval)
 	defer tick.Stop()
@@ -46,7 +49,7 @@ func (t *tuner) run(ctx context.Context) {
 		leaderChanges = t.quorum.leaderChanges.Load()
 		stable := known && leaderChanges == previous
 
-		// The backoff comes first, because it sets the floor that tune applies.
+		// backOff stores the current backoff in t.floor. It comes first, because tune applies that floor.
 		if err := t.backOff(t.backoff.update(stable)); err != nil {
 			t.log.Error("cannot extend the Raft timeouts", "err", err)
 		}
@@ -54,7 +57,8 @@ func (t *tuner) run(ctx context.Context) {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
 
-		// Only an election or an extended timeout needs a quick reaction. Otherwise, the tuner wakes less often.
+		// A quick reaction is needed only during an election, or while the timeouts are extended. contactTimeout
+		// exceeds the configured heartbeat timeout in the second case.
 		interval := tuneInterval
 		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
 			interval = calmTuneInterval

@@ -63,35 +63,39 @@ func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration
 	r.renewals.Add(1)
 }
 
-// becomeReady enables reads once the local registry includes every write that the cluster had
-// acknowledged when the member started. After --serve-stale-after without a working leader, it
-// enables reads of the stored state instead. A member that has never been ready keeps waiting,
-// because its stored state may be an arbitrary part of the registry. Its reads fail with ErrNeverReady.
+// becomeReady enables reads once the local registry includes every write that the cluster had acknowledged when the
+// member started.
 //
-// A leader works once it has committed an entry, and only then answers renewals. Members with
-// full disks can elect one leader after another that never does.
+// After --serve-stale-after without a working leader, it enables reads of the stored state instead. A leader works if
+// it has committed an entry, and only such a leader answers lease renewals. Knowing a leader is not enough, because
+// members with full disks can elect one leader after another that never commits.
+//
+// A member that has never been ready does not serve its stored state, which may be an arbitrary part of the registry.
+// It keeps waiting, and its reads fail with ErrNeverReady.
 func (r *reads) becomeReady(ctx context.Context) {
 	staleTimer := time.NewTimer(r.serveStaleAfter)
 	defer staleTimer.Stop()
 	tick := time.NewTicker(renewEvery) // for changes that notify no channel, such as the end of maxSettleWait
 	defer tick.Stop()
 
-	var caughtUpAt time.Time
-	var renewals uint64 // answered renewals at the last reset of staleTimer
+	var caughtUpAt time.Time // when this member first caught up; zero before that
+	var renewals uint64      // answered renewals at the last reset of staleTimer
 	for {
 		// The channels are taken before the state is read, so that no change in between is missed.
 		applied := r.local.viewChanged.wait()
 		leading := r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
-			// The staleness has a bound once this member has applied an index that a leader reported after its start.
-			// A node outside the configuration may have been removed, and would then receive no more entries.
+			// f.Stale is negative until this member has applied an index that a leader reported after the member's
+			// start. A node outside Raft's configuration does not count as caught up, because it may have been removed
+			// and would then receive no more entries.
 			caughtUp := f.Stale >= 0 && r.quorum.isMember()
 			if caughtUp && caughtUpAt.IsZero() {
 				caughtUpAt = time.Now()
 			}
-			// The other members may still be committing the registrations that they accepted without a quorum. The
-			// wait for them is limited, so that they cannot keep this member from serving.
+			// The other members may still be committing the registrations that they accepted without a quorum. settled
+			// reports that the local registry has those too. The wait is limited, so that the other members cannot keep
+			// this one from serving.
 			if caughtUp && (r.settled() || time.Since(caughtUpAt) >= maxSettleWait) {
 				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
 					r.log.Error("cannot record on disk that this member has been ready", "err", err)
@@ -100,7 +104,8 @@ func (r *reads) becomeReady(ctx context.Context) {
 				r.open()
 				return
 			}
-			// With a working leader, catching up is only a matter of time, so stale reads are postponed.
+			// Having caught up, or a newly answered renewal, shows that the leader works. Readiness is then only a
+			// matter of time, so the stale reads are postponed.
 			if n := r.renewals.Load(); caughtUp || n != renewals {
 				renewals = n
 				staleTimer.Reset(r.serveStaleAfter)
@@ -113,7 +118,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-reported:
 		case <-tick.C:
 		case <-staleTimer.C:
-			if r.serveStoredState() {
+			if r.serveStoredState() { // false if this member has never been ready, or belongs to no cluster
 				return
 			}
 		case <-ctx.Done():

@@ -93,7 +93,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 // A member that is being replaced has two servers: the placeholder of its old instance, which holds the vote,
 // and the new instance, which is catching up. They are reported as one unhealthy voter.
 func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers []memberResponse, leader raft.ServerID) (healthy []string) {
-	var blocked []string // the followers that cannot store new entries, which only the leader knows
+	var blocked []string // the followers that cannot store new entries; only the leader reports them
 	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
 	commit := st.CommitIndex
 	for i, a := range answers {
@@ -112,14 +112,15 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 		}
 		m := r.memberStatus(s, answers[i], string(leader), commit)
 		switch {
-		case s.Suffrage == raft.Nonvoter && hasPlaceholder(s, servers): // the new instance
+		case s.Suffrage == raft.Nonvoter && hasPlaceholder(s, servers):
+			// s is the new instance of a member that is being replaced. It is shown with its placeholder's vote.
 			m.Voter = true
 			m.Healthy = false
 		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
 			healthy = append(healthy, m.ID)
 		}
 		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {
-			st.Role = "nonvoter" // Raft's state is Follower for both kinds
+			st.Role = "nonvoter" // st.Role comes from Raft, which calls a non-voter a follower too
 		}
 		st.Members = append(st.Members, m)
 	}

@@ -39,7 +39,8 @@ func (r *report) health() []Check {
 	fresh := r.reads.freshness()
 	tooStale := fresh.Stale < 0 || fresh.Stale > readyStale // a negative value means that no bound is known
 	leader := failing(!fresh.LeaderKnown, "no leader is known")
-	// Heartbeats can keep a leader in office although its entries reach no quorum, as in an MTU black hole.
+	// If this member is the leader, it must also be able to commit. On stalled links, its small heartbeats keep
+	// it the leader although its entries reach no quorum.
 	if leader == nil && r.quorum.leads() && r.commits.stalled() {
 		leader = fmt.Errorf("this leader has not been able to commit for more than %v", readyStale)
 	}
@@ -79,8 +80,9 @@ type Stats struct {
 	DataBytes, DiskFreeBytes int64                       // of the data path; 0: not known
 }
 
-// stats returns the Raft statistics for one metrics scrape. See Member.Stats. Unlike cluster, it queries no other
-// member.
+// stats returns the Raft statistics for one metrics scrape. It queries no other member. HasLeader is true only for a
+// leader that is usable: one that commits and is connected to a quorum, or, as seen from a follower, one to which the
+// follower is connected.
 func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{
@@ -101,7 +103,7 @@ func (r *report) stats() Stats {
 	for _, s := range r.quorum.linkPeers() {
 		st.Links[nodeOf(s.ID)] = linkKind(r.quorum.links.outbound(s.ID))
 	}
-	if used := r.maintenance.used.Load(); used != nil {
+	if used := r.maintenance.used.Load(); used != nil { // nil until the disk usage has been measured
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
 
@@ -109,21 +111,22 @@ func (r *report) stats() Stats {
 		if s.Suffrage == raft.Voter {
 			st.Voters++
 		}
-		// Only a leader has current contacts. A follower may have acknowledged entries since LastLogIndex was read.
+		// A contact is a follower's latest response, and is up to date only on the leader. min prevents a negative lag,
+		// because the follower may have acknowledged more entries since LastLogIndex was read.
 		if contact, ok := r.quorum.transport.Contact(s.ID); ok && st.IsLeader {
 			st.FollowerLag[nodeOf(s.ID)] = st.LastLogIndex - min(st.LastLogIndex, contact.LastLog)
 		}
 	}
 
-	// The failure tolerance is the number of live voters beyond a quorum, or -1 without a quorum. The leader counts
-	// them, because only its links decide about commits.
+	// The failure tolerance is the number of live voters beyond a quorum, or -1 without a quorum. The leader counts the
+	// live voters, because commits depend on its links. A follower uses the leader's count.
 	live := 0
 	switch {
-	case !st.HasLeader: // nothing can be committed
+	case !st.HasLeader: // no voter counts, because nothing can be committed
 	case st.IsLeader:
 		live = r.quorum.dependableVoters()
 	default:
-		live = int(r.duties.liveVoters.Load()) // from the last lease renewal
+		live = int(r.duties.liveVoters.Load()) // from the response to the last lease renewal
 	}
 	st.FailureTolerance = max(-1, live-(st.Voters/2+1))
 	return st

@@ -67,10 +67,12 @@ func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 	return err
 }
 
-// transferAndWait calls transferLocally, waits until another member is the leader, and returns that
-// member. Raft abandons a transfer after one election timeout, but a target with a busy disk may
-// need longer to save its vote and still win. The transfer is repeated only after this member is
-// re-elected, because two transfers in one term can leave Raft stuck (see transferWatch).
+// transferAndWait transfers leadership to the member with the ID to, or to the best successor if to is empty. It waits
+// until another member is the leader, and returns that member.
+//
+// Raft abandons a transfer after one election timeout, but a target with a busy disk may need longer to save its vote
+// and still win. The transfer is repeated only after this member is re-elected, because two transfers in one term can
+// leave Raft stuck.
 func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.Server, err error) {
 	var attemptedTerm uint64 // the last term in which a transfer was attempted; 0: none
 	for {
@@ -83,12 +85,14 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 		case s.quorum.leads() && term != attemptedTerm:
 			// This is the first attempt, or this member has won the election that the last attempt caused.
 			err = s.transferLocally(ctx, to)
-			noSuccessor := errors.As(err, new(Conflict)) // no transfer was started
+			noSuccessor := errors.As(err, new(Conflict)) // no target responds, so no transfer was started
 			switch {
 			case errors.Is(err, ErrRejected), noSuccessor && attemptedTerm == 0:
-				return next, err // the target is no voter, or was unreachable from the start
+				// A retry cannot help: the target is no voter (ErrRejected), or was unreachable from the start.
+				return next, err
 			case noSuccessor:
-				sleep(ctx, retryPause) // the target responded before, and is still busy with the election
+				// A target responded for the earlier attempt, and is probably still busy with that election.
+				sleep(ctx, retryPause)
 			default:
 				attemptedTerm = term // also after an error, because the target may still win
 			}
@@ -96,7 +100,9 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 				continue
 			}
 		case attemptedTerm == 0:
-			return next, ErrNotLeader // it lost its leadership before the first attempt
+			// This member lost its leadership before the first attempt. This case precedes the next, so that a leader
+			// that no transfer has produced is not reported as a success.
+			return next, ErrNotLeader
 		case next.ID != "" && next.ID != s.quorum.self:
 			return next, nil
 		}
@@ -142,8 +148,9 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 
 // successor returns the best voter to take over from this leader. ok is false if no other voter can.
 //
-// A voter that is as well connected as this leader comes first, because leadership would soon move away from any
-// other. Among equals, the longest log wins, because a transfer must first bring the target's log up to date.
+// It prefers the voters that are at least as well connected as this leader, because leadership would soon move away
+// from a worse-connected one. Within each of these two groups, the longest log wins, because a transfer must first
+// bring the target's log up to date.
 func (s *succession) successor() (best raft.Server, ok bool) {
 	var bestLastLog uint64
 	var bestIsWorse bool // best is worse connected than this leader
@@ -153,7 +160,7 @@ func (s *succession) successor() (best raft.Server, ok bool) {
 		}
 		lastLog, responds := s.quorum.responding(other)
 		if !responds {
-			continue // Raft could wait for it forever; see transferLocally
+			continue // a transfer to an unresponsive voter could block Raft forever
 		}
 		// A stalled link carries only small requests, so missing entries may never arrive.
 		stalled := s.quorum.links.outbound(other.ID) == peerpb.LinkState_LINK_STALLED

@@ -65,8 +65,8 @@ func (s *succession) following() (l leadership, ok bool) {
 // watchLeaderCrash starts an election when the leader's process has died, at most once per leader and
 // term. It runs until ctx is done.
 //
-// The server ID of a closed connection is only what the peer claimed in the handshake. A false
-// claim costs a few dials, because only refused connections trigger the election.
+// A closed connection to the leader only starts the check. The election requires that the leader's port also
+// refuses new connections. A peer that falsely claimed the leader's ID therefore causes only a few dials.
 func (s *succession) watchLeaderCrash(ctx context.Context) {
 	var handled leadership // the last leader whose crash has made this member campaign
 	for {
@@ -77,31 +77,35 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 			return
 		}
 
-		leader, ok := s.following()
+		leader, ok := s.following() // ok: this member is a voting follower with a leader, and is not stopping
 		if !ok || string(leader.id) != closedPeer {
 			continue // only the loss of its own leader concerns a follower
 		}
-		// A crash closes several connections, and a second election would disturb the first. A member that abstains
-		// is too poorly connected to lead; see watchLinks.
+		// One crash closes several connections, and a second election for it would disturb the first. A member abstains
+		// from elections while it is too poorly connected to lead.
 		if leader == handled || s.abstains.Load() {
 			continue
 		}
 		if s.quorum.links.outbound(leader.id) == peerpb.LinkState_LINK_UNREACHABLE {
-			continue // the leader has been refusing connections while it sent heartbeats, so a refusal proves nothing
+			// This member has already been unable to connect to the leader while it received the leader's
+			// heartbeats. A refused connection is therefore no evidence of a crash.
+			continue
 		}
 
 		for len(s.lost) > 0 {
-			<-s.lost // the following probe covers these events too
+			<-s.lost // the dials in s.crashed make another check for these events unnecessary
 		}
 		if !s.crashed(ctx, leader.addr) {
 			continue
 		}
 
-		// All followers notice the crash at once, and would split the vote if they all campaigned.
+		// All followers notice the crash at once, and would split the vote if they all campaigned. awaitTurn gives the
+		// followers with a better chance a head start, and returns false if one of them has become a candidate.
 		if !s.awaitTurn(ctx, leader.id) {
 			continue
 		}
-		// Another member may have started an election during the probe or the wait.
+		// The dials and the wait took time. Meanwhile, an election may have changed the leader or the term, or this
+		// member may have begun to stop.
 		if current, ok := s.following(); !ok || current != leader || ctx.Err() != nil {
 			continue
 		}
@@ -156,13 +160,12 @@ func (s *succession) awaitTurn(ctx context.Context, gone raft.ServerID) bool {
 	return !contested
 }
 
-// rank returns the number of voters, excluding the dead leader gone, that should start an
-// election before this member. A longer log ranks first, then a lower ID. A voter that does not
-// respond is assumed to have an equally long log. contested reports that one of them is already a
-// candidate.
+// rank returns the number of voters that should start an election before this member. gone is the dead leader, which
+// does not count. contested reports that one of the counted voters is already a candidate.
 //
-// Raft grants no vote to a candidate with a shorter log, so this order favours the one that can win. The ID only
-// makes all followers compute the same order.
+// A voter with a longer log ranks first, because Raft grants no vote to a candidate with a shorter log. Among equal
+// logs, the lower ID ranks first, so that all followers compute the same order. A voter that does not respond is
+// assumed to have a log as long as this member's.
 func (s *succession) rank(ctx context.Context, gone raft.ServerID) (rank int, contested bool) {
 	ctx, cancel := context.WithTimeout(ctx, rankTimeout)
 	defer cancel()

@@ -107,20 +107,21 @@ func (p *movePacer) allow(now, reported time.Time, overload time.Duration) bool 
 // withdraw records that no move is wanted.
 func (p *movePacer) withdraw() { p.wanted = time.Time{} }
 
-// watchLinks keeps leadership with the best-connected voter until ctx is done. It is independent of
-// duties.lead, which never starts on a leader that cannot commit.
+// watchLinks keeps leadership with the best-connected voter until ctx is done. It is not part of the leader's duties,
+// because those never start on a leader that cannot commit.
 //
-// Raft itself ignores connectivity, so a member that cannot serve a quorum can win an election and stay the
-// leader. At each tick, such a member abstains from elections, and a leader gives way to a better-connected
-// voter. See "Broken links" in ../DESIGN.md.
+// Raft itself ignores connectivity, so a member that is not connected to a quorum can win an election and stay the
+// leader. watchLinks therefore does two things at each tick. It makes such a member abstain, which means that the
+// member starts no election. On the leader, it moves leadership to a better-connected voter, if there is one. See
+// "Broken links" in ../DESIGN.md.
 func (s *succession) watchLinks(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var pacer movePacer
-	// The rivals' logs are compared with the commit index of the previous tick, because a healthy follower can always
-	// lack the newest entries.
+	// The other voters are called rivals. A rival has caught up if its log reaches committed, the commit index of the
+	// previous tick. The current index would be too strict, because a healthy follower can lack the newest entries.
 	var committed uint64
-	hadLeader := time.Now()
+	hadLeader := time.Now() // when this member last knew a leader
 	for {
 		select {
 		case <-tick.C:
@@ -138,31 +139,39 @@ func (s *succession) watchLinks(ctx context.Context) {
 		rivals := s.rivals(committed)
 		committed = s.quorum.raft.CommitIndex()
 
-		// An unfit member is not connected to a quorum, while a rival is. It abstains only for a limited time without a
-		// leader, because it may be the only member whose log can win.
+		// This member is unfit if it is not connected to a quorum, but a rival is. An unfit member stops abstaining
+		// after some time without a leader, because it may be the only member whose log can win an election.
 		unfit := outmatched(voters, own, rivals)
 		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
 		s.quorum.transport.Abstain(s.abstains.Load())
+		// A former leader may also be delaying its candidacy. That delay ends if the others cannot elect a leader
+		// without it.
 		s.reviewHoldBack(voters)
 
-		// The rest concerns only a leader. One that is stopping already transfers its leadership.
+		// Only a leader can move leadership, and a stopping leader is already transferring it. withdraw tells the pacer
+		// that no move is wanted, which restarts the wait before the next move.
 		if !s.quorum.leads() || s.quorum.stopping.Load() {
 			pacer.withdraw()
 			continue
 		}
 		if unfit {
-			// Raft ignores a later term in the response to an ordinary heartbeat. On stalled links,
-			// this leader would not notice that it has been replaced.
+			// The others may have elected a new leader. On stalled links, only heartbeats get a response, and Raft
+			// ignores a later term in the response to an ordinary heartbeat. VerifyLeader makes Raft step down if the
+			// heartbeats are refused.
 			s.quorum.raft.VerifyLeader()
 		}
 
-		own.possible += s.congestedLinks(rivals) // a link that a snapshot saturates is no reason to move
+		// own.possible counts the voters to which no link is broken. A link that only seems broken because a snapshot
+		// saturates it is counted too, because the next leader would have to send that snapshot again.
+		own.possible += s.congestedLinks(rivals)
 		move, wanted := chooseMove(voters, own, rivals)
 		if !wanted {
 			pacer.withdraw()
 			continue
 		}
-		// A move interrupts writes, so the pacer requires that its reason lasts, and for longer under overload.
+		// A move interrupts writes, so the pacer allows it only if it has been wanted for a while, and the target has
+		// sent a new report in that time. overload is the time by which slow disks or links have extended the probe
+		// timeout. It lengthens that wait, because a slow link can be mistaken for a broken one.
 		overload := s.quorum.probeTimeout() - max(minProbeTimeout, s.quorum.heartbeat)
 		if pacer.allow(now, move.to.reported, overload) {
 			s.moveLeadership(ctx, move, own, unfit)

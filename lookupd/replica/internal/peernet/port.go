@@ -166,17 +166,20 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
 	}
-	// This precedes the checks, because a rejected dialler can reveal a cluster that a recovery has split.
+	// OnHello is called before the checks, because it also needs the rejected diallers. They reveal members that still
+	// run in the old cluster after a forced recovery.
 	if p.config.OnHello != nil {
 		p.config.OnHello(hello.Cluster, hello.From)
 	}
 
-	// An introduction is never refused here, because its sender may not belong to the cluster yet.
+	// A connection of kindIntroduction is never refused, because its dialler may not belong to the cluster yet.
+	// Any other dialler must name this server and this cluster. An empty Refusal accepts the connection.
 	reply := &peerpb.HelloReply{}
 	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
-		// At a new address, this member could be a copy of one that still runs; see Quarantine.
+		// A member that has started at a new address is in quarantine, because it could be a copy of a member that
+		// still runs. It admits only the peers that have accepted the new address.
 		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
 		}
@@ -265,11 +268,12 @@ func (p *Port) connectOnce(
 	return conn, reply, nil
 }
 
-// clientHandshake performs the dialler's side of the handshake; see serverHandshake. It uses TLS if secure is set.
-// The error wraps ErrRefused if the peer rejects the connection. After any error, the caller must close conn.
+// clientHandshake performs the dialler's side of the handshake: it sends the kind of connection and a Hello, and
+// returns the reply. to is the server ID that is expected at addr. It uses TLS if secure is set. The error wraps
+// ErrRefused if the peer rejects the connection. After any error, the caller must close conn.
 func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
-	// A deadline in the past interrupts the handshake when ctx ends. It is set on conn.raw, because dialTLS replaces
-	// conn.Conn concurrently.
+	// A deadline in the past interrupts the handshake when ctx ends. The deadline is set on conn.raw, because
+	// dialTLS may be replacing conn.Conn at that moment.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 
@@ -304,7 +308,7 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 		return nil, errors.New("the response is not that of a Raft port")
 	}
 
-	// If ctx has ended meanwhile, the expired deadline makes the connection unusable.
+	// stop returns false if ctx has ended meanwhile. The expired deadline then makes the connection unusable.
 	if !stop() {
 		return nil, ctx.Err()
 	}
