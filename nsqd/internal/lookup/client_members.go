@@ -144,30 +144,36 @@ func (c *Client) survey(known membership) membership {
 	return known.updated(reports)
 }
 
-// updated returns the membership that follows from m and the reports. It does not modify m.
+// updated returns the membership that follows from m and the reports. It does not modify m. It ignores the reports of
+// nsqlookupds that are standalone, were removed, or know that a forced recovery has left them behind.
 //
-// A member is dropped only on a current report, which is that of a ready member with a leader. That report
-// must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
+// A report is current if it comes from a ready member with a leader. Only a current report can drop a member. That
+// report must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
 // recovery has left two working clusters, the members of both are kept.
+//
+// The steps below set the cluster ID of an address from increasingly reliable sources, so the last write wins: first m,
+// then the lists of members in the reports, and then the current report from that address itself.
 func (m membership) updated(reports []report) membership {
 	reports = slices.DeleteFunc(slices.Clone(reports), func(r report) bool { return !r.member() })
-	decided := make(map[string]bool) // clusters whose members are known from a current report
+	decided := make(map[string]bool) // the IDs of the clusters whose members a current report may drop
 	for _, r := range reports {
 		if r.current() {
 			decided[r.ClusterID] = true
 			decided[m.Clusters[r.addr]] = true // the sender's previous cluster, which its present one may have replaced
-			decided[""] = true                 // older versions stored no cluster ID
+			decided[""] = true                 // the members that an older version stored without a cluster ID
 		}
 	}
 	anyCurrent := len(decided) > 0
 
-	// A configured address stays connected even if it is no member, so its cluster ID is always kept.
+	// The nsqd stays connected to a configured address even if that is no member, so its cluster ID is always kept.
 	next := newMembership(m.Given)
 	for _, addr := range m.Given {
 		next.Clusters[addr] = m.Clusters[addr]
 	}
 
-	// Keep the members that no current report covers, and those that have themselves answered as members.
+	// Keep the known members whose cluster has sent no current report. Also keep a member that has itself answered,
+	// even if its report is not current. The reports of the others may lag, and a removed member's own report is
+	// ignored as soon as that member learns of its removal.
 	for instance, addr := range m.Members {
 		answered := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
 		if answered || !decided[m.Clusters[addr]] {
@@ -176,8 +182,8 @@ func (m membership) updated(reports []report) membership {
 		}
 	}
 
-	// Add the reported members. A report that is not current may list removed members, so it counts only if
-	// there is no current one, and it replaces no known cluster ID.
+	// Add the members that the reports list. A report that is not current may list removed members. Such a report
+	// is used only if there is no current one, and sets only the cluster IDs that are still unknown.
 	for _, r := range reports {
 		if anyCurrent && !r.current() {
 			continue
@@ -198,8 +204,8 @@ func (m membership) updated(reports []report) membership {
 		}
 	}
 
-	// After a forced recovery, two clusters can list the same member. The member's own report decides, so it is
-	// applied last.
+	// After a forced recovery, two clusters can list the same member. The member's own report decides, if that
+	// report is current. This step adds no address that the earlier steps have dropped.
 	for _, r := range reports {
 		if _, kept := next.Clusters[r.addr]; kept && r.current() {
 			next.Clusters[r.addr] = r.ClusterID

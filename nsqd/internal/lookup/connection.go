@@ -69,7 +69,7 @@ func (c *connection) write(ctx context.Context) error {
 		return &stepError{"IDENTIFY", err}
 	}
 
-	// Discard the queued notices, because catchUp sends the current state.
+	// Discard the queued changes of topics and channels, because catchUp sends all current registrations.
 	c.link.take()
 	if err := c.send(ctx, []command{{"IDENTIFY", body}}); err != nil {
 		return err
@@ -77,8 +77,8 @@ func (c *connection) write(ctx context.Context) error {
 	if err := c.catchUp(ctx); err != nil {
 		return err
 	}
-	// nsqraft's nsqlookupd treats the first PING as the end of the replay, and then settles the
-	// registrations left from earlier connections.
+	// The first PING tells nsqraft's nsqlookupd that all registrations have been sent. The nsqlookupd can then
+	// remove those that are left from earlier connections.
 	if err := c.ping(ctx); err != nil {
 		return err
 	}
@@ -104,15 +104,16 @@ func (c *connection) write(ctx context.Context) error {
 			detached = nil                                           // a closed channel would be selected again
 			err = c.send(ctx, []command{{line: wire.DetachCommand}}) // its response ends the link
 		case <-c.frequentPings:
-			// The response to IDENTIFY has accepted frequent PINGs, which only nsqraft's nsqlookupd does.
+			// The response to IDENTIFY has accepted frequent PINGs. Only nsqraft's nsqlookupd does that, and it also
+			// uses the count of the nsqd's messages that a PING can carry.
 			c.sendsCount = true
 			ping.Reset(wire.FrequentPingInterval)
 		case <-ping.C:
 			c.link.log.Debug("LOOKUPD(" + c.link.addr + "): sending heartbeat")
 			err = c.ping(ctx)
-		case <-c.link.wake:
+		case <-c.link.wake: // the registrations or the nsqd's state may have changed
 			notices, overflowed := c.link.take()
-			if overflowed { // notices were dropped, so only a comparison finds the changes
+			if overflowed { // changes were dropped, so catchUp compares all registrations with those sent
 				err = c.catchUp(ctx)
 			} else {
 				err = c.follow(ctx, notices)

@@ -95,9 +95,10 @@ func (c *connection) check(cmd command, body []byte) error {
 	return nil
 }
 
-// checkStatus validates the response to a command other than IDENTIFY, and records it in the link. A valid
-// response is OK if the nsqlookupd has committed the registrations, and wire.Pending if it only serves them. The
-// response to a PING may continue with a space and a wire.Membership. Any error closes the connection.
+// checkStatus validates the response to a command other than IDENTIFY, and records it in the link. The response is OK
+// if the nsqlookupd has committed the registrations. It is wire.Pending if the nsqlookupd includes them in its lookups
+// but has not committed them. Only the response to a PING may continue, with a space and a wire.Membership that lists
+// the cluster's members. Any error closes the connection.
 func (c *connection) checkStatus(cmd command, body []byte) error {
 	name, _, _ := strings.Cut(cmd.line, " ")
 	status, membership, hasMembership := strings.Cut(string(body), " ")
@@ -106,8 +107,8 @@ func (c *connection) checkStatus(cmd command, body []byte) error {
 		return &stepError{cmd.line, errors.New(shortened(body))}
 	}
 	if hasMembership {
-		// A member sends its membership only on a new connection and after a change, so the connection keeps it.
-		// It is a new value each time, because fallback.pinged recognizes a change by the pointer.
+		// A member sends the membership only on a new connection and after a change, so c keeps the last one.
+		// Each membership is a new allocation, because fallback.pinged recognizes a change by the pointer.
 		c.membership = new(wire.Membership)
 		if err := json.Unmarshal([]byte(membership), c.membership); err != nil {
 			return &stepError{"parsing response", errors.New(shortened(body))}
@@ -120,8 +121,9 @@ func (c *connection) checkStatus(cmd command, body []byte) error {
 		return nil
 	}
 	l.setPending(status == wire.Pending)
-	// Only the response to a PING shows the fallback that a member works, because it follows all earlier
-	// registrations and reports whether the member is isolated.
+	// The fallback, if it is enabled, must know whether this member works. Only the response to a PING shows that. It
+	// follows the responses to all earlier registrations, and its membership states whether the member is isolated from
+	// its cluster.
 	if name == "PING" && l.client.config.fallsBack() {
 		l.client.fallback.pinged(l, c.membership, status == "OK")
 	}

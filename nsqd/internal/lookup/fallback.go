@@ -119,8 +119,9 @@ func (f *fallback) disconnected(l *link) {
 	}
 }
 
-// learn applies the membership that l has reported. It updates the member for which a configured link stands,
-// and the addresses of that cluster's members. It adds no cluster to which no configured link belongs. mu is held.
+// learn applies the membership that l's nsqlookupd has last reported. For a configured link, it records in c.member
+// which member of which cluster the link leads to. For any link, it updates the addresses of the reported cluster's
+// members. It adds no cluster to which no configured link belongs. mu is held.
 func (f *fallback) learn(l *link) {
 	c := &l.contact
 	var m wire.Membership // stays empty for a standalone or upstream nsqlookupd, and without a connection
@@ -128,20 +129,23 @@ func (f *fallback) learn(l *link) {
 		m = *c.reported
 	}
 
-	// A configured address changes its cluster only by working for another registry. Until then, it may
-	// be a member that has lost its data.
+	// Only a configured link records its member. If the nsqlookupd reports another cluster than before, or none, the
+	// link accepts that only once the nsqlookupd is working. Until then, the nsqlookupd may be a member of the previous
+	// cluster that has lost its data and will rejoin.
 	configured := l.target == nil
 	changesCluster := c.member.cluster != "" && c.member.cluster != m.Cluster
 	if configured && (c.working || !changesCluster) {
 		if changesCluster {
-			// The previous cluster still lists this member, but the nsqd must not fall back to it.
+			// The previous cluster still lists this nsqlookupd as a member. c.former prevents a fallback link to that
+			// entry, which would lead to the same nsqlookupd as l.
 			c.former = c.member
 		}
 		c.member = memberID{m.Cluster, m.Node}
 	}
 
-	// Any link may update a known cluster, so that a fallback follows the changes of its members. Only a
-	// configured link has c.member, and can therefore add a cluster.
+	// Any link may update a known cluster, so that the nsqd learns of changed members during a fallback too. A new
+	// cluster is added only if it is that of c.member, which is empty for a fallback link. The report of a working
+	// member replaces the known members, and any other report only fills gaps.
 	members, known := f.clusters[m.Cluster]
 	ownCluster := m.Cluster != "" && m.Cluster == c.member.cluster
 	if known || ownCluster {
@@ -213,9 +217,11 @@ func (p *fallbackPlan) elapsed(start time.Time, d time.Duration) bool {
 	return false
 }
 
-// plan forgets the clusters without a configured link, and returns the changes of fallback links that are due.
-// Each cluster is decided separately: its fallback begins when all its configured links have failed for
-// fallbackDelay, and ends when one of them has worked for fallbackOverlap.
+// plan forgets the clusters without a configured link, and returns the changes of fallback links that are due. Each
+// cluster is decided separately. Its fallback begins when all its configured links have failed for fallbackDelay, and
+// ends when one of them has worked for fallbackOverlap.
+//
+// Each call of p.elapsed whose time has not passed yet also schedules the next plan for that time.
 func (f *fallback) plan() (p fallbackPlan) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -231,7 +237,8 @@ func (f *fallback) plan() (p fallbackPlan) {
 	for _, l := range fallbacks {
 		if members, known := f.clusters[l.target.cluster]; known {
 			l.contact.forgotten = time.Time{} // a new configured address may have led to the same cluster again
-			// The member was removed or has other addresses. In the second case, a later plan opens a new link.
+			// A link is outdated if its member was removed or has other addresses. In the second case, a later plan
+			// opens a new link.
 			outdated := !slices.Equal(members[l.target.node], l.target.addresses)
 			recovered := slices.ContainsFunc(contacts[l.target.cluster], steady)
 			if outdated || recovered {
@@ -240,8 +247,9 @@ func (f *fallback) plan() (p fallbackPlan) {
 			continue
 		}
 
-		// No configured link belongs to this link's cluster any longer. The link keeps the nsqd listed for
-		// handoverTime, unless no configured address could take over or the link itself has no connection.
+		// No configured link belongs to this link's cluster any longer. The link stays open for handoverTime, so that
+		// the nsqd remains listed while a newly configured address connects. That wait is useless if no address is
+		// configured, or if this link has no connection, in which case reported is nil.
 		if l.contact.forgotten.IsZero() {
 			l.contact.forgotten = time.Now()
 		}
@@ -251,9 +259,10 @@ func (f *fallback) plan() (p fallbackPlan) {
 		}
 	}
 
-	// Open the missing fallback links of each cluster that has no usable configured link.
+	// Open the missing fallback links of each cluster that has no usable configured link. A link is usable if it works,
+	// has not completed its first attempt, or has failed for less than fallbackDelay.
 	usable := func(c contact) bool {
-		untried := c.since.IsZero() // with stored members, every start would otherwise begin a fallback
+		untried := c.since.IsZero() // a restarted nsqd knows its stored members before any link has connected
 		return c.working || untried || !p.elapsed(c.since, fallbackDelay)
 	}
 	for cluster, members := range f.clusters {

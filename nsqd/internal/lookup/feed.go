@@ -41,24 +41,26 @@ func (l *link) subscribe() {
 		select {
 		case <-l.identified: // the link has connected, so the nsqlookupd is running
 		case <-retry:
-		case <-l.source.retry: // a new topic is held, and must not wait for the backoff
+		case <-l.source.retry: // a new topic is waiting for its first answers, so the backoff is skipped
 		case <-l.ctx.Done():
 			return
 		}
 
 		begun := time.Now()
-		err := l.receive()
+		err := l.receive() // streams or polls until there is an error
 		if l.ctx.Err() != nil {
 			return
 		}
 
-		// The held topics and the trust in other links must not wait for this nsqlookupd, and its policies
-		// no longer count as confirmed by a quorum.
+		// Three components must learn of the failure. New topics stop waiting for this nsqlookupd's answer. The
+		// decision to trust other links stops waiting for this nsqlookupd to state its protection. The policies that it
+		// has offered no longer count as confirmed by a quorum.
 		l.client.topics.failed(l.source)
 		l.standing.decide()
 		l.client.policies.disconnected(l)
 
-		// Brief failures are normal while an nsqlookupd restarts, so only lasting ones cause a warning.
+		// Brief failures are normal while an nsqlookupd restarts. A warning is therefore logged only after the backoff
+		// has reached its maximum, and at most once in each repeatInterval.
 		level := hclog.Debug
 		if backoff >= maxBackoff && time.Since(lastWarning) >= repeatInterval {
 			level = hclog.Warn
@@ -67,9 +69,9 @@ func (l *link) subscribe() {
 		l.log.Log(level, "LOOKUPD("+l.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
 
 		backoff = min(2*backoff, maxBackoff)
-		if forbidden(err) { // the nsqlookupd logs each denial
+		if forbidden(err) { // access was denied, and prompt retries would fill the nsqlookupd's log
 			backoff = deniedBackoff
-		} else if time.Since(begun) >= steadyTime { // the attempt has lasted, so this is a new outage
+		} else if time.Since(begun) >= steadyTime { // the link worked for a while, so this is a new outage
 			backoff = minBackoff
 		}
 		retry = time.After(backoff/2 + rand.N(backoff/2)) // the jitter keeps the nsqds from retrying all at once
@@ -218,11 +220,13 @@ func (s *stream) run(ctx context.Context) error {
 	return err
 }
 
-// exchange sends one request with the queued topics, and handles events until it is acknowledged. A request
-// without topics is a heartbeat. If the nsqlookupd does not respond in time, s.overdue ends ctx.
+// exchange sends one request, and handles events until the nsqlookupd acknowledges it. The request has the queued
+// questions about topics, and the deleted topics that the stream must no longer follow. A request without topics is a
+// heartbeat. If the nsqlookupd does not respond in time, s.overdue ends ctx.
 func (s *stream) exchange(ctx context.Context) error {
 	questions, removed := s.topics.take(s.source, maxBatch)
-	// One request subscribes to the policies for the rest of the connection.
+	// One request subscribes to the policies for the rest of the connection, so s.offered prevents a second one. An
+	// nsqd without a policy store does not use policies.
 	needsPolicies := !s.offered && s.link.client.policies.store != nil
 	request := wire.SubscriptionRequest{Remove: removed, Policies: needsPolicies}
 	asked := make(map[string]question) // by topic
@@ -240,7 +244,8 @@ func (s *stream) exchange(ctx context.Context) error {
 	for {
 		select {
 		case e := <-s.events:
-			// Pushed changes arrive between the answers. They may predate the request, so they answer no question.
+			// Only a requested event about a topic answers a question. For any other event, q stays zero. In
+			// particular, a pushed change can arrive between the answers, and may be older than the request.
 			var q question
 			if e.Requested && e.Topic != nil {
 				q = asked[e.Topic.Name]
@@ -249,7 +254,7 @@ func (s *stream) exchange(ctx context.Context) error {
 				s.overdue.Reset(s.timeout)
 			}
 			s.handle(e, q)
-			if e.Ack { // it follows the last answer
+			if e.Ack { // the acknowledgement follows the last answer
 				return nil
 			}
 		case <-ctx.Done():

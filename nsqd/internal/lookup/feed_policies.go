@@ -37,35 +37,40 @@ type policyFeed struct {
 	mu sync.Mutex
 }
 
-// received records the policies that l offers, and applies the best offer of all links. consistent reports a
-// linearizable read. It logs a warning if the nsqd does not follow the offer and an operator has to act.
+// received records p, the policies that l offers, and applies the best offer of all links. consistent reports that p
+// comes from a consistent answer. received logs a warning if the nsqd does not follow the offer and an operator has to
+// act.
 func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	if f.store == nil {
-		return
+		return // this nsqd does not use policies
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	previous := l.offer
 	l.offer = offer{policies: p, confirmed: previous.confirmed || consistent}
-	current := f.choose()
+	current := f.choose() // the policies that the nsqd follows from now on
 
-	// The rest only decides about warnings.
+	// The rest only decides about warnings. compareChanges orders two sets of policies by their last change.
 	if !l.trustedWithSettings() {
-		// choose has ignored the offer, which matters only if it has policies that the nsqd does not follow.
+		// choose has ignored the untrusted offer. trust.ignore logs that, unless the registry has never had a policy
+		// (revision 0) or the nsqd already follows the same policies.
 		if p.Revision > 0 && compareChanges(p, current) != 0 {
 			l.client.trust.ignore(l, "policies")
 		}
 		return
 	}
 
-	// Only a consistent read shows that the registry is behind, and not just this member. An offer without a
-	// cluster ID is from an nsqlookupd that does not support policies.
+	// Warn if the offer is older than the policies in use. Only a consistent answer shows that the whole registry is
+	// behind, and not just this member. An offer without a cluster ID is from an nsqlookupd that does not support
+	// policies, and needs no warning.
 	registryIsBehind := consistent && p.Cluster != "" && compareChanges(p, current) < 0
+	// If this connection has already delivered the same offer with a quorum, the warning was considered then.
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
 	if !registryIsBehind || repeated {
 		return
 	}
-	// Another member of the same cluster may have delivered a later change while this offer was in transit.
+	// The registry is not behind if the policies in use come from the same cluster and a link has offered them. Another
+	// member has then delivered a later change while this offer was in transit.
 	overtaken := p.Cluster == current.Cluster && f.offeredByAny(current)
 	if !overtaken {
 		f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
@@ -119,23 +124,23 @@ func (f *policyFeed) choose() *wire.Policies {
 	return chosen
 }
 
-// choosePolicies returns current or one of the offered policies. It has one offer for each
-// nsqlookupd. The rules are:
+// choosePolicies returns the policies that the nsqd must follow: either current, which it follows now, or one of the
+// offers. offers has one element for each nsqlookupd. The rules are:
 //
 //   - A registry that has never had a policy is ignored.
-//   - The most recent change wins, in whichever cluster it was made. This order is the same on all
-//     nsqds and does not depend on which nsqlookupds are reachable.
-//   - If all nsqlookupds have answered and none belongs to the cluster of current, the nsqd has moved.
-//     It then follows a cluster that has a quorum, even if that cluster's last change is older.
-//   - After a forced recovery, two clusters have the same change. The one with a quorum wins.
+//   - The policies with the most recent change win, in whichever cluster that change was made. This order is the
+//     same on all nsqds and does not depend on which nsqlookupds are reachable.
+//   - If all nsqlookupds have answered and none belongs to the cluster of current, the nsqd has moved to another
+//     cluster. It then follows a cluster that has a quorum, even if that cluster's last change is older.
+//   - After a forced recovery, two clusters have the same last change. The one with a quorum wins.
 func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
-	// An nsqlookupd that has not answered may belong to the cluster of current. A registry without policies
-	// also counts here, so such offers are removed only afterwards.
+	// An nsqlookupd that has not answered may belong to the cluster of current, so it rules out a move. An offer with
+	// revision 0 still shows its cluster, so the offers without policies are removed only after this test.
 	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
 	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
 
-	// Find the most recent change. An nsqd that has moved begins with a confirmed offer instead of current,
-	// so that the policies of its previous cluster cannot win.
+	// Find the most recent change. If the nsqd has moved and some cluster has a quorum, the search begins with that
+	// cluster's offer instead of current. The policies of the previous cluster then cannot win.
 	chosen := current
 	if i := slices.IndexFunc(offers, func(o offer) bool { return o.confirmed }); moved && i >= 0 {
 		chosen = offers[i].policies
@@ -146,8 +151,9 @@ func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 		}
 	}
 
-	// Break a tie between clusters last, so that the same offers never cause a second switch. The chosen
-	// cluster gives way only if it has no quorum, and another cluster with the same change has one.
+	// tied has the offers that have a quorum and the same last change as chosen. One of them replaces chosen only if
+	// chosen's own cluster is not among them. This step comes last, so that another call with the same offers does not
+	// change the result again.
 	tied := slices.DeleteFunc(offers, func(o offer) bool { return !o.confirmed || compareChanges(o.policies, chosen) != 0 })
 	chosenHasQuorum := slices.ContainsFunc(tied, func(o offer) bool { return o.policies.Cluster == chosen.Cluster })
 	if len(tied) > 0 && !chosenHasQuorum {

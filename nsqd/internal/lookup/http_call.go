@@ -40,18 +40,19 @@ type Request struct {
 // ErrUnreachable is returned by Call while no nsqlookupd has answered IDENTIFY.
 var ErrUnreachable = errors.New("no nsqlookupd is reachable")
 
-// Call sends the request to one nsqlookupd after another, beginning with the last one that
-// answered, and decodes the JSON response into v. It moves on after a network error, a server
-// error or an unknown path. If an nsqlookupd refuses the request, the error is a *StatusError.
+// Call sends the request to one nsqlookupd after another, beginning with the last one that answered, and decodes the
+// JSON response into v. It tries the next nsqlookupd after a network error, a server error or an unknown path. If an
+// nsqlookupd refuses the request, the error is a *StatusError.
 //
-// With Config.Guarded, Call skips the nsqlookupds with which anyone can register as a replica. If
-// there are no others, the error is an *UntrustedError.
+// With Config.Guarded, Call skips each nsqlookupd whose cluster lets anyone register as an nsqd, because such a client
+// could become a replica and receive this nsqd's messages. If no nsqlookupd remains, the error is an *UntrustedError.
 func (c *Client) Call(ctx context.Context, r Request, v any) error {
 	if c.config.Guarded {
-		c.trust.await(ctx) // a link that has not stated its protection yet may disqualify its cluster
+		// One unprotected member makes its whole cluster untrusted, so wait for the new links to state their protection.
+		c.trust.await(ctx)
 	}
 
-	// Rotate the list, so that a failed nsqlookupd does not delay every call.
+	// Rotate the list to begin at c.answered, so that a failed nsqlookupd does not delay every call.
 	links := slices.Clone(c.list())
 	if i := slices.Index(links, c.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
@@ -75,18 +76,20 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 		err := a.decode(v)
 		status, hasStatus := errors.AsType[*StatusError](err)
 		unknownPath := hasStatus && status.UnknownPath()
-		// A refusal is the registry's verdict on the request, so it is as final as a success.
+		// A status below 500 is the registry's verdict on the request, so it is as final as a success. An unknown path
+		// is not, because another nsqlookupd may run a version that has the route.
 		refused := hasStatus && status.Status < http.StatusInternalServerError && !unknownPath
 		if err == nil || refused {
 			c.answered.Store(a.link)
 			return err
 		}
 
-		// Let the next call begin behind the failed link, unless another call has already moved on to a usable one.
+		// Make the next call begin at the link after the failed one. That is needed if it would otherwise begin at the
+		// failed link, or at a link that is not usable. Any other value may come from a concurrent call, and stays.
 		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) {
 			c.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
 		}
-		// An unknown path only shows that this nsqlookupd lacks the route, so it hides no other error.
+		// The latest error becomes the result. An unknown path says the least, so it replaces only ErrUnreachable.
 		if !unknownPath || errors.Is(result, ErrUnreachable) {
 			result = err
 		}

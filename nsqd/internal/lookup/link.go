@@ -179,15 +179,16 @@ func (l *link) committed() bool {
 	return l.live && !l.pending
 }
 
-// run connects to the nsqlookupd, and reconnects with backoff until the link is removed or detached. The link
-// has at most one such connection at a time. Its context ends when run returns, which also ends subscribe.
+// run keeps one TCP connection to the nsqlookupd, and reconnects with backoff. It returns when the link is removed, or
+// when a fallback link is detached because it is no longer needed. It then cancels the link's context, which also stops
+// the link's subscription to the settings.
 func (l *link) run() {
 	defer l.cancel()
 	backoff := minBackoff
 	for {
 		begun := time.Now()
 		level := hclog.Debug
-		if backoff == minBackoff { // an outage logs only its first attempt
+		if backoff == minBackoff { // only the first attempt of an outage is logged at info level
 			level = hclog.Info
 		}
 		l.log.Log(level, "LOOKUP connecting to "+l.addr)
@@ -196,8 +197,9 @@ func (l *link) run() {
 		l.client.fallback.disconnected(l)
 		l.client.topics.disconnected(l.source)
 		if l.httpAddress() == "" {
-			// subscribe needs the HTTP address from a response to IDENTIFY. Without that address, this failure
-			// must end the waits of the topics and of trust for this nsqlookupd.
+			// New topics wait for this nsqlookupd's answers, and the trust in other links waits for it to state
+			// its protection. A failed HTTP request normally ends both waits. No response to IDENTIFY has supplied
+			// an HTTP address, however, so there is no such request, and the waits must end here.
 			l.client.topics.failed(l.source)
 			l.standing.decide()
 		}
@@ -205,12 +207,12 @@ func (l *link) run() {
 		if l.ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, errReconnect) { // this nsqd has closed the connection on purpose
+		if errors.Is(err, errReconnect) { // this nsqd has closed the connection in order to replace it at once
 			continue
 		}
 
-		// A connection that has lasted ends the previous outage, so its failure is logged as a new one. An
-		// attempt to connect that merely took long to fail is no such recovery.
+		// After a long connection or attempt, the backoff starts again. If there was a connection, this failure also
+		// begins a new outage, and clearing lastLoggedStep keeps logFailure from treating it as a repetition.
 		if time.Since(begun) >= steadyTime {
 			backoff = minBackoff
 			failure, ok := errors.AsType[*stepError](err)
@@ -219,21 +221,23 @@ func (l *link) run() {
 				l.lastLoggedStep = ""
 			}
 		}
-		// A prompt retry would be refused again, and an nsqlookupd logs each denial.
+		// The nsqlookupd has denied access, or a fallback link has reached another server than its member. A prompt
+		// retry would be refused again, and an nsqlookupd logs each denial.
 		if denied(err) || errors.Is(err, errOtherMember) {
 			backoff = deniedBackoff
+			// Such an nsqlookupd does not list this nsqd any longer, so its earlier responses must not count.
 			l.mu.Lock()
-			l.lastResponse = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
+			l.lastResponse = time.Time{}
 			l.mu.Unlock()
 		}
 		l.logFailure(err)
-		l.client.hurry(l)
+		l.client.hurry(l) // if this was the nsqd's last connection, the other links skip their backoff
 
 		// The jitter keeps the nsqds from reconnecting all at once.
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		case <-l.hurry: // the nsqd has lost its last connection, or has a new certificate
-		case <-l.detached(): // a fallback link without a connection cannot send DETACH
+		case <-l.detached(): // the fallback has ended, and there is no connection on which to announce that
 			return
 		case <-l.ctx.Done():
 			return

@@ -215,9 +215,12 @@ func (r *reconciler) override(name string) {
 	r.overridden[name] = r.overrides
 }
 
-// pruneUnlisted bounds the record of local deletions. A forgotten deletion would let the channel return, so
-// it forgets only the channels that no nsqlookupd lists, according to an answer from each of the addresses since
-// the deletion. It keeps the newest keptDeletions of those too.
+// pruneUnlisted bounds r.deleted, the record of the channels that were deleted on this nsqd. addresses are those of all
+// current nsqlookupds.
+//
+// If a deletion is forgotten while a registry lists the channel, the topic creates the channel again. A deletion may
+// therefore be forgotten only if every nsqlookupd has answered since, and none of them lists the channel. Even among
+// those deletions, the newest keptDeletions stay.
 func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 	if len(r.deleted) <= keptDeletions {
 		r.latest = nil // there is nothing to prune, so the answers need no memory
@@ -235,8 +238,10 @@ func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 		}
 	}
 	maps.DeleteFunc(r.latest, func(address string, _ listed) bool { return !slices.Contains(addresses, address) })
+	// An nsqlookupd that has not answered may list any channel. Without any nsqlookupd, no answer shows that a channel
+	// is unlisted.
 	if len(addresses) == 0 || len(r.latest) < len(addresses) {
-		return // an nsqlookupd that has not answered may list any channel
+		return
 	}
 
 	stillListed := make(map[string]bool)
@@ -247,6 +252,7 @@ func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
 			stillListed[c.Name] = true
 		}
 	}
+	// The callback selects the deletions that must stay: those of a listed channel, and those newer than an answer.
 	r.prune(keptDeletions, func(name string) bool { return stillListed[name] || r.deleted[name] > covered })
 }
 
@@ -367,36 +373,43 @@ func (r *reconciler) apply(a answer, u *Update) {
 	}
 }
 
-// addChannels decides which of the channels that a lists the topic must create, and adds them to r.missing.
-// known is the state of the answer's cluster, and is not nil. lagging reports that the topic already has a
-// newer answer from that cluster.
+// addChannels examines the channels in the answer a, and adds those that the topic must create to r.missing. known is
+// the state of the answer's cluster, and is not nil. lagging reports that the topic already has a newer answer from
+// that cluster.
 func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u *Update) {
 	// Upstream nsqd creates the channels in the answer to a new topic's first query. They are therefore
 	// ordinary channels in every ChannelMode. All later channels are copies.
 	firstQuery := a.initial && r.phase == phaseNew
-	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
+	// The nsqd registers an ordinary channel, which would undo a deletion that a lagging member does not know of yet. A
+	// lagging answer therefore creates only copies.
 	ordinary := firstQuery && !lagging
 
 	for _, c := range a.Topic.Channels {
+		// The newer answer has replaced a lagging member's committed channels. Its pending channels still count,
+		// because the other members may not know them.
 		outdated := lagging && !c.Pending
-		excludedByMode := !firstQuery && !r.mode.copies(c, r.phase)
+		excludedByMode := !firstQuery && !r.mode.copies(c, r.phase) // --follow-channels forbids this copy
 		if r.local[c.Name] || outdated || excludedByMode {
 			continue
 		}
 
-		deleted := r.deleted[c.Name] > 0
-		// An operator has declared the channel at an index that is known to follow the deletion.
+		deleted := r.deleted[c.Name] > 0 // on this nsqd
+		// Fence is a log index that is known to follow the topic's last local deletion, or 0 if none is known yet. A
+		// declaration after that index shows that an operator wants the channel back.
 		declaredAgain := known.Fence != 0 && c.Declared > known.Fence
+		// The first three cases are independent reasons not to create the channel. The adopting case precedes the
+		// abandoned one, so that it records every channel that the topic lacks.
 		switch {
 		case deleted && !declaredAgain:
-			// The registry keeps a name after its deletion on this nsqd, so the listing alone does not restore it.
+			// The registry keeps a name after its deletion on this nsqd, so being listed does not restore it.
 		case r.phase == phaseAdopting && !deleted:
-			// The topic has no record of its earlier deletions, so a channel that it lacks counts as deleted.
+			// The topic has no record of its earlier deletions, so a channel that it lacks is recorded as deleted.
+			// A channel that is already recorded gets here only if it was declared again, and is not skipped.
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)
 		case c.Abandoned && !ordinary:
-			// The channel was deleted elsewhere, so a copy would only collect messages. A new topic still
-			// starts with the channel, as in upstream NSQ.
+			// The channel was deleted elsewhere, so a copy would only collect messages. An ordinary channel is
+			// created nevertheless, because upstream nsqd would start a new topic with it.
 		default:
 			r.want(c, ordinary)
 		}

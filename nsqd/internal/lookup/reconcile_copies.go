@@ -57,9 +57,13 @@ func (l listing) deletedBy(a answer) bool {
 	return l.Cluster == a.Cluster && l.Index > 0 && a.Index > l.Index
 }
 
-// reviewCopies updates the listings of the copies from the answers, and returns the existing copies
-// that no nsqlookupd lists any longer. addresses are those of all current nsqlookupds. One that does
-// not respond keeps its listing. An abandoned channel counts as not listed, unless that is provisional.
+// reviewCopies updates the listings of the copies from the answers, and returns the existing copies that no nsqlookupd
+// lists any longer. addresses are those of all current nsqlookupds. An nsqlookupd that does not respond keeps its
+// listing. An abandoned channel counts as not listed, unless the abandonment is provisional.
+//
+// An answer that omits a copy is final if the omission cannot be due to lag or to a restart of the nsqlookupd. Only a
+// final answer removes listings. If a removal depends on an answer that is not final, the nsqlookupd is recorded in
+// r.doubted, so that it is asked again.
 func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove []string) {
 	if len(r.copies) == 0 {
 		r.doubted = nil // no removal is left to decide
@@ -77,7 +81,7 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 			}
 		}
 
-		delete(r.doubted, a.address) // the cases below renew the doubt if this answer does not settle it
+		delete(r.doubted, a.address) // doubt and noteOmitted add the address again if necessary
 		for name := range r.copies {
 			c, listed := channels[name]
 			// A lagging member's committed channels may have been deleted since. Its pending ones are its own
@@ -85,19 +89,21 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 			currentlyListed := listed && (c.Pending || !lagging)
 			switch {
 			case c.Provisional:
-				// The abandonment may still be cancelled, so the copy stays. It may also become final at the
-				// same index, so the listing keeps its earlier index, which deletedBy needs as proof.
+				// The abandonment may still be cancelled, so the copy stays. This case precedes the next, so that
+				// the listing keeps its earlier index. The abandonment can become permanent without a new index,
+				// and only an answer with a higher index than the listing's proves a deletion.
 			case currentlyListed:
 				r.noteListed(name, a, c.Pending)
 			case lagging: // the member may not know the channel yet
 				r.doubt(a.address)
-			case r.noteOmitted(name, a, addresses):
+			case r.noteOmitted(name, a, addresses): // true if the answer is final
 				omitted[name] = true
 			}
 		}
 	}
 
-	// The decision follows all answers, because a later one may still list the channel.
+	// The removals are decided after all answers, because any of them may have added a listing. A copy that still has a
+	// listing stays.
 	for name := range omitted {
 		if len(r.copies[name]) > 0 {
 			continue
@@ -134,20 +140,24 @@ func (r *reconciler) noteListed(name string, a answer, pending bool) {
 	r.unsaved = r.unsaved || !unchanged
 }
 
-// noteOmitted records that a, which does not lag, omits the copy. It reports whether that answer is final,
-// which means that the omission is not just due to a restart of the nsqlookupd. Only a final answer removes
-// listings. addresses are those of all current nsqlookupds.
+// noteOmitted records that the answer a omits the copy with the given name. a must not be lagging. addresses are those
+// of all current nsqlookupds.
+//
+// It reports whether a is final, which means that the omission is not just due to a restart in which the nsqlookupd
+// lost the name. Only a final answer removes listings.
 func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (final bool) {
 	before := r.copies[name]
 	configured := func(l listing) bool { return slices.Contains(addresses, l.Address) }
 
-	// An answer is final if it proves a deletion, or if the other nsqds have had settleTime to register a
-	// lost name again.
+	// An answer is final in two cases. A settled answer is current, and its nsqlookupd has been connected for
+	// settleTime, in which the other nsqds would have registered a lost name again. Alternatively, the answer proves a
+	// deletion: the same registry has listed the channel before, and has not lost its data since.
 	settled := a.settled && a.current()
 	final = settled || slices.ContainsFunc(before, func(l listing) bool { return l.deletedBy(a) })
 	if final {
-		// A proven deletion holds for the whole cluster, but a settled answer speaks only for its sender. An
-		// nsqlookupd that is no longer configured will never withdraw its listing.
+		// Three kinds of listings are removed. A proven deletion removes the listings that preceded it, from any member
+		// of the cluster. A settled answer removes only its sender's listing. The listing of an nsqlookupd that is no
+		// longer configured is removed too, because no answer will ever withdraw it.
 		r.copies[name] = slices.DeleteFunc(slices.Clone(before), func(l listing) bool {
 			withdrawn := settled && l.Address == a.address
 			return l.deletedBy(a) || withdrawn || !configured(l)
@@ -155,8 +165,9 @@ func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (fin
 		r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
 	}
 
-	// A stream sends nothing more about an unchanged topic, so the nsqlookupd must be asked again if the
-	// removal depends on a final answer from it.
+	// A stream sends nothing more about an unchanged topic. doubt therefore schedules another question if the removal
+	// depends on a later answer from this nsqlookupd. That is the case if its own listing remains. It is also the case
+	// if no configured nsqlookupd lists the copy, so that only a final answer is missing.
 	left := r.copies[name]
 	ownListingRemains := slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address })
 	unlistedButNotFinal := !final && !slices.ContainsFunc(left, configured)

@@ -89,18 +89,24 @@ func (r *reconciler) followPauses(a answer, last *clusterState, u *Update) *clus
 	return c
 }
 
-// ignorePauses returns the sorted values of clusterState.Paused and clusterState.Ignored after the untrusted
-// answer a. last is the cluster's previous state, or nil. The accepted pauses stay, so that the first trusted
-// answer is compared with the last trusted one. The ignored names accumulate until that answer, so that a pause
-// that was withdrawn and set again in the meantime still counts as a change.
+// ignorePauses handles the pauses of the untrusted answer a, which must not be applied. last is the previous state of
+// the answer's cluster, or nil. Both results are sorted names, in which "" is the topic.
+//
+// accepted is the next clusterState.Paused. It keeps the pauses of the last trusted answer, so that the next trusted
+// answer is compared with that one.
+//
+// ignored is the next clusterState.Ignored. It has the names whose pause has changed since the last trusted answer. A
+// name stays in it even if its pause changes back, so that a pause that was withdrawn and set again is applied once the
+// cluster is trusted.
 func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 	for name, paused := range pausesOf(a.Topic) {
-		had := last.hasPause(name)
+		had := last.hasPause(name) // in the last trusted answer
 		if had {
 			accepted = append(accepted, name)
 		}
 		newPause := paused && !had
-		// Polled nsqlookupds share one clusterState, so a missing pause may be another registry's.
+		// An empty cluster ID means a polled nsqlookupd. All of those share one clusterState, so the earlier pause may
+		// have come from another registry, and its absence here is no unpause.
 		newUnpause := !paused && had && a.Cluster != ""
 		if last.hasIgnored(name) || newPause || newUnpause {
 			ignored = append(ignored, name)
@@ -123,13 +129,15 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 	return slices.DeleteFunc(slices.Clone(last.Ignored), func(name string) bool { return r.overridden[name] == 0 })
 }
 
-// applyPauses adds to u the pauses and unpauses that the trusted answer a has made since last, the previous
-// answer of its cluster. last is nil if there is none. Because only changes count, a local pause or unpause
-// stays in effect. The result is the sorted names with which the next answer is compared; "" is the topic.
+// applyPauses adds to u the pauses and unpauses that the trusted answer a has made since last, the previous answer of
+// its cluster. last is nil if there is none. Because only changes count, a local pause or unpause stays in effect. The
+// result is the sorted names that count as paused, with which the next answer is compared. The name "" is the topic.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
 	for name, paused := range pausesOf(a.Topic) {
-		// The answer may be older than a local pause or unpause, so it must not count as a change.
-		// The previous value is kept, so that a later answer still reveals a real change.
+		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request and must
+		// not undo it. The previous value then replaces the answer's, so that a later answer still reveals a real
+		// change. Without last, there is no previous value. Polled answers, which have no cluster ID, need no
+		// replacement, because they are never compared with last.
 		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
 		if overridden {
 			paused = last.hasPause(name)
@@ -138,23 +146,28 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 			all = append(all, name)
 		}
 
+		// The first matching case decides. The first two need no comparison with an earlier answer, so they also apply
+		// to polled answers. The second also applies to an adopting topic.
 		changed := false
 		switch {
 		case r.phase == phaseNew:
 			// A new topic starts with all of the registry's pauses.
 			changed = paused
 		case paused && !overridden && last.hasIgnored(name):
-			// The pause was made while the cluster was not trusted, and has not been applied yet.
+			// The pause was made while the cluster was not trusted, and has not been applied yet. An ignored unpause
+			// needs no such case: last still has the pause, so the comparison below finds the change.
 			changed = true
 		case a.Cluster == "":
 			// Polled answers have no order, so a difference between two of them is no evidence of a change.
 		case r.phase == phaseAdopting:
-			// The topic has no record of earlier answers, and may have been unpaused here after this pause.
+			// The topic has no record of earlier answers. The registry's pause may be an old one that a local request
+			// has undone since, so it is only recorded.
 		case last != nil:
 			changed = paused != last.hasPause(name)
 		default:
-			// This is the first answer of a cluster, which may have replaced one that lost its data. It must
-			// unpause nothing. A pause that a known cluster has too is not new, and may have been undone here.
+			// This is the first answer of a cluster, which may be an empty replacement for a cluster that lost its
+			// data. The answer must therefore unpause nothing. A pause that another known cluster has too is not
+			// new, and a local request may have undone it, so only the other pauses are applied.
 			changed = paused && !slices.ContainsFunc(r.clusters, func(c clusterState) bool { return c.hasPause(name) })
 		}
 

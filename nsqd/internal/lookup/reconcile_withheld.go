@@ -95,9 +95,11 @@ func (r *reconciler) noteInUse(a answer) {
 	r.unsaved = r.unsaved || !slices.Equal(before, r.localInUse())
 }
 
-// reviewWithheld applies a, which does not lag, to the withheld channels. It releases a channel for
-// registration if that cannot undo a deletion, and otherwise updates the reason for withholding it. unaware
-// reports that the answer's registry cannot know of a deletion, because it is polled or may have lost its data.
+// reviewWithheld applies the answer a to the withheld channels. a must not be lagging. A channel is released for
+// registration if its registration cannot undo a deletion. Otherwise, the reason for withholding it is updated.
+//
+// unaware reports that a missing name in a is no evidence of a deletion, because the nsqlookupd is polled or its
+// registry may have lost its data.
 func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 	if len(r.withheld) == 0 {
 		return
@@ -109,11 +111,11 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 
 	for name, before := range r.withheld {
 		switch c, listed := channels[name]; {
-		case c.Abandoned:
+		case c.Abandoned: // comes first, because an abandoned channel is listed too, but must not be released
 			r.withheld[name] = listedAsAbandoned
 		case listed && a.current(): // the registry confirms that the channel was not deleted
 			r.release(name)
-		case listed: // a partitioned member may still list a deleted channel
+		case listed: // the answer is not current, and a partitioned member may still list a deleted channel
 			r.withheld[name] = awaitsConfirmation
 		case unaware: // the registry may have lost the name, and only a registration restores it
 			r.release(name)
@@ -121,7 +123,8 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 			r.withheld[name] = notListed
 		}
 
-		// The nsqd logs the channels in u.Withheld, so only the first verdict is added, and not each repetition.
+		// The nsqd logs the channels in u.Withheld. A channel is added only when it changes from unconfirmed to
+		// deleted, so that later answers do not repeat the message. after is 0 if the channel was released.
 		after := r.withheld[name]
 		deletedElsewhere := after == listedAsAbandoned || after == notListed
 		if before == awaitsConfirmation && deletedElsewhere {

@@ -24,27 +24,29 @@ type refusal struct {
 	err       error
 }
 
-// CheckRenewal asks the nsqlookupds whether this nsqd may register with a renewed certificate. before has the
-// previous certificate, and after has the renewed one. It returns an error if the renewal loses an nsqlookupd
-// and gains none: one of them denies only the renewed certificate, and none accepts only the renewed one.
-// An nsqlookupd that does not respond within callTimeout is ignored.
+// CheckRenewal asks the nsqlookupds whether this nsqd may register with a renewed certificate. before has the previous
+// certificate, and after has the renewed one. An nsqlookupd that does not respond within callTimeout is ignored.
+//
+// It returns an error if the renewal loses an nsqlookupd and gains none. An nsqlookupd is lost if it denies the renewed
+// certificate but not the previous one. It is gained if it accepts the renewed certificate and denies the previous one.
 func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
 	if c.config.TLS == nil { // the nsqd presents no certificate to its nsqlookupds
 		return nil
 	}
 
-	// A probe is an HTTP request to a route that only nsqraft's nsqlookupd has.
+	// A certificate is tested with an HTTP request to a route that only nsqraft's nsqlookupd has. Upstream nsqlookupds
+	// and those without a known HTTP address are therefore omitted.
 	links := slices.DeleteFunc(c.list(), func(l *link) bool { return !l.isNsqraft() || l.httpAddress() == "" })
-	committed := 0
+	committed := 0 // the number of links whose nsqlookupd has committed this nsqd's registration
 	for _, l := range links {
 		if l.committed() {
 			committed++
 		}
 	}
 
-	// A failed reload is repeated every second, and the nsqlookupds log each denial, so a recent refusal of the
-	// same certificate is reused. A different number of committed links suggests that the nsqlookupds' roles
-	// have changed, and that they must be asked again.
+	// The nsqd repeats a failed reload of its certificate every second, and the nsqlookupds log each denial. A recent
+	// refusal of the same certificate is therefore reused. It is not reused if the number of committed links has
+	// changed, because that suggests that the nsqlookupds now grant access to other certificates.
 	last := c.secured.refusal.Load()
 	recent := last != nil && time.Since(last.at) < deniedBackoff
 	if recent && last.committed == committed && tlsconfig.SameCertificate(last.config, after.Client) {

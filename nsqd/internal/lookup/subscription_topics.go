@@ -303,9 +303,9 @@ func (t *topics) reconfirm(src *source) {
 	}
 }
 
-// received stores an event from src as the newest answer of src about its topic, and schedules that topic for
-// run, which applies the answer. q is the question that the event answers, or zero for a pushed change. With
-// untrusted, the event's pauses are ignored.
+// received stores the event e as the newest answer of src about its topic, and schedules the topic, so that topics.run
+// applies the answer. q is the question that e answers, or zero for a pushed change. If untrusted is set, the pauses in
+// e will be ignored.
 func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, untrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -320,8 +320,9 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		return
 	}
 
-	// Until src has answered a question of s, its events may be meant for a deleted topic of the same name.
-	// A starting member is exempt, because it is never recorded in s.heard.
+	// A topic can be deleted and created again, and then has a new Subscription. Until src has answered a question of
+	// s, which s.heard records, its other events may be meant for the deleted topic and are dropped. The events of a
+	// starting member are kept, because its answers never set s.heard, and all its pushed changes would be lost.
 	answersQuestion := s == q.sub
 	if !answersQuestion && !s.heard[src] && !src.starting {
 		return
@@ -353,10 +354,14 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 
 	delete(s.stored, src)
 	s.heard[src] = true
-	if answersQuestion { // the event is newer than the local pauses that preceded the question
+	// q.mark identifies the local deletions and pauses that preceded the question.
+	if answersQuestion {
+		// The answer is newer than those local pauses, so they no longer override the registry's.
 		s.reconciler.answered(q.mark)
 	}
-	if e.Consistent { // its index can be a fence, or reveal that the cluster was rolled back
+	if e.Consistent {
+		// The index of a consistent answer follows those local deletions. The reconciler stores it, to recognize a
+		// channel that is declared again later. The index can also reveal that the cluster was rolled back.
 		s.reconciler.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
@@ -455,17 +460,21 @@ func (t *topics) useStored(s *Subscription) {
 	s.answers = stored
 }
 
-// waitLimit returns how long s waits for its first answers, counted from s.since and given the answers that it
-// has. Each source justifies a wait according to the chance that it adds a channel, and the longest wait
-// applies. querying reports that an attempt is in progress whose answer would give ordinary channels, so that
-// AwaitFirstQuery must keep waiting too. mu is held.
+// waitLimit returns how long s may wait for its first answers, counted from s.since. Each source justifies a wait
+// according to the chance that its answer adds a channel, and the longest wait applies. mu is held.
+//
+// querying reports that the topic's first query to some source is still in progress. The request that created the topic
+// then keeps waiting too. It does not wait for the retries of a query that has failed.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
-	// A new topic without any answer also waits for the retries of failed queries. A retry can only add copies,
-	// so it is useless with CopyNone. An ephemeral topic would drop the messages that exceed its memory.
+	// A new topic without any answer also waits up to minHold for the retries of failed queries. That needs an
+	// nsqlookupd to be configured. It is useless with CopyNone, because the channels that a retry finds would be
+	// copies. An ephemeral topic does not wait, because it would drop the messages that exceed its memory queue.
 	unanswered := len(s.answers) == 0 && s.reconciler.phase == phaseNew
 	retryCanHelp := t.configured && t.mode != CopyNone
 	if unanswered && retryCanHelp && !wire.Ephemeral(s.name) {
-		limit = minHold - t.outageAt(s.since) // in a long outage, new topics no longer wait
+		// The time for which all sources had already been failing is subtracted, so that new topics do not wait at
+		// all in a long outage.
+		limit = minHold - t.outageAt(s.since)
 	}
 
 	for _, src := range t.sources {
@@ -477,17 +486,22 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 				clusterConfirmed = clusterConfirmed || a.Consistent
 			}
 		}
-		_, stored := s.stored[src] // does not shorten minHold: the starting member may soon know more
+		// The answer of a starting member ends the wait for that source. It does not end the wait for retries above,
+		// because the member may know more channels once it is ready.
+		_, stored := s.stored[src]
 		answered := s.heard[src] || stored
+		// src is failing, but has not failed again since this topic was created.
 		failedBeforeTopic := src.failing && s.number > src.missed
 
 		switch {
 		case unanswered && failedBeforeTopic:
-			// The nsqlookupd may have recovered, and add has started a retry.
+			// The nsqlookupd may have recovered, and the creation of the topic has started another attempt. This is
+			// an exception to the next case, which waits for no failing source.
 			limit = max(limit, shortHold)
 			querying = true
 		case answered || src.failing || clusterConfirmed:
-			// No answer is expected, or it would only repeat the cluster's committed state.
+			// There is nothing to wait for: src has answered, cannot answer, or would only repeat the consistent
+			// answer of another member.
 		case clusterAnswered || !src.identified || s.reconciler.phase == phaseFollowing:
 			// The answer is unlikely to add a channel: another member has answered, the nsqlookupd has never
 			// responded, or the topic was loaded from disk with the channels of its earlier answers.
