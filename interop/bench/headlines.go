@@ -99,7 +99,7 @@ func longestOutage(rows []row) string {
 		}
 		pause, delay = max(pause, r.PublishPause), max(delay, r.DeliveryDelay)
 	}
-	return fmt.Sprintf("Publishers pause for up to %.1f s; messages arrive within %.1f s", pause, delay)
+	return fmt.Sprintf("The longest publish pause was %.1f s, and the longest delivery delay %.1f s", pause, delay)
 }
 
 // throughputInMemory summarizes a workload's throughput with nsqd's default flags.

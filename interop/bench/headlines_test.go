@@ -58,7 +58,7 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 			want: "Registrations resume after 1.00 s (median). 0 commands and 1 of 160 lookups failed.",
 		},
 		{headline: "kill", rows: []row{{Group: "kill", Verdict: notMeasured}}, want: old},
-		{headline: "outage", rows: hostFailures, want: "Publishers pause for up to 4.0 s; messages arrive within 14.0 s"},
+		{headline: "outage", rows: hostFailures, want: "The longest publish pause was 4.0 s, and the longest delivery delay 14.0 s"},
 		{headline: "outage", rows: []row{hostFailures[0], {Group: "outage/hosts", Verdict: notMeasured}}, want: old},
 		{headline: "unknown", rows: hostFailures, want: old},
 	} {
