@@ -127,6 +127,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 	if o.InactiveProducerTimeout <= 0 {
 		return errors.New("--inactive-producer-timeout must be greater than 0")
 	}
+	// Fit replaces a value that is out of range, and adds a warning.
 	typed.Fit(w, "inactive-producer-timeout", &o.InactiveProducerTimeout, 1, typed.Forever, 1)
 	typed.Fit(w, "tombstone-lifetime", &o.TombstoneLifetime, 0, typed.Forever, 0)
 	if o.MaxConnections < 1 {
@@ -143,8 +144,9 @@ func (o *Options) validate(w *typed.Warnings) error {
 		return err
 	}
 
-	// Upstream nsqlookupd starts with any broadcast address, so an unreachable one is only a warning. It is an error
-	// if the Raft address would be derived from it, because the other members could not connect.
+	// Upstream nsqlookupd starts with any broadcast address, so an address that other hosts cannot reach is only a
+	// warning. The exception is a cluster member that gets its Raft address neither from --raft-advertise nor from
+	// --initial-cluster. That member would advertise the broadcast address, and the other members could not connect.
 	unreachable := o.normalizeBroadcastAddress()
 	clustered := o.member().Clustered()
 	derivesRaftAddress := clustered && o.RaftAdvertise == "" && len(o.InitialCluster) == 0
@@ -155,7 +157,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 		return err
 	}
 
-	// This follows validateMember, which determines RaftAdvertise.
+	// The warning follows validateMember, because that call determines RaftAdvertise.
 	switch {
 	case unreachable == nil:
 	case clustered: // nsqds and nsqctl find the other members by this address
@@ -183,10 +185,12 @@ func (o *Options) validateMember() error {
 	if err := replica.LogStore(o.RaftLogStore).Validate(); err != nil {
 		return err
 	}
-	if o.defaultNodeID { // the member keeps its stored ID if the host name changes
+	if o.defaultNodeID {
+		// Without --node-id, NodeID is the host name. A member must keep its stored ID if the host name changes.
 		o.NodeID = replica.DefaultNodeID(o.DataPath, o.NodeID, o.InitialCluster)
 	}
 
+	// m is a copy of the cluster options.
 	m := o.member()
 	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") { // a standalone member has no Raft port
 		return errors.New("--raft-tls-* and --raft-advertise apply only to cluster members and require --data-path")

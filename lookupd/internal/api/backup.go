@@ -162,21 +162,25 @@ func planRestore(current, backup *fsm.View, otherCluster bool, commandSet uint32
 	return plan
 }
 
-// restoreNames adds the durable topics and channels of backup that current lacks, and their pauses. It omits
-// ephemeral names, which exist only while an nsqd registers them.
+// restoreNames adds the durable topics and channels of backup that current, the registry, lacks. It also adds their
+// pauses. It omits ephemeral names, which exist only while an nsqd registers them. otherCluster is true if the backup
+// is from another cluster. commandSet is the newest command set that all members support.
 //
-// A pause is not restored if an operator may have ended it after the backup. That is possible only in the backup's
-// own cluster: for a name that still exists, and for a deleted name with a later unpause in the audit log. In
-// another cluster, a name may exist merely because an nsqd has registered it, and it gets its pause.
+// A pause is not restored if an operator may have ended that pause after the backup. This can happen only in the
+// backup's own cluster, in two cases: the name still exists, or the name was deleted and the audit log has a later
+// unpause. In another cluster, a name may exist merely because an nsqd has registered it, so the pause is restored.
 func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
-	unpaused := unpausedSince(current, backup)
+	unpaused := unpausedSince(current, backup) // the names that the audit log shows as unpaused after the backup
 	for _, name := range backup.TopicNames() {
 		if wire.Ephemeral(name) {
 			continue
 		}
 
+		// Both lists have the paused channels of the topic. An empty channel name stands for the topic itself.
 		pausedInBackup, pausedNow := backup.Paused(name), current.Paused(name)
-		// An empty channel stands for the topic. exists is true if current has the name.
+
+		// restorePause restores the pause of one name, if only the backup has that pause. exists is true if current
+		// has the name.
 		restorePause := func(channel string, exists bool) {
 			if !slices.Contains(pausedInBackup, channel) || slices.Contains(pausedNow, channel) {
 				return
@@ -184,6 +188,7 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			m := fsm.SetPaused(name, channel, true)
 			queue := strings.TrimSuffix(name+"/"+channel, "/")
 			mayHaveBeenUnpaused := !otherCluster && (exists || unpaused[queue])
+			// A pause is also skipped if an older member could not apply its mutation.
 			if fsm.CommandSetOf(m) > commandSet || mayHaveBeenUnpaused {
 				plan.Skipped.Pauses++
 				return

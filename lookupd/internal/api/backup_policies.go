@@ -9,9 +9,12 @@ import (
 	"nsqraft/lookupd/internal/policies"
 )
 
-// restorePolicies adds the policies of backup whose selectors current lacks. It restores all or none, in one
-// mutation, because a pattern without its exemptions could discard messages. A policy that current has with other
-// settings is reported, and not changed.
+// restorePolicies adds the policies of backup whose selectors current, the registry, lacks. otherCluster is true if
+// the backup is from another cluster. commandSet is the newest command set that all members support.
+//
+// It restores all missing policies or none, in one mutation. A policy for a pattern could otherwise discard the
+// messages of a queue that a more specific policy exempts. A policy that current has with other settings is reported,
+// and not changed.
 func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
 	existing := policies.Of(current)
 	var missing []policy.Policy
@@ -27,17 +30,19 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster
 		return
 	}
 
-	// If the backup's own cluster still has policies, and they are no older than the backup's, an operator has deleted
-	// the missing ones.
+	// An operator has deleted the missing policies on purpose if this is the backup's own cluster, and its last
+	// policy change is no older than the backup's. A cluster without any policy counts as one that has lost them all,
+	// and gets them back.
 	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
-	unsupported := commandSet < policies.CommandSet(missing...)
+	unsupported := commandSet < policies.CommandSet(missing...) // an older member could not apply them
 	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.
 	_, invalid := policy.NewSet(slices.Concat(existing, missing))
 	if invalid != nil || deleted || unsupported {
 		plan.Skipped.Policies = len(missing)
 		return
 	}
-	update := &fsmpb.UpdatePolicies{Before: current.PolicyRevision()} // it applies only to the validated revision
+	// Before makes the update fail if the policies change after this validation.
+	update := &fsmpb.UpdatePolicies{Before: current.PolicyRevision()}
 	for _, p := range missing {
 		plan.Policies = append(plan.Policies, p.Selector.String())
 		update.Set = append(update.Set, policies.Stored(p))

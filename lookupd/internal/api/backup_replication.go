@@ -26,25 +26,32 @@ func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View, commandSe
 	}
 }
 
-// restoreIncidents adds the absences and losses of backup, unless current has its own information about the nsqd.
+// restoreIncidents adds the absences and losses of backup, unless current, the registry, has its own information
+// about the nsqd. otherCluster is true if the backup is from another cluster. commandSet is the newest command set
+// that all members support.
 func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
-	roster := presence.RosterOf(current)
-	// A cluster that has continued from the state in its own backup lacks only the incidents that have ended.
+	roster := presence.RosterOf(current) // the registered nsqds
+	// The backup's own cluster has had all these incidents if its log has reached the backup's index. An incident
+	// that such a cluster lacks has ended, and must not return.
 	continued := !otherCluster && current.Index() >= backup.Index()
 	for _, i := range backup.Incidents() {
 		sameKindAndNSQD := func(other *fsmpb.Incident) bool {
 			if other.Kind != i.Kind {
 				return false
 			}
-			if i.DataId != "" && other.DataId != "" { // a new data directory may have taken over the address
+			// The ID of the data directory decides, because a new directory may have taken over the address. The
+			// address decides only if an ID is unknown.
+			if i.DataId != "" && other.DataId != "" {
 				return other.DataId == i.DataId
 			}
 			return other.Address == i.Address
 		}
+		// The first two cases are not counted as skipped, because the registry lacks nothing in them.
 		switch {
-		case slices.ContainsFunc(current.Incidents(), sameKindAndNSQD): // the backup must not replace that incident
+		case slices.ContainsFunc(current.Incidents(), sameKindAndNSQD): // the registry keeps its own incident
 		case i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address): // the nsqd has returned
 		case commandSet < commandset.Replication, continued:
+			// Either an older member cannot store incidents, or the incident has ended.
 			plan.Skipped.Incidents++
 		default:
 			plan.Incidents++

@@ -121,17 +121,19 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	// As in upstream NSQ, a wildcard that matches no topic is reported as an unknown topic.
+
+	// The wildcard selects all topics. If the registry has none, the request continues below and gets status 404, as
+	// in upstream NSQ.
 	if q.topic == wildcardTopic && len(view.TopicNames()) > 0 {
 		return &httpapi.Response{Value: cluster.Lookup{
 			Channels: nonNil(allChannels(view)), Producers: s.allProducers(view, s.reg.Now()),
 		}, Header: header}, nil
 	}
 
-	topic := view.Topic(q.topic) // nil for an invalid name
+	topic := view.Topic(q.topic) // nil for an unknown or invalid name
 	if topic == nil && !q.consistent && s.lagging() {
-		// The topic may be among the entries that this member lacks, so 404 could be wrong. A consistent read has
-		// already waited for those entries.
+		// This member is far behind the leader. The topic may be in the log entries that the member lacks, so status
+		// 404 could be wrong. A consistent read has already waited for those entries.
 		return nil, errNodeNotReady
 	}
 	if topic == nil {

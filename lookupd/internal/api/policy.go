@@ -110,9 +110,9 @@ func (s *Server) deletePolicy(r *http.Request) (any, error) {
 	return s.changePolicy(r, c)
 }
 
-// parsePolicyChange parses the parameters that /policy/set and /policy/delete share. more names the parameters
-// that the caller reads from params. All others are rejected, because a misspelled dry_run or channel would
-// change a policy by accident.
+// parsePolicyChange parses the parameters that /policy/set and /policy/delete share. more names the additional
+// parameters that the caller reads from params. Any other parameter is rejected, because a misspelled dry_run or
+// channel would change a policy by accident.
 func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params url.Values, err error) {
 	if params, err = httpapi.Query(r); err != nil {
 		return c, nil, err

@@ -24,23 +24,28 @@ var (
 	errOtherCluster = httpapi.NewError(http.StatusServiceUnavailable, "OTHER_CLUSTER: the nsqd enforces the policies of another cluster")
 )
 
-// answerIdleCheck serves POST /policy/idle, through which nsqds take part in the checks of idle channels; see
-// package maintenance. It records a policy.IdleAnswer, and returns the latest policy.IdleCheck.
+// answerIdleCheck serves POST /policy/idle. It records a policy.IdleAnswer, and returns the latest policy.IdleCheck.
 //
-// A request whose Check is 0 only polls for an open check, and is served from the local registry. An nsqd deletes
-// a channel only on the decision of a check that it has answered, so only the other requests need a linearizable read.
+// A policy's max-idle deletes a channel that has had no consumer for that time. Before the deletion, a member starts
+// a check, which lists such channels in the registry; see package maintenance. Each nsqd answers with two values for
+// each channel: the idle time that the channel still lacks there (its wait), and its message count.
+//
+// answer.Check is the log index of the check that the nsqd answers. If answer.Check is 0, the nsqd only polls for an
+// open check, and the local registry serves the request. An nsqd deletes a channel only after a check that it has
+// answered, so only an answer needs a linearizable read.
 func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 	var answer policy.IdleAnswer
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxIdleAnswer)).Decode(&answer); err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("INVALID_REQUEST: decode the answer: %v", err))
 	}
-	validInstance := answer.Instance != "" && len(answer.Instance) <= presence.MaxField
+	validInstance := answer.Instance != "" && len(answer.Instance) <= presence.MaxField // the ID of the nsqd process
 	switch {
 	case !validInstance || len(answer.Waits) != len(answer.Messages): // the FSM would reject the mutation
 		return nil, errInvalidIdleAnswer
 	case answer.Cluster != s.member.ClusterID(): // the nsqd has measured by another cluster's policies
 		return nil, errOtherCluster
-	case answer.Check == 0 && !s.reg.Freshness().LeaderKnown: // another member may have a newer check
+	case answer.Check == 0 && !s.reg.Freshness().LeaderKnown:
+		// Without a leader, this member may lack a newer check. Status 503 makes the nsqd ask another member.
 		return nil, errNoLeader
 	case answer.Check == 0:
 		return idleCheckFor(s.reg.View(), answer), nil
@@ -49,7 +54,8 @@ func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 		return nil, err
 	}
 	view := s.reg.View()
-	if m := idleAnswerMutation(view.IdleCheck(), answer); m != nil { // a repeated answer needs no log entry
+	// m is nil if the answer cannot change the outcome, for example because the answer is repeated.
+	if m := idleAnswerMutation(view.IdleCheck(), answer); m != nil {
 		if _, err := s.commit(r, m); err != nil {
 			return nil, err
 		}

@@ -113,12 +113,12 @@ func parseQuery(r *http.Request) (query, error) {
 // ignore topic.
 type watch func(s *Server, v *fsm.View, topic string) (changed uint64, next time.Time)
 
-// read returns a view with the consistency that q requests, and the headers that describe its
-// staleness. A blocking query first waits until watch reports a change. Its errors are
-// *httpapi.Error.
+// read returns a view with the consistency that q requests, and the headers that describe its staleness. The
+// staleness is a duration: the view includes every write that was acknowledged longer ago. A negative staleness is
+// unknown. A blocking query first waits until watch reports a change. The errors of read are *httpapi.Error.
 func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
-	// A consistent read waits for a quorum. A default read only requires that the member is ready, and waits briefly
-	// for the writes that this member has acknowledged.
+	// A consistent read waits for a quorum. A default read calls Readable, which fails unless the member is ready,
+	// and waits briefly for the writes that this member has acknowledged.
 	var start time.Time
 	if q.consistent {
 		start = time.Now()
@@ -126,18 +126,21 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 			return nil, nil, err
 		}
 	} else if _, err := s.reg.Readable(ctx); err != nil && !s.servesOwnNSQDs(q, err) {
+		// servesOwnNSQDs is the exception for discovery. A member that has never been ready still lists the nsqds
+		// that are connected to it, like an upstream nsqlookupd.
 		return nil, nil, errNodeNotReady
 	}
 
-	// Read the staleness first, so that it is also an upper bound for the newer view.
-	fresh := s.freshness(q.bounded) // a cached value is too high, and could exceed a small ?max_stale=
+	// The staleness is read before the view, so that it is also an upper bound for that newer view. A request with
+	// ?max_stale= needs the exact value, because the cached one is slightly too high and could exceed a small limit.
+	fresh := s.freshness(q.bounded)
 	state := s.stateFor(q)
 	if q.blocking {
 		fresh, state = s.awaitChange(ctx, q, watch)
 	}
 	if q.consistent {
-		// The view includes every write acknowledged before start, which may be a better bound. A negative Stale
-		// means that no bound is known.
+		// The view includes every write acknowledged before start. The time since start is therefore a staleness too,
+		// and replaces an unknown or higher one.
 		if since := time.Since(start); fresh.Stale < 0 || since < fresh.Stale {
 			fresh.Stale = since
 		}
@@ -145,7 +148,7 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 
 	view := state.View
 	header := markUncommitted(s.headers(view.Index(), fresh), state.Changes)
-	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) {
+	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) { // an unknown staleness may exceed any limit
 		header = header.Clone() // other responses share it
 		header["Retry-After"] = retrySoon["Retry-After"]
 		return nil, nil, &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_STALE", Header: header}
@@ -169,13 +172,17 @@ func (s *Server) awaitConsistent(ctx context.Context) error {
 }
 
 // awaitChange implements a blocking query. It returns the first state in which the response has changed after
-// q.index, and its staleness. It returns the current state instead when q.wait elapses, a tombstone expires, the
-// client disconnects, the member stops, or maxWaiting is exceeded.
+// q.index, and the staleness of that state. It returns the current state instead when q.wait elapses, the client
+// disconnects, the member stops, or maxWaiting is exceeded.
 //
-// A response can change in three ways. A log entry has an index that is compared with q.index. A change of the
-// overlay has none, so overlayWatch compares it with the first state. A tombstone expires by the clock alone.
+// A response can change in three ways:
+//
+//   - A log entry changes the registry. Its index is compared with q.index.
+//   - The overlay changes. Such a change has no index, so an overlayWatch compares the overlay with its state at the
+//     start of the query.
+//   - A tombstone, which hides an nsqd from lookups for a limited time, expires. Only a timer detects that.
 func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
-	stop := s.waiting.Add(1) > maxWaiting // return the next state, even if it is unchanged
+	stop := s.waiting.Add(1) > maxWaiting // once stop is true, the state is returned even if it is unchanged
 	defer s.waiting.Add(-1)
 
 	timeout := time.NewTimer(q.wait)
@@ -190,8 +197,8 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 	wasUnknown := false // the topic did not exist at an earlier check
 	var uncommitted overlayWatch
 	for {
-		// Both precede the read of the state: the staleness is then never understated, and no change of the
-		// overlay is missed.
+		// The staleness and the overlay's channel are taken before the state. The staleness is then never
+		// understated, and no change of the overlay is missed.
 		fresh := s.reg.Freshness()
 		var overlayChanged <-chan struct{}
 		if q.merged {
@@ -201,8 +208,9 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		view := state.Committed
 
 		changed, nextExpiry := watch(s, view, q.topic)
-		// An unknown topic has no index of its own, so watch reports the last change of the list of topics. At the
-		// first check, that may be the topic's deletion. Afterwards, it concerns only other topics.
+		// q.topic is empty if the request is not about one topic. An unknown topic has no index of its own, so watch
+		// reports the last change of the list of topics. When the topic is first found unknown, that change may be
+		// its deletion. Later changes of the list concern other topics, and must not end the wait.
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if wasUnknown {
 				changed = 0
@@ -228,7 +236,9 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		select {
 		case <-s.reg.Changed(view):
 		case <-overlayChanged:
-		case <-uncommitted.expired: // see maxUncommittedWait
+		case <-uncommitted.expired:
+			// The overlay is in use, and q.index cannot show whether the client has missed one of its changes between
+			// two queries. The wait is therefore limited to maxUncommittedWait.
 			stop = true
 		case <-tombstoneExpired:
 			stop = true

@@ -114,8 +114,9 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 // proposeReplication serves POST /replication, by which a primary or a replica changes the primary's replication
 // record. It applies a replicaset.Proposal and returns the new replicaset.Config.
 //
-// The member computes the next record from a linearizable read, and the FSM only compares epochs. The rules can
-// therefore change without a new command set. A record with the epoch 0 does not exist.
+// A record has an epoch, which increases with each change. The epoch 0 stands for a record that does not exist. This
+// member computes the next record from a linearizable read, and the registry only compares the epochs. The rules for
+// records can therefore change without a new command set.
 func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	p, err := readProposal(r.Body)
 	if err != nil {
@@ -134,7 +135,7 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets { // the limit must not block an existing record
+	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets { // the limit applies only to a new record
 		return nil, errTooManyRecords
 	}
 
@@ -147,12 +148,16 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 		return nil, refusalResponse(replicaset.ErrConflict)
 	}
 
+	// The proposal that begins a failover is logged as a warning, unless the primary has handed its messages over on
+	// purpose.
 	failsOver := next.State == replicaset.FailedOver && c.State != replicaset.FailedOver
-	if failsOver && !next.Failover.HandedOver { // a hand-over is planned, and needs no warning
+	if failsOver && !next.Failover.HandedOver {
 		s.logger.Warn("message failover: a replica now delivers the messages of its primary",
 			"primary", c.Primary.Address, "replica", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
-	if next.Epoch == 0 && c.State == replicaset.FailedOver { // the proposal has removed the record of a failover
+	if next.Epoch == 0 && c.State == replicaset.FailedOver {
+		// The proposal has removed the record of a failover. If the primary's absence remained without that record,
+		// the status would report the primary's messages as unavailable.
 		s.endResolvedAbsence(r, view, id)
 	}
 	return next, nil

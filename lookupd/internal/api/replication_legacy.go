@@ -19,10 +19,15 @@ import (
 	"nsqraft/lookupd/internal/presence"
 )
 
-// This file serves the /copies routes, which nsqds of version 0.4.0 and earlier use. Their primary
-// (owner) records one replica (keeper) by address, and the registry decides the failover exactly
-// once. While some members do not support SetCopy, these records go to the audit log, and older
-// records remain there. Of audit log entries with the same ID, the first is kept.
+// This file serves the /copies routes, which nsqds of version 0.4.0 and earlier use.
+//
+// Instead of a replication record, such a primary has an assignment, a cluster.Copy. The assignment has the
+// primary's replication ID (ID), the primary's address (NSQD) and the replica's address (Keeper). The registry
+// decides the failover exactly once, and then sets Taken.
+//
+// The registry stores assignments with the mutation SetCopy. While some members do not support SetCopy, assignments
+// go to the audit log instead, and they remain there after an upgrade. Of audit log entries with the same ID, the
+// first is kept.
 
 // maxCopyID is the maximum length of a primary's ID in bytes.
 const maxCopyID = 64
@@ -136,8 +141,8 @@ func (s *Server) getCopy(r *http.Request) (any, error) {
 }
 
 // recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync. It commits and
-// returns the new assignment. A former replica deletes its copy when it sees that assignment, so only the running
-// primary may make it.
+// returns the new assignment. A former replica deletes its copy when it sees the new assignment, so only the running
+// primary may send this request.
 func (s *Server) recordReplica(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
@@ -155,29 +160,36 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 		return nil, err
 	}
 	view := s.reg.View()
-	last, index := currentCopy(view, id)
+	last, index := currentCopy(view, id)                             // index is 0 if the primary has no assignment
 	registeredID, registered := presence.RosterOf(view).IDAt(c.NSQD) // an older nsqd registers without an ID
+
+	// After a failover, the messages belong to the replica, so the earlier address no longer conflicts with a new
+	// one.
 	assignedAtOtherAddress := index > 0 && !last.Taken && last.NSQD != c.NSQD
 	unchanged := last == cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}
 	switch {
 	case !registered || (registeredID != "" && registeredID != id):
-		// Without this check, any client could make the replica of a lost primary delete the only copy.
+		// The primary is not registered at the address that the request names. Without this check, any client could
+		// make the replica of a lost primary delete the only copy.
 		return nil, errPrimaryUnlisted
 	case assignedAtOtherAddress && s.runsAtAddress(view, last, index):
-		// Two running nsqds have this ID. The replica of the first would consider its messages outdated.
+		// The nsqd at the earlier address is still running, so two nsqds have this ID. A new assignment would make
+		// the earlier nsqd's replica consider its copy outdated.
 		return nil, httpapi.NewError(http.StatusConflict,
 			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case unchanged && view.Copy(id).Index > 0:
-		// Primaries repeat this request. An assignment that is only in the audit log is written again, because the
-		// log evicts old entries.
+		// Primaries repeat this request, and SetCopy has already stored the assignment. With the index 0, the
+		// assignment is only in the audit log. It is then written again, because that log evicts old entries.
 		return last, nil
 	}
 
+	// If the assignment goes to the audit log, the time makes the ID of its entry unique.
 	return c, s.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
 }
 
-// commitFailover serves POST /copies/take, which commits the failover to a replica. It fails if the
-// primary is still running, unless the primary requested the failover (?asked=true).
+// commitFailover serves POST /copies/take, by which a replica asks for the failover of its primary. It commits the
+// failover and returns the assignment. It fails if the primary is still running, unless the primary has requested the
+// failover (?asked=true).
 func (s *Server) commitFailover(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
@@ -194,23 +206,27 @@ func (s *Server) commitFailover(r *http.Request) (any, error) {
 	view := s.reg.View()
 	c, index := currentCopy(view, id)
 	switch {
-	case index == 0:
+	case index == 0: // the primary has no assignment
 		return nil, errNoCopies
 	case c.Keeper != keeper: // a former replica has an outdated copy
 		return nil, errNotReplica
-	case c.Taken: // the replica has repeated its request
+	case c.Taken:
+		// The replica has repeated its request. This case precedes the next one, because a committed failover stands
+		// even if the primary has returned since.
 		return c, nil
 	case params.Get("asked") != "true" && s.primaryDelivers(view, c, index): // both nsqds would deliver the messages
 		return nil, errPrimaryListed
 	}
 
-	// The assignment keeps its own time, which replaced compares. GET /cluster takes the time of the failover from
-	// an audit log entry. The ID of that entry follows from the assignment, so concurrent requests add only one.
+	// The failover is written twice. The stored assignment, c, keeps its original time, because the function replaced
+	// orders assignments by that time. The audit log entry, decided, has the time of the failover for GET /cluster.
+	// The ID of that entry derives from the assignment's index, so concurrent requests add only one entry.
 	c.Taken = true
 	entry := strconv.FormatUint(index, 10) + "/taken"
 	decided := c
 	decided.Since = time.Now().UTC()
-	if err := s.recordCopy(r, decided, entry); err != nil { // GET /cluster checks that setCopy has followed
+	// If the second write fails, GET /cluster finds the assignment without Taken, and reports no current failover.
+	if err := s.recordCopy(r, decided, entry); err != nil {
 		return nil, err
 	}
 	if err := s.setCopy(r, view, c, entry); err != nil {
@@ -239,17 +255,21 @@ func (s *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	return false
 }
 
-// replaced reports whether the primary of c, which was recorded at index, has lost its disk. The evidence is that an
-// nsqd with another replication ID has since recorded a replica under the same address. That successor may have
-// failed too. Its record is in one of three places, depending on its version and on that of the members.
+// replaced reports whether the primary of the assignment c has lost its disk. index is the log index of c.
+//
+// The evidence is a successor: an nsqd with the same address and another replication ID that has recorded a replica
+// after c. The successor need not be running. The three loops search the three places where it may have recorded its
+// replica.
 //
 // Deprecated: It serves only nsqds of version 0.4.0 and earlier.
 func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 	replaces := func(other cluster.Copy, at uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
 	}
-	// A failover gives an assignment a new index, so a predecessor that fails over late would look like a successor.
-	// For such an assignment, its time decides too.
+
+	// A successor of version 0.4.0 or earlier has an assignment. A failover gives an assignment a new index, so an
+	// earlier nsqd at this address that fails over late would look like a successor. An assignment with a failover
+	// must therefore also have a later time than c.
 	for other := range v.Copies() {
 		assignment := presence.Assignment(other)
 		if replaces(assignment, other.Index) && (!assignment.Taken || assignment.Since.After(c.Since)) {
@@ -262,8 +282,8 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 			return true
 		}
 	}
-	// With older members, assignments are in the audit log. Failovers are skipped, because the log also has the
-	// assignment that preceded each of them.
+	// With older members, the assignments are in the audit log. An entry for a failover has a misleading index too.
+	// It is skipped, because the log also has the original assignment.
 	for other, at := range copiesInJournal(v) {
 		if replaces(other, at) && !other.Taken {
 			return true

@@ -89,11 +89,13 @@ type subscriber struct {
 	seed    maphash.Seed
 	sent    map[string]uint64 // by followed topic: hash of the settings last sent
 
+	// A channel is abandoned when the last nsqd that had it has deleted it. The other nsqds may remove their copies
+	// only when the abandonment is final, which takes some time.
 	abandonments abandonments
 
 	starting bool // the member was not ready when the subscription began
 
-	protection wire.Protection // last sent; "": none
+	protection wire.Protection // the registry's access control, as last sent; "": not sent yet
 	reloaded   <-chan struct{} // closed by the next reload of --auth-file
 
 	wantsPolicies     bool
@@ -137,8 +139,10 @@ func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
 	return err
 }
 
-// run answers requests and pushes changes until the subscription ends, and returns the reason. It never returns nil.
-// Only its goroutine writes events, so the nsqd receives them in the order of the states that they describe.
+// run answers the nsqd's requests until the subscription ends, and returns the reason, which is never nil. After each
+// change of the registry or the overlay, it pushes: it sends the changed settings of the followed topics, and the
+// changed policies. Only the goroutine of run writes events, so the nsqd receives them in the order of the states
+// that they describe.
 func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionRequest) (err error) {
 	var resting <-chan time.Time // fires pushInterval after a push; nil at other times
 	var recheck <-chan time.Time // nil unless the member is starting
@@ -152,8 +156,9 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			return err
 		}
 
-		// Changes wait during the rest after a push, so that one push covers a burst of them. They are not lost,
-		// because the channels stay closed until the next push.
+		// Changes are ignored during the rest after a push, so that one push covers a burst of them. They are also
+		// ignored while the nsqd follows nothing. No change is lost, because both Go channels stay closed until the
+		// next push.
 		changed, overlayChanged := s.changed, s.overlayChanged
 		followsNothing := len(s.sent) == 0 && !s.wantsPolicies
 		if resting != nil || followsNothing {
@@ -169,11 +174,15 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		case <-overlayChanged:
 			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
-		case <-s.reloaded: // --auth-file may now refuse this client, or protect the registry differently
+		case <-s.reloaded:
+			// The new --auth-file may refuse this client. It may also change the protection, which the nsqd must
+			// learn.
 			err = s.restate(ctx)
 		case <-s.abandonments.due: // an abandonment becomes final with time, not with a log entry
 			err = s.reviewAbandonments(ctx)
-		case <-recheck: // the subscription ends when the member is ready; see subscribe
+		case <-recheck:
+			// A starting member serves its stored state, and has told the nsqd so. When the member becomes ready, the
+			// subscription ends, so that the nsqd subscribes again.
 			err = s.checkReadiness(ctx)
 		case <-resting:
 			resting = nil
@@ -248,29 +257,34 @@ func (s *subscriber) push(ctx context.Context, consistent bool) error {
 	return nil
 }
 
-// answer handles one request. It updates the followed topics, and sends the settings of each added topic and then
-// an acknowledgement. An error ends the subscription.
+// answer handles one request of the nsqd. It updates the followed topics, sends the settings of each added topic, and
+// then sends an acknowledgement. A request that changes nothing is a heartbeat. An error ends the subscription.
 func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) error {
 	for _, topic := range slices.Concat(r.Remove, r.Add) {
 		if !wire.ValidTopic(topic) {
 			return fmt.Errorf("topic name %.80q is not valid", topic)
 		}
-		delete(s.sent, topic) // an added topic is sent below, even if the nsqd follows it already
+		// A removed topic is no longer followed. An added topic is deleted too, so that send repeats its settings
+		// even if the nsqd follows it already.
+		delete(s.sent, topic)
 	}
 	for _, topic := range r.Remove {
-		delete(s.abandonments.topics, topic)
+		delete(s.abandonments.topics, topic) // abandoned channels are tracked only for followed topics
 	}
 	if len(s.sent)+len(r.Add) > maxFollowed {
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
 	s.wantsPolicies = s.wantsPolicies || r.Policies
 
-	// The nsqd starts a new topic with these settings, so they should include every committed change. The same holds for
-	// its first policies. A heartbeat needs no consistent read, and a starting member cannot make one. If the read
-	// fails, the local state is sent without the mark Consistent.
+	// The nsqd starts an added topic with the settings in this response, so those settings should include every
+	// committed change. confirm makes the consistent read that ensures this. The policies need that read too, until
+	// they have once been sent after one. A starting member cannot make the read. Without it, the events have the
+	// local state, and their field Consistent is false.
 	needsConfirmation := len(r.Add) > 0 || (s.wantsPolicies && !s.policiesConfirmed)
 	consistent := needsConfirmation && !s.starting && s.confirm(ctx)
-	// push loads the current views, and sends the policies before the topics to which they apply.
+
+	// push loads the current views and sends the policies. It comes first, because the policies must apply before an
+	// added topic starts.
 	if err := s.push(ctx, consistent); err != nil {
 		return err
 	}

@@ -7,6 +7,18 @@
 //	                                                    │          ^
 //	                                                    └─> Interrupted
 //
+// The comments use these terms:
+//
+//   - A member is one nsqlookupd, and the registry is the state that the members replicate.
+//   - A session is the registry's record of one connection, with the topics and channels that were registered on
+//     it. An nsqd usually has one session on every member. A session is listed while lookups return its nsqd.
+//   - The replay is the series of registrations that an nsqd sends on a new connection.
+//   - An orphaned session belongs to a member that has failed. It stays listed for --session-grace.
+//   - The overlay holds the changes that a member cannot commit, as during an outage of the quorum. Such a change
+//     is deferred, and its command is answered with PENDING.
+//   - An absence is the registry's record of an nsqd that has disconnected and may have left messages behind. An
+//     nsqd that exits without messages sends BYE instead.
+//
 // Three cases need no decision here. The plain timeouts of package session hide an nsqd after
 // --inactive-producer-timeout and later close its connection. A member that is stopping leaves its
 // sessions in the registry. The leader expires the sessions of a failed member; see package replica.
@@ -203,46 +215,55 @@ type Decision struct {
 func Decide(f Facts) (d Decision) {
 	switch f.Stage {
 	case Connected:
-		// Being registered is not enough: after a power failure, the connections of a process stay open.
+		// The session proves that its nsqd is running only with recent PINGs, because a connection stays open after a
+		// power failure. An inactive session has missed its PINGs, and no member receives those of an orphaned one.
 		if f.Inactive || f.Orphaned || f.Elapsed > MissedPings {
 			d.Action = Suspect
 		}
 
 	case Listed:
-		// If another member still receives the nsqd's PINGs, only one link has failed.
+		// Orphaned means here that all sessions of the nsqd are orphaned, so no member receives its PINGs. A silent
+		// session counts only if no other session is heard. Otherwise just one link has failed.
 		if f.Orphaned || (f.HasSilentSession && !f.HasHeardSession) {
 			d.Action = Suspect
 		}
 
 	case Silent:
-		// Silence alone proves nothing, because the nsqd may only be frozen. Each rule has further evidence.
+		// Silence alone proves nothing, because the nsqd may only be frozen. Each rule has further evidence. The
+		// rules that close the connection come first, because a closed connection leaves no session to hide.
 		switch {
 		case f.HasRival: // the nsqd has reconnected, and has left this connection half-open
 			d.Action = CloseReplaced
-		case f.Unconfirmed: // the sign of life has not come; a running nsqd reconnects and registers again
+		case f.Unconfirmed:
+			// The registry lacks the session, and the overlay has waited in vain for a command that shows the nsqd to
+			// be alive. After the close, a running nsqd reconnects and registers again.
 			d.Action = CloseUnconfirmed
 		case f.HadOtherSessions && f.OnlySession && !f.Hidden:
-			// This link has failed silently, and the nsqd has closed all others. It has probably exited.
+			// The nsqd has closed all its other connections since its last PING here. It has probably exited, and
+			// this link has failed to deliver the close. Hidden prevents a repeated proposal.
 			d.Action = Hide
 		}
 
 	case Superseded:
-		// The old session may list names that the reconnected nsqd no longer has. A connection that has outlived
-		// a rival is known to be a second connection, not a half-open one. With a deferred rival, SetAside could
-		// hide the nsqd before its new registrations are committed.
+		// If one nsqd has reconnected, its old session may list topics that the nsqd no longer has. There are two
+		// exceptions. A connection that has outlived an earlier rival is known to be a second connection, not a
+		// half-open one. With a deferred rival, SetAside could hide the nsqd before its new registrations are
+		// committed.
 		if f.SameNSQD && !f.OutlivedARival && !f.RivalIsDeferred {
 			d.Action = SetAside
 		}
 
 	case ActiveAgain:
-		if f.Elapsed >= rivalAge { // an earlier command may predate the rival
+		if f.Elapsed >= rivalAge { // a command that is read sooner may have been sent before the rival connected
 			d.Action = Reactivate
 		}
 
 	case Predecessor:
-		// The other process can take over the replication record once no session of this one remains. A process
-		// that exits closes the connections that still work. A frozen or partitioned one closes none, and the
-		// other process may then be a copy, so silence alone gets the same time as in the stage Connected.
+		// The other process may be the restarted nsqd, which cannot resume message replication while a session of the
+		// silent process remains. It may also run on a copy of the data directory, and must then be refused.
+		//
+		// A lost session shows that the silent process has exited, because a frozen or partitioned process closes no
+		// connection. Without that evidence, the connection gets the same time as in the stage Connected.
 		if f.LostSession || f.Elapsed > MissedPings {
 			d.Action = CloseReplaced
 		}
@@ -251,7 +272,8 @@ func Decide(f Facts) (d Decision) {
 		return decideClosed(f)
 
 	case Interrupted:
-		// An nsqd that has reconnected keeps the session until its replay is complete.
+		// If the nsqd has reconnected, the old session keeps its topics listed. Package session ends that session
+		// when the replay on the new connection is complete.
 		if f.Elapsed >= f.KeepFor && !f.Reconnected {
 			d.Action = End
 		}
@@ -260,11 +282,13 @@ func Decide(f Facts) (d Decision) {
 		return decideEnded(f)
 
 	case Exited:
-		// A failed member cannot see the exit, and its session would keep the nsqd listed for --session-grace.
+		// A failed member cannot see the exit, so its orphaned session would keep the nsqd listed for
+		// --session-grace. That session may become orphaned only after the exit, so the checks continue for
+		// exitWatch.
 		switch {
 		case f.Elapsed > exitWatch:
 			d.Action = Forget
-		case f.Orphaned && !f.Reconnected:
+		case f.Orphaned && !f.Reconnected: // an nsqd that has reconnected is running
 			d.Action = EndOrphans
 		}
 
@@ -295,31 +319,40 @@ func decideClosed(f Facts) (d Decision) {
 	return d
 }
 
-// decideEnded draws the conclusions about an nsqd from the end of one of its sessions. Exited also ends the nsqd's
-// sessions on failed members, so a running nsqd must not be mistaken for one that has exited.
+// decideEnded draws the conclusions about an nsqd from the end of one of its sessions. The conclusion Exited also
+// ends the nsqd's orphaned sessions, and so removes the nsqd from lookups. Without that conclusion, an nsqd that has
+// exited merely stays listed until those sessions expire.
 func decideEnded(f Facts) (d Decision) {
 	d.Action = End
-	if f.Detached {
+	if f.Detached { // the nsqd has closed only this connection
 		d.Running = true
 		return d
 	}
 
-	// A draining nsqd registers no topics, and one that returned briefly may not have registered them yet. The lack
-	// of a BYE means nothing if the nsqd never sends one.
+	// An nsqd without registered topics may still have messages in two cases. A draining nsqd registers no topics. An
+	// nsqd that returned only briefly may not have registered its topics yet.
 	mayHaveMessages := f.HasTopics || f.Draining || f.ReturnedBriefly
-	d.Missing = f.SendsBye && mayHaveMessages
+	d.Missing = f.SendsBye && mayHaveMessages // without SendsBye, the lack of a BYE means nothing
 
+	// An nsqraft nsqd that is still running reconnects before the first check of the stage Exited, so a wrong
+	// conclusion is harmless for it. Nsqraft depends on the version string. AcceptsPending adds the clients that use
+	// the same protocol under another version, such as nsqdrill's simulated nsqds.
 	if f.Nsqraft || f.AcceptsPending {
-		// A wrong conclusion is harmless here: if this nsqd is running, it reconnects before the first check. An
-		// exit with an unread response is a reset, which counts only while the session uses the overlay.
+		// An exit closes the connection normally, or resets it if a response was unread. A normal close always counts
+		// as an exit. A reset counts only while this member cannot commit (Deferring). That usually means that other
+		// members have failed, and their sessions would keep the nsqd listed. After any other reset, the nsqd's
+		// orphaned sessions are left to expire.
 		d.Exited = f.Close.EOF || (f.Close.Reset && f.Close.Deferring)
 		return d
 	}
-	// An upstream nsqd also closes a connection when a response times out, and then needs up to
-	// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
-	// have been stalled. The socket does: an nsqd that gave up never read the last response.
+
+	// An upstream nsqd also closes a connection when a response times out, and then needs up to 15 s to reconnect.
+	// This member's clock cannot show that timeout, because either side may have been stalled. The socket shows it,
+	// because such an nsqd has not read the last response. A response that arrived before the close causes a reset,
+	// and a later response stays unacknowledged.
 	d.Running = f.Close.Reset || (f.Close.EOF && f.Close.Unacknowledged)
-	// A proxy acknowledges the response in place of the nsqd, so a close soon after it proves no exit.
+	// The socket shows nothing if a proxy has acknowledged the response in place of the nsqd. A close within
+	// upstreamTimeout of the response may therefore still be a timeout, and does not count as an exit.
 	d.Exited = f.Close.EOF && !d.Running && f.Close.Idle >= upstreamTimeout
 	return d
 }

@@ -21,8 +21,8 @@ import (
 
 // A channel expires when two measurements have reached its max-idle. Each nsqd measures how long the
 // channel has had no consumer there. A member measures how long it has seen no reason to doubt that
-// these nsqds know of all consumers. Both use monotonic clocks and store nothing, so that every restart
-// makes the period longer.
+// these nsqds know of all consumers. The member's measurement is called the channel's period. Both use
+// monotonic clocks and store nothing, so a restart only delays the expiry.
 //
 // When a member's period is complete, it starts a check in the registry, which holds one check at a time.
 // Each nsqd answers with the time that the channel still lacks there, its wait. The member that started
@@ -71,13 +71,13 @@ type departure struct {
 type idleTracker struct {
 	view     *fsm.View // of the last observation
 	observed time.Time
-	absences bool // view had an absent nsqd, which can end without a new view
-	set      *policy.Set
+	absences bool                            // view has an absent nsqd that may return
+	set      *policy.Set                     // the queue policies of view
 	periods  map[policy.Selector]*idlePeriod // without the channels that cannot expire now
 
-	departures map[string]departure // by the ID of the data directory
+	departures map[string]departure // the nsqds that have just disconnected, by the ID of the data directory
 
-	checkChanged time.Time // when the latest check was first seen open, or finished
+	checkChanged time.Time // when this member saw the latest check start or finish
 	proposed     time.Time // when this member last proposed a check
 	own          uint64    // index of the latest check that this member has started
 }
@@ -86,14 +86,16 @@ type idleTracker struct {
 func (w *Worker) checkIdleChannels(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
 	t := &w.idle
+	// An outdated view could lack an nsqd with a consumer. A negative Stale means that the lag is unknown.
 	stale := w.reg.Freshness().Stale
-	viewIsCurrent := stale >= 0 && stale <= maxStale // an outdated view could lack an nsqd with a consumer
-	if !viewIsCurrent || w.reg.CommandSet() < commandset.MaxIdle {
+	viewIsCurrent := stale >= 0 && stale <= maxStale
+	if !viewIsCurrent || w.reg.CommandSet() < commandset.MaxIdle { // all members must support checks
 		return
 	}
 	t.observe(view, now)
 
-	// A mutation that fails or is stale needs no handling, because the next step decides again.
+	// finish and start return nil if nothing is due. A mutation that fails or has no effect needs no handling,
+	// because the next step decides again.
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	if m := t.finish(now); m != nil {
@@ -104,8 +106,8 @@ func (w *Worker) checkIdleChannels(ctx context.Context) {
 		t.proposed = now
 		// Several members may propose a check at once, and only one of them gets ResultOK.
 		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK {
-			// The check is identified by its log index, which the result lacks. Without that index, this member
-			// never finishes the check, and start replaces it later.
+			// This member recognizes its own check by the log index, which only a new view has. If that read fails,
+			// the check stays open until a member replaces it after a timeout.
 			if view, err := w.reg.Consistent(ctx); err == nil {
 				t.own = view.IdleCheck().GetIndex()
 			}
@@ -127,10 +129,10 @@ func (w *Worker) logExpired(ctx context.Context) {
 	}
 }
 
-// observe records v as the state of the registry at now, and updates the periods. A period counts only the time
-// that a series of observations has covered.
+// observe records v as the state of the registry at now, and updates the periods, the departures and the state of the
+// latest check. A period counts only the time that an unbroken series of observations has covered.
 func (t *idleTracker) observe(v *fsm.View, now time.Time) {
-	last := t.view
+	last := t.view // nil if no earlier observation counts
 	if last == nil || now.Sub(t.observed) > maxUnobserved {
 		// An nsqd may have come and gone unobserved, so all periods start again.
 		last = nil
@@ -139,10 +141,11 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	t.view = v
 	t.observed = now
 
-	// observe runs every second, so it recomputes only the state whose inputs have changed.
+	// observe runs every second, so it recomputes only the state whose inputs have changed. A version of the policies
+	// is identified by the log index and the time of its last change.
 	policiesChanged := last == nil || last.PolicyRevision() != v.PolicyRevision() || last.PoliciesChanged() != v.PoliciesChanged()
 	if policiesChanged {
-		t.set, _ = policy.NewSet(policies.Of(v)) // nil if this version cannot interpret them
+		t.set, _ = policy.NewSet(policies.Of(v)) // if this version cannot interpret them, the nil set has no max-idle
 	}
 	registryChanged := last == nil || last.Index() != v.Index()
 	if registryChanged || t.absences { // an absence can expire without a change of the registry
@@ -150,6 +153,7 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	}
 	t.updateDepartures(last, now)
 
+	// The remaining steps apply only if a check has started or finished since the last observation.
 	c := v.IdleCheck()
 	sameCheck := last != nil && last.IdleCheck().GetIndex() == c.GetIndex()
 	if sameCheck && last.IdleCheck().GetFinished() == c.GetFinished() {
@@ -157,7 +161,7 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	}
 	t.checkChanged = now
 	if c.GetFinished() {
-		t.reschedule(c, now)
+		t.reschedule(c, now) // its result determines when its channels are due again
 	}
 }
 
@@ -201,8 +205,9 @@ func (t *idleTracker) updateDepartures(last *fsm.View, now time.Time) {
 	})
 }
 
-// updatePeriods rebuilds t.periods from t.view. A channel keeps its period only while the connected nsqds know
-// of every consumer that it has had in that time. A channel that is left out begins a new period later.
+// updatePeriods rebuilds t.periods from t.view. A channel keeps its period only while the connected nsqds know of
+// every consumer that the channel has had during that period. A channel that is left out cannot expire, and begins a
+// new period when a later call includes it again.
 func (t *idleTracker) updatePeriods(now time.Time) {
 	v := t.view
 	previous := t.periods
@@ -235,7 +240,10 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 		}
 		for _, channel := range v.Topic(topic).Channels() {
 			maxIdle := t.set.MaxIdle(topic, channel)
-			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) { // it has no max-idle, or is paused
+			// The channel cannot expire without a max-idle, or while the registry keeps it. The registry keeps a
+			// channel that is paused or whose topic is paused. Under the expiry rule of older versions, it also keeps
+			// a channel that a disconnected nsqd has left behind.
+			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
 				continue
 			}
 
@@ -248,10 +256,13 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 			}
 
 			holders := holdersOf(v, sessions, name)
-			if slices.Contains(holders, holder{}) { // an upstream nsqd has the topic, and cannot answer a check
+			// The zero holder is an upstream nsqd that has the topic. Such an nsqd cannot answer a check.
+			if slices.Contains(holders, holder{}) {
 				continue
 			}
-			// An nsqd that has left took its measurement with it. An additional nsqd answers for itself.
+			// A new period begins for a new max-idle. It also begins if a holder has left, because that nsqd's
+			// measurement is lost. An additional holder changes nothing, because it answers the check with its own
+			// measurement.
 			if !sameMaxIdle || !containsAll(holders, p.holders) {
 				p = &idlePeriod{maxIdle: maxIdle, since: now, due: now.Add(maxIdle)}
 			}
@@ -291,11 +302,13 @@ func containsAll(sorted, wanted []holder) bool {
 // start returns the mutation that starts a check of the channels that are due, or nil if no check should start now.
 // The mutation has no effect if another member has started a check first, or if the policies have changed.
 func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
-	if len(t.departures) > 0 { // such an nsqd may yet be recorded as absent, which restarts all periods
+	if len(t.departures) > 0 {
+		// An nsqd has just disconnected. It may yet be recorded as absent, which restarts all periods.
 		return nil
 	}
-	// A new check replaces the last one. The nsqds need time to read a result, and an open check is replaced only if
-	// the member that started it has failed to finish it.
+	// A new check replaces the last one. A finished check stays for idleResultTime, so that the nsqds can read its
+	// result. The member that started a check normally finishes it within idleCheckTimeout. A check that is still
+	// open after twice that time has been given up, and may be replaced.
 	last := t.view.IdleCheck()
 	if last != nil {
 		age := now.Sub(t.checkChanged)
@@ -334,17 +347,20 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 	}
 	age := now.Sub(t.proposed)
 	var expiries []*fsmpb.FinishIdleCheck_Expiry
+	// The first three cases keep the channel whatever the remaining answers are, so they precede the cases that
+	// examine or await the answers. A channel that matches no case is kept too: an nsqd has not answered in time.
 	for i, ch := range c.Channels {
 		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
-		case p == nil || t.proposed.Sub(p.since) < p.maxIdle: // this member's period has ended or restarted during the check
-		case ch.Wait > 0: // an nsqd has not measured a full period
+		case p == nil || t.proposed.Sub(p.since) < p.maxIdle:
+			// This member's period has ended or restarted during the check.
+		case ch.Wait > 0: // on some nsqd, the channel has not been idle for its max-idle
 		case age > 2*idleCheckTimeout: // the answers are too old to show that there is still no consumer
-		case t.view.IdleCheckAnswered(ch.Topic):
+		case t.view.IdleCheckAnswered(ch.Topic): // every nsqd that may have the channel has answered
 			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
 				Channel: uint32(i),
 				Audit:   expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now),
 			})
-		case age < idleCheckTimeout: // after the timeout, a missing answer keeps the channel
+		case age < idleCheckTimeout: // a missing answer may still arrive
 			return nil
 		}
 	}

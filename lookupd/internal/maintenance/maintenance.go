@@ -1,7 +1,17 @@
-// Package maintenance does the periodic work on the registry's records. It imports absences and losses
-// from the audit log, renews the audit log entries that still hold state, and removes expired records
-// and channels, and runs the checks of idle channels. Every member does this work, and repeated
-// mutations have no effect.
+// Package maintenance does the periodic work on the registry's records. It imports absences and losses from the audit
+// log, renews the audit log entries that still hold state, removes expired records and channels, and runs the checks
+// of idle channels. Every member does this work, and repeated mutations have no effect.
+//
+// The comments use these terms:
+//
+//   - A member is one nsqlookupd. A view is an immutable copy of the registry at one log index.
+//   - A command set is a numbered version of the mutations. CommandSet returns the newest one that all members
+//     support.
+//   - An absence records that an nsqd has disconnected and may have left messages behind. A loss records that an nsqd
+//     has lost messages. The registry stores both as typed incidents. Older members and nsqadmin write them to the
+//     audit log instead.
+//   - The audit log, or journal, evicts its oldest entries. To renew an entry is to append it again.
+//   - A max-idle is the time without a consumer after which a queue policy deletes a channel.
 package maintenance
 
 import (
@@ -48,8 +58,9 @@ func NewWorker(reg replica.Registry, logger hclog.Logger) *Worker {
 func (w *Worker) Step(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
 
-	// The audit log evicts old entries, so the absences and losses in it must be preserved. They are imported as typed
-	// incidents if all members support those. The entries that still hold state after that are renewed.
+	// The absences and losses in the audit log must survive its evictions. If all members support typed incidents,
+	// those entries are imported. Otherwise, or once nothing is left to import, the entries that still hold state are
+	// renewed. This work is due after a change of the audit log, and after a change of the support for incidents.
 	typed := w.reg.CommandSet() >= commandset.Replication
 	if view.JournalChanged() != w.journal || typed != w.typed {
 		var mutations []*fsmpb.Mutation
@@ -58,8 +69,8 @@ func (w *Worker) Step(ctx context.Context) {
 		} else {
 			mutations = presence.Renewals(view, now)
 		}
-		// An import does not change the audit log, but renewals may still be due after it. With incidents, the work is
-		// therefore done only when a step finds nothing to commit.
+		// An import does not change the audit log, but renewals may still be due after the import. With typed
+		// incidents, the work therefore counts as done only when a step finds nothing to commit.
 		needsAnotherStep := typed && len(mutations) > 0
 		if w.commit(ctx, mutations) && !needsAnotherStep {
 			w.journal = view.JournalChanged()
@@ -67,14 +78,17 @@ func (w *Worker) Step(ctx context.Context) {
 		}
 	}
 
-	// A cluster that enabled the life cycle of names under an older version gets the current expiry rule as soon as
-	// all members support it. Other clusters get it with the life cycle; see commandset.Submit.
+	// The life cycle of names is the set of rules by which unused channels expire. The registry enables it at its
+	// first use. Abandonment is a later revision of those rules. A cluster that enabled the life cycle under an older
+	// version gets that revision here, once all members support it. Other clusters get both together.
 	hasOldExpiryRule := view.LifeCycleEnabled() && !view.AbandonmentEnabled()
 	if hasOldExpiryRule && w.reg.CommandSet() >= commandset.Abandonment {
 		w.commit(ctx, []*fsmpb.Mutation{fsm.EnableAbandonment()}) // the next step repeats a failed one
 	}
 
-	if typed && now.Sub(w.lastSweep) >= SweepInterval { // an older member could not apply the removals
+	// A sweep removes the expired records and channels. It requires typed, because an older member could not apply
+	// the removals.
+	if typed && now.Sub(w.lastSweep) >= SweepInterval {
 		w.lastSweep = now
 		w.commit(ctx, w.sweeper.Sweep(view, now))
 		w.expireChannels(ctx, view, now)

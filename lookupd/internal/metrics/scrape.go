@@ -102,13 +102,15 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	counts := view.Counts()
 	gauge(descTopics, float64(counts.Topics))
 	gauge(descChannels, float64(counts.Channels))
-	simulated, _ := presence.CountSimulated(view) // a drill must not change the number of nsqds
+	// nsqdrill registers simulated nsqds as test load. They must not change the reported number of nsqds.
+	simulated, _ := presence.CountSimulated(view)
 	gauge(descProducers, float64(counts.Producers-simulated))
 	gauge(descTombstones, float64(counts.Tombstones))
 	gauge(descConnections, float64(s.sessions()))
 	gauge(descPolicies, float64(len(view.Policies())))
 	gauge(descPolicyRevision, float64(view.PolicyRevision()))
 
+	// An nsqd is absent if it has crashed or exited with messages, and has not returned.
 	absent := 0
 	for address, standing := range presence.Standings(view, time.Now()) {
 		gauge(descNSQDState, 1, address, string(standing.State))
@@ -119,7 +121,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descAbsent, float64(absent))
 
-	unrecovered := make(map[string]int) // several lost data directories can have had the same address
+	// These are the missing data directories whose messages may be lost. Several of them can have had the same
+	// address.
+	unrecovered := make(map[string]int)
 	for _, u := range presence.Unrecovered(view, time.Now()) {
 		unrecovered[u.NSQD]++
 	}
@@ -128,7 +132,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	stats := s.stats()
-	if stats.DataBytes > 0 { // the sizes are unknown otherwise, and 0 free bytes would look like a full disk
+	// DataBytes is 0 if both sizes are unknown. They are then omitted, because 0 free bytes would look like a full
+	// disk.
+	if stats.DataBytes > 0 {
 		gauge(descDataBytes, float64(stats.DataBytes))
 		gauge(descDiskFree, float64(stats.DiskFreeBytes))
 	}
@@ -146,7 +152,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	for peer, lag := range stats.FollowerLag {
 		gauge(descFollowerLag, float64(lag), peer)
 	}
-	for peer, broken := range stats.Links { // each peer has a series of both kinds, which is 0 for a working link
+	// broken is the kind of the link's failure, if any. Each peer has a series for both kinds, and both are 0 for a
+	// working link.
+	for peer, broken := range stats.Links {
 		for _, kind := range []cluster.LinkKind{cluster.LinkUnreachable, cluster.LinkStalled} {
 			gauge(descLinkBroken, yes(broken == kind), peer, string(kind))
 		}

@@ -15,8 +15,13 @@ import (
 // This file commits the Overlay's changes in passes.
 //
 // After an outage, the member does not know which of its timed-out proposals were committed, or whether a leader
-// has ended its sessions. A pass therefore begins with probes, and plans its mutations only when it has their
-// results. The sessions keep deferring changes meanwhile, because Overlay.mu is not held while a pass waits.
+// has ended its sessions. A pass therefore begins with probes. A probe is a mutation without an effect, whose result
+// is ResultNoSession if the registry lacks the session. The pass plans its mutations only when it has those results.
+// The sessions keep deferring changes meanwhile, because Overlay.mu is not held while a pass waits.
+//
+// Opening a session lists its nsqd on every member, but the connection may be half-open. If the nsqd may be dead, the
+// session is therefore doubted. It is then unconfirmed, and stays out of the registry until there is a sign of life:
+// a command on its connection, or an active session of the same process on another member.
 //
 // A change leaves the backlog only after its commit. A pass that fails is therefore simply repeated.
 
@@ -51,14 +56,14 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 	sessions, due := o.candidates()
-	if !due {
+	if !due { // only unconfirmed sessions have changes
 		return false
 	}
 
-	// The probes change nothing. They queue behind all earlier proposals with an unknown
-	// result, and report which sessions the registry has. They also delay the pass until a
-	// quorum exists, so that it commits the latest net effect.
-	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")} // of no session; a pass with only removals must wait too
+	// A probe unregisters an empty name. The probes queue behind all earlier proposals with an unknown result. They
+	// also delay the pass until a quorum exists, so that the pass commits the latest net effect. The first probe
+	// belongs to no session. It makes a pass without sessions wait too.
+	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
 	for _, s := range sessions {
 		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
 	}
@@ -67,14 +72,17 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	o.member.Readable(ctx) // waits briefly until the local registry shows the absences that precede the probes
+	// planPass needs to know which nsqds the other members have recorded as absent. Readable waits briefly until the
+	// local registry has applied the entries before the probes.
+	o.member.Readable(ctx)
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
-	for _, s := range p.lost { // their nsqds must reconnect and send all registrations again
+	for _, s := range p.lost { // these cannot be restored, so their nsqds must reconnect and register again
 		s.hangUp()
 	}
 
 	if p.enable {
-		// If this fails, the mutations apply as they did before the life cycle.
+		// The result needs no check. If this fails, the mutations still apply, under the rules without the life
+		// cycle.
 		o.member.Submit(ctx, commandset.EnableLifeCycle(o.member.CommandSet()))
 	}
 	results, err := o.submit(ctx, p.mutations)
@@ -82,7 +90,9 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	for _, s := range o.finishPass(p, results) { // see Session.Rejected
+	// finishPass returns each session with a registration that its fence has rejected. The name may have been deleted
+	// before the nsqd registered it, so the nsqd must reconnect and register the names that it has now.
+	for _, s := range o.finishPass(p, results) {
 		s.hangUp()
 	}
 	return len(p.mutations) > 0
@@ -129,25 +139,26 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 	return results, nil
 }
 
-// planPass selects the next mutations to commit: the backlogs of the sessions and, if no backlog is left out, the
-// effects of the closed sessions. found holds the probe result of each session. commandSet is the newest command
-// set that all members support.
+// planPass selects the next mutations to commit. They are the backlogs of the sessions and then, if no backlog is
+// left out, the effects of the closed sessions. found holds the probe result of each session. commandSet is the
+// newest command set that all members support.
 func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	current := len(o.member.Unapplied()) == 0 // the view includes the probes
+	current := len(o.member.Unapplied()) == 0 // the view includes the probes and everything before them
 	view := o.member.View()
 	o.restoreLost(view)
 
 	// Decide which sessions need a sign of life before they are opened.
 	for i, s := range sessions {
-		// The other members have recorded the nsqd as absent, and opening the session would end that absence. The
-		// session is doubted only once, because the absence stays recorded after Confirm.
+		// If the other members have recorded the nsqd as absent, the nsqd may be dead, and opening the session would
+		// erase that record. The session is doubted only once, because the record remains after Confirm.
 		needsOpening := found[i] == fsm.ResultNoSession && s.unopened
 		if needsOpening && !s.doubted && s.absent(view) {
 			s.doubt()
 		}
-		// An outdated view could show a session of an nsqd that has died since.
+		// A session on another member is a sign of life only in a current view. An outdated view could show the
+		// session of an nsqd that has died since.
 		if current && s.Unconfirmed() && s.connectedElsewhere(view) {
 			s.Confirm()
 		}
@@ -157,18 +168,19 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
+		// The first three cases leave a session out whatever its probe has found. The last two handle a lost session.
 		switch {
 		case !o.backlogged[s]: // the connection has closed during the probes
 			continue
-		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // it waits for a later pass
+		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // the session waits for a later pass
 			continue
-		case s.attemptInFlight(): // the result of that proposal decides whether its mutation is repeated
+		case s.attemptInFlight(): // the result of a direct proposal decides whether its mutation is repeated
 			continue
-		case exists || s.unopened:
+		case exists || s.unopened: // addSession opens a session that does not exist yet
 			p.addSession(s, exists, commandSet)
 		case view.Session(s.id) != nil:
-			// A leader has ended the session, but the local registry still has its registrations. restoreLost takes
-			// them from this checkpoint when the local registry has caught up.
+			// A leader has ended the session, but the local registry lags and still has the registrations. This view
+			// becomes the checkpoint, from which restoreLost takes them once the local registry shows the end.
 			o.checkpoint = view
 		default: // only the nsqd still knows the registrations
 			p.lost = append(p.lost, s)
@@ -181,12 +193,13 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 		p.addRemovals(o, view, commandSet)
 	}
 
-	// The life cycle of names prevents a downgrade, so it is enabled only at its first use. The names of closed
-	// sessions always need it.
+	// An older version cannot read a registry with the life cycle enabled, so the life cycle is enabled only when a
+	// mutation needs it. Committing the names of closed sessions, o.names, always needs it.
 	mayEnable := commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled()
 	p.enable = mayEnable && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
 
-	// addSession has dropped mutations that were committed late. Merged views must show them until they are applied.
+	// addSession has dropped from the backlogs the mutations whose direct proposals succeeded late. Merged views must
+	// still show those mutations until the local registry has applied them.
 	o.replay(o.member.Unapplied())
 	return p
 }
@@ -253,12 +266,13 @@ func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 	}
 }
 
-// addRemovals appends the effect of the closed sessions, as far as it fits: first the durable names that they left
-// uncommitted, and then their ends.
+// addRemovals appends the effect of the closed sessions, up to maxPassMutations. It first appends the durable names
+// that those sessions left uncommitted, and then the ends of the sessions. commandSet is the newest command set that
+// all members support.
 //
-// Such a name must not undo a deletion that was committed meanwhile. The registry records deletions only once its
-// life cycle of names is enabled, so a name that this record does not cover is discarded. Its nsqd registers it
-// again when it returns.
+// Committing such a name must not undo a deletion. The name's fence prevents that, but only for the deletions since
+// the life cycle was enabled. A name that may have been deleted without a record is therefore discarded. Its nsqd
+// registers the name again when it returns.
 func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 	p.names = make(map[keptName]uint64)
 	enabled := view.LifeCycleEnabled()
@@ -269,12 +283,12 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 		}
 		switch {
 		case enabled != supported:
-			// The name waits: either this pass enables the life cycle, or the member has not yet learned the
-			// command sets of the others.
-		case enabled && view.MayKeepName(n.topic, n.channel, fence):
+			// The name waits for a later pass. If the life cycle is only supported, this pass enables it. If it is
+			// only enabled, this member has not yet learned the command sets of the others.
+		case enabled && view.MayKeepName(n.topic, n.channel, fence): // the name exists, or the fence covers every deletion
 			p.names[n] = fence
 			p.mutations = append(p.mutations, fsm.KeepName(n.topic, n.channel, n.nsqd, fence))
-		default:
+		default: // an older member prevents the life cycle, or the fence is too old
 			delete(o.names, n)
 			o.invalidate()
 		}
@@ -283,11 +297,14 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		if !d.shown || d.committed { // a disconnect that is not shown still relies on its direct proposal
+		// A disconnect that is not shown still relies on its direct proposal. A committed one only waits for the
+		// local registry to apply it.
+		if !d.shown || d.committed {
 			continue
 		}
 		p.disconnects = append(p.disconnects, d)
-		if key.producer == "" { // otherwise the session was never submitted, and there is nothing to end
+		// A key with a producer stands for a session that was never submitted, so the registry has nothing to end.
+		if key.producer == "" {
 			p.mutations = append(p.mutations, fsm.EndSession(key.session.Serial))
 		}
 	}

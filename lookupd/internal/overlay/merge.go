@@ -8,8 +8,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// This file builds the merged view: a fork of the local registry, to which the FSM's own code applies the
-// Overlay's changes.
+// This file builds the merged view. It makes a fork, which is a private copy of the local registry, and applies the
+// Overlay's changes to the fork with the registry's own code.
 //
 // A rebuild forks the registry and applies all changes, which is too slow to do for each command of a long outage.
 // The merger therefore keeps its fork, and applies only the increments, the changes since the last merge. Both
@@ -80,34 +80,47 @@ func (o *Overlay) Merged() Merged {
 	return m.latest
 }
 
-// plan returns the work for a merger whose cached view is based on cached, which may be nil. It consumes the
-// increments, so the caller must apply the result. The caller does that without Overlay.mu.
+// plan returns the work that brings the merger's fork up to date. cached is the view on which that fork is based, or
+// nil if there is no fork. plan consumes the increments, so the caller must apply the result. The caller does that
+// without Overlay.mu.
 func (o *Overlay) plan(cached *fsm.View) plan {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	batches := o.member.Unapplied() // before the view, so that each batch is in one of the two
+	// The batches are read before the view. A batch that is applied in between is then in both, instead of in
+	// neither.
+	batches := o.member.Unapplied()
 	view := o.member.View()
-	o.restoreLost(view) // a reader must not miss the sessions that view has just lost
+
+	// view may be the first one in which a leader has ended sessions whose connections are still open. Their
+	// registrations must return to the backlogs now, or this reader would miss those nsqds.
+	o.restoreLost(view)
+
 	p := plan{
 		committed: view,
 		version:   o.version,
 		changes:   o.visible(),
-		rebuild:   o.rebuild || view != cached, // a fork does not follow the registry
+		rebuild:   o.rebuild || view != cached, // a fork does not receive later log entries
 		mutations: o.increments,
 	}
 	o.increments, o.rebuild = nil, false
-	if p.changes == 0 && view.Index() >= o.replayUntil { // there is nothing to merge
+	if p.changes == 0 && view.Index() >= o.replayUntil { // nothing is deferred, and no batch needs a replay
 		return p
 	}
 
-	// A follower that loses its leader may be unable to apply a batch that it has already acknowledged.
+	// A follower that loses its leader may be unable to apply a batch that it has already acknowledged to an nsqd.
+	// The merged view therefore replays the batches that view lacks.
 	for _, b := range batches {
 		if b.Index > view.Index() {
 			p.replayed = append(p.replayed, b.Batch.Mutations...)
 		}
 	}
 	p.changes += len(p.replayed)
-	// The replayed mutations precede the deferred ones, so they cannot be added to a fork that has those.
+
+	// Two more cases need a rebuild:
+	//
+	//   - Replayed mutations precede the deferred ones, so they cannot be added to a fork that has the deferred ones.
+	//   - An incremental merge drops an unregistered name from the view. retainsRemoved reports that this may be
+	//     wrong, because a registration of the name is still going to be committed.
 	p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations)
 	if !p.rebuild {
 		return p
@@ -124,14 +137,15 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 	return p
 }
 
-// retainsRemoved reports whether the increments remove a durable name that may have to stay known.
+// retainsRemoved reports whether the increments unregister a durable name that may have to stay known.
 //
-// An incremental merge treats a removed name as if it had never been registered; see applyTo. That is wrong if
-// its registration is still going to be committed, and the view must then be rebuilt. retainsRemoved compares
-// only topics, because a false positive merely costs a rebuild.
+// An incremental merge treats an unregistered name as if it had never been registered. That is wrong if the name's
+// registration is still going to be committed, because the registry then keeps the name. The view must be rebuilt in
+// that case. retainsRemoved compares only topics, because a false positive merely costs a rebuild.
 func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
-	topics := make(map[string]bool) // those with a removal
+	topics := make(map[string]bool) // the topics that an increment unregisters, or of which it unregisters a channel
 	for _, m := range increments {
+		// Every increment is a registration or its removal. An ephemeral channel never stays known, so it is ignored.
 		if n, registers := registration(m); !registers && !ephemeral(n.channel) {
 			topics[n.topic] = true
 		}
@@ -139,13 +153,13 @@ func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
 	if len(topics) == 0 {
 		return false
 	}
-	for n := range o.names { // a closed session has registered the name
+	for n := range o.names { // a closed session has left these names, and a pass will commit them
 		if topics[n.topic] {
 			return true
 		}
 	}
 	for s := range o.backlogged {
-		for _, m := range s.sent { // these may be committed already, so a removal cannot cancel them
+		for _, m := range s.sent { // these may be committed already, so a later removal cannot cancel them
 			if n, registers := registration(m); registers && topics[n.topic] {
 				return true
 			}
@@ -177,28 +191,31 @@ func (o *Overlay) appendRemovals(list []*fsmpb.Mutation) []*fsmpb.Mutation {
 	return list
 }
 
-// applyTo applies the plan to fork, in the order in which the registry will: the committed batches, the opening
-// of sessions, and then the deferred changes.
+// applyTo applies the plan to fork. It uses the order in which the registry will apply the same changes: the replayed
+// batches, the opening of sessions, and then the deferred mutations.
 func (p plan) applyTo(fork *fsm.Fork) {
 	for _, m := range p.replayed {
 		fork.Apply(m)
 	}
 	for _, s := range p.unopened {
-		// The opening may have been committed after its timeout. A second one would drop the session's registrations.
+		// The direct proposal that opens the session may have been committed after its timeout. Opening the session
+		// again would drop its registrations.
 		if !fork.HasSession(s.id.Serial) {
 			fork.Apply(fsm.OpenBeside(s.id.Serial, s.info))
 		}
 	}
 	for _, m := range p.mutations {
 		fork.Apply(m)
-		// A durable name outlives its registration. In the net effect, which a rebuild applies, a deferred registration
-		// and its removal cancel out and leave no name. An incremental merge must forget the name to match that.
+		// In the registry, a durable name stays known after its removal. But in a backlog, a registration and its
+		// removal cancel out, so a rebuild leaves no name. An incremental merge has applied both, and must forget the
+		// name to give the same view. An ephemeral channel disappears by itself.
 		if n, registers := registration(m); !p.rebuild && !registers && !ephemeral(n.channel) {
 			fork.Forget(p.committed, n.topic, n.channel)
 		}
 		if change := m.GetSetActive(); change != nil && !change.Active {
-			// The sessions on other members must not keep a silent nsqd listed. They are orphaned in a fork, so
-			// FinishReplay ends them.
+			// m hides a session whose nsqd has stopped sending PINGs. The nsqd's sessions on other members must not
+			// keep it listed. A fork treats those members as failed, and FinishReplay ends an nsqd's sessions on
+			// failed members.
 			fork.Apply(fsm.FinishReplay(change.Session))
 		}
 	}

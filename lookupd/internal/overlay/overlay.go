@@ -9,9 +9,24 @@
 // these changes applied (merge.go). When the member can commit again, the Overlay commits
 // their net effect (commit.go).
 //
-// A mutation that the Overlay holds is deferred, and the deferred mutations of one session are its
-// backlog. A name is a topic or a channel. It is durable unless it is ephemeral, and then stays known
-// after its last registration.
+// The comments use these terms:
+//
+//   - A member is one nsqlookupd. The local registry is its copy of the replicated state, and a view is that copy at
+//     one log index. A merged view also has the Overlay's changes.
+//   - A session is one nsqd connection. The registry stores each registration under its session.
+//   - A direct proposal submits a mutation to Raft without the Overlay. A mutation that the Overlay holds is deferred,
+//     and the deferred mutations of one session are its backlog. A pass is one attempt to commit the backlogs.
+//   - A batch is a log entry with mutations of this member. It is unapplied while it is committed but the local
+//     registry lacks it. To replay a batch is to include it in merged views meanwhile.
+//   - A name is a topic or a channel. A durable name, which is one that is not ephemeral, stays known after its last
+//     registration. A removal is the end of a registration or of a session.
+//   - A fence is the point in the log that the member had reached when a registration arrived. The registry rejects
+//     the registration if its name was deleted after that point.
+//   - The life cycle of names is the part of the registry that records deletions for the fences. It is off until a
+//     member enables it.
+//   - A command set is a numbered version of the mutations. A mutation needs a set that all members support.
+//   - A session is lost if a leader has ended it during a partition, although its connection is still open. The
+//     checkpoint is a view from before that end. restoreLost defers the session's registrations again from that view.
 //
 // The invariants are:
 //
@@ -93,11 +108,11 @@ type Overlay struct {
 	postponed   map[*Session]bool // those whose state waits for the command set
 	deferred    int               // the sum of their sizes
 	disconnects map[disconnectKey]*disconnect
-	shown       int                 // disconnects that merged views include
+	shown       int                 // the number of disconnects that have their field shown set
 	names       map[keptName]uint64 // the fences of the durable names that closed sessions left uncommitted
 	commits     uint64              // completed commit passes
 	replayUntil uint64              // merged views replay the member's batches until the registry has this index
-	checkpoint  *fsm.View           // see restoreLost; nil while the member is in contact with a leader
+	checkpoint  *fsm.View           // see the package comment; nil while the member is in contact with a leader
 	expected    []expected          // see expireExpected
 	missing     []string            // the expected producers that are overdue
 	version     uint64              // counts changes of the merged view
@@ -119,22 +134,24 @@ func New(member Member, config Config) *Overlay {
 	return o
 }
 
-// Run maintains the Overlay and commits its changes until ctx ends. It logs when the Overlay begins and ceases
-// to hold uncommitted changes.
+// Run maintains the Overlay and commits its changes until ctx ends. It logs one message when the Overlay begins to
+// hold uncommitted changes, and one when all of them are committed.
 func (o *Overlay) Run(ctx context.Context) {
 	// A commit can block for a whole outage, so it has its own goroutine.
 	due := make(chan struct{}, 1)
 	var committer sync.WaitGroup
 	committer.Go(func() {
 		for range due {
-			for o.commit(ctx) { // a large backlog needs several passes; the next tick retries after a failure
+			// commit returns true after progress, because a large backlog needs several passes. After a failure, the
+			// next tick requests another attempt.
+			for o.commit(ctx) {
 			}
 		}
 	})
 	defer committer.Wait()
 	defer close(due)
 
-	ticker := time.NewTimer(cadence.Until(tick))
+	ticker := time.NewTimer(cadence.Until(tick)) // cadence aligns the wakeups with the member's other timers
 	defer ticker.Stop()
 	held := false // there were uncommitted changes at the last tick
 	for {
@@ -153,7 +170,9 @@ func (o *Overlay) Run(ctx context.Context) {
 			held = false
 			o.config.Log.Info("all pending nsqd registrations are committed")
 		}
-		if held && len(due) == 0 { // this is the only sender, so it never waits for the committer
+		// A request that is still queued suffices. This is the only sender, so the send to an empty channel never
+		// blocks.
+		if held && len(due) == 0 {
 			due <- struct{}{}
 		}
 	}

@@ -79,16 +79,21 @@ func (s *Session) Direct(ctx context.Context) bool {
 	return !s.Deferring()
 }
 
-// Defer appends a mutation to the session's backlog, and shows it in merged views. attempt is the direct
-// proposal of m that gave no result in time, or nil. The only error is ErrFull.
+// Defer appends the mutation m to the session's backlog, and shows it in merged views. attempt is the direct proposal
+// of m that gave no result in time, or nil if m was not proposed. The only error is ErrFull.
+//
+// The backlog has two parts. s.sent lists the mutations that may be committed already, in order. s.unsent holds only
+// the net effect of the later ones, in which a registration and its removal can cancel out.
 func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	o := s.overlay
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	submitted := attempt != nil // m may be committed already
-	n, registers := registration(m)
+	submitted := attempt != nil     // m may be committed already
+	n, registers := registration(m) // n is zero unless m registers or unregisters a name
 	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
-	// Removals need no limit: only registered names get an entry.
+
+	// The limit applies only to new sessions and registrations. A removal needs no limit, because it gets an entry
+	// only if its name is registered.
 	if (opens || registers) && o.size() >= o.config.Limit {
 		if opens && !submitted {
 			s.local = true // the registry never gets this session, so End has nothing to commit
@@ -96,18 +101,21 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 		return ErrFull
 	}
 
-	// m can join sent only if that keeps the order of the names, and keeps attempts a prefix of sent.
+	// s.attempts[i] is the proposal of s.sent[i], so m and its attempt can be appended only while the two slices have
+	// the same length. m must also not overtake a name in s.unsent.
 	onlyAttemptsPrecede := s.unsent.names == 0 && len(s.attempts) == len(s.sent)
 	switch {
-	case opens: // a pass and a merge build the mutation from s.info
+	case opens: // m is not stored, because a pass and a merge build it from s.info
 		s.unopened = true
 		s.local = !submitted
 	case submitted && onlyAttemptsPrecede: // a pass skips m if its attempt succeeds late
 		s.sent = append(s.sent, m)
 		s.attempts = append(s.attempts, attempt)
-	case submitted: // the attempt may have changed the registry, so a removal is kept without asking mayHold
+	case submitted:
+		// m cannot join s.sent. A removal is kept in any case, because an earlier attempt may have registered its
+		// name.
 		s.unsent.add(m, func(name) bool { return true })
-	default:
+	default: // a removal is dropped if mayHold rules out a registration of its name
 		s.unsent.add(m, s.mayHold)
 	}
 	s.account()
@@ -119,30 +127,35 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	return nil
 }
 
-// mayHold reports whether the nsqd may have n registered, apart from the unsent changes. If it returns false,
-// a removal of n is dropped. It must therefore examine every place from which the registration could return.
+// mayHold reports whether the nsqd may have n registered, apart from the changes in s.unsent. If mayHold returns
+// false, a removal of n is dropped. mayHold must therefore examine every place from which the registration could
+// return.
 func (s *Session) mayHold(n name) bool {
-	// The registration of a channel also registers its topic.
+	// An empty n.channel stands for the topic. The registration of any channel also registers its topic.
 	registersIt := func(m *fsmpb.Mutation) bool {
 		other, registers := registration(m)
 		return registers && other.topic == n.topic && (n.channel == "" || other.channel == n.channel)
 	}
 	if slices.ContainsFunc(s.sent, registersIt) {
-		return true // it is committed, or will be
+		return true // the registration is committed, or will be
 	}
-	for _, b := range s.overlay.member.Unapplied() { // before the view, so that each batch is in one of the two
+	// The batches are read before the view. A batch that is applied in between is then in both, instead of in
+	// neither.
+	for _, b := range s.overlay.member.Unapplied() {
 		if slices.ContainsFunc(b.Batch.Mutations, registersIt) {
-			return true // it is committed, but the local registry does not show it yet
+			return true // the registration is committed, but the local registry lacks it
 		}
 	}
 	view := s.overlay.member.View()
 	if checkpoint := s.overlay.checkpoint; checkpoint != nil && checkpoint.Holds(s.id, n.topic, n.channel) {
-		return true // restoreLost may register it again
+		return true // if the session is lost, restoreLost registers the name again
 	}
 	if view.HasSetAside(s.id, n.topic, n.channel) {
-		return true // the session would get the name back at a later PING
+		// The registry has only hidden the registration, because the nsqd may no longer have the name. Without the
+		// removal, a later PING would restore the registration.
+		return true
 	}
-	// A removal also applies to the nsqd's sessions on other members.
+	// A removal applies to all sessions of the nsqd, including those on other members. p is nil if the nsqd has none.
 	p := view.Producer(s.producer)
 	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool { return view.Holds(id, n.topic, n.channel) })
 }

@@ -24,8 +24,9 @@ type Sweeper struct {
 	candidates map[string]bool
 }
 
-// Sweep returns the removals of at most maxRemovals records that both this and the previous sweep found expired.
-// A removal has no effect if its record changes first.
+// Sweep returns the mutations that remove expired replication records, assignments and incidents. It returns at most
+// maxRemovals, and only for those that the previous sweep also found expired. A mutation has no effect if its record
+// changes first.
 func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation) {
 	previous := s.candidates
 	candidates := make(map[string]bool)
@@ -40,12 +41,15 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 
 	roster := RosterOf(v)
 	missing := Missing(v, now)
-	// A record stays while one of its nsqds is registered, or is absent and may therefore return.
+	// A record stays while one of its nsqds is registered, or is absent and may therefore return. An empty id or
+	// address is unknown, and the other argument then decides.
 	recent := func(id, address string) bool {
 		return roster.Has(id, address) ||
 			slices.ContainsFunc(missing, func(a cluster.Absence) bool { return cluster.About(a, id, address) })
 	}
 
+	// A replication record may be the only evidence that messages were lost. expire then returns a mutation that
+	// records an absence, instead of one that removes the record.
 	lost := Unrecovered(v, now)
 	for set := range v.ReplicaSets() {
 		if c := stored.Load(v, set.Primary.Id); c.Expired(now, func(id string) bool { return recent(id, "") }) {
@@ -53,7 +57,8 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 		}
 	}
 
-	for c := range v.Copies() { // the replica assignments of version 0.4.0 and earlier
+	// An assignment expires by the same rule: it is old, and neither its primary nor its replica is recent.
+	for c := range v.Copies() {
 		if now.Sub(Assignment(c).Since) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
 			consider(fmt.Sprint("copy ", c.Owner, " ", c.Index), fsm.RemoveCopy(c.Owner, c.Index))
 		}

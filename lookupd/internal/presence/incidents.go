@@ -72,12 +72,12 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 	return slices.DeleteFunc(absent, func(a cluster.Absence) bool { return roster.Has(a.ID, a.NSQD) })
 }
 
-// Import returns the update that converts the audit log entries after v.ImportedThrough to
-// incidents. It returns nil if none of those entries is an absence or a loss. Every member may commit
-// the update, because the registry applies it only if ImportedThrough is unchanged.
+// Import returns the update that converts the audit log entries after v.ImportedThrough to incidents. It returns nil
+// if none of those entries is an absence or a loss. Every member may commit the update, because the registry applies
+// it only if ImportedThrough is unchanged.
 //
-// An entry names its nsqd only by address, while the registry may already have an incident of the same
-// absence with the data directory ID. Import matches the two by address.
+// An entry names its nsqd only by address. The registry may already have an incident for the same absence, with the
+// data directory ID. Import matches the entry and that incident by address.
 func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	absences, losses := newAbsenceEntries(v), newLossEntries(v)
 	if len(absences)+len(losses) == 0 {
@@ -85,7 +85,8 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	}
 
 	u := &fsmpb.UpdateIncidents{ImportedAfter: v.ImportedThrough(), ImportedThrough: v.JournalChanged()}
-	// Clients write these entries, and one incident with an invalid address would make the whole update invalid.
+	// Clients write these entries, and one incident with an invalid address would make the whole update invalid. An
+	// expired incident is omitted, because it would no longer be reported.
 	set := func(i *fsmpb.Incident) {
 		if i.Address != "" && len(i.Address) <= maxAddress && !expired(i, now) {
 			u.Set = append(u.Set, i)
@@ -94,19 +95,26 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 
 	roster := RosterOf(v)
 	for _, a := range decoded(absences) {
-		known := latestAbsenceAt(v, a.NSQD)
-		registeredID, _ := roster.IDAt(a.NSQD)
+		known := latestAbsenceAt(v, a.NSQD)    // the registry's incident for this address, or nil
+		registeredID, _ := roster.IDAt(a.NSQD) // empty unless an nsqd with an ID is registered there
+		// The order matters: the last two cases must not see an entry that ends an absence or is about an earlier
+		// one.
 		switch {
-		case a.Over: // an address alone cannot end an absence with an ID, because another data directory may have it now
+		case a.Over:
+			// The entry ends an absence. It cannot end an incident with an ID, because another data directory may
+			// have the address now.
 			if known != nil && known.DataId == "" {
 				u.Remove = append(u.Remove, known)
 			}
-		case known != nil && a.Since.Before(since(known).Add(-observationSkew)): // the entry is about an earlier absence
-		case known != nil && a.Messages > 0: // nsqadmin adds its last message count
+		case known != nil && a.Since.Before(since(known).Add(-observationSkew)):
+			// The entry is about an earlier absence than the incident, and must not change the incident.
+		case known != nil && a.Messages > 0: // nsqadmin adds the nsqd's last message count; 0 means unknown
 			counted := proto.CloneOf(known)
 			counted.Messages = a.Messages
 			set(counted)
-		case registeredID == "": // otherwise an nsqd with an ID is at the address, and the entry is outdated
+		case registeredID == "":
+			// The entry becomes an incident. If an nsqd with an ID is registered at the address, the entry is
+			// outdated instead.
 			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 		}
 	}

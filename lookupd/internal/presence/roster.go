@@ -1,14 +1,22 @@
-// Package presence derives from the registry which nsqds are running or absent, which have lost
-// messages, and what has become of their replicas. It performs no I/O and reads no clock.
+// Package presence derives from the registry which nsqds are running or absent, which have lost messages, and what
+// has become of their replicas. It performs no I/O and reads no clock.
 //
-// An nsqd is identified by the ID of its data directory, which holds its messages. Its address decides
-// only if an ID is unknown, because an nsqd with an empty disk may reuse the address of a lost one. An nsqd
-// is absent if it has disconnected and may have left messages behind. With message replication, its replica
-// can then deliver them, which is a failover.
+// An nsqd is identified by the ID of its data directory, which holds its messages. Its address decides only if an ID
+// is unknown, because an nsqd with an empty disk may reuse the address of a lost one. An nsqd is absent if it has
+// disconnected and may have left messages behind. With message replication, its replica can then deliver them, which
+// is a failover.
 //
-// Absences and losses are typed state (fsmpb.Incident). They also arrive as audit log entries: from
-// nsqadmin, and from members while some member lacks command set 7. Import converts those entries,
-// and every query includes the entries that have not been imported yet.
+// A primary is an nsqd whose messages are replicated. The registry has a replication record for each primary. The
+// record names the replica, and has an epoch that increases with each change. The zero record, with the epoch 0,
+// stands for a missing one.
+//
+// An nsqd of version 0.4.0 or earlier registers without an ID. Instead of a replication record, it has an assignment
+// (fsm.Copy), which names the primary and its replica by address. In the names of fields, the owner is the primary,
+// and the keeper is the replica.
+//
+// An incident (fsmpb.Incident) is an absence or a loss of messages. Absences and losses also arrive as audit log
+// entries: from nsqadmin, and from members while some member lacks command set 7. Import converts those entries to
+// incidents, and every query includes the entries that have not been imported yet.
 package presence
 
 import "nsqraft/fsm"

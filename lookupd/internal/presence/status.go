@@ -18,9 +18,9 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields of st that report on missing nsqds and their messages: Absent, Lost, Taken, Returned,
-// Earlier, Kept, Disconnected, NSQDIDs and Unrecovered. missing is the result of Missing, plus any absences that
-// are not committed yet.
+// Fill sets the fields of st that report on missing nsqds and their messages: Absent, Lost, Taken, Returned, Earlier,
+// Kept, Disconnected, NSQDIDs and Unrecovered. missing has the absences of the nsqds that are not registered. It is
+// the result of Missing, plus any absences that are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
 	st.Absent, st.Kept = nil, nil
 	st.Taken, st.Returned, st.Earlier = nil, nil, nil
@@ -28,13 +28,15 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	roster := RosterOf(v)
 	st.Disconnected = disconnected(v, roster, missing)
 
-	// A failover is reported for one day: in Taken while its primary is away, and then in Returned.
+	// A failover is reported for one day, which is lossRetention. It is in Taken while its primary is away, and in
+	// Returned afterwards.
 	all := failovers(v, roster, missing, now)
 	for _, f := range all {
 		switch {
 		case now.Sub(f.Since) >= lossRetention:
-			// After that day, it matters only if its replica may still have the only copy of the messages. The
-			// failovers of older nsqds have no KeeperID, and report no progress.
+			// After that day, a failover is listed in Earlier only if its replica is registered and may have taken over
+			// messages. f.Messages is their number, which is known only once f.Imported is set. The failover
+			// of an older nsqd has no KeeperID. It reports no such progress, and is omitted.
 			mayHaveMovedMessages := f.Messages > 0 || !f.Imported
 			if f.KeeperID != "" && mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
 				st.Earlier = append(st.Earlier, f.Copy)
@@ -46,23 +48,27 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		}
 	}
 
-	// Kept lists the absent nsqds whose messages are on a replica that does not deliver them.
+	// Absent lists the missing nsqds. Kept also lists those whose messages are on a replica that does not deliver
+	// them.
 	for _, a := range missing {
 		switch f := failoverOf(a, all); {
-		case f == nil:
+		case f == nil: // no failover has resolved the absence
 			if c, ok := replicaOf(v, roster, a); ok {
 				st.Kept = append(st.Kept, c)
 			}
-		case f.interrupted: // the messages are unavailable again, however old the failover is
+		case f.interrupted:
+			// The replica is missing too, so the messages are unavailable again. This case precedes the next one,
+			// because the report must remain however old or planned the failover is.
 			st.Kept = append(st.Kept, f.Copy)
 		case f.HandedOver, now.Sub(f.Since) >= lossRetention:
-			continue // the nsqd has left on purpose, or its failover has been reported for long enough
+			// The nsqd is omitted from Absent. It has left on purpose, or its failover has been reported for a day.
+			continue
 		}
-		a.WrittenOff = silencedAsLost(v, a)
+		a.WrittenOff = silencedAsLost(v, a) // an operator has accepted the nsqd as permanently lost
 		st.Absent = append(st.Absent, a)
 	}
 
-	// Each of these two reads the fields that were set before it.
+	// These calls come last and in this order, because each reads the fields of st that were set before it.
 	st.NSQDIDs = latestIDs(st, v, roster)
 	st.Unrecovered = unrecovered(st, v, roster, missing, now)
 }
@@ -140,13 +146,13 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 	return all
 }
 
-// replicaOf describes the nsqd that has the best copy of the messages of an absent nsqd. found is false if no copy
+// replicaOf describes the nsqd that has the best copy of the messages of the absent nsqd a. found is false if no copy
 // awaits a failover. The copy is complete only if the replica was in sync.
 func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, found bool) {
-	c := stored.Load(v, a.ID)
+	c := stored.Load(v, a.ID) // the zero record, with the epoch 0, if there is none
 	if a.ID == "" {
 		// An older member or nsqadmin has recorded only the address. Of the unregistered primaries that had this
-		// address, the absence concerns the one that started last.
+		// address, the absence concerns the one that started last. The epoch of c is 0 until one of them is chosen.
 		for s := range v.ReplicaSets() {
 			candidate := s.Primary.Address == a.NSQD && !roster.Has(s.Primary.Id, "")
 			if candidate && (c.Epoch == 0 || s.GetStarted() > c.Started.UnixNano()) {
@@ -154,11 +160,14 @@ func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, f
 			}
 		}
 	}
-	holders := c.Holders() // the replica comes first
+	holders := c.Holders() // the nsqds that have a copy, beginning with the current replica
 	switch {
-	case c.State == replicaset.Single || c.State == replicaset.FailedOver: // the copies are obsolete, or already delivered
+	case c.State == replicaset.Single || c.State == replicaset.FailedOver:
+		// The primary has stopped replicating, so any copies are obsolete, or a failover has already delivered them.
+		// This case comes first, because such a record also overrides an older assignment.
 		return cluster.Copy{}, false
-	case len(holders) == 0: // an nsqd of version 0.4.0 or earlier has an assignment instead of a record
+	case len(holders) == 0:
+		// No record names a copy, but an nsqd of version 0.4.0 or earlier may have an assignment.
 		return legacyReplicaOf(v, a)
 	}
 	kept := describe(c, holders[0], roster)

@@ -24,27 +24,35 @@ type departure struct {
 	record          replicaset.Config // zero without message replication
 }
 
-// unrecovered returns the data directories whose messages may be lost, oldest first. The result is st.Unrecovered,
-// and requires the fields Absent and NSQDIDs of st.
+// unrecovered returns the unregistered data directories whose messages may be lost, oldest first. The result is
+// st.Unrecovered. The fields Absent and NSQDIDs of st must be set.
 //
-// It covers the losses that a report by address would miss: those of an nsqd whose address a new data directory
-// has taken, and those for which st lists no absence.
+// st.Absent is read by address, and so misses two kinds of loss, which this function reports. Either a new data
+// directory has taken the address of the lost one, or st.Absent has no entry for the lost one.
 func unrecovered(st *cluster.Status, v *fsm.View, roster Roster, missing []cluster.Absence, now time.Time) (all []cluster.Unrecovered) {
 	for _, d := range departures(v, roster, missing) {
-		latest, occupied := roster.IDAt(d.NSQD) // the ID of the latest nsqd at that address
+		// latest is the ID of the latest nsqd at the address of d, whether that nsqd is registered or not. It is
+		// empty if the ID is unknown.
+		latest, occupied := roster.IDAt(d.NSQD)
 		if !occupied {
 			latest = st.NSQDIDs[d.NSQD]
 		}
 		replaced := latest != "" && latest != d.ID
 		listed := slices.ContainsFunc(st.Absent, func(a cluster.Absence) bool { return cluster.About(a, d.ID, d.NSQD) })
-		if listed && !replaced { // it is reported as the absent nsqd at its address
+		if listed && !replaced { // st.Absent already reports d as the nsqd at its address
 			continue
 		}
 
+		// cause tells why messages may be lost. It is empty if a replica has the messages, so that no loss is to be
+		// reported.
 		cause, replica := d.cause(v, roster, replaced)
-		// The record of a failover does not expire while its replica is registered, so the report needs its own limit.
+
+		// The record of a failover does not expire while its replica is registered, so the report needs its own time
+		// limit.
 		expired := d.record.FailedOver() && now.Sub(d.Since) >= AbsenceRetention
-		if cause == "" || expired || silencedAsLost(v, d.Absence) { // a silence means that an operator has accepted the loss
+
+		// silencedAsLost means that an operator has accepted the loss, by silencing its warning permanently.
+		if cause == "" || expired || silencedAsLost(v, d.Absence) {
 			continue
 		}
 		all = append(all, cluster.Unrecovered{

@@ -38,7 +38,7 @@ const (
 // have yet. The zero value is ready to use.
 type absenceTracker struct {
 	mu     sync.Mutex
-	missed map[string]pendingAbsence // by instance
+	missed map[string]pendingAbsence // by instance, which is the ID of an nsqd process
 	byes   map[string]time.Time      // by instance
 }
 
@@ -88,8 +88,8 @@ func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer, messages int64) 
 	}
 }
 
-// recordIdentify cancels the pending absences of an nsqd that has just identified, because its messages are
-// available again. It reports whether there was one.
+// recordIdentify cancels the pending absences of the nsqd that has just identified with info, because that nsqd's
+// messages are available again. It reports whether it has cancelled an absence.
 func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
@@ -98,8 +98,8 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for instance, m := range a.missed {
-		// The messages are in the data directory, so its ID decides if both are known. An nsqd with an empty disk
-		// at the same address does not end the absence.
+		// The messages are in the data directory, so the directory's ID decides if both IDs are known. An nsqd with
+		// an empty disk at the same address does not end the absence.
 		if m.ID != "" && info.DataId != "" {
 			if m.ID == info.DataId {
 				delete(a.missed, instance)
@@ -107,13 +107,14 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 			}
 			continue
 		}
-		// Without both IDs, the address is the best evidence.
+		// Without both IDs, the best evidence is the ProducerID, which is the announced address with its ports.
 		if fsm.ProducerID(m.info) == fsm.ProducerID(info) {
 			delete(a.missed, instance)
 			cancelled = true
 			continue
 		}
-		// The nsqd may have restarted with another --broadcast-address, and would then never return to the old one.
+		// With the same ports, host name and source IP address, the nsqd has probably restarted with another
+		// --broadcast-address. It will never return to the old address, so moved prevents a record of that absence.
 		samePorts := m.info.TcpPort == info.TcpPort && m.info.HttpPort == info.HttpPort
 		if samePorts && m.info.Hostname == info.Hostname && host(m.info) == host(info) {
 			m.moved = true

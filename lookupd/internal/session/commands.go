@@ -212,12 +212,12 @@ func (s *session) restartPingTimers(now time.Time) {
 	s.missedAt = now.Add(liveness.MissedPings)
 }
 
-// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. state
-// is the result of stateOf. After an error, the connection must close.
+// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. state is the state
+// that the nsqd has sent with the PING, such as "draining", or "". After an error, the connection must close.
 //
-// A PING proves that the nsqd is alive and has sent all its changes. handlePing compares the registry with
-// that knowledge and corrects the differences, so it usually submits nothing. It does not wait for these
-// commits, because the next PING finds and repeats a correction that was lost.
+// A PING proves that the nsqd is alive and has sent all its changes. handlePing compares the registry with that
+// knowledge and corrects the differences, so it usually submits nothing. It does not wait for the commits, because
+// the next PING finds and repeats a correction that was lost.
 func (s *session) handlePing(now time.Time, state string) error {
 	last := time.Unix(0, s.lastUpdate.Swap(now.UnixNano()))
 	if s.logger.IsDebug() {
@@ -229,31 +229,34 @@ func (s *session) handlePing(now time.Time, state string) error {
 		return errSessionEnded // the nsqd sends its registrations again only on a new connection
 	}
 
-	// An nsqd sends all its registrations before its first PING, so this session now replaces those that the
-	// nsqd has left behind. FinishReplay ends the orphaned ones. It is repeated if a session that was orphaned
-	// later still lists a topic that the nsqd has deleted.
+	// The replay is complete, so this session now replaces the nsqd's orphaned sessions, and FinishReplay ends them.
+	// FinishReplay is proposed at the first PING, and again after a failure. It is also repeated if a session that
+	// was orphaned later still lists a topic that the nsqd has deleted (Outdated). It is not repeated while the
+	// previous proposal is pending, because that proposal may end the same session.
 	v := s.reg.View()
 	replayUnrecorded := s.replayed == nil || s.replayed.Failed()
 	if replayUnrecorded || (s.replayed.Settled() && v.Outdated(s.id)) {
 		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
+		// If this member closed an earlier connection of the nsqd, it has kept that session listed until now.
 		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
 			replaced.commitEnd()
 		}
 	}
 
-	// SetActive lists a session again that was hidden for its silence, and restores the registrations that
-	// were set aside. A deactivation counts from its proposal, because v may not show it yet.
-	own := v.Session(s.id)
+	// SetActive lists a session again that was hidden for its silence. A proposed deactivation counts too, because v
+	// may not show it yet. SetActive also restores the registrations that were set aside. stillSetAside requires that
+	// they were set aside at the previous PING too, so that the nsqd has had time to unregister them.
+	own := v.Session(s.id) // nil if v lacks the session
 	hidden := s.deactivation != nil || (own != nil && own.Inactive)
 	if hidden || s.stillSetAside(own) {
 		s.deactivation = nil
 		s.setActive(true)
 	}
 
-	// If this connection falls silent, the end of the nsqd's other sessions shows that the nsqd has exited.
-	// handleMissedPings and closePredecessors compare them with this record.
+	// The nsqd's other sessions are recorded for the case that this connection falls silent. If they end during that
+	// silence, the nsqd has exited instead of being frozen.
 	s.siblings.reset(v, s.info)
-	p := v.Producer(fsm.ProducerID(s.info))
+	p := v.Producer(fsm.ProducerID(s.info)) // nil if v has no session of the nsqd
 	if p != nil {
 		s.hasOtherSessions.Store(len(p.Sessions()) > 1)
 	}

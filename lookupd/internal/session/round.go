@@ -55,14 +55,15 @@ func (s *session) propose(m *fsmpb.Mutation) response {
 	return response{mutation: m, proposal: commandset.Submit(s.round.ctx, s.reg, m)}
 }
 
-// unchanged reports whether a command certainly changes nothing, so that it needs no log entry. changes
-// reports whether the command would change a view. After an error, the connection must close.
+// unchanged reports whether a command certainly changes nothing, so that it needs no log entry. changes reports
+// whether the command would change a given view. After an error, the connection must close.
 //
 // The result false is always safe, because the caller then proposes the command. The result true requires a
-// linearizable read, because the local registry may lack a DeleteTopic that another member has acknowledged.
-// That read is cheaper than an entry. It is synchronous, because later commands must not overtake this one.
+// linearizable read, because the local registry may lack a DeleteTopic that another member has acknowledged. That
+// read is cheaper than a log entry. unchanged waits for the read, because later commands must not overtake this one.
 func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
-	// No view shows an earlier mutation of the session that is still in flight or in the overlay.
+	// No view shows the session's uncommitted mutations. There may be some if an earlier command of this round has
+	// started the deadline, or if the session uses the overlay.
 	mayHaveUncommitted := s.round.ctx != nil || s.deferring()
 	if mayHaveUncommitted || changes(s.reg.View()) {
 		return false, nil
@@ -73,22 +74,24 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 	}
 	v, err := s.reg.Consistent(s.round.ctx)
 	switch {
-	case err != nil && s.tracked == nil: // there is no overlay that could accept the command
+	case err != nil && s.tracked == nil: // the read has failed, and there is no overlay to accept the command
 		return false, fmt.Errorf("%w: check a repeated command: %w", errNotCommitted, err)
-	case err != nil: // without a quorum, a proposal would fail too
+	case err != nil: // without a quorum, a proposal would fail too, so the command goes to the overlay
 		s.round.deferred = true
-	case v.Session(s.id) == nil && !s.restorable(): // the nsqd must reconnect and register again
+	case v.Session(s.id) == nil && !s.restorable():
+		// The registry has dropped the session for good, so the nsqd must reconnect and register again.
 		return false, errSessionEnded
 	case v.Session(s.id) != nil && !changes(v):
-		s.resetRound() // nothing is in flight, so the next command may take this path too
+		// The session must exist. If it is only restorable, v lacks its registrations, and so proves nothing.
+		s.resetRound() // no mutation is in flight, so the next command may be checked in the same way
 		return true, nil
 	}
 	return false, nil
 }
 
-// awaitCommit waits for the commit that resp depends on, and reports whether the command may be answered
-// with OK. Otherwise it hands the mutation to the overlay, and the command is answered with PENDING. After an
-// error, the connection must close.
+// awaitCommit waits for the commit that resp depends on, and reports whether the command may be answered with OK. If
+// the result is false without an error, the overlay has the mutation, and the command is answered with PENDING. After
+// an error, the connection must close.
 func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	var result fsm.Result
 	err = replica.ErrUnavailable // the outcome of a mutation that a deferred round has not submitted
@@ -96,24 +99,30 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 		result, err = resp.proposal.Wait()
 	}
 	if resp.rejected() {
-		result, err = 0, replica.ErrUnavailable // repeatRejected ran out of time
+		// The fence has rejected the registration, and the round had no time left to propose it again with a current
+		// fence. The registration counts as not committed.
+		result, err = 0, replica.ErrUnavailable
 	}
 	if resp.counted {
 		s.metrics.CountRegistration(result, err)
 	}
 
-	applied := err == nil && result != fsm.ResultNoSession
-	// The overlay commits an earlier mutation of this round later. Even if this mutation was applied, the overlay
-	// must have it too, so that the two take effect in order.
+	applied := err == nil && result != fsm.ResultNoSession // ResultNoSession: the registry has dropped the session
+	// In a deferred round, the overlay has an earlier mutation that it commits later. The overlay must then have this
+	// mutation too, even if it was applied, so that the two take effect in order.
 	followsDeferred := s.round.deferred && resp.mutation != nil
+	// Without an overlay, s.tracked is nil. A response without a mutation, such as that to BYE, has nothing to defer.
 	deferrable := s.tracked != nil && resp.mutation != nil
+	// In the first two cases, the proposal has decided the outcome. Any other mutation goes to the overlay below,
+	// unless the third case makes that impossible.
 	switch {
 	case result == fsm.ResultNoSession && !s.restorable(): // the nsqd must reconnect and register again
 		return false, errSessionEnded
 	case applied && !followsDeferred:
 		return true, nil
-	case !deferrable || s.sessions.left(): // the overlay of a stopping member is about to be lost
-		if err == nil { // the mutation itself has a result
+	case !deferrable || s.sessions.left():
+		// left means that the member is stopping. Its overlay is in memory, and is about to be lost.
+		if err == nil { // the proposal has a result, so there is no cause to wrap
 			return false, errNotCommitted
 		}
 		return false, fmt.Errorf("%w: %w", errNotCommitted, err)

@@ -168,10 +168,10 @@ func unlessClosed(err error) error {
 
 // awaitCommand waits until there is data to read. After an error, the connection must close.
 //
-// A connection stays open if its nsqd freezes or loses power, so only the silence reveals that. Four timers react
-// to it, by default in this order:
+// A connection stays open if its nsqd freezes or loses power, so only its silence reveals such a failure. Four timers
+// react to the silence. A zero time means that a timer is off. By default, they expire in this order:
 //
-//	silentAt      lookups may list the nsqd last; see Table.Suspects
+//	silentAt      the session counts as silent, so lookups may list the nsqd last
 //	s.missedAt    handleMissedPings looks for other evidence that the connection is dead
 //	s.inactiveAt  the session is hidden from lookups, as in upstream NSQ
 //	hangUp        the connection closes
@@ -183,7 +183,7 @@ func (s *session) awaitCommand() error {
 	idleSince := time.Now()
 	hangUp := idleSince.Add(s.readTimeout())
 	var silentAt time.Time
-	if s.identified {
+	if s.identified { // before IDENTIFY, there is no session to list
 		silentAt = idleSince.Add(s.silentAfter)
 	}
 
@@ -195,14 +195,17 @@ func (s *session) awaitCommand() error {
 	}()
 
 	for {
-		// The read deadline serves all four timers. Its value then tells which of them has expired.
+		// The read deadline serves all four timers, and wake tells which of them has expired. If several expire
+		// together, the order of the cases does not matter, because the next iteration handles the next timer.
 		wake := earlier(earlier(hangUp, silentAt), earlier(s.inactiveAt, s.missedAt))
 		s.conn.SetReadDeadline(wake)
 		_, err := s.r.Peek(1)
 		switch {
 		case err == nil:
 			return nil
-		case !errors.Is(err, os.ErrDeadlineExceeded): // the kind of close tells whether the nsqd has exited
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			// The connection has closed. The kind of close is recorded, because it later tells whether the nsqd has
+			// exited.
 			s.recordClose(err, time.Since(idleSince))
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
@@ -297,26 +300,30 @@ func (s *session) endRound() {
 	s.responses = s.responses[:0]
 }
 
-// writeResponse writes the first of the unanswered responses, after the commit that it depends on. It receives
-// the rest of the round because a registration that a fence has rejected may be repeated only if no later
-// command removes it. After an error, the connection must close.
+// writeResponse writes unanswered[0], after the commit that this response depends on. unanswered has the remaining
+// responses of the round. After an error, the connection must close.
 func (s *session) writeResponse(unanswered []response) error {
 	if p := unanswered[0].proposal; p != nil && !p.Settled() {
-		// The earlier responses need not wait for this commit.
+		// The earlier responses, which are in the buffer, need not wait for this commit.
 		if err := s.w.Flush(); err != nil {
 			return err
 		}
 	}
+
+	// If a fence has rejected the registration, it is proposed again. repeatRejected needs the later responses,
+	// because the repeated registration must not overtake an UNREGISTER of the same name.
 	if err := s.repeatRejected(unanswered); err != nil {
 		return err
 	}
 
 	resp := unanswered[0]
-	needsCommit := resp.proposal != nil || resp.mutation != nil // a deferred round has no proposals
+	needsCommit := resp.proposal != nil || resp.mutation != nil // in a deferred round, a mutation has no proposal
 	if needsCommit {
 		committed, err := s.awaitCommit(resp)
 		if err != nil {
-			// The nsqd can still use this member's HTTP address, unless the member is stopping.
+			// The response to IDENTIFY has this member's HTTP address, at which the nsqd asks for the channels of a
+			// new topic. The nsqd therefore gets that response even without a commit, unless the member is stopping
+			// (left).
 			if resp.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
 				s.announceBeforeClose()
 			}
@@ -327,7 +334,8 @@ func (s *session) writeResponse(unanswered []response) error {
 		}
 	}
 
-	// A PING is handled here instead of in exec, because handlePing relies on the outcome of all earlier commands.
+	// These steps run here instead of when the command is read. The PING timers start only once IDENTIFY is answered,
+	// and handlePing relies on the outcome of all earlier commands.
 	switch {
 	case resp.identify:
 		s.identifiedAt(time.Now())
@@ -335,15 +343,18 @@ func (s *session) writeResponse(unanswered []response) error {
 		if err := s.handlePing(time.Now(), resp.state); err != nil {
 			return err
 		}
-		// Such an nsqd learns from the first OK to a PING that its deferred registrations are committed.
+		// An nsqd that accepts PENDING takes an OK to its PING as proof that its deferred registrations are
+		// committed. It therefore gets PENDING while the overlay still has mutations of the session.
 		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
 			resp.text = pendingText
 		}
-		resp.text = s.withMembership(resp.text)
+		resp.text = s.withMembership(resp.text) // adds the members' addresses if the nsqd wants them
 	}
 
 	if s.mustReconnect() {
-		return errBrokenConn // an OK would also acknowledge the rejected registration
+		// A fence has rejected a registration that was answered with PENDING. An OK would now acknowledge that
+		// registration, so the connection closes and the nsqd registers again.
+		return errBrokenConn
 	}
 	return wire.WriteFrame(s.w, resp.text)
 }
