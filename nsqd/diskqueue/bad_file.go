@@ -14,19 +14,21 @@ import (
 
 func (q *Queue) badFile(number int64) string { return q.file(number) + ".bad" }
 
-// preserve links s to its .bad name, so that its corrupt data outlives the segment. If that fails, s is renamed
-// later instead of being removed. first states that no corruption of s was recorded before.
+// preserve links the file of s to its .bad name, so that the corrupt data outlives the segment. If the link fails,
+// preserve sets s.keep, and the file is later renamed instead of being removed. first is true if s.gaps had no
+// corrupt part before the one that the caller has just found.
 func (q *Queue) preserve(s *segment, first bool) {
 	name, bad := q.file(s.number), q.badFile(s.number)
 	err := q.dir.Link(name, bad)
 	exists := errors.Is(err, fs.ErrExist)
 	alreadyLinked := exists && q.dir.Same(name, bad)
 	if exists && !alreadyLinked {
-		if err = q.dir.Remove(bad); err == nil { // left by an earlier queue with this name
+		// The .bad file is a different file, which an earlier queue with this name has left.
+		if err = q.dir.Remove(bad); err == nil {
 			err = q.dir.Link(name, bad)
 		}
 	}
-	if err == nil {
+	if err == nil { // the link is new
 		q.o.Preserved()
 	}
 
@@ -34,8 +36,10 @@ func (q *Queue) preserve(s *segment, first bool) {
 	defer q.mu.Unlock()
 	s.keep = err != nil && !alreadyLinked
 
-	// A link without recorded corruption means that an earlier process has skipped an unknown part of s. No reader
-	// returns to the released bytes, so all of them count as corrupt. Otherwise reduceBadFile could drop that part.
+	// If the link exists but no corruption was recorded, an earlier process has skipped an unknown part of s. The
+	// .bad file is later reduced to the recorded parts, and must not lose the unknown one. Readers find that part
+	// again only if it follows the released position. All bytes of s before that position are therefore recorded as
+	// corrupt.
 	hasUnrecordedGap := alreadyLinked && first
 	released := q.releasedLocked()
 	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {

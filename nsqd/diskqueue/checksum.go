@@ -174,19 +174,23 @@ func (r *entryReader) search(offset, frameSize int64) (int64, error) {
 	return low, nil
 }
 
-// find returns the valid entry of the frame at offset, which has size bytes, or nil if there is none. Every Put of
-// the frames before end must have returned. If the frame follows that of the previous call, find continues at
-// the cursor, and otherwise it searches the file.
+// find returns the valid entry of the frame that starts at offset and has size bytes, or nil if there is no such
+// entry. end is a segment offset after that frame. Every Put of the frames before end must have returned.
+//
+// If the frame directly follows the frame of the previous call, find continues at the cursor. Otherwise it searches
+// the file.
 func (r *entryReader) find(offset, size, end int64) (entry, error) {
 	consecutive := offset == r.expected
 	if offset >= r.limit {
-		// The buffer was read before this frame's Put had returned, so it may have incomplete or undone entries.
+		// The buffer was read before this frame's Put had returned, so it may have entries that were incomplete or
+		// have been undone since. It is discarded. If the previous call found nothing, the cursor may have passed
+		// such an entry, and so is unusable too.
 		r.buf = r.buf[:0]
 		r.limit = end
 		consecutive = consecutive && !r.missed
 	}
 
-	// These values remain after an error, so that the next call searches.
+	// These two values remain if an error ends this call. No offset equals -1, so the next call then searches.
 	r.expected = -1
 	r.missed = true
 
@@ -205,7 +209,8 @@ func (r *entryReader) find(offset, size, end int64) (entry, error) {
 		case e != nil && (!e.valid() || e.offset() < offset):
 			// The entry is damaged or belongs to an earlier frame. The wanted one may still follow.
 		case e == nil || e.offset() > offset:
-			// The entries are in order, so this frame has none. The cursor stays for the next frame.
+			// The file has ended, or the entry belongs to a later frame. The entries are in order, so this frame has
+			// none. The cursor stays for the next frame.
 			r.expected = offset + size
 			return nil, nil
 		default:

@@ -83,7 +83,8 @@ func verify(f io.ReaderAt, message []byte, offset, end int64) (*mismatch, error)
 	return m, err
 }
 
-// compare is verify without recording a loss. It implements the table in the package comment.
+// compare compares a message with its entry, by the table in the package comment. It returns nil if the message may
+// be used as it is. offset is that of the message's frame, and end is at most the size of the segment.
 //
 // An entry can be stale: a program without checksums may have written another message at its offset. A difference
 // therefore proves corruption only if the ID or the content shows that the entry describes this message.
@@ -111,9 +112,9 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 		if sameID {
 			return m, nil
 		}
-		// Equal content does not prove that the ID is corrupt. The messages of one MPUB share their timestamp and
-		// may have equal bodies, and another program may have written them again at other offsets. The adjacent
-		// entries are then stale too.
+		// Equal content does not prove that the ID is corrupt. The messages of one MPUB share their timestamp and may
+		// have equal bodies, and another program may have written them again at other offsets. The adjacent entries
+		// are then stale too, and the message counts as unverified.
 		if stale, err := r.staleNeighbour(end); !stale || err != nil {
 			return m, err
 		}

@@ -30,8 +30,8 @@ func eachPath(f file, visit func(path string)) {
 // withChecksums prepares f, the open file of s, for appending. With Options.Checksums, it returns a *checksumWriter,
 // and otherwise f. After an error, f is still open.
 //
-// It removes the entries after the end of s, which a crash or an earlier segment with that number has left. New
-// entries would otherwise follow them, and readers rely on the order of the offsets.
+// It removes the entries for offsets at or after the end of s. A crash or an earlier segment with the same number may
+// have left such entries. New entries would otherwise follow them, and readers rely on the order of the offsets.
 func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 	if !q.o.Checksums {
 		return f, nil
@@ -41,14 +41,16 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		return f, err
 	}
 
-	var keep int64 // bytes of the checksum file; an empty segment keeps none
+	var keep int64 // the bytes of the checksum file that stay; none for an empty segment
 	size, err := sizeOf(checksums)
 	if err == nil && size > 0 && s.size > 0 {
 		r := entryReader{q: q, file: checksums}
-		averageFrame := max(1, s.size/(size/entrySize+1))
-		keep, err = r.search(s.size, averageFrame)
+		averageFrame := max(1, s.size/(size/entrySize+1)) // only a hint for the search
+		keep, err = r.search(s.size, averageFrame)        // the number of entries up to the end of s
 		keep *= entrySize
-		if r.file == nil { // a bad sector made the file read as empty, so keep would drop valid entries
+		if r.file == nil {
+			// The entryReader has met a bad sector and treated the file as empty. Truncating to keep would drop valid
+			// entries.
 			err = syscall.EIO
 		}
 	}
@@ -116,13 +118,14 @@ func (q *Queue) removeChecksums(s *segment) error {
 	return q.dir.Remove(q.checksumFile(s.number))
 }
 
-// findChecksums determines which segments have checksum files. recorded is the write position in the
-// meta file, or zero.
+// findChecksums determines for Open which segments have checksum files. recorded is the tail in the meta file.
+// Without a valid meta file it is zero, so that every segment counts as newer.
 //
-// A power failure can lose the checksum file of a new segment. Such a segment gets an empty one, so
-// that its messages count as unverified, also after another restart. Options.Unchecked prevents that.
+// A power failure can lose the checksum file of a new segment. Such a segment gets an empty checksum file, so that
+// its messages count as unverified, also after another restart. With Options.Unchecked, the segment instead counts as
+// written without checksums.
 func (q *Queue) findChecksums(recorded position) error {
-	if q.o.MinMessage < headerSize { // the messages need not have the header that an entry describes
+	if q.o.MinMessage < headerSize { // the messages may be too short for the header that an entry describes
 		return nil
 	}
 	for i, s := range q.segments {
@@ -136,9 +139,9 @@ func (q *Queue) findChecksums(recorded position) error {
 			continue
 		}
 
-		// A power failure can have lost the file only if the segment was not synced. Such a segment is newer than
-		// the meta file, and is the last one or one of the rolled ones before it. Any other segment counts as
-		// written without checksums.
+		// The checksum file is missing. A power failure can have lost it only if the queue writes checksums and the
+		// segment was not synced. An unsynced segment is newer than the meta file. It is also the last segment, or
+		// one of at most maxRolled before the last. Any other segment counts as written without checksums.
 		isNew := !position{segment: s.number}.before(recorded)
 		mayBeUnsynced := isNew && len(q.segments)-i <= maxRolled+1
 		if !q.o.Checksums || !mayBeUnsynced {
@@ -149,7 +152,8 @@ func (q *Queue) findChecksums(recorded position) error {
 			continue
 		}
 		s.checksummed.Store(true)
-		if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil { // otherwise only this process knows
+		// If the creation fails, the messages still count as unverified until this process exits.
+		if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil {
 			f.Close()
 		}
 	}

@@ -32,6 +32,10 @@
 //   - A round syncs the messages that were put since the previous round. It may also write the positions and remove
 //     consumed segments. Only one round runs at a time, in the goroutine that needs it.
 //   - A gap is a part of a segment that has no usable message. A torn write is one that a crash has left incomplete.
+//   - The window is a reader's buffer for a part of one segment.
+//   - An entry is the record of one frame in a checksum file; see below.
+//   - A segment is missing if its file was deleted. If the writer still has that file open, a round can restore the
+//     segment from the descriptor.
 //   - The log, or journal, is nsqd's optional redo log, which wraps the file system; see datadir.Journal.
 //
 // # Files
@@ -81,6 +85,9 @@
 //	same ID, other length or content    the message is corrupt and is skipped
 //	same content, other attempts or ID  the header is corrected from the entry
 //	other ID and content, or no entry   the message is unverified
+//
+// The second rule has an exception. If the ID differs and an adjacent entry describes another message than its frame,
+// the entries are outdated, and the message is unverified.
 //
 // An unverified message may be intact: a program without checksums may have written it, or the
 // checksum file may be damaged. It may also be an incomplete write from before a power failure.

@@ -137,10 +137,10 @@ type rereader struct {
 	end    int64 // size of the segment
 }
 
-// read returns the message at the record, or nil if it is lost. reason describes any damage, and accompanies a
-// message whose header was corrected. An error proves no loss, so the caller may try again.
+// read returns the message at the record, or nil if the message is lost. reason describes any damage. It is also set
+// for a returned message whose header was corrected. An error proves no loss, so the caller may try again.
 func (r *rereader) read(record Record) (message []byte, reason string, err error) {
-	if r.file == nil || r.number != record.Segment {
+	if r.file == nil || r.number != record.Segment { // the record's segment is not open
 		r.close()
 		r.number = record.Segment
 		r.file, r.end, err = r.q.openNumber(record.Segment)
@@ -161,13 +161,14 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 		return nil, "", err
 	}
 
-	// The record has the length that the frame had when it was located, so another length means corruption.
+	// The frame was valid and had record.Length when the record was made. An invalid header or another length
+	// therefore means corruption.
 	if n, ok := r.q.format.length(frame); !ok || n != int64(record.Length) {
 		found := binary.BigEndian.Uint32(frame)
 		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", found, record.Length), nil
 	}
 
-	m, err := verify(r.file, frame[prefix:], record.Offset, r.end)
+	m, err := verify(r.file, frame[prefix:], record.Offset, r.end) // m is nil unless the checksum file shows damage
 	switch {
 	case err != nil:
 		return nil, "", err

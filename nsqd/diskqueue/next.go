@@ -43,11 +43,12 @@ func (q *Queue) NextIf(maxMessages, maxBytes int, admit func(length int64) bool)
 	}
 }
 
-// take is one attempt of NextIf. q.reading is held, so no other goroutine consumes messages meanwhile. take returns
-// the damage that it has found, also with an error, and the caller reports it after releasing q.reading.
+// take is one attempt of NextIf, and has the same limits. admit, unless it is nil, may refuse the memory for the
+// first message. q.reading is held, so no other goroutine consumes messages meanwhile. take returns the damage that
+// it has found, also with an error. The caller reports that damage after releasing q.reading.
 //
-// The head moves only past messages that take returns, and past data that it records as damage. An error that may
-// be transient leaves the head at the unread data. Each iteration either returns or handles one of these cases:
+// The head moves only past messages that take returns, and past data that it records as damage. An error that may be
+// transient leaves the head at the unread data. Each iteration either returns or handles one of these cases:
 //
 //	the file is truncated or missing   the segment shrinks to the bytes that remain
 //	a read fails at a bad sector       after maxStrikes attempts, the rest of the segment is skipped
@@ -62,24 +63,24 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			return nil, damage, ErrClosed
 		}
 		q.advanceLocked()
-		damage = q.appendMissedLocked(damage)
+		damage = q.appendMissedLocked(damage) // passing the end of a segment can reveal a loss
 		head, tail := q.head, q.tailLocked()
 		if head == tail {
 			q.mu.Unlock()
-			// The reader has caught up with the writer. An earlier segment may be removed before the next read,
-			// and an open descriptor would keep its disk space.
+			// The queue is empty. If q.in is an earlier segment than the last one, it is closed. That segment may be
+			// removed before the next read, and an open descriptor would keep its disk space.
 			if q.in != nil && q.inNumber != tail.segment {
 				q.closeReader()
 			}
 			return nil, damage, nil
 		}
 
-		// A reader that keeps up receives the messages from memory.
+		// A reader that keeps up with the writer receives the messages from memory.
 		messages = q.takeRecentLocked(maxMessages, maxBytes)
 		if messages != nil {
 			damage = q.appendMissedLocked(damage)
 			q.mu.Unlock()
-			if q.inNumber != head.segment { // that segment may be removed before the next read of a file
+			if q.inNumber != head.segment { // q.in is an earlier segment, and would keep its disk space
 				q.closeReader()
 			}
 			return messages, damage, nil
@@ -91,6 +92,8 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
 		q.mu.Unlock()
 
+		// locate loads the frame at the head into the window. If no valid frame starts there, invalid has the reason.
+		// The two skip functions handle the first three cases above, and return an error if no loss is proven.
 		invalid, err := q.locate(s, head.offset, admit)
 		if err != nil || invalid != "" {
 			var found error
@@ -108,7 +111,8 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			continue
 		}
 
-		// The frame is valid and in the window, but its content may differ from the checksum file.
+		// The frame is valid and in the window, but its content may differ from the checksum file. repair returns
+		// true if there is no mismatch, or if it has corrected the header.
 		length, _ := q.window.begins(head.offset)
 		mismatch, err := q.window.verify(head.offset, length)
 		if err != nil {
@@ -123,6 +127,7 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			damage = append(damage, q.noteGap(s, span{head.offset, head.offset + prefix + headerSize}, 0, mismatch.reason))
 		}
 
+		// gather adds the following intact messages in the window, and stores all lengths in q.lengths.
 		to := q.gather(head.offset, maxMessages, maxBytes)
 		messages = appendMessages(nil, q.window.handOver(head.offset, to-head.offset), q.lengths)
 
@@ -224,12 +229,16 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 }
 
 // locate opens s if necessary, and loads the frame at offset into the window. It returns a non-empty reason if no
-// valid frame starts there. For a missing file, it returns an *unlinkedError while a round may still restore the
-// file, and afterwards a *shortError, as for a file that was truncated to nothing. q.reading is held.
+// valid frame starts there. If admit is not nil and refuses the length of the message, locate returns ErrNotAdmitted.
+// q.reading is held.
+//
+// If the file of s is missing, locate returns an *unlinkedError while a round may still restore that file. Otherwise
+// the data is lost, and locate returns a *shortError, as for a file that was truncated to nothing.
 func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
-		// This check precedes the open, because another reader may restore the file directly after a failed open.
+		// This check precedes the open. Another reader may restore the file directly after a failed open, and a later
+		// check would then mistake the file for a lost one.
 		restorable := q.mayRestore(s)
 		f, err := q.openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -246,7 +255,7 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		q.window.buf = nil
 	}
 
-	if admit != nil { // before the frame is loaded, because a large message needs the memory that admit grants
+	if admit != nil { // before the frame is loaded, because admit grants the memory for it
 		if err := q.window.ask(offset, admit); err != nil {
 			return "", err
 		}
@@ -257,6 +266,7 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		return "", err
 	}
 	if !ok {
+		// peek is the size of the smallest frame. If that fits, the header was read and is invalid.
 		if peek := q.window.peek(); offset+peek <= q.window.end {
 			return fmt.Sprintf("invalid message header: the length field is %d (allowed: %d to %d), and %d bytes remain in the file",
 				n, q.format.min, q.format.max, q.window.end-offset-prefix), nil
@@ -266,37 +276,40 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 	return "", nil
 }
 
-// gather stores in q.lengths the lengths of the messages from offset on that are completely in the
-// window, within the given limits. The first message must be in the window and verified. It returns
-// the offset after the last message.
+// gather selects the messages from offset on that are completely in the window, within the given limits. It stores
+// their lengths in q.lengths, and returns the offset after the last one. The first message is always selected, and
+// must be in the window and verified.
 //
-// gather never moves the window, which still holds the gathered messages. It stops before any frame that is
-// damaged or cannot be verified. The next take finds that frame at the head, and handles it.
+// gather never moves the window, because the caller still needs the selected messages there. It stops before any
+// frame that is damaged or cannot be verified. The next read finds that frame at the head, and handles it.
 func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 	w := &q.window
 	q.lengths = q.lengths[:0]
 	var bytes int64
 	for {
-		n, _ := w.begins(offset)
+		n, _ := w.begins(offset) // the length of the message at offset
 		q.lengths = append(q.lengths, int32(n))
 		bytes += n
 		offset += prefix + n
 
-		// The remaining steps decide whether the following frame is included too.
+		// The remaining steps decide whether the following frame is selected too. That frame must exist, and its
+		// header of w.peek() bytes must be in the window.
 		if len(q.lengths) >= maxMessages || offset == w.end || !w.has(offset, w.peek()) {
 			return offset
 		}
 		n, ok := w.begins(offset)
-		if !ok || bytes+n > int64(maxBytes) {
+		if !ok || bytes+n > int64(maxBytes) { // the header is invalid, or the message exceeds the limit
 			return offset
 		}
-		if !w.has(offset, prefix+n+w.peek()) { // w.frame also needs the next header, and would move the window for it
+		// w.frame checks the length against the header after this frame, and would move the window to load that
+		// header.
+		if !w.has(offset, prefix+n+w.peek()) {
 			return offset
 		}
 		if _, ok, err := w.frame(offset); !ok || err != nil {
 			return offset
 		}
-		if m, err := w.verify(offset, n); m != nil || err != nil {
+		if m, err := w.verify(offset, n); m != nil || err != nil { // the checksum file shows damage or is unreadable
 			return offset
 		}
 	}

@@ -101,10 +101,12 @@ func (q *Queue) checkLength(n int) error {
 	return nil
 }
 
-// put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. Only with
-// SyncEvery 1 does it promise durability, so only then does it return the error of an fsync. For records, see append.
+// put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. It promises
+// durability only if SyncEvery is 1, and so returns the error of an fsync only in that case. Unless records is nil,
+// it has n elements and receives the locations of the messages.
 func (q *Queue) put(frames []byte, n int64, records []Record) error {
-	// Each rolled segment stays open until a round has synced it, so a writer must not outrun the rounds.
+	// Each rolled segment stays open until a round has synced it. With too many of them, this put first waits for a
+	// round, which bounds the open files.
 	q.mu.Lock()
 	var behind *batch
 	if len(q.rolled) >= maxRolled {
@@ -115,8 +117,10 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 		q.wait(behind) // an error belongs to the puts in that batch, not to this one
 	}
 
+	// batch is the group of puts that share the next fsync, and unsynced is the number of its messages.
 	batch, unsynced, err := q.append(frames, n, records)
-	if isFull(err) && q.GiveBack() { // the failed append was undone, so a second one adds no duplicates
+	if isFull(err) && q.GiveBack() {
+		// GiveBack has removed consumed segments. The failed append was undone, so a second one adds no duplicates.
 		batch, unsynced, err = q.append(frames, n, records)
 	}
 	if err != nil {
@@ -131,11 +135,12 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
 		q.wait(batch) // the round reports the error
 	case every > 0:
-		// A few large messages can fill a segment. Its fsync then overlaps the next writes.
+		// A background fsync starts after SyncEvery messages. It also starts when fewer, large messages have filled a
+		// large segment, so that the fsync of that segment overlaps the next writes.
 		q.mu.Lock()
 		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
 		if unsynced >= every || filledLargeSegment {
-			q.armLocked(0)
+			q.armLocked(0) // the timer runs a round now
 		}
 		q.mu.Unlock()
 	}

@@ -202,8 +202,8 @@ type Queue struct {
 	o      Options
 	format format
 
-	unchecked bool // Options.Unchecked has applied to a segment
-	unsettled bool // Open has reported damage that the next Open would find again
+	unchecked bool // Options.Unchecked has applied to a segment; see RecordUnchecked
+	unsettled bool // Open has reported damage that the next Open would find again, unless the positions are written
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in writePieces.
@@ -231,7 +231,7 @@ type Queue struct {
 	depth    int64
 	losses   []loss  // in order; included in depth
 	skipped  bool    // corruption was reported that may have made the depth wrong
-	missed   *Damage // to be reported by the next call of Next
+	missed   *Damage // a loss that advanceLocked has found, to be reported by the next call of Next
 	sealed   bool    // the last segment accepts no more messages
 	out      file    // the last segment, if open; replaced only under writing
 	rolled   []file  // earlier segments, which the next round syncs and closes
@@ -245,7 +245,7 @@ type Queue struct {
 	failed   error  // error of the last round; cleared by the next Put
 
 	unsafe   *failedSync // see Durable; nil if no fsync has failed
-	rewrites rewrites
+	rewrites rewrites    // the puts that write held messages again
 	recent   recent
 
 	trimming bool  // see Trim
@@ -258,7 +258,7 @@ type Queue struct {
 
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
 	orphans   []*segment // segments of failed puts whose removal has failed; changed only under writing
-	removing  bool       // one of these lists was not empty after the last round
+	removing  bool       // unremoved or orphans was not empty after the last round
 	bypassed  []*segment // orphans that a later segment follows
 
 	timer    *time.Timer // nil until first armed
@@ -351,11 +351,11 @@ func (q *Queue) Delete() error {
 	return q.drop(true)
 }
 
-// drop removes every segment. With deleting, it also removes the meta file; otherwise it rewrites it. It runs
-// as a round and holds both I/O locks, so that nothing uses the files meanwhile.
+// drop removes every segment. If deleting is true, it also removes the meta file. Otherwise it writes the positions
+// of an empty queue. It runs as a round and holds both I/O locks, so that nothing uses the files meanwhile.
 //
-// The meta file stops referring to the segments before any of them is removed. After a crash, Open therefore does
-// not report the dropped messages as lost.
+// The meta file stops referring to the segments before any of them is removed. After a crash, Open therefore does not
+// report the dropped messages as lost.
 func (q *Queue) drop(deleting bool) error {
 	q.mu.Lock()
 	round := q.beginUnlocking()
@@ -367,18 +367,19 @@ func (q *Queue) drop(deleting bool) error {
 	q.reading.Lock()
 
 	q.mu.Lock()
-	hadSegments := q.next > 0 // also if an earlier Empty has removed them
+	hadSegments := q.next > 0 // also true if an earlier Empty has removed them
 	segments, state := q.clearAndUnlock()
 	q.window = window{format: q.format}
 
-	// Write the positions first, so that a crash leaves either the whole queue or none of it. On a
-	// full disk that can fail, and is retried after the removal has freed space.
+	// The positions are written first, so that a crash leaves either the whole queue or none of it. On a full disk,
+	// that write can fail. It is then repeated below, after the removal has freed space.
 	var errs []error
 	written := false
 	if !deleting {
 		written = q.writeMeta(state, datadir.Now) == nil
 	}
-	if !written && len(segments) > 0 { // the old positions must not outlive their segments
+	if !written && len(segments) > 0 {
+		// The old positions must not outlive their segments. forgetMeta empties the meta file, which needs no space.
 		q.forgetMeta()
 	}
 	q.syncBeforeRemoval(segments)
@@ -390,9 +391,11 @@ func (q *Queue) drop(deleting bool) error {
 	}
 
 	if deleting {
-		// The meta file is removed last, because Open lists the remaining segments only while it exists.
+		// The meta file is removed last. After a crash, Open searches the directory for remaining segments only if
+		// that file exists.
 		errs = append(errs, q.dir.Remove(q.meta()))
-		if hadSegments { // nothing would remove files that a power failure brings back
+		if hadSegments {
+			// The removals must be durable, because nothing would remove the files that a power failure brings back.
 			errs = append(errs, q.dir.Sync())
 		}
 	} else if !written {
@@ -488,13 +491,15 @@ func (q *Queue) indexLocked(number int64) int {
 	return i
 }
 
-// advanceLocked moves the head from the end of a segment to the start of the next one, if it
-// exists. The meta file thus never holds a position at the end of a segment that has a successor,
-// which go-diskqueue would treat as corruption.
+// advanceLocked moves the head from the end of a segment to the start of the next segment, if there is one. The meta
+// file therefore never has a position at the end of a segment with a successor, which go-diskqueue would treat as
+// corruption.
 //
-// It also corrects the depth, because the end of a segment reveals how many messages that segment really had.
+// It also corrects the depth, because reaching the end of a segment reveals how many messages that segment really
+// had.
 func (q *Queue) advanceLocked() {
 	for {
+		// i is the index of the head's segment, or else of the next segment that exists.
 		i := q.indexLocked(q.head.segment)
 		if i == len(q.segments) { // the queue has no segments
 			return
@@ -518,7 +523,8 @@ func (q *Queue) advanceLocked() {
 			q.moved = true
 		}
 		if s.left == unknown {
-			// Only the total of the segments without a count is known, so a loss shows only after the last of them.
+			// Open has not counted the messages of s, and knows only the total of all such segments. A loss therefore
+			// shows only when the head has passed the last of those segments.
 			s.left = 0
 			if isLast || q.segments[i+1].left != unknown {
 				q.settleDepthLocked(s, q.segments[i+1:])
@@ -526,7 +532,8 @@ func (q *Queue) advanceLocked() {
 		}
 
 		if isLast {
-			// The head stays at the tail, where the next Put may append. Nothing is unread, whatever was counted.
+			// The head stays at the tail, where the next Put may append. No message is unread, so a depth other
+			// than 0 is a miscount.
 			if q.depth != 0 {
 				q.depth = 0
 				q.moved = true

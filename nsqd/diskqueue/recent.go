@@ -52,14 +52,15 @@ func (q *Queue) forgetRecentLocked() {
 	q.recent = recent{}
 }
 
-// takeRecentLocked is take for the messages that have a copy in q.recent, with the limits of Next. It consumes them,
-// and returns their memory to the budget. If the message at the head has no copy, the reader has fallen behind:
-// takeRecentLocked then drops all copies and returns nil. q.reading is held.
+// takeRecentLocked returns messages from the head of the queue that have a copy in q.recent, within the limits of
+// Next. It consumes the messages, and returns their memory to Options.Budget. If the message at the head has no copy,
+// the reader has fallen behind. takeRecentLocked then drops all copies and returns nil. q.reading is held.
 func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) {
 	r := &q.recent
 	at := q.head
 	q.lengths = q.lengths[:0]
-	// at stays in one segment, as consumeLocked requires. A put to the next segment therefore ends the loop.
+	// The loop takes the puts that directly follow the head. Only the offset of the position at advances, so a put to
+	// the next segment ends the loop. consumeLocked requires messages of one segment.
 	for len(r.puts) > 0 && r.puts[0].at == at {
 		p := &r.puts[0]
 		end := 0 // of the frames that are taken from p
@@ -77,14 +78,16 @@ func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) 
 		at.offset += int64(end)
 		taken := p.frames[:end]
 		partial := end < len(p.frames)
-		if partial || p.split { // a few messages must not retain a large buffer
+		if partial || p.split {
+			// taken is only a part of its allocation. It is copied, so that a few messages do not retain a large
+			// buffer.
 			taken = slices.Clone(taken)
 		}
 		messages = appendMessages(messages, taken, q.lengths[len(messages):])
 
 		if partial { // a limit is reached, and the rest of p stays for the next call
 			q.o.Budget.recent.Add(-int64(end))
-			*p = recentPut{at, p.frames[end:], p.split || end > 0}
+			*p = recentPut{at, p.frames[end:], p.split || end > 0} // the rest is split once any frame has been taken
 			break
 		}
 		q.o.Budget.recent.Add(-int64(end + recentOverhead))

@@ -186,13 +186,15 @@ func (q *Queue) readMeta() (storedMeta, error) {
 	return storedMeta{state: s, valid: true}, nil
 }
 
-// recover rebuilds the queue's state from its files, by the rules at the top of this file. The queue is not in use
-// yet, so recover needs no lock.
+// recover rebuilds the queue's state from its files for Open, by the rules at the top of this file. The queue is not
+// in use yet, so recover needs no lock.
 func (q *Queue) recover() error {
 	meta, err := q.readMeta()
 	if err != nil {
 		return err
 	}
+	// find fills in q.segments. complete means that the positions are valid, and that no segment to which they refer
+	// is missing or truncated.
 	complete, err := q.find(meta)
 	if err != nil {
 		return err
@@ -201,7 +203,8 @@ func (q *Queue) recover() error {
 		return err
 	}
 
-	// Only valid positions can prove that data is missing.
+	// Only valid positions can prove that data is missing. Forgotten positions prove nothing: the earlier process has
+	// emptied the meta file to remove consumed segments, and the log has returned its outdated content.
 	var missing []*Damage
 	if meta.valid && !complete && !q.forgotten(meta.state) {
 		missing = q.missing(meta.state)
@@ -210,28 +213,32 @@ func (q *Queue) recover() error {
 		return q.recoverSegments(meta, complete, missing)
 	}
 
-	// Nothing is left to read, so any recorded messages are lost.
+	// The queue has no segments, so any messages that the meta file counts are lost.
 	q.next = meta.firstUnused()
 	q.head = position{segment: q.next}
-	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked()) // a new queue writes no file
+	// An existing meta file must be rewritten if it is invalid or differs from the empty queue. A new queue writes no
+	// file.
+	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked())
 	q.reportMissing(missing, meta.depth)
-	if complete {
+	if complete { // the positions are confirmed, so the segments before them are consumed
 		q.removeStale(meta.released.segment)
 	}
 	return nil
 }
 
-// recoverSegments completes recover for a queue that has segments. complete is the result of find, and missing
-// lists the data that the meta file refers to but the segments lack.
+// recoverSegments completes recover for a queue that has segments. complete means that the positions in meta are
+// valid, and that no segment to which they refer is missing or truncated. missing lists the data that the meta file
+// refers to but the segments lack.
 func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damage) error {
 	first, last := q.segments[0], q.segments[len(q.segments)-1]
 	q.next = max(meta.tail.segment, last.number+1)
 
-	// An fsync of the earlier process may have failed. On ext4, later writes to the same block would then be lost
-	// although their own fsync succeeds. A new segment also keeps messages with and without checksums apart.
+	// The next Put starts a new segment, because an fsync of the earlier process may have failed. On ext4, later
+	// writes to the same block would then be lost although their own fsync succeeds. A new segment also keeps
+	// messages with and without checksums apart.
 	q.sealed = true
 
-	q.head = meta.released
+	q.head = meta.released // zero without valid positions
 	switch {
 	case first.number != q.head.segment:
 		// The segment of the read position does not exist, so reading starts with the next one that does.
@@ -241,19 +248,20 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 		q.head.offset = first.size
 	}
 
-	// The recorded depth counts the messages between the recorded positions. It applies only if all their data
-	// is present, and if reading starts at the recorded position.
+	// The recorded depth counts the messages between the recorded positions. It is trusted only if all their data is
+	// present, and if reading starts at the recorded position. A negative depth cannot be correct.
 	trusted := complete && meta.depth >= 0 && meta.released == q.head
 	lost, err := q.countMessages(meta, trusted, len(missing) > 0)
 	if err != nil {
 		return err
 	}
 	q.advanceLocked()
-	q.moved = !meta.valid || q.stateLocked() != meta.state
+	q.moved = !meta.valid || q.stateLocked() != meta.state // the meta file must be rewritten
 	q.reportMissing(missing, lost)
 
-	// Only the meta file states that the earlier segments are consumed, so the other files must confirm its positions
-	// before those segments are deleted.
+	// removeStale deletes the segments before the released position. Only the meta file states that they are
+	// consumed, so the other files must confirm its positions. They do so if they match the positions entirely, or if
+	// at least one segment between the positions exists.
 	hasRecordedSegment := meta.valid && first.number <= meta.tail.segment
 	if trusted || hasRecordedSegment {
 		q.removeStale(meta.released.segment)
@@ -261,12 +269,12 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 	return nil
 }
 
-// countMessages sets the depth and the message count of each segment, and surveys the data that it scans. If the
-// recorded depth is trusted, it scans only the data after the recorded tail, because the rest may be very large.
-// Otherwise it scans from the head.
+// countMessages scans the segments for Open, and sets the depth and the message count of each segment. trusted means
+// that the depth in meta is correct. countMessages then scans only the data after the recorded tail, because the
+// earlier data may be very large. Otherwise it scans from the head.
 //
-// lost is the recorded depth less the recorded messages that were found. It is valid only with countLost, which
-// excludes trusted.
+// With countLost, the result lost is the number of messages that meta counts but the segments lack. Without
+// countLost, lost is meaningless. trusted and countLost are never both true.
 func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost int64, err error) {
 	scanFrom := q.head
 	if trusted {
@@ -275,12 +283,14 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 	}
 	lost = meta.depth
 
-	// A gap after the recorded tail can be a torn write, unless a log has removed those. A corrupt meta file does
-	// not tell which data was synced, so every gap then counts as corruption.
+	// A gap after the recorded tail can be a torn write. There are two exceptions, in which every gap counts as
+	// corruption. With Restored, the recovery of a log has removed all torn writes. With a corrupt meta file, it is
+	// unknown which data was synced.
 	newer := unrecorded{from: meta.tail, unsynced: !q.o.Restored && !meta.corrupt}
 
 	for _, s := range q.segments {
-		// The meta file has only the total of the messages that are not scanned, and no count for each segment.
+		// A segment that starts before scanFrom has messages that are not scanned. The meta file has only the total
+		// of such messages, so the count of that segment stays unknown.
 		hasUnscanned := trusted && position{segment: s.number}.before(scanFrom)
 		if hasUnscanned {
 			s.left = unknown
@@ -293,7 +303,7 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 		if s.number == scanFrom.segment {
 			offset = scanFrom.offset
 		}
-		n, err := q.survey(s, offset, newer)
+		n, err := q.survey(s, offset, newer) // n is the number of messages from offset on
 		if err != nil {
 			return 0, err
 		}
@@ -303,7 +313,7 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 		}
 
 		if countLost {
-			recorded, err := q.countRecorded(s, n, meta.tail)
+			recorded, err := q.countRecorded(s, n, meta.tail) // those before the recorded tail, which meta.depth includes
 			if err != nil {
 				return 0, err
 			}
@@ -341,16 +351,19 @@ func (q *Queue) offsetIn(s *segment) int64 {
 	return 0
 }
 
-// missing returns the data that meta refers to but q.segments lack, in order: one Damage for each run of missing
-// files, and one for each file that is too short. It uses only the sizes of the files, so a segment in the middle
-// that was truncated but is not empty goes unnoticed until Next reads it; see settleDepthLocked.
+// missing returns the data that meta refers to but q.segments lack, in order. The result has one Damage for each run
+// of missing files, and one for each file that is too short.
+//
+// It uses only the sizes of the files, and meta records no size for the segments between its two positions. If such a
+// segment was truncated but is not empty, the loss goes unnoticed until Next reads that segment.
 func (q *Queue) missing(meta state) (all []*Damage) {
 	if meta.released == meta.tail {
 		return nil // there was nothing to read
 	}
 
 	from, to := meta.released.segment, meta.tail.segment
-	// least returns the minimum expected size of segment n.
+	// least returns the size that meta requires of segment n. If both positions are in n, the tail applies, because
+	// it is the later one.
 	least := func(n int64) int64 {
 		switch n {
 		case to:
@@ -363,7 +376,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 	// gone records that the segments from first to last do not exist.
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
-		if first == from {
+		if first == from { // the bytes before the released position were consumed, and are no loss
 			d.From = meta.released.offset
 		}
 		if last > first {
@@ -374,7 +387,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 
 	next := from // the number that the next segment should have
 	for _, s := range q.segments {
-		if s.number > to { // it is newer than the meta file, which requires nothing of it
+		if s.number > to { // s is newer than the meta file, which requires nothing of it
 			break
 		}
 		if s.number > next {
@@ -387,14 +400,14 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 				File: q.file(s.number), From: s.size, To: end,
 				Reason: "the file is shorter than the queue's metadata records",
 			})
-		case s.size == 0 && s.number < to: // its size is not recorded, but it was created for a message
+		case s.size == 0 && s.number < to: // a segment before the tail was created for at least one message
 			all = append(all, &Damage{File: q.file(s.number), Reason: emptied})
 		}
 	}
 
-	// The loop has found the missing files before an existing one. Those at the end remain.
+	// The loop has found the missing files that precede an existing one. The missing files up to the tail remain.
 	if meta.tail.offset == 0 {
-		to-- // the last segment may not have been created yet
+		to-- // the tail's segment has no recorded message, and may not have been created yet
 	}
 	if next <= to {
 		gone(next, to)

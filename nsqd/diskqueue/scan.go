@@ -173,18 +173,19 @@ func (w *window) confirms(offset, n int64) (bool, error) {
 	return e != nil && e.length() == n, err
 }
 
-// frame returns the length of the message whose frame starts at offset, and loads the frame into
-// the window. If the segment is corrupt there, ok is false and n is the value of the length field.
+// frame returns the length of the message whose frame starts at offset, and loads the frame into the window. If the
+// segment is corrupt there, ok is false and n is the value of the length field.
 //
-// A corrupt length can still be in the allowed range, and would then swallow the following messages. frame therefore
-// also examines what follows. If that is no valid frame, one of the two lengths is corrupt. This frame is
-// considered the corrupt one if another valid frame starts inside it, unless the checksum file lists this one.
+// A corrupt length can still be in the allowed range, and would then swallow the following messages. The length is
+// therefore confirmed only if a valid frame or the end of the segment follows, or if the checksum file has the same
+// length. Otherwise either this length or the next header is corrupt. This length counts as the corrupt one if
+// another valid frame starts inside this frame.
 func (w *window) frame(offset int64) (n int64, ok bool, err error) {
-	peek := w.peek()
+	peek := w.peek() // the size of a frame's header
 	if err := w.load(offset, peek); err != nil {
 		return 0, false, err
 	}
-	n, ok = w.begins(offset)
+	n, ok = w.begins(offset) // checks only the header
 	if !ok {
 		return n, false, nil
 	}
@@ -194,16 +195,21 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 		return 0, false, err
 	}
 	if loaded := int64(binary.BigEndian.Uint32(w.bytes(offset, prefix))); loaded != n {
-		// The second load has read the length again. Meanwhile, the redo log has zeroed a write that the disk lost.
+		// The second load has read the length again, and the length has changed. The redo log zeroes a write that the
+		// disk has lost, and has done so between the two loads.
 		return loaded, false, nil
 	}
 
-	if w.plausible == nil { // a length alone cannot tell a frame from the bytes of a body
+	// Without Options.Plausible, only a length could identify a frame, and the bytes of a body can look like a
+	// length. The checks below would then be unreliable.
+	if w.plausible == nil {
 		return n, true, nil
 	}
 	if confirmed, err := w.confirms(offset, n); confirmed || err != nil {
 		return n, confirmed, err
 	}
+	// A body can contain one valid header by chance. An inner frame therefore counts only if another frame or the end
+	// of the segment follows it.
 	for inside := offset + peek; inside < next; inside++ {
 		if m, ok := w.begins(inside); ok && w.follows(inside+prefix+m) {
 			return n, false, nil
@@ -257,9 +263,9 @@ func (w *window) resume(offset int64) (int64, error) {
 	return w.end, nil
 }
 
-// torn reports whether the bytes from offset to the end of the segment look like a write that was
-// interrupted by a power failure: a partial frame, or zeros. Open truncates such bytes, so anything else must
-// count as corruption, which is preserved.
+// torn reports whether the bytes from offset to the end of the segment look like a torn write, which is either a
+// partial frame or zeros. Open truncates a torn write. Any other bytes must count as corruption, so that they are
+// preserved.
 func (w *window) torn(offset int64) (bool, error) {
 	rest := w.end - offset
 	if rest < prefix { // the write ended within the length

@@ -24,9 +24,11 @@ func (u unrecorded) offsetIn(s *segment) int64 {
 	return 0
 }
 
-// survey scans s from offset on for Open, and returns the number of messages there. It truncates an incomplete
-// message at the end, determines the causes of the gaps in the unrecorded part, and syncs the file. Any other
-// damage stays in the file, and Next skips and preserves it.
+// survey scans s from offset on for Open, and returns the number of messages there. u describes the unrecorded part
+// of the queue, which is the data after the tail in the meta file.
+//
+// survey truncates an incomplete message at the end of s, records the causes of the gaps in the unrecorded part, and
+// syncs the file. Any other damage stays in the file. Next later skips that damage and preserves it.
 func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
@@ -43,8 +45,9 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	defer reader.Close()
 
 	w := window{format: q.format, file: reader, end: s.size}
+	// validEnd is the end of the last valid frame. damaged is true if any bytes belong to no valid frame.
 	n, validEnd, damaged, err := w.count(offset)
-	torn := false
+	torn := false // the bytes after validEnd are a partial frame or zeros
 	if err == nil && validEnd < s.size {
 		torn, err = w.torn(validEnd)
 	}
@@ -52,15 +55,16 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 		return 0, err
 	}
 
-	// A crash explains a torn end only in the unrecorded part. That end then needs no further explanation.
+	// A crash explains a torn end only in the unrecorded part. Elsewhere, the data was synced, so its loss is
+	// corruption. A torn end that a crash explains is left out of the range that explainGaps examines.
 	unsyncedEnd := u.unsynced && validEnd >= u.offsetIn(s)
 	end := s.size
 	if torn && unsyncedEnd {
 		end = validEnd
 	}
 
-	// A torn write can also leave a valid frame with a zeroed sector in its body. count does not notice that,
-	// but the checksums reveal it.
+	// A torn write can also leave a valid frame with a zeroed sector in its body. count does not notice such a frame,
+	// but explainGaps finds it if the segment has checksums.
 	mayHaveTornBodies := u.unsynced && s.checksummed.Load()
 	if damaged || mayHaveTornBodies {
 		if err := q.explainGaps(s, span{u.offsetIn(s), end}, u.unsynced); err != nil {
@@ -73,13 +77,15 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: unsyncedEnd,
 			Reason: "removed an incomplete message from the end of the file",
 		})
-		if err := f.Truncate(validEnd); err != nil { // this process still ignores the excess bytes
+		if err := f.Truncate(validEnd); err != nil { // after a failure, s.size still hides the excess bytes
 			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 		}
 		s.size = validEnd
 	}
 
-	if torn || !q.o.Restored { // a log's recovery has synced the file, but not this truncation
+	// A killed process may have left these messages only in the page cache. With Restored, the recovery of the log
+	// has already synced them, and only a truncation needs the fsync.
+	if torn || !q.o.Restored {
 		q.syncInherited(s, f)
 	}
 	return n, nil
@@ -98,11 +104,12 @@ func (q *Queue) syncInherited(s *segment, f file) {
 	}
 }
 
-// explainGaps decides for each gap in part, the unrecorded part of s, whether a crash or corruption has caused it.
-// Only Open can do so, because the next write of the positions makes that part look like synced data.
+// explainGaps decides for each gap in part whether a crash or corruption has caused it. part is a range of s after
+// the tail in the meta file. Only Open can decide this, because the next write of the positions makes that range look
+// like synced data.
 //
-// With unsynced, a crash may have left incomplete writes in part, and a gap with a zeroed sector is recorded as one.
-// The messages of the other gaps are lost to corruption, and are passed to Options.Skipped.
+// unsynced means that a crash may have left torn writes in part. A gap with a zeroed sector is then recorded as a
+// torn write. The messages of any other gap are lost to corruption, and are counted for Options.Skipped.
 func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 	f, err := q.openSegment(s)
 	if err != nil {
@@ -111,7 +118,8 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 	defer f.Close()
 
 	w := window{format: q.format, file: f, end: part.to}
-	// Each iteration moves at to the next frame, or to the next run of bytes without a valid frame.
+	// Each iteration examines the range named at. That range is either one valid frame, or a run of bytes without a
+	// valid frame, which ends where resume finds the next one.
 	for at := (span{part.from, part.from}); at.to < part.to; {
 		previous := at
 		at.from = at.to
@@ -120,7 +128,7 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 			return err
 		}
 
-		var incomplete bool
+		var incomplete bool // the range has the zeroed sector that a torn write leaves
 		if framed {
 			at.to = at.from + prefix + length
 			incomplete, err = w.incompleteMessage(at)
@@ -136,8 +144,9 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 			s.gaps.unsynced.add(at.from, at.to)
 			s.gaps.changed = true
 		case !framed:
-			// The depth does not include these messages, so no reader would notice their loss. In contrast, Next
-			// counts a corrupt message that still has its frame.
+			// Open's count omits these messages, so no reader would notice their loss, and they are counted here. The
+			// checksum file may have their number, and otherwise they count as one. A corrupt message with a valid
+			// frame needs no case, because Next counts it.
 			q.countSkipped(max(1, entriesIn(f, at)))
 			q.unsettled = true
 		}

@@ -110,15 +110,15 @@ func (q *Queue) flush(shut bool) error {
 	return q.roundAndUnlock(q.beginUnlocking(), true, shut)
 }
 
-// roundAndUnlock runs the round of batch b, which the caller has begun, and syncs its messages. With positions, it
-// also writes the meta file and removes the released segments. With shut, it closes the files unless a Put has
-// happened in the meantime. It is called with mu held, and releases it.
+// roundAndUnlock runs the round of batch b, which the caller has begun, and syncs the messages. If positions is true,
+// it also writes the meta file and removes the consumed segments. If shut is true, it closes the files unless a Put
+// has happened in the meantime. It is called with mu held, and releases mu.
 //
-// The package comment gives the reasons for the order of the steps. The waiters of b receive only the error of the
-// fsync, because their messages are durable without the positions.
+// "Order of writes" in the package comment gives the reasons for the order of the steps. The callers that wait for b
+// receive only the error of the fsync, because their messages are durable without the positions.
 func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
-	// Puts and releases continue during the round. The state to save is captured together with the files to sync,
-	// so that it covers no message that this round or an earlier one has not tried to sync.
+	// Puts and releases continue during the round. The state to save is therefore captured together with the files to
+	// sync. Every message in that state is then covered by the fsync of this round or of an earlier one.
 	files := syncSet{rolled: q.rolled, out: q.out, created: q.created, checksums: positions || b.checksums}
 	q.rolled = nil
 	q.created = false
@@ -127,12 +127,14 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	moved := q.moved
 	full := q.full
 	hasOrphans := len(q.orphans) > 0
-	if positions { // only such a round frees space
+	// q.full is a request to free space. Only a round that writes the positions can serve that request.
+	if positions {
 		q.full = false
 	}
 
-	// With a log, periodic positions may wait for another commit, and reach the meta file itself later. That file
-	// must be current before a segment is removed.
+	// The urgency matters only with a log. With Soon, the write of the positions waits briefly to share another
+	// commit, and reaches the meta file itself later. That suits only a round of the timer that removes no segment,
+	// because the meta file must be current before a removal. A round that has to free space may remove segments too.
 	urgency := datadir.Now
 	needsSpace := full || q.freeing
 	if b.periodic && !needsSpace && !q.hasConsumedSegmentLocked() {
@@ -140,9 +142,10 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	q.mu.Unlock()
 
-	// A log need not sync the last segment soon if its reader keeps up, which means that it has released everything,
-	// or more than the queue had at the previous round. The exception is a file that is closed with messages left,
-	// because the log would have to read it back later; see datadir.Journal.SyncLater.
+	// With a log, the fsync of the last segment can wait for the log's checkpoint, by which time the segment may be
+	// removed. That is likely if the reader keeps up: it has released all messages, or more than the queue had at the
+	// previous round. A file that is closed with messages left is synced early in any case, because the log would
+	// otherwise have to read it back later.
 	drained := state.released == state.tail
 	keepsUp := drained || (!shut && q.lastTail.before(state.released))
 	q.lastTail = state.tail
@@ -154,34 +157,39 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		q.removeOrphans()
 		q.writing.Unlock()
 	}
-	errRewrites := q.checkRewrites(state, errSync) // in every round, because it records the result of the fsync
+	// A rewrite is a Put of held messages, whose earlier frames the caller then releases. errRewrites is not nil
+	// while a failed fsync may have lost a rewrite. The check runs in every round, because it records the result of
+	// each fsync.
+	errRewrites := q.checkRewrites(state, errSync)
 
 	var errMeta error
 	if positions {
-		// Repeat the failed removals. Their first failure was reported.
+		// The failed removals of earlier rounds are repeated. Only the first failure of each is reported.
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
 
-		// Saving the released position gives up the consumed messages. That must wait while their new records
-		// may be lost, whether those are in this queue or with another holder.
+		// Saving the released position gives up the consumed messages. That must wait while their new copies may be
+		// lost. errRewrites covers the copies in this queue, and letGo asks any other holder. If the positions have
+		// not moved, nothing is given up.
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
 		}
 		if errMeta == nil {
-			errMeta = q.settle(state, moved, full, urgency)
+			errMeta = q.settle(state, moved, full, urgency) // writes the positions and removes the segments
 			q.report(errMeta)
 		}
 	}
 	if shut {
-		savedAsDrained := drained && positions && errMeta == nil
+		savedAsDrained := drained && positions && errMeta == nil // no later Open needs the messages in these files
 		q.shut(savedAsDrained)
 	}
 
 	q.mu.Lock()
 	q.removing = len(q.unremoved)+len(q.orphans) > 0
-	earlier := q.unsafeLocked() // also forgets a failure whose messages are consumed
+	earlier := q.unsafeLocked() // an earlier failed fsync, or nil once its messages are consumed
 	if errSync != nil {
-		// The failure extends to the current tail, because puts may have reached the same file during the round.
+		// The failure extends to the current tail, because puts may have reached the same file during the round. The
+		// new record replaces that of an earlier failure, and so keeps its flag damaged.
 		q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
 	}
 	q.endLocked(b, errSync)
@@ -201,7 +209,8 @@ type syncSet struct {
 // syncMessages makes the messages in the files durable, and reports and returns any failure. It continues after a
 // failure, because no later round syncs the rolled segments. It is called in a round.
 //
-// With a log, the commit in syncSegment also covers the checksum files and the directory.
+// With a log, syncSegment commits that log. The commit also covers the checksum files and the directory, so they need
+// no fsync of their own.
 func (q *Queue) syncMessages(files syncSet) error {
 	logged := q.dir.journal() != nil
 	var errs []error
@@ -210,12 +219,14 @@ func (q *Queue) syncMessages(files syncSet) error {
 		if !logged {
 			q.syncChecksums(f)
 		}
-		q.restoreUnlinked(f) // before Close, because the descriptor has the only copy of a deleted file
+		// If the file was deleted, the descriptor has the only copy of the messages. They are restored before Close.
+		q.restoreUnlinked(f)
 		f.Close()
 	}
 
-	// A file must not be extended after a failed fsync. That also applies to the checksum file, although its
-	// failure endangers no message.
+	// After a failed fsync, the segment must not be extended, because a later fsync could succeed without the lost
+	// pages. abandon closes the segment. A failed fsync of the checksum file endangers no message, so sealFile only
+	// makes the next Put start a new segment.
 	if out := files.out; out != nil {
 		q.restoreUnlinked(out)
 		if err := q.syncSegment(out, files.early); err != nil {
@@ -474,51 +485,57 @@ func (q *Queue) armLocked(d time.Duration) {
 // tick is the timer's callback. It runs one round, and rearms the timer until the queue is idle and has no failed
 // work to repeat. The round of an idle queue also closes the files.
 //
-// When SyncEvery triggers tick before SyncTimeout has passed, it syncs only the messages, because writing the
-// positions would double the cost. The exception is when a segment was created or can be removed.
+// The positions are due once per SyncTimeout. If SyncEvery triggers tick sooner, the round normally syncs only the
+// messages, because writing the positions would double the cost.
 func (q *Queue) tick() {
 	q.mu.Lock()
 	delay := q.o.SyncTimeout - time.Since(q.settled) // until the positions are due
 	due := delay <= 0
 	if due && q.mostlyReleasedLocked(minTrim) {
-		// Sealing the segment before the round makes this fsync its last one. sealReleased needs q.writing,
-		// which must be acquired before mu.
+		// At least half of the last segment, and at least minTrim bytes, are released. The segment is sealed, so that
+		// it can be removed with its last message. Sealing it before the round makes this fsync its last one.
+		// sealReleased needs q.writing, which must be acquired before mu.
 		q.mu.Unlock()
 		q.sealReleased()
 		q.mu.Lock()
 	}
 
-	// The positions are written early after a new segment, because upstream nsqd appends at the recorded write
-	// position after a crash. They are also written early to free space, because only then are segments removed.
+	// The positions are written before they are due in two cases. One is a new segment, because upstream nsqd appends
+	// at the recorded tail after a crash. The other is a chance or a request to free space, because segments are
+	// removed only after the positions are written.
 	freeing := q.freeing
 	freesSpace := q.full || freeing || q.hasConsumedSegmentLocked()
 	positions := due || q.created || freesSpace
 	idle := false // nothing has changed since the positions were last written
 	if positions {
 		delay = q.o.SyncTimeout
-		idle = q.activity == q.seen && q.unsynced == 0
+		idle = q.activity == q.seen && q.unsynced == 0 // no change since the last such round, and no message to sync
 		q.settled = time.Now()
 		q.seen = q.activity
-		q.forgetRecentLocked() // a stalled reader must not keep the shared memory
+		// The copies of recent puts use memory that all queues share. A stalled reader must not keep that memory.
+		q.forgetRecentLocked()
 	}
 	if idle {
-		// Removing the last segment blocks Put, so a busy queue waits until it has a later one.
+		// This lets the round remove a mostly released last segment once the queue is drained. Removing the last
+		// segment blocks Put, so a busy queue waits until that segment has a successor.
 		q.trimLocked(minTrim)
 	}
-	q.again = false // this round serves the earlier requests
+	q.again = false // this round serves the earlier requests for an immediate round
 	err := q.observedRoundAndUnlock(positions, idle)
 
 	q.mu.Lock()
-	if freeing && err == nil { // a failed round is repeated only after SyncTimeout
+	// After a failure, freeing stays set. That keeps the budget from requesting another round at once, so the retry
+	// waits for SyncTimeout.
+	if freeing && err == nil {
 		q.freeing = false
 	}
-	q.applyBudgetLocked()
+	q.applyBudgetLocked() // requests another round if released messages still use too much space
 	q.armed = false
 	defer q.background.Done() // after the timer is rearmed, which adds to the counter
 	hasFailedWork := err != nil || q.removing
-	changedMeanwhile := q.activity != q.seen // such a change found the timer armed, and relies on this call
+	changedMeanwhile := q.activity != q.seen // such a change found the timer armed, and did not arm it again
 	switch {
-	case q.again:
+	case q.again: // a request for an immediate round has arrived during this one
 		q.armLocked(0)
 	case !idle || hasFailedWork || changedMeanwhile:
 		q.armLocked(delay)

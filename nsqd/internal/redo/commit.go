@@ -149,22 +149,23 @@ func (l *Log) runRoundUnlocking() *round {
 	return r
 }
 
-// commitUnlocking takes the pending batch, sets r.upTo to its last change, and writes it to the log as one frame.
-// The fsync of that frame is the commit. Recovery then relies on the frame, so prepare first makes everything
-// durable that the frame refers to or overwrites.
+// commitUnlocking takes the pending batch, sets r.upTo to the batch's last change, and writes the batch to the log as
+// one frame. The fsync of that frame is the commit. Recovery then relies on the frame, so prepare first makes
+// everything durable that the frame refers to or overwrites. It is called and returns with mu held.
 //
 // The frame is completed under mu, so it describes all files at one moment. The I/O runs without mu, while writers
 // fill the next batch.
 func (l *Log) commitUnlocking(r *round) error {
 	b := l.pending
 	lastCommitted := l.committed
-	table := l.tableBytes + l.smallBytes // bounds the bytes of the table
+	table := l.tableBytes + l.smallBytes // an upper bound of the table's size in bytes
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
 
-	// A direct write is committed as the new size of its file. The size is taken before the fsync of the file, so it
-	// never includes a byte that is not durable.
+	// A direct write is committed as the new size of its file. The size is taken before prepare syncs the file, so it
+	// never includes a byte that is not durable. It also omits e.partial, the first parts of a write that is still in
+	// progress, because a commit must have all parts of that write or none.
 	for _, e := range b.direct {
 		e.direct = false
 		if !e.ended { // a size after the end record would make recovery change the file again
@@ -172,14 +173,16 @@ func (l *Log) commitUnlocking(r *round) error {
 		}
 	}
 
-	// A full round syncs all files, so it needs no data. It begins a generation, because recovery must not apply the
-	// earlier frames. A generation starts with the table, because it outlives the records of its predecessor.
+	// A full round syncs all files, so it drops the records of the batch. It begins a generation, because recovery
+	// must not apply the earlier frames. A generation also begins when the current one would exceed Config.Size,
+	// which does not count the table.
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}
 	exceedsSize := l.writer.length+int64(len(b.frame)) > l.config.Size+table
 	begins := b.full || exceedsSize
 	if begins {
+		// The first frame has the table, because the records of the previous generation will be overwritten.
 		for _, s := range l.small {
 			b.frame = s.appendRecordLocked(b.frame)
 		}
@@ -195,17 +198,18 @@ func (l *Log) commitUnlocking(r *round) error {
 		return err
 	}
 
-	// The other file keeps space for a table, so that a full round can commit even on a full disk. This commit may
-	// not need that space, so an error is left to the write that does.
+	// The other log file reserves space for a table, so that a full round can commit even on a full disk. This commit
+	// may not need that space, so an error is ignored here. The write that needs the space reports the error.
 	w := &l.writer
 	w.reserve(w.other(), firstFrame+headerSize+table)
 	if begins {
-		l.begunAt = lastCommitted // the next checkpoint must sync the changes up to this one
-		return w.begin(b.frame, !b.full)
+		l.begunAt = lastCommitted        // the next checkpoint must sync the changes up to lastCommitted
+		return w.begin(b.frame, !b.full) // after a full round, recovery does not need the previous generation
 	}
 	if err := w.append(b.frame); err != nil {
 		return err
 	}
+	// The checkpoint of the previous generation advances as this one fills, which spreads its fsyncs over time.
 	filled := float64(w.length-table) / float64(l.config.Size)
 	l.advanceCheckpoint(filled)
 	return nil

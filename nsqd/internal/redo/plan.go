@@ -141,10 +141,10 @@ func readPlan(fsys datadir.FS, dir string) (plan, error) {
 	return parsePlan(stored)
 }
 
-// parsePlan is readPlan for the contents of the two files. It replays the records of the newer generation, after
-// those of the older one if recovery still needs them.
+// parsePlan returns the plan for the contents of the two log files. It applies the records of the newer generation.
+// If recovery still needs the older generation, the records of that one come first.
 //
-// Recovery cuts each file to its size in the plan, so a plan that lacks a completed commit would destroy
+// Recovery cuts each covered file to its size in the plan, so a plan that lacks a completed commit would destroy
 // acknowledged writes. parsePlan returns ErrDamaged if there is any evidence of such a commit.
 func parsePlan(stored [2][]byte) (plan, error) {
 	older, newer := parseGeneration(stored[0]), parseGeneration(stored[1])
@@ -152,30 +152,36 @@ func parsePlan(stored [2][]byte) (plan, error) {
 		older, newer = newer, older
 	}
 
-	// A torn last frame is normal after a crash. Only the evidence of a later commit makes it damage.
+	// A torn last frame is normal after a crash. It counts as damage only with evidence that its commit had
+	// completed.
 	p := plan{last: newer.last, files: make(map[string]*content), small: make(map[string][]byte)}
 	switch {
 	case slices.ContainsFunc(stored[:], newer.endsBefore):
-		// An end mark is written only after its commit. This case comes first, because it also applies if no
-		// frame is readable.
+		// An end mark lies beyond the last readable frame, and a mark is written only after its commit. This case
+		// comes first, because it also applies if no frame is readable.
 		return plan{}, fmt.Errorf("%w: its last commits are missing", ErrDamaged)
 	case newer.length == 0:
-		// No commit has completed, so the files need not even exist.
+		// No commit has completed. This case precedes the next one, because the log files need not exist yet.
 		return p, nil
 	case len(stored[0]) == 0 || len(stored[1]) == 0:
-		// Both files are durable before the first commit, and the lost one may have had the newest generation.
+		// Both log files are durable before the first commit, so one was lost. The lost file may have had the newest
+		// generation.
 		return plan{}, fmt.Errorf("%w: one of its two files is missing or empty", ErrDamaged)
 	case older.length > 0 && older.last.id != p.last.id:
 		return plan{}, fmt.Errorf("%w: its two files belong to different logs", ErrDamaged)
 	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
-		// A frame is written only after its predecessor is durable, so the unreadable frame before it was no torn
-		// write. In the other file, that frame is the first one of a later generation.
+		// An intact frame that is later than p.last follows some unreadable bytes. A frame is written only after the
+		// previous frame is durable, so those bytes were a completed commit. In newer.rest, they continued the newer
+		// generation. In older.rest, they began a generation after the newer one.
 		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, fileNames[p.last.generation%2])
 	}
 
-	// The newer generation records the length of its predecessor, or 0 if a full round has made that unnecessary.
-	// If the predecessor is shorter, the next generation had begun to overwrite it. That happens only after its
-	// checkpoint, so its writes are durable in their files.
+	// The older generation is applied only if it directly precedes the newer one and has the length that the newer
+	// one has recorded for it, p.last.previous. That length is 0 if a full round has made the older generation
+	// unnecessary.
+	//
+	// Any other mismatch means that a third generation had begun to overwrite the older file before the crash. That
+	// happens only after a checkpoint has made the older generation's writes durable in the covered files.
 	frames := newer.frames
 	isPredecessor := older.last.generation+1 == p.last.generation
 	if isPredecessor && older.length == p.last.previous {

@@ -102,23 +102,29 @@ func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
 	return use(f)
 }
 
-// syncHandle is syncFile for the open file f, with e.syncing held. After a success, the log may overwrite its records
-// of the synced bytes. syncHandle therefore advances e.syncedSize only if nothing suggests a lost write, and otherwise
-// schedules a repair. Writers continue during the fsync.
+// syncHandle syncs f, the open file of e, so that its content is durable without the log. e.syncing is held. Writers
+// continue during the fsync.
+//
+// After a success, the log may overwrite its records of the synced bytes. syncHandle therefore advances e.syncedSize
+// only if nothing suggests a lost write. Otherwise failLocked makes the next round repair the file.
 func (l *Log) syncHandle(e *entry, f datadir.File) error {
-	// No append may come between the flush and recording the range that this fsync covers.
+	// flush writes the buffered appends, so that the fsync covers all of e.size. No append may come between the flush
+	// and the reading of that size below, so mu is acquired before e.writing is released.
 	e.writing.Lock()
 	l.flush(e)
 	l.mu.Lock()
+	// e.sums has checksums of the unsynced pages, with which reads are verified. Later appends get checksums of their
+	// own, so that those of the synced range can be dropped below.
 	e.sums.endPage(e.size)
 	e.writing.Unlock()
 	defer l.mu.Unlock()
+
 	switch {
-	case e.ended: // the file is synced or removed
+	case e.ended: // the file is synced or removed, so even an earlier failure no longer matters
 		return nil
 	case e.unsynced == 0 && !e.inherited: // neither this process nor an earlier one has left unsynced bytes
 		return nil
-	case e.failed: // another fsync would succeed without writing the lost pages
+	case e.failed: // only a repair helps, because another fsync would succeed without writing the lost pages
 		return *l.failure.Load()
 	}
 
@@ -127,11 +133,13 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	e.syncingSize = e.size // a truncation during the fsync lowers it
 	l.mu.Unlock()
 	err := f.Sync()
-	if err == nil && e.unwatched { // this descriptor may have missed a failed writeback; see retain.go
+	if err == nil && e.unwatched {
+		// The file was closed while it had unsynced bytes. An fsync through a new descriptor may not report a
+		// writeback that failed in that time, so the bytes are read back from the disk.
 		err = e.verifyOnDisk(f, from, to)
 	}
 	l.mu.Lock()
-	if err == nil && e.failed { // a concurrent read or flush needs a repair of this range
+	if err == nil && e.failed { // during the fsync, a read or a flush has found a lost write
 		err = *l.failure.Load()
 	}
 	if err != nil {
@@ -144,10 +152,10 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	e.syncedSize = e.syncingSize
 	e.unwatched = false
 	e.sums.forget(e.syncedSize) // reads of synced bytes need no verification
-	if e.last > upTo {          // the fsync may have missed a change that overlapped it
+	if e.last > upTo {          // a change has arrived during the fsync, and may need another one
 		e.unsynced = upTo + 1
 	}
-	l.endUnusedLocked(e)
+	l.endUnusedLocked(e) // a synced file that is not in use needs no entry
 	return nil
 }
 
