@@ -61,7 +61,7 @@ func (l *Link) noteRefusals(req *request, payload []byte) {
 	}
 	maps.Copy(l.refused, req.refused)
 	if req.kind == requestSync {
-		l.marked, l.markSize = nil, 0
+		l.covering, l.syncSize = nil, 0
 	}
 	if l.phase == synced || req.kind == requestSync {
 		l.phase = verifying
@@ -81,6 +81,6 @@ func (l *Link) refusalProblem() string {
 
 // reverificationDue reports whether a link with refusals is to be verified again. p.mu is held.
 func (l *Link) reverificationDue() bool {
-	refused := l.phase == verifying && l.marked == nil && !l.readOnly // only noteRefusals leaves a link in this state
+	refused := l.phase == verifying && l.covering == nil && !l.readOnly // only noteRefusals leaves a link in this state
 	return refused && !l.p.o.Now().Before(l.reverifyAt)
 }

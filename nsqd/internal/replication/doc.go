@@ -10,16 +10,28 @@
 //
 // The primary is the nsqd that owns the messages. A holder is any nsqd with a copy of them, and the
 // replica is the holder that receives the changes. A Link is the primary's end of a connection to a
-// holder, and a Session is the holder's end. A key is a message ID as a number (package idset).
+// holder, and a Session is the holder's end. A key is a message ID as a number (package idset). A queue is a
+// channel, or a topic's own queue, which has the messages that the topic has not passed to its channels yet.
+//
+// The main link leads to the replica, and carries the stream of changes. A read-only link visits another holder:
+// it merges that holder's copy, and may trim it, that is, send it finishes. A relayed link is a main link to an
+// nsqd of version 0.4.0 or earlier, which has no ID. In a move, a primary replaces a working replica with a better
+// placed nsqd, the target. A switchover is the time in which publishes wait for a new main link.
 //
 // The registry is the nsqlookupd cluster. Its record of a primary (replicaset.Config) lists the holders.
-// Both sides change the record with proposals, which fail if its epoch has changed since they read it.
-// In a failover, a holder imports its copy: it moves the messages into its own queues, under new IDs.
-// A hand-over is a failover that a leaving primary requests.
+// Both sides change the record with proposals, which fail if its epoch has changed since they read it. Epoch 0
+// means that there is no record. A holder is recorded if the record names it as the replica, or as the joining
+// replica that is still catching up. A copy is obsolete once the record permits its deletion. A primary that is
+// not in sync changes its record regularly to show that it works, which renews its lease.
+//
+// In a failover, a holder imports its copy: it moves the messages into its own queues, under new IDs. It has then
+// taken them over, and its copy lists them as finished. A leaving nsqd is one that exits permanently. A hand-over
+// is a failover that a leaving primary requests. An instance is the ID of one process of an nsqd.
 //
 // A primary holds back delivery while a failover may have taken over its messages: after a start, after a
-// disk failure, and in a fence (primary_fence.go). The finishes of a failover are provisional until the
-// holder has replicated the imported messages itself. Only then does a returning primary drop them.
+// disk failure, and in a fence, which is the hold after a freeze or a loss of contact (primary_fence.go). The
+// finishes of a failover are provisional until the holder has replicated the imported messages itself. Only then
+// does a returning primary drop them.
 //
 // "Required" refers to --copies-required=2, with which a publish fails unless a replica that the record
 // names has acknowledged it.

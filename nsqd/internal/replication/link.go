@@ -48,9 +48,9 @@ type Link struct {
 	// Read-only.
 	p          *Primary
 	node       replicaset.Node
-	readOnly   bool
+	readOnly   bool          // the link visits a holder other than the replica
 	relayed    bool          // Options.Legacy translates the link for an earlier version
-	moved      bool          // a move began the link
+	moved      bool          // the link began as the link to the target of a move
 	sameDomain bool          // the holder is in this nsqd's failure domain
 	urgent     chan struct{} // signals that Next has a request to send immediately
 	lazy       chan struct{} // signals that Next has records that may wait a moment
@@ -73,12 +73,12 @@ type Link struct {
 	assigned    bool              // see Assign
 	start       int64             // Primary.position when the stream began
 	position    int64             // the holder has acknowledged every Append up to this position
-	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
-	markSize    int               // bytes that were queued with it, which do not count towards maxBehind
-	covered     map[string]uint64 // marked, for the last answered requestSync
-	refused     refusals          // since the link was last synced
+	covering    map[string]uint64 // the copies that the pending requestSync will cover; nil if none is pending
+	syncSize    int               // bytes that were queued with that request, which do not count towards maxBehind
+	covered     map[string]uint64 // Primary.merged before the last answered requestSync; the replica covers these copies
+	refused     refusals          // the topics that the holder's auth server has refused since the link was last synced
 	reverifyAt  time.Time         // see reverificationDue
-	last        *request          // of a read-only link, which ends with its response
+	last        *request          // the last request that trims or releases the copy on a read-only link; nil before it
 	handOver    *handOver         // nil unless one was requested
 	unlisted    bool              // the last check did not find the holder in the registry
 
@@ -130,8 +130,8 @@ func (l *Link) Progress() {
 // acknowledges its request's messages. Receive does no I/O, and leaves the further steps of the merge to Work.
 func (l *Link) Receive(response []byte) {
 	valid := len(response) >= responseHeader
-	if valid && response[8]&flagHung != 0 {
-		defer l.holderHangs() // it may end the link, but the response still counts
+	if valid && response[8]&flagHung != 0 { // the header is the request's 8-byte number and a byte of flags
+		defer l.holderHangs() // it may end the link, so it runs after the response has been counted
 	}
 	if valid && binary.BigEndian.Uint64(response) == 0 { // a progress report, which answers no request
 		l.Progress()
@@ -155,10 +155,11 @@ func (l *Link) Receive(response []byte) {
 	l.waiting, l.idleBefore = l.heard, 0
 	l.position = max(l.position, req.position)
 	req.replicated = l.recorded() // a copy that the registry does not know may never fail over
-	if l == p.streaming() {
+	if l == p.streaming() {       // a response of the replica shows that it has not taken over, and so can end a fence
 		p.confirmLink(l, req.sent)
 	}
-	// A full window or a group commit may have held back the next request.
+	// req may have held back the next request: because maxInFlight were unanswered, or because a group commit
+	// waits for each request with messages.
 	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
 		signal(l.urgent)
 	}
@@ -172,29 +173,36 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 	l.provisional = flags&flagProvisional != 0
 	pending := flags&flagPending != 0
 
+	// The order matters in three places. A refusal comes first, because a refused requestSync must not count as a
+	// verification. The first case of a hand-over is an exception to the second. The last case is for the
+	// responses that no other case has handled.
 	switch h := l.handOver; {
-	case flags&flagRefused != 0: // first, because a refused requestSync must not count as a verification
+	case flags&flagRefused != 0:
 		l.noteRefusals(req, payload)
-	case req == l.last:
+	case req == l.last: // the holder has trimmed or deleted its copy, so this read-only link ends
 		l.trimmed()
-	case req.kind == requestHandOff && !pending: // the holder runs an earlier version, or has nothing to import
+	case req.kind == requestHandOff && !pending:
+		// The holder has nothing to import, or runs a version that does not report its import. There is no result
+		// to wait for, so the hand-over ends here, and any messages remain on this disk too.
 		h.accepted = true
 		p.left, p.handedOver = true, true
-	case req.kind == requestHandOff, h != nil && h.accepted: // each later response reports whether the import has ended
+	case req.kind == requestHandOff, h != nil && h.accepted:
+		// The import has begun, and each later response reports whether it is still pending. When it is not, Work
+		// ends the hand-over, because that may drop the messages from this disk and so needs I/O.
 		h.accepted, h.pending = true, pending
-	case req.kind == requestHello, req.kind == requestFetch:
+	case req.kind == requestHello, req.kind == requestFetch: // Work handles the payload
 		l.reply = payload
-		if l == p.move.next { // the target of a move has accepted, and can now be recorded
+		if l == p.move.next { // the target of a move has accepted the greeting, so StepConfig can have it recorded
 			signal(p.wakeConfig)
 		}
-	case req.kind == requestSync: // the replica has verified the ledger of the last mark
+	case req.kind == requestSync: // the replica has confirmed that it has every unfinished message, and has synced
 		l.phase = synced
-		l.covered = l.marked
-		l.marked, l.markSize = nil, 0
+		l.covered = l.covering
+		l.covering, l.syncSize = nil, 0
 		l.refused = nil
 		p.linkSynced(l)
 	case l.phase == synced && l.provisional == wasProvisional:
-		return // the usual acknowledgement, which gives Work nothing to do
+		return // an ordinary acknowledgement; Work needs it only during a merge, or to apply provisional finishes
 	}
 	signal(l.workable)
 }
@@ -210,20 +218,24 @@ func (l *Link) Tick() {
 	defer l.p.mu.Unlock()
 	now := l.p.o.Now()
 	unanswered := len(l.out.sent) > 0
+	// A response is overdue well before the link times out. suspected keeps each wait from being handled twice.
 	newlyOverdue := unanswered && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting)
-	// Only a response brings news of the holder's import or disk, so each Tick asks while such news is awaited.
+	// The holder reports only in responses, so each Tick sends a heartbeat while this nsqd waits for a report:
+	// that provisional finishes are final, that a hand-over is complete, or whether the holder's disk has stalled
+	// together with this nsqd's.
 	polling := l.provisional || l.handOver != nil || l.p.hasStalled(now)
 	heartbeatDue := polling || now.Sub(l.heard) >= heartbeatInterval
 
+	// The reasons to end the link come first, because they make the other cases pointless.
 	switch {
 	case l.phase == ended:
 	case unanswered && l.silence(now) > responseTimeout:
 		l.end(errNoResponse)
-	case l.out.bytes-l.out.bodies > maxBehind+l.markSize: // the bodies need no bound, because their writers wait
+	case l.out.bytes-l.out.bodies > maxBehind+l.syncSize: // message bodies need no bound, because their writers wait
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	case newlyOverdue:
-		// An nsqlookupd may have failed together with the holder. A read of the record finds a working one before
-		// the link times out, and StepLinks may select a spare.
+		// Both steps prepare for a timeout. StepConfig reads the record again, and so finds a working nsqlookupd
+		// if one has failed together with the holder. StepLinks may select the holder's successor.
 		l.suspected = l.waiting
 		l.p.registry.refreshed = time.Time{}
 		signal(l.p.wakeConfig)
@@ -231,7 +243,7 @@ func (l *Link) Tick() {
 	case heartbeatDue && l.out.bytes == 0: // any other request serves as a heartbeat too
 		l.send(requestRecords, nil)
 	}
-	if l.reverificationDue() {
+	if l.reverificationDue() { // the holder has refused a topic, and Work regularly checks whether it still does
 		signal(l.workable)
 	}
 }

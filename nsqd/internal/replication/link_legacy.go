@@ -74,9 +74,9 @@ func (l *Link) Assign(problem error) {
 	}
 }
 
-// Translate stands in for the holder of a relayed link, which understands only the first replication
-// protocol. It takes each request that the Primary has queued, passes its content to s, and waits until
-// s has flushed it. It then gives the link the response that a current holder would have sent, so the
+// Translate drives a relayed link, whose holder understands only the protocol of version 0.4.0. s speaks
+// that protocol. Translate takes each request that the Primary has queued, passes its content to s, and waits
+// until s has flushed it. It then gives the link the response that a current holder would have sent, so the
 // Primary needs no special case. The hello is answered with the summary of an empty copy, which makes the
 // Primary send all its messages.
 //
@@ -121,9 +121,9 @@ func (l *Link) Translate(s Stream) error {
 }
 
 // translate passes the records of one request to s, and then the meaning of the request itself. It omits
-// recordUnfinished, because the first protocol cannot verify a copy.
+// recordUnfinished, because the protocol of version 0.4.0 cannot verify a copy.
 func translate(s Stream, kind requestKind, payload []byte) error {
-	records, err := decodeRecords(payload) // after an error, there are no records
+	records, err := decodeRecords(payload) // after an error, there are no records, and the last line returns it
 	for _, r := range records {
 		switch queue := r.queues[0]; {
 		case r.kind == recordPut:
@@ -134,7 +134,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 			s.Requeue(queue, r.keys[0].First, r.attempts, r.until)
 		case r.kind == recordQueue && r.flags&flagDeleted != 0:
 			s.Delete(queue)
-		case r.kind == recordQueue: // the first protocol has no pauses
+		case r.kind == recordQueue: // the old protocol has no pauses, so the other flags are ignored
 			s.Create(queue)
 		}
 		if err != nil {
@@ -142,6 +142,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 		}
 	}
 
+	// These kinds of request have no payload, so none of them follows a decoding error.
 	switch kind {
 	case requestSync: // it follows the last message of the backlog
 		s.Complete()

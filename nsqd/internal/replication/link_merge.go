@@ -19,6 +19,7 @@ import (
 //
 // Publishes and finishes continue during the merge. A step releases p.mu for its I/O, and must therefore expect
 // that the link has ended, or that messages were finished meanwhile.
+
 // A merge is the progress of a Link through its phases. Only Work and resend change it, with p.mu held.
 type merge struct {
 	remote   summary // as of the greeting
@@ -26,8 +27,8 @@ type merge struct {
 	repaired bool    // this nsqd has fetched everything that it lacked
 	verifies bool    // the scan also compares this nsqd's queues with its ledger
 
-	distrusted bool // see distrust
-	diskTested bool // see testDisk
+	distrusted bool // the queues were told which messages the holder can replace; see distrust
+	diskTested bool // this nsqd has written to its disk, as it must before it releases a copy; see testDisk
 	shared     bool // the holder has received messages that the scan of their own queue has not read
 
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
@@ -45,7 +46,7 @@ type scan struct {
 	discarded *idset.Set // discarded before the snapshot was taken; may be nil
 	seen      idset.Set
 	siblings  []string // the channels of the same topic that are scanned later
-	empties   int      // Primary.empties of the queue at that time
+	empties   int      // Primary.empties of the queue before the snapshot was taken
 }
 
 // Work does one step of the merge, which may wait for the disk. It reports whether there may be
@@ -66,7 +67,8 @@ func (l *Link) Work() bool {
 // nextStep returns the step of the merge that is due, or nil. It performs a step itself if that only queues a
 // request. p.mu is held, but not when the returned step is called.
 func (l *Link) nextStep() func() error {
-	if l == l.p.move.next && !l.recorded() { // the reply waits until the move can be completed; see primary_move.go
+	// Accepting the greeting of a move's target replaces the main link, so it waits until the target is recorded.
+	if l == l.p.move.next && !l.recorded() {
 		return nil
 	}
 	reply := l.reply
@@ -82,27 +84,35 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.restore(reply) }
 	}
 
+	// The first two steps run once each, in any phase. The others follow the order of the phases.
 	switch {
 	case l.merge.verifies && !l.merge.distrusted:
-		return l.distrust // before applyFinishes, which can start delivery
+		// After a crash or damage, a message without a checksum counts as damaged if the holder can replace it.
+		// The queues must know that before the scan, and before applyFinishes starts delivery.
+		return l.distrust
 	case !l.merge.applied && !l.provisional:
-		// Delivery may be waiting for this step. Provisional finishes wait instead, in any phase, because this
-		// nsqd has the only second copy of those messages (invariant 1).
+		// This precedes the scan, because a held delivery waits for it. Provisional finishes are applied later,
+		// because this nsqd still has the only second copy of those messages (invariant 1).
 		return l.applyFinishes
-	case l.phase == scanning && l.out.admitsBacklog():
+	case l.phase == scanning && l.out.admitsBacklog(): // the scan pauses while too many of its messages are unanswered
 		return l.scanSome
-	case l.phase == repairing && l.merge.fetching == nil:
-		// If nothing more is wanted, fetch ends the repair, and may then release the copy.
+	case l.phase == repairing && l.merge.fetching == nil: // one requestFetch is pending at a time
+		// If nothing more is wanted, fetch ends the repair. It may then let a holder without disk space delete its
+		// copy (mayRelease). This nsqd's disk would have the only copy, and is therefore tested first.
 		if l.mayRelease() && !l.merge.diskTested && l.merge.want.count() == 0 {
 			return l.testDisk
 		}
 		l.fetch()
-	case l.handOver != nil: // the copy no longer changes, so it is not verified again
+	case l.handOver != nil: // before the next case, because a copy that is handed over is not verified again
+		// The import is complete when it is no longer pending. endHandOver sets left, and so runs only once.
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
 			return l.endHandOver
 		}
-	case l.phase == synced && l.marked == nil && !l.coversMerged(), l.reverificationDue():
-		// Another copy becomes obsolete only through a verification that follows its merge (invariant 2).
+	case l.phase == synced && l.covering == nil && !l.coversMerged(), l.reverificationDue():
+		// mark sends a requestSync, which starts another verification. The first condition means that none is
+		// pending, and that another holder's copy was merged after the last one. That copy becomes obsolete only
+		// through a verification that follows its merge (invariant 2). The second condition means that the holder
+		// has refused a topic, which it may accept by now.
 		l.mark()
 	}
 	return nil
@@ -127,7 +137,8 @@ func (l *Link) accept(reply []byte) (err error) {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
 	}
 
-	// Lost queues are created first. One that only nsqd.dat has lost still has its files, which the scan must see.
+	// This nsqd may have lost queues that the holder lists, or for which its own ledger lists unfinished messages.
+	// They are created before the scan, because a queue that is missing only from nsqd.dat still has its messages.
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
@@ -155,10 +166,11 @@ func (l *Link) accept(reply []byte) (err error) {
 
 	l.phase = scanning
 	l.holder.ID = remote.Holder
-	p.placement.alone = p.placement.alone && l.readOnly // only the main link provides a replica
+	p.placement.alone = p.placement.alone && l.readOnly // with a main link, this nsqd has found a replica
 	delete(p.merged, l.holder.ID)                       // an earlier merge no longer describes the copy
 	l.planScan()
 
+	// The stream begins at the current position, and can take the publishes that have waited for a new link.
 	l.start, l.position = p.position, p.position
 	p.advanceSwitchover()
 	signal(l.urgent)
@@ -213,7 +225,7 @@ var errMergeLater = errors.New("another copy is being merged")
 
 // finish streams finishes. A topic finishes a message when it has passed it to its channels, and
 // the replica may lack it there until the scan is over. The same holds for a channel that forwards
-// messages. Such finishes wait for mark. p.mu is held.
+// messages. Such finishes wait for mark, which sends the whole ledger. p.mu is held.
 func (l *Link) finish(queue string, keys []idset.Range) {
 	if l.phase >= verifying || (!isTopic(queue) && l.p.ledger.account(queue).flags&flagForwards == 0) {
 		l.out.finish(queue, keys)
@@ -243,11 +255,12 @@ func (l *Link) distrust() error {
 func (l *Link) applyFinishes() error {
 	p := l.p
 	finished := make(map[string]*idset.Set)
-	var discarded int64 // omits the messages that this nsqd's ledger never listed
+	var discarded int64 // for the log; omits the messages that this nsqd's ledger never listed
 	p.mu.Lock()
 	for _, queue := range l.merge.remote.ledger.names() {
-		// After a power failure on both sides, the topic may have the last copy of a message that
-		// it has passed on. A topic's finishes therefore apply only if the holder has taken messages over.
+		// A topic finishes a message when it passes the message to its channels. After a power failure on both
+		// sides, the channels may have lost that message, and this nsqd's topic has its last copy. A topic's
+		// finishes therefore apply only if the holder has taken messages over.
 		if isTopic(queue) && !l.merge.remote.Taken {
 			continue
 		}
@@ -257,10 +270,12 @@ func (l *Link) applyFinishes() error {
 			p.finish(queue, slices.Collect(keys.All()))
 		}
 	}
+	// An earlier merge may have recorded the finishes of a failover, but failed to remove the messages from a queue.
+	// repeatDiscards adds those finishes to finished.
 	if l.merge.remote.Taken {
 		l.repeatDiscards(finished)
 	}
-	p.discarding++ // keeps a held delivery waiting, even if the link ends
+	p.discarding++ // keeps a held delivery waiting for the second stage, even if the link ends
 	holder := l.holder.Address
 	p.mu.Unlock()
 
@@ -277,13 +292,13 @@ func (l *Link) applyFinishes() error {
 	p.discarding--
 	l.merge.applied = true
 	p.greeted[l.holder.ID] = true
-	if l.phase == scanning { // the remaining scans check the result; see discardAgain
+	if l.phase == scanning { // the remaining scans discard any of these messages that they still find
 		l.merge.discards = finished
 	}
 	p.mu.Unlock()
 	p.updateDelivery()
 
-	// This reads the dropped messages, so the delivery of the other queues does not wait for it.
+	// The third stage reads the dropped messages from the disk, so it comes after the start of delivery.
 	for _, queue := range queues {
 		p.o.Queues.Discard(queue, finished[queue].Clone())
 	}
@@ -394,11 +409,12 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	need := l.merge.need[queue] // nil on a read-only link, which sends no messages
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
-		found := own.unknown(keys[i]) // queued after the ledger was saved
+		found := own.unknown(keys[i]) // the ledger lacks messages that were queued between its last save and a crash
 		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
 			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
-				p.finish(queue, slices.Collect(found.All())) // Empty could finish only the messages in the ledger
+				// These messages are gone from the queue, but Empty has finished only those that the ledger listed.
+				p.finish(queue, slices.Collect(found.All()))
 				continue
 			}
 			own.unfinished.AddAll(found)
@@ -416,6 +432,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		wanted := keys[i].Intersect(need).Intersect(&own.unfinished) // some were finished since the snapshot
 		b.Frames = selectFrames(b.Frames, keys[i], wanted)
 		if len(b.Frames) > 0 {
+			// One record serves all channels of the topic that need these messages.
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
 			l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
 			signal(l.urgent)
@@ -423,7 +440,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		need.RemoveAll(keys[i])
 	}
 
-	// A message is lost only if it was unfinished before the snapshot and still is.
+	// A message that the snapshot lacks is lost only if it was unfinished before the snapshot and still is.
 	if atEnd {
 		if lost := s.expected.Without(&s.seen).Intersect(&own.unfinished); !lost.Empty() {
 			p.lose(l, queue, lost)
@@ -645,5 +662,5 @@ func (l *Link) mark() {
 		l.out.add(r)
 	}
 	l.send(requestSync, nil).position = l.p.position
-	l.marked, l.markSize = maps.Clone(l.p.merged), l.out.bytes
+	l.covering, l.syncSize = maps.Clone(l.p.merged), l.out.bytes
 }

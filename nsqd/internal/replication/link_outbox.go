@@ -179,7 +179,8 @@ func (o *outbox) seal() {
 // next returns the bytes of the next command, or nil if there is none or too many are in flight.
 // They are valid until the request is answered and next is called again.
 func (o *outbox) next(now time.Time) []byte {
-	// answered has left this buffer alone, because the response can arrive before the write has returned.
+	// A response can arrive before the write of its request has returned, and the buffer cannot be reused then.
+	// That write has returned by now. It was the newest, so it has been answered if no request is in flight.
 	if o.writing != nil && len(o.sent) == 0 {
 		o.recycle(o.writing)
 	}
@@ -188,8 +189,8 @@ func (o *outbox) next(now time.Time) []byte {
 		return nil
 	}
 
-	// The open request collects records until it is next in line. With groupCommit, it also waits for the
-	// holder's current fsync, unless it is full.
+	// The open request collects records until no other is waiting to be sent. With groupCommit, it also stays open
+	// while the holder syncs earlier messages, unless it has no room for more.
 	syncing := o.groupCommit && slices.ContainsFunc(o.sent, func(r *request) bool { return r.bodies > 0 })
 	openIsFull := o.open != nil && o.open.size >= requestSize
 	if len(o.full) == 0 && (!syncing || openIsFull) {

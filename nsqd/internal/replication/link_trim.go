@@ -67,19 +67,22 @@ func (l *Link) trimmed() {
 	l.end(errMerged)
 }
 
-// finishesFor returns the records that finish those messages of the copy remote which the primary's ledger l no
-// longer needs. That copy receives no new messages, so it must keep a finished message whose successor it may lack.
-// originals lists, by source queue, the messages that were moved to another topic; see forwards.
+// finishesFor returns the records that shrink the copy of a holder without disk space. l is the primary's ledger,
+// and remote is the copy's. The records finish the messages that the primary has finished.
+//
+// A queue also finishes a message when it passes the message on: to its channels, or to another topic, as with a
+// dead letter. The holder does not receive the message in its new queue, so it must keep the one that it has.
+// originals lists, by source queue, the messages that were passed to another topic.
 func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (records []record) {
 	for _, queue := range remote.names() {
 		keys := l.account(queue).finished.Intersect(&remote[queue].unfinished)
-		// The original of a moved message stays. The copy has it in its source queue, or still in that queue's topic.
+		// An original stays. The copy has it in the source queue, or still in the topic of that queue.
 		for source, moved := range originals {
 			if source == queue || topicOf(source) == queue {
 				keys = keys.Without(moved)
 			}
 		}
-		// A topic finishes a message when it passes it on. The message stays while a channel needs it or has lost it.
+		// A topic's message stays while a channel has it unfinished, or has lost it and not restored it yet.
 		if isTopic(queue) && !keys.Empty() {
 			for name, a := range l {
 				if topicOf(name) == queue {

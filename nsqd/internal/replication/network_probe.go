@@ -41,9 +41,10 @@ func (n *tcpNetwork) load(ctx context.Context, p Probe) int {
 	return load
 }
 
-// gatherLoads implements Network.Loads with concurrent calls of ask, which must return when its context ends. An
-// answer is suitable if it is below math.MaxInt. Each such answer shortens the wait for the others, so that a dead
-// candidate delays the choice only a little.
+// gatherLoads asks the candidates for the replica for their loads, with concurrent calls of ask, which must return
+// when its context ends. A load of math.MaxInt means that a candidate has not responded or would refuse the copy.
+// Any lower one is suitable, and shortens the wait for the other answers, so that a dead candidate delays the choice
+// only a little. urgent means that publishes wait for the result.
 func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(context.Context, Probe) int) []int {
 	slack, timeout := probeSlack, probeTimeout
 	if urgent {
@@ -86,10 +87,11 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 			}
 		}
 
+		// The caller chooses a suitable preferred candidate if there is one, and compares loads among equals.
 		switch {
 		case foundPreferred && preferredPending == 0: // no further answer can change the choice
 			return loads
-		case foundPreferred, found && preferredPending == 0: // a further answer may still have a lower load
+		case foundPreferred, found && preferredPending == 0: // an equally good candidate may have a lower load
 			timeout = min(timeout, time.Since(began)+slack)
 		case found: // a preferred candidate may still answer, and is worth a longer wait
 			timeout = min(timeout, time.Since(began)+distantSlack)

@@ -76,8 +76,8 @@ func (p Peers) Dial(ctx context.Context, address string) (*Conn, error) {
 	return c, nil
 }
 
-// negotiate sends IDENTIFY, and then starts TLS and authenticates as far as the other nsqd offers and requires that.
-// If this nsqd is configured for TLS, it never sends the secret without it.
+// negotiate sends the protocol's magic and IDENTIFY. It then starts TLS if both sides support it, and sends AUTH if
+// the other nsqd requires it. An nsqd that is configured for TLS never sends its secret over a plain connection.
 func (p Peers) negotiate(c *Conn, address string) error {
 	identity, _ := json.Marshal(struct { // cannot fail
 		ClientID  string `json:"client_id"`
@@ -99,7 +99,7 @@ func (p Peers) negotiate(c *Conn, address string) error {
 		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
 
-	// TLS comes before AUTH, so that it protects the secret.
+	// TLS comes before AUTH, so that it protects the secret. The later cases refuse to continue without TLS.
 	switch {
 	case offers.TLS && p.TLS != nil:
 		if err := p.upgrade(c, address); err != nil {
@@ -194,12 +194,13 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 
 		switch kind := binary.BigEndian.Uint32(head[4:]); {
 		case kind == frameResponse && string(body) == "_heartbeat_":
-			// It answers no command, and needs no NOP, because a link sends a request every second.
+			// A heartbeat answers no command, and is skipped. The other nsqd expects some command in return, but
+			// no NOP is needed, because a link sends a request every second.
 		case kind == frameResponse:
 			return body, nil
 		case kind != frameError: // this client never subscribes, so it expects no message
 			return nil, fmt.Errorf("unexpected frame type %d", kind)
-		case bytes.HasPrefix(body, []byte("E_INVALID invalid command ")): // upstream has no code for this
+		case bytes.HasPrefix(body, []byte("E_INVALID invalid command ")): // this error has no code of its own
 			return nil, ErrUnknownCommand
 		default:
 			code, text, _ := strings.Cut(string(body), " ")

@@ -48,7 +48,7 @@ type Primary struct {
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
 	greeted    map[string]bool   // the holders whose finishes were applied
 	discarding int               // the links whose finishes are in the ledger, but not yet applied to the queues
-	heir       string            // the holder that the registry named in a failover of this nsqd
+	heir       string            // the holder that has taken over this nsqd's messages, according to the registry
 	holding    bool              // delivery is held back
 	switchover *switchover       // nil unless publishes wait for a new link
 
@@ -426,11 +426,12 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 	s.State = cluster.ReplicationCatchingUp
 	s.SameDomain = l.sameDomain
 
-	// The record of an earlier process is about to be replaced by a Start. While the registry fails, that record
-	// stays and permits a failover, unless it shows a graceful stop.
+	// The record counts if it names this process (started). A record of the previous process is normally about to
+	// be replaced. It counts only while the registry fails, because it then stays and permits a failover. It does
+	// not count if it shows a graceful stop, which prevents the usual failover.
 	recordStays := p.registry.started || (p.registryFails() && !p.registry.config.Stopped)
 	recordInSync := p.registry.config.State == replicaset.InSync && recordStays
-	handingOver := l.handOver != nil // the record then shows a failover
+	handingOver := l.handOver != nil // the replica is in sync, although the record then shows a failover
 	recorded := p.registry.config.Replica.ID == l.holder.ID && (recordInSync || handingOver)
 	s.Complete = l.phase == synced && recorded
 	switch {
@@ -442,7 +443,7 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) +
 			", but failover is not possible until the registry records that replica: " + p.registry.configErr.Error()
 	}
-	l.describeRelay(s)
+	l.describeRelay(s) // corrects s for a relayed link, whose holder the record cannot name
 
 	// The lag is the unacknowledged stream and the unsent backlog. It is unknown until a scan has verified the ledger.
 	if p.verified {

@@ -49,27 +49,34 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 	})
 }
 
-// candidates returns the candidates for a missing replica, the best first. awaited reports that the recorded
-// replica is given time to return, because it needs only the difference. mu is held.
+// candidates returns the candidates for a missing replica, the best first. nodes are the registered nsqds, and are
+// empty if registryDown. mu is held.
+//
+// The previous replica needs only the messages that it has missed, whereas another nsqd needs a whole copy. The
+// primary therefore waits for it during a grace period (inGrace). awaited reports that this wait continues.
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
 	for _, n := range nodes {
-		if n.ID != "" && p.placement.failures[n.TCP].relayed { // it has been upgraded since, so that failure no longer counts
+		// An nsqd that failed on a relayed link and now has an ID was upgraded, so that failure no longer counts.
+		if n.ID != "" && p.placement.failures[n.TCP].relayed {
 			delete(p.placement.failures, n.TCP)
 		}
 	}
 	all := p.eligible(self, nodes)
-	if i := p.olderCopy(all); i >= 0 { // during an upgrade from version 0.4.0
+	// During an upgrade from version 0.4.0, the previous replica is the nsqd that has a copy in format 1.
+	if i := p.olderCopy(all); i >= 0 {
 		return []candidate{{Node: all[i]}}, true
 	}
 
 	replica := p.registry.config.Replica.ID
-	if replica == "" {
+	if replica == "" { // there is no replica to wait for; sample selects the best of the nodes
 		return p.sample(self, all), false
 	}
 	isReplica := func(n replicaset.Node) bool { return n.ID == replica }
 
-	// With required copies, the publishers' wait matters more than the cost of a new copy. However, only a quorum can
-	// record another replica, and a held delivery waits for the finishes of the recorded one.
+	// A replaceable replica gets no grace period once the registry has recorded its loss. That applies with required
+	// copies, because the publishers' wait matters more than the cost of a new copy. It needs another nsqd that has
+	// not refused, and a working registry to record that nsqd. It does not apply while delivery is held back,
+	// because delivery waits for the finishes of the recorded replica.
 	hasSuccessor := slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.placement.failures[n.TCP].refused })
 	replaceable := p.o.Required && hasSuccessor && !p.holding && !p.registryFails()
 
@@ -77,31 +84,40 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return p.candidatesWithReplica(self, all, i, replaceable)
 	}
 
-	// The replica is not among the eligible nodes.
+	// The replica is not among the eligible nodes. The first two cases give it up, even during the grace period.
 	addressKnown := p.placement.lastReplica.ID == replica
 	switch {
 	case replaceable && p.lossRecorded():
-		// A successor can be recorded at once.
+		// The record shows that the replica is not in sync, so a successor can be recorded at once.
 	case slices.ContainsFunc(nodes, isReplica):
-		// It is registered but not eligible, for example because it drains. Waiting would not help.
+		// The replica is registered but not eligible, for example because it drains. Waiting would not help.
 	case addressKnown && !replaceable && (registryDown || p.inGrace()):
-		// The replica can be reachable although the registry does not list it. The greeting verifies its ID.
+		// The replica can be reachable although the registry does not list it. Its last address is tried during the
+		// grace period, and afterwards while no other nsqd is known. A replaceable replica is not tried, because
+		// the first case will soon give it up.
 		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
 	case p.inGrace():
-		return nil, true // it may be restarting
+		return nil, true // the replica may be restarting
 	}
 	return p.sample(self, all), false
 }
 
-// candidatesWithReplica is candidates for the case that eligible[i] is the recorded replica. replaceable means that
-// publishes are waiting and another nsqd could succeed it. It modifies eligible. mu is held.
+// candidatesWithReplica returns the candidates for a new main link, the best first, if eligible[i] is the recorded
+// replica. That replica needs only the messages that it has missed, so it comes first during a grace period
+// (inGrace). awaited reports that it does. replaceable means that publishes are waiting and another nsqd could
+// succeed the replica. The function modifies eligible. mu is held.
 func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replicaset.Node, i int, replaceable bool) (best []candidate, awaited bool) {
 	replica := eligible[i]
 	f := p.placement.failures[replica.TCP]
-	// A process with this nsqd's ID acknowledges publishes for as long as it has a session with the replica.
-	// With a second replica, both would, and their messages can have the same IDs. That wait therefore has no limit.
+
+	// The replica is occupied if it has a session with another process that has this nsqd's ID. If this process
+	// chose a second replica, both processes would acknowledge publishes, and their messages can have the same IDs.
+	// An occupied replica is therefore never given up.
 	occupied := servesOtherProcess(f.err)
 	waitedEnough := !occupied && !p.inGrace()
+
+	// Waiting publishes cut the grace period short if the replica has refused the last link or is still loading its
+	// copy. The registry must first have recorded that the replica is not in sync, which shows that it has a quorum.
 	declined := !occupied && (f.refused || f.loading)
 	replaceNow := declined && replaceable && p.lossRecorded()
 	if waitedEnough || replaceNow {
@@ -109,8 +125,8 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 	}
 
 	best = []candidate{{Node: replica, holds: true}}
-	// A registration can outlast its host. Unless the replica has declined, its successors are therefore probed
-	// together with it, in lower tiers.
+	// A replica that has not declined may be dead, because a registration can outlast its host. If publishes are
+	// waiting, its possible successors are therefore probed together with it, in worse tiers.
 	if replaceable && !declined {
 		others := slices.DeleteFunc(eligible, func(n replicaset.Node) bool { return n.ID == replica.ID })
 		for _, c := range p.sample(self, others) {
@@ -135,10 +151,13 @@ func (p *Primary) inGrace() bool {
 	return p.o.Now().Sub(p.placement.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
 }
 
-// sample sorts the nodes, and returns those to ask for their load, the best first: up to mostProbed of the best
-// tier, and a few of each zone in case those have failed together. mu is held.
+// sample sorts the nodes, and returns those to ask for their load, the best first. These are up to mostProbed of
+// the best tier, and a few of each zone in case the best have failed together. The result has at most twice
+// mostProbed candidates. mu is held.
 func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample []candidate) {
-	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
+	// Nodes without a failure come first, and then those with the oldest one, so that a preferred node that keeps
+	// failing does not exclude the others. Nodes that compare as equal form a tier. Within a tier, rank gives each
+	// primary its own order.
 	compare := func(a, b replicaset.Node) int {
 		return cmp.Or(p.placement.failures[a.TCP].at.Compare(p.placement.failures[b.TCP].at), p.prefer(self, a, b))
 	}
@@ -154,7 +173,8 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 		if i > 0 && compare(nodes[i-1], n) != 0 {
 			tier++
 		}
-		// An nsqd that has failed or runs an earlier version is asked only if none is better. Such nodes sort last.
+		// An nsqd that runs version 0.4.0 or earlier (no ID) or has failed is asked only if it is in the best tier.
+		// Such nodes sort last, so the loop can end at the first one.
 		lastResort := n.ID == "" || p.placement.failures[n.TCP].err != nil
 		if len(sample) == 2*mostProbed || (tier > 0 && lastResort) {
 			break

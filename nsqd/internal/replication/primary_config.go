@@ -40,11 +40,15 @@ type configState struct {
 // StepConfig reads this nsqd's record, and proposes the transition that the links call for. Each call makes at most
 // one proposal.
 func (p *Primary) StepConfig(ctx context.Context) time.Duration {
-	if !p.recalled() { // a record would hide the assignment in format 1; see Legacy
+	// After an upgrade from version 0.4.0, this nsqd must first learn whether its old replica has taken over. A new
+	// record would hide the registry's entry about that replica.
+	if !p.recalled() {
 		return retryInterval / 4
 	}
 
-	p.verifyCrash(ctx) // first, because the target's next start erases its graceful stop
+	// If the target of a move has closed its link, its record shows whether it crashed or stopped gracefully. That
+	// record is read first, because the target's next start erases the stop.
+	p.verifyCrash(ctx)
 
 	self := p.o.member()
 	began := p.o.Now()
@@ -65,9 +69,9 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	switch {
 	case done:
 		p.retire()
-	case idle:
+	case idle: // whatever the error
 		return time.Second
-	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed: // the new record may call for another proposal
+	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed: // the record has changed, and may need more
 		return 0
 	case err != nil:
 		return retryInterval
@@ -195,17 +199,18 @@ func (p *Primary) restartRead() {
 func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.confirm(asked)
+	p.confirm(asked) // an answer of the registry can end a fence
 	p.registry.seenEpoch = c.Epoch
 	p.registry.refreshed = p.o.Now()
-	// An older record means that the registry was restored or rebuilt. This nsqd keeps its own version, from which
-	// the next Start restores the holders.
+	// If a read returns an older record, the registry was restored or rebuilt. This nsqd keeps its own version, and
+	// proposes Start again, which restores the holders from that version.
 	if accepted == nil && c.Epoch < p.registry.config.Epoch {
 		p.registry.started = false
 		return
 	}
 
-	// After a failover that this process has not requested, holders know finishes that it lacks.
+	// The failover is news if the previous record named this process (started), and no hand-over has requested it.
+	// The holders then have finishes that this nsqd lacks, so all merges are repeated, and a fence stops delivery.
 	if c.FailedOver() && p.registry.started && !p.handingOver() {
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
@@ -215,7 +220,8 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.registry.config = c
 	p.registry.started = c.Instance == p.o.Instance && c.State != replicaset.FailedOver // only a Start ends a failover
 
-	// All of these wait for the record to name a holder.
+	// The record may now name a new holder. Three things wait for that: the saved address of the replica, the
+	// publishes of a switchover, and the link to the target of a move.
 	p.rememberReplica()
 	p.advanceSwitchover()
 	if p.move.next != nil {
@@ -226,7 +232,8 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 		return
 	}
 	p.registry.reported = p.registry.refreshed // every proposal reports the backlog and renews the lease
-	// A copy that is now recorded as obsolete needs no further proposal, unless another session was merged meanwhile.
+	// The proposal has made these copies obsolete, so no further proposal needs to list them. A different session
+	// number means that the copy has changed and was merged again meanwhile, so its entry stays.
 	for _, o := range accepted.Superseded {
 		if p.merged[o.ID] == o.Session {
 			delete(p.merged, o.ID)
@@ -240,16 +247,18 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 // nextProposal returns the transition that makes the record match this process and its links. Its Kind is empty if
 // there is nothing to propose. mu is held.
 //
-// The order of the cases matters. A primary that leaves its messages to a holder must not even start, and the
-// registry accepts the other transitions only after the start.
+// The order of the cases matters. The first four propose nothing, not even the Start with which a process takes
+// charge of the record. Start comes next, because the registry accepts the other transitions only after it.
 func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	c := p.registry.config
 	next := replicaset.Proposal{Primary: self, Epoch: p.registry.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
 	case p.handingOver(), p.left:
-		// The replica records a hand-over as a failover, which a Start would undo.
+		// This nsqd is exiting. Its replica records a hand-over as a failover, which a Start would undo.
 	case p.disk.failure != nil && (p.registry.started || c.FailedOver()):
-		// A primary with a failed disk lets its lease lapse, and does not undo the resulting failover.
+		// A primary with a failed disk wants a failover. It lets its lease lapse, and does not undo the failover
+		// with a Start. A record of the previous process without a failover still gets its Start below, which
+		// erases any graceful stop that would postpone the failover.
 	case p.o.Copies < 2 && len(c.Holders()) == 0:
 		// No copy is left to release, so StepConfig retires the primary.
 	case !p.registry.started && p.stopping:
@@ -268,7 +277,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 		next.Superseded = p.superseded(p.merged)
 		if len(next.Superseded) > 0 {
 			next.Kind = replicaset.Retire
-		} else if p.renewalDue() {
+		} else if p.renewalDue() { // a repeated Degrade renews the lease
 			next.Kind = replicaset.Degrade
 		}
 	default:
@@ -277,7 +286,9 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	return next
 }
 
-// describeLinks completes the proposal of a working primary, if the record does not match its links. mu is held.
+// describeLinks completes the proposal of a working primary if the record does not match its links, and otherwise
+// leaves its Kind empty. The first matching case applies, so Degrade is left for a primary without a synced link.
+// mu is held.
 func (p *Primary) describeLinks(next *replicaset.Proposal) {
 	c := p.registry.config
 	l := p.streaming()
@@ -287,13 +298,15 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 
 	switch {
 	case targetGreeted:
-		// A move comes first, because promoting the old replica again would undo the target's Join.
+		// The target of a move has accepted the greeting, and is to be recorded as the joining replica. The old
+		// link is still synced, so the next case would promote its holder again, which would undo that Join.
 		if !p.move.next.recorded() {
 			next.Kind, next.Member = replicaset.Join, p.move.next.holder
 		}
 	case linked && l.phase == synced:
-		// Superseded permits the deletion of other copies. It lists only those that this nsqd had merged before the
-		// replica verified and synced all messages (invariant 2).
+		// Promote records the holder as the in-sync replica, and makes the copies in Superseded obsolete. These
+		// are only the copies that this nsqd had merged before the holder verified and synced all messages
+		// (invariant 2). Promote is needed if the record lacks any of that.
 		next.Member = l.holder
 		next.Superseded = p.superseded(l.covered)
 		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {
@@ -303,7 +316,8 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 		// The holder is catching up. The record must name it, and no other nsqd as the joining one.
 		next.Kind, next.Member = replicaset.Join, l.holder
 	case c.State == replicaset.InSync, p.renewalDue(), backlogOutdated:
-		// No replica is in sync. Degrade records that, and is repeated to renew the lease and report the backlog.
+		// No replica is in sync. Degrade corrects a record that says otherwise. It is repeated to renew the lease,
+		// and to report the number of unfinished messages.
 		next.Kind = replicaset.Degrade
 	}
 }

@@ -91,8 +91,9 @@ func (p *Primary) diagnose(stall datadir.Stall, now time.Time) error {
 // failoverDelay returns the failover delay, or a substitute if there is no automatic failover.
 func (p *Primary) failoverDelay() time.Duration { return delayOrDefault(p.o.TakeoverAfter) }
 
-// StepHealth gives way when the disk fails, and returns when it works again. It also drives the fence and
-// the timeout of a switchover, because it waits for no I/O.
+// StepHealth makes the primary give way if its disk has failed, and come back if the disk works again. It also
+// checks the timeouts of the fence and of a switchover, because it is the step that never waits for I/O. It returns
+// the time until it is due again.
 func (p *Primary) StepHealth() time.Duration {
 	p.checkFence()
 	stall := p.o.stall()
@@ -103,15 +104,16 @@ func (p *Primary) StepHealth() time.Duration {
 	next := p.untilHealthCheck(stall, now)
 
 	p.noteStall(stall, now)
-	cause := p.diagnose(stall, now)
+	cause := p.diagnose(stall, now) // why the disk counts as failed; nil if it works
 	gaveWay := p.disk.failure != nil
 	stillFailed := gaveWay && cause != nil
-	// A hang that has turned into an error must also make the nsqd unhealthy; see giveWay.
-	worsened := errors.Is(p.disk.failure, datadir.ErrHung) && !errors.Is(cause, datadir.ErrHung)
+	// The primary has given way for a hang, and the disk now either works or returns errors.
+	hangEnded := errors.Is(p.disk.failure, datadir.ErrHung) && !errors.Is(cause, datadir.ErrHung)
 	// Giving way helps only if a holder can deliver the messages instead.
 	mayGiveWay := !p.left && p.o.Copies > 1 && len(p.registry.config.Holders()) > 0
 
-	// giveWay has stopped delivery for a failover. If none follows, duplicates are better than no delivery.
+	// A primary that gives way may hold back delivery, because it expects a failover. If none follows, it delivers
+	// again, because duplicates are better than no delivery.
 	failoverOverdue := !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
 	holdExpired := stillFailed && p.holding && failoverOverdue
 	if holdExpired {
@@ -120,12 +122,14 @@ func (p *Primary) StepHealth() time.Duration {
 	p.mu.Unlock()
 
 	switch {
-	case gaveWay && cause == nil:
+	case gaveWay && cause == nil: // first, so that hangEnded below means that the hang has turned into an error
 		p.comeBack()
 	case holdExpired:
 		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
 		p.updateDelivery()
-	case !gaveWay && cause != nil && mayGiveWay, worsened:
+	case !gaveWay && cause != nil && mayGiveWay, hangEnded:
+		// After a hang, the primary has already given way, so mayGiveWay does not matter. giveWay is repeated
+		// because it reports an error in the nsqd's health, which it does not do for a hang.
 		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
 	}
 	return next

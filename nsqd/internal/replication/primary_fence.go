@@ -45,10 +45,12 @@ func (p *Primary) untilIsolated(now time.Time) time.Duration {
 	return p.fence.confirmed.Add(max(p.o.TakeoverAfter, sessionTimeout)).Sub(now)
 }
 
-// checkFence begins a fence after a freeze or in isolation. It also renews the queues' permission to deliver, which
-// expires by itself, because consumers may run before this step when a freeze ends.
+// checkFence begins a fence if the process was frozen, or is isolated from both its replica and the registry.
+//
+// It also renews the queues' permission to deliver. That permission expires during a freeze, so that the queues
+// deliver nothing if they run before this step when the freeze ends.
 func (p *Primary) checkFence() {
-	if p.o.Copies < 2 {
+	if p.o.Copies < 2 { // replication is disabled
 		return
 	}
 
@@ -57,16 +59,19 @@ func (p *Primary) checkFence() {
 	now := p.o.Now()
 	unlinked := p.streaming() == nil
 	frozen := !p.fence.checked.IsZero() && now.Sub(p.fence.checked) >= freezeTime
-	// Before the first answer, the hold of the start applies instead.
+	// A failover is possible if it is automatic (TakeoverAfter > 0), and its delay has passed since the last answer.
+	// Before the first answer, no fence is needed, because delivery is held back after every start.
 	failoverPossible := p.o.TakeoverAfter > 0 && !p.fence.confirmed.IsZero() && p.untilIsolated(now) <= 0
 	isolated := unlinked && failoverPossible
 	outOfContact := unlinked && p.registryFails() // isolation may follow
 	inDoubt := frozen || isolated || outOfContact || p.fence.fenced
 
+	// While the primary is in doubt, the first activity of a client starts the time that clientsWaited measures.
 	published := p.position != p.fence.appended
 	p.noteDemand(now, frozen, inDoubt, consumed || published)
 
-	// An isolated primary whose clients have already waited continues to serve them.
+	// Each freeze begins the fence again, because earlier answers are outdated. Isolation begins it only once. It
+	// begins none if clients have already waited long enough, because the fence would then end at once.
 	if frozen || (isolated && !p.fence.fenced && !p.clientsWaited(now)) {
 		p.beginFence()
 		signal(p.wakeConfig) // an answer of the registry ends the fence
@@ -75,7 +80,7 @@ func (p *Primary) checkFence() {
 	p.fence.appended = p.position
 	p.mu.Unlock()
 
-	// The hold precedes the renewal, so that no message is delivered in between.
+	// A new fence takes effect before the permission is renewed, so that no message is delivered in between.
 	p.updateDelivery()
 	p.o.Queues.DeliverUntil(now.Add(freezeTime))
 }

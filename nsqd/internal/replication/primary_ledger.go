@@ -149,7 +149,7 @@ func (p *Primary) updateDelivery() {
 	defer p.resuming.Unlock()
 	p.mu.Lock()
 	var known, expired bool
-	if p.fence.fenced { // a fence is a hold of a running primary; see primary_fence.go
+	if p.fence.fenced { // a fence is a hold too, but has its own conditions
 		known, expired = p.fenceOver(p.o.Now())
 	} else if p.holding {
 		known, expired = p.holdOver(p.o.Now())
@@ -171,28 +171,32 @@ func (p *Primary) updateDelivery() {
 		p.o.Queues.Resume()
 	default:
 		p.o.Queues.Hold()
-		if fenced { // giveWay reports the other reason for a hold
+		if fenced { // otherwise the disk has failed, which is reported elsewhere
 			p.o.Log.Warn("this nsqd was frozen or isolated; delivery waits until it knows whether its messages failed over to a replica")
 		}
 	}
 	p.resumed = deliver
 }
 
-// holdOver decides about the hold after a start or a disk failure. known reports that this nsqd has dropped any
-// messages that a holder has taken over, and expired that it has waited for long enough. mu is held.
+// holdOver reports whether the hold of delivery after a start or a disk failure may end. known means that this nsqd
+// has dropped any messages that a holder has taken over. expired means that it has waited long enough. mu is held.
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	c := p.registry.config
 	waited := now.Sub(p.opened)
-	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming { // awaitsFinishes then waits for that holder
+	// Both states show a failover. awaitsFinishes below then waits for the holder that has taken over.
+	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
 		p.heir = c.Failover.By.ID
 	}
 
-	// The replica's greeting reveals its failover, even one that the registry has missed. Once the registry has
-	// answered, such a failover is unlikely, and the greeting is awaited only briefly.
+	// The replica's greeting reveals its failover, even one that the registry has missed. Such a failover is
+	// unlikely once the registry has given a final answer: it has recorded this process, it has no replication
+	// records, or it knows another process with this ID. The greeting is then awaited only briefly, and not at all
+	// if the record names no replica.
 	known = p.greeted[c.Replica.ID]
 	if registryAnswered := p.registry.started || p.registry.unsupported || p.registry.cloned; registryAnswered {
 		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}
+	// The finishes of a failover must also have been applied. recalled covers a failover under version 0.4.0.
 	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
 }
 

@@ -175,7 +175,7 @@ func (p *Primary) probeTargets(ctx context.Context, targets []candidate) (replic
 	return replicaset.Node{}, 0
 }
 
-// completeMove makes p.next the main link, whose holder has the given revision. The caller then starts its
+// completeMove makes p.move.next the main link, whose holder has the given revision. The caller then starts its
 // stream without releasing mu, which sends the unacknowledged publishes again. mu is held.
 func (p *Primary) completeMove(revision int) error {
 	l := p.move.next
@@ -205,8 +205,9 @@ func (p *Primary) abandonMove() {
 	}
 }
 
-// delayMove delays the next move to the holder of l, which a move began and err has ended. Each move costs a
-// catch-up, so the delay grows while the target is at fault, and is otherwise moveRetry. mu is held.
+// delayMove delays the next move to the holder of l. l is the link to the target of a move, and has ended with err,
+// possibly long after it became the main link. Each move sends the whole backlog, so the delay grows while the
+// target is at fault, and is otherwise moveRetry. mu is held.
 func (p *Primary) delayMove(l *Link, err error) {
 	now := p.o.Now()
 	maps.DeleteFunc(p.move.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
@@ -219,18 +220,22 @@ func (p *Primary) delayMove(l *Link, err error) {
 	// A restart closes the connection, whereas an unreliable target falls silent or refuses.
 	unreliable := errors.Is(err, errNoResponse) || errors.As(err, new(*wire.Error))
 	temporary := isBusy(err) || errors.Is(err, errMoveAbandoned)
-	neverMain := l == p.move.next
+	neverMain := l == p.move.next // the link has ended before it could replace the main link
+
+	// The status does not announce a futile move. A move is futile if it has failed before the sync, and the cause
+	// is likely to last: the target was unreliable, or its link never became the main link.
 	b.futile = neverSynced && !temporary && (unreliable || neverMain)
 
+	// The first matching case applies. The cases after the second are therefore for a move that had reached the sync.
 	delay := moveRetry
 	switch {
 	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved): // this nsqd has changed its plan
-	case neverSynced, unreliable:
+	case neverSynced, unreliable: // the move has failed
 		delay = max(2*b.delay, moveRetry)
-	case errors.Is(err, errRescan), p.disk.failure != nil: // this nsqd's own disk is at fault
-	case b.restarts < toleratedRestarts:
+	case errors.Is(err, errRescan), p.disk.failure != nil: // this nsqd's own disk has ended the link
+	case b.restarts < toleratedRestarts: // the target has closed the connection, as in a restart
 		b.restarts++
-	default: // a crash loop, unless verifyCrash finds a graceful stop
+	default: // the target keeps restarting; verifyCrash shortens the delay if it has stopped gracefully
 		delay = max(2*b.delay, crashLoopRetry)
 		p.move.crashed = l.holder.ID
 	}

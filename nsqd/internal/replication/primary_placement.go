@@ -29,14 +29,14 @@ const (
 // placement is a Primary's state for choosing the nsqds to link to.
 type placement struct {
 	lastReplica replicaset.Node    // where the replica was last in sync; saved with the ledger
-	lostAt      time.Time          // when the replica last responded; zero if it is not awaited
+	lostAt      time.Time          // when the wait for a lost replica began; zero if the primary does not wait
 	failures    map[string]failure // of links since the last sync, by TCP address
 	sideAfter   time.Time          // earliest time of the next search for a former replica
 	warnedNear  bool               // the last link was to an nsqd in the same failure domain
 	timedOut    *Link              // see takeSpare
 	linkProblem string             // why there is no replica, for the status
 
-	alone         bool      // there is no candidate, or each has refused
+	alone         bool      // no replica is in prospect: there is no candidate, or each has refused
 	outgrown      int       // catch-ups since the last sync that ran out of space
 	separateUntil time.Time // until when the size of a copy is estimated without shared bodies
 	listedAfter   time.Time // earliest time of the next checkListed
@@ -55,17 +55,17 @@ type failure struct {
 // linkTasks is the work that is due in one call of StepLinks.
 type linkTasks struct {
 	tooEarly bool // no link may begin yet
-	disabled bool // see linksDisabled
+	disabled bool // no link may begin, because the nsqd is exiting, is a clone or has a failed disk
 
 	// These tasks have a known address.
-	spare        replicaset.Node // the successor of a replica that has just timed out
+	spare        replicaset.Node // the successor that was selected in advance for a replica that has just timed out
 	hasSpare     bool
-	unrecordable *Link // to be replaced by a link to a recorded holder; see primary_return.go
-	toCheck      *Link // whose holder the registry may no longer list; see checkListed
+	unrecordable *Link // a main link whose holder the failing registry cannot record; a recorded holder may replace it
+	toCheck      *Link // a main link that ends if the registry no longer lists its holder
 
 	// These tasks need the registered nsqds.
-	relaying  bool  // the replica runs an earlier version, and an upgraded nsqd may be available
-	overdue   *Link // needs a spare; see primary_spare.go
+	relaying  bool  // the main link is relayed, and an upgraded nsqd may be available instead
+	overdue   *Link // a main link whose response is late, so that a spare is to be selected
 	mayMove   bool  // a better placed nsqd may be available; see primary_move.go
 	needsMain bool  // there is no link to a replica
 	needsSide bool  // another holder's copy must be merged or trimmed
@@ -75,11 +75,15 @@ func (t linkTasks) needNodes() bool {
 	return t.relaying || t.overdue != nil || t.mayMove || t.needsMain || t.needsSide
 }
 
-// takeLinkTasks returns the tasks that are due. It returns each spare only once.
+// takeLinkTasks returns the tasks that are due, which the fields of linkTasks describe. The times in placement
+// limit how often a task is repeated. Each spare is returned only once.
 func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTasks) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	mayBeClone := !p.registry.asked && now.Sub(p.opened) < greetingWait // the registry may yet report that
+	// After a start, links wait for two answers. The registry has a short time to report that this nsqd is a clone,
+	// that is, that another process has its ID. After an upgrade from version 0.4.0, the nsqd must also have
+	// learned whether its old replica has taken over (recalled).
+	mayBeClone := !p.registry.asked && now.Sub(p.opened) < greetingWait
 	due.tooEarly = mayBeClone || !p.recalled()
 	due.disabled = p.linksDisabled()
 
@@ -94,7 +98,8 @@ func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTa
 	if !now.Before(p.placement.returnAfter) {
 		due.unrecordable = unrecordable
 	}
-	// The check would delay the replacement of a link, and must not end a hand-over. A relayed holder has no ID.
+	// The check of toCheck asks the registry about the holder's ID. It is skipped if it would delay the replacement
+	// of the link, if the holder has no ID (relaying), or if it could end a hand-over.
 	beingReplaced := due.overdue != nil || unrecordable != nil
 	checkable := !beingReplaced && !due.relaying && !p.handingOver()
 	if checkable && !now.Before(p.placement.listedAfter) {
@@ -120,7 +125,8 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 		return retryInterval
 	}
 
-	// Both of these start a new main link, which makes the other tasks obsolete.
+	// Both of these start a new main link, after which the other tasks are outdated. They precede the test of
+	// disabled, because connect makes that test itself.
 	if due.hasSpare {
 		p.connect(self, due.spare, p.copySize())
 		return time.Second
@@ -142,7 +148,8 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	// An error leaves nodes empty. linkReplica can then still try the last address of the replica.
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
-	switch { // each of these prepares a successor of the main link, so one suffices
+	// Each case looks for a successor of the main link, so one suffices. A late replica is more urgent than a move.
+	switch {
 	case due.relaying:
 		p.leaveRelay(self, nodes)
 	case due.overdue != nil:
@@ -196,32 +203,38 @@ func (p *Primary) copySize() int64 {
 	return shared
 }
 
-// linkReplica starts a link to the best candidate among nodes, which is empty after the error errNodes of
-// the registry. It returns the time until the next attempt.
+// linkReplica starts a main link to the best candidate among nodes, and returns the time until the next attempt.
+// errNodes is the error of the request for nodes, which are empty after an error.
 func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, errNodes error) time.Duration {
 	p.mu.Lock()
+	// awaited means that the primary still waits for its previous replica, which needs less than a whole copy. best
+	// is then empty, or begins with that replica.
 	best, awaited := p.candidates(self, nodes, errNodes != nil)
 	p.noteCandidates(best, awaited, errNodes)
 	urgent := p.switchover != nil // publishes are waiting
-	// best then begins with the recorded replica. The probe decides between it and its possible successors.
+
+	// If other candidates follow the awaited replica, a probe decides between the replica and these successors.
 	probesReplica := awaited && len(best) > 1
+	// A candidate whose link has just failed gets a retry delay. That delay must not hold up the probe of the
+	// awaited replica, which may select a successor instead.
 	tooSoon := len(best) > 0 && !probesReplica && p.failedRecently(best[0].Node)
 	p.mu.Unlock()
 
 	switch {
 	case len(best) == 0 && !awaited: // only a new registration can help
 		return time.Second / 2
-	case len(best) == 0, tooSoon: // the awaited replica may register, or the retry delay end, at any moment
+	case len(best) == 0, tooSoon: // the awaited replica may register soon, or the retry delay will end soon
 		return retryInterval / 4
 	}
 
 	node := best[0].Node
 	bytes := p.copySize()
 	if len(best) > 1 {
-		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, the link finds the reason
+		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, a link to the first finds out why
 	}
 
-	// Only a quorum can record a successor, so the replica is given up only after one has recorded its loss.
+	// Only a registry with a quorum can record a successor. The awaited replica is therefore given up only after
+	// the registry has recorded its loss.
 	p.mu.Lock()
 	premature := probesReplica && node != best[0].Node && !p.lossRecorded()
 	p.mu.Unlock()
@@ -232,24 +245,30 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	return time.Second
 }
 
-// noteCandidates records whether the result of candidates leaves any prospect of a replica. If it does not, the
-// publishes of a switchover fail at once, and do not wait for its timeout. mu is held.
+// noteCandidates records whether there is any prospect of a replica. If there is none, the publishes of a switchover
+// fail at once, and do not wait for its timeout. mu is held.
+//
+// best has the candidates, and awaited means that the primary still waits for its previous replica to return.
+// errNodes is the error of the request for the registered nsqds.
 func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error) {
 	none := len(best) == 0
-	worthReporting := errNodes == nil || p.o.Now().Sub(p.opened) > startupTime
+	worthReporting := errNodes == nil || p.o.Now().Sub(p.opened) > startupTime // errors are normal at the start
 	if none && !awaited && worthReporting {
 		p.explain("cannot find a replica: " + cmp.Or(errNodes, errors.New("no other nsqd is eligible")).Error())
 	}
 
-	// The candidate with the oldest failure comes first. If even that one has refused, all have been tried.
+	// Untried candidates come first in best, and then the one with the oldest failure. If even the first has
+	// refused, all have been tried.
 	p.placement.alone = !awaited && (none || p.placement.failures[best[0].TCP].refused)
 
 	s := p.switchover
 	if s == nil || !p.placement.alone || errNodes != nil { // without the registry, there may be unknown candidates
 		return
 	}
+	// A refusal from before the switchover may be outdated, so each candidate gets one more attempt.
 	allTried := none || p.placement.failures[best[0].TCP].at.After(s.began)
-	replicaHung := s.began.Sub(p.disk.holderHung) <= sharedStallGrace // it may recover while the publishes wait
+	// If the switchover began because the replica's disk hung, that disk may recover while the publishes wait.
+	replicaHung := s.began.Sub(p.disk.holderHung) <= sharedStallGrace
 	if allTried && !replicaHung {
 		p.endSwitchover()
 	}
@@ -308,8 +327,8 @@ func (p *Primary) toVisit() []replicaset.Member {
 	return slices.DeleteFunc(p.registry.config.Holders(), func(m replicaset.Member) bool { return p.main != nil && p.main.holder.ID == m.ID })
 }
 
-// linkFormer starts a read-only link to one of the holders from toVisit, if any is among nodes. It also schedules
-// the next search.
+// linkFormer starts a read-only link to one of the holders whose copies must be merged or trimmed (toVisit), if any
+// of them is among the registered nodes. It also schedules the next search.
 func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 	bytes := p.copySize()
 	p.mu.Lock()
@@ -319,7 +338,9 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
 
-	// While the main link greets, no delay applies: its holder may be about to refuse it, and then needs a visit.
+	// The next search comes soon if there is a holder to visit, and otherwise after a long delay. The long delay is
+	// omitted while the main link is in its greeting, because the holder of that link may be about to refuse the
+	// stream, and then needs a visit.
 	mainGreets := p.main != nil && p.streaming() == nil
 	switch now := p.o.Now(); {
 	case len(reachable) > 0, p.holding: // a held delivery may be waiting for the finishes of an absent holder
@@ -328,7 +349,8 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 		p.placement.sideAfter = now.Add(refreshInterval)
 	}
 
-	mainVerifies := !p.verified && p.streaming() != nil // accept would end the link with errMergeLater
+	// Only one link at a time may verify this nsqd's ledger, and the main link takes precedence.
+	mainVerifies := !p.verified && p.streaming() != nil
 	if len(reachable) == 0 || p.linksDisabled() || mainVerifies {
 		p.mu.Unlock()
 		return
@@ -377,12 +399,13 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		return
 	}
 
-	if l.moved { // also after a completed move, so that an unstable target does not attract the replica again
+	// This also applies after a completed move, so that the replica does not keep moving to an unstable target.
+	if l.moved {
 		p.delayMove(l, err)
 	}
-	if l == p.move.next { // the main link continues
+	if l == p.move.next { // the move has ended before its link replaced the main link, which continues
 		p.move.next = nil
-		if !p.left && !errors.Is(err, errMoveAbandoned) {
+		if !p.left && !errors.Is(err, errMoveAbandoned) { // otherwise this nsqd has ended the move itself
 			p.o.Log.Warn("failed to move the replica to a better placed nsqd", "to", l.holder.Address, "err", err)
 		}
 		return
@@ -391,11 +414,15 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	p.main = nil
 	p.abandonMove() // a move needs a replica that is in sync
 	replaced := errors.Is(err, errMoved) || errors.Is(err, errReturned)
-	if p.left || replaced || errors.Is(err, replicaset.ErrCloned) { // this nsqd does not want the holder back
+	// This nsqd does not want the holder back if it is exiting, has chosen another holder, or has found that the
+	// copy belongs to another process with its ID.
+	if p.left || replaced || errors.Is(err, replicaset.ErrCloned) {
 		return
 	}
 	p.awaitHolder(l, was, err)
-	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) { // this nsqd has ended the link itself
+
+	// The holder is not at fault if this nsqd has ended the link to repeat the merge, or to use an upgraded nsqd.
+	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
 		return
 	}
 	p.noteFailure(l, was, err)

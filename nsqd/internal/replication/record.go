@@ -160,10 +160,11 @@ func decodeRecords(b []byte) ([]record, error) {
 	return all, nil
 }
 
-// decodeQueues decodes the queue names that begin a record of the given kind, and returns the bytes after them.
+// decodeQueues decodes the queue names that begin a record of the given kind, and returns the bytes after them. The
+// encoding is the number of names as a varint, and then each name after one byte with its length.
 func decodeQueues(kind recordKind, b []byte) (queues []string, rest []byte, err error) {
 	count, n := binary.Uvarint(b)
-	validCount := count == 1 || (count > 1 && kind == recordPut) // only bodies are shared between queues
+	validCount := count == 1 || (count > 1 && kind == recordPut) // only a recordPut can be for several queues
 	if n <= 0 || !validCount {
 		return nil, nil, errRecord
 	}
@@ -173,7 +174,7 @@ func decodeQueues(kind recordKind, b []byte) (queues []string, rest []byte, err 
 		}
 		end := 1 + int(b[0])
 		name := string(b[1:end])
-		// A failover creates queues and files with these names.
+		// The names come from another nsqd and must be valid, because a failover creates queues and files from them.
 		if topic, channel, isChannel := strings.Cut(name, ":"); !wire.ValidTopic(topic) || (isChannel && !wire.ValidChannel(channel)) {
 			return nil, nil, fmt.Errorf("%q is not a valid topic or channel name", name)
 		}
@@ -191,7 +192,7 @@ func decodeQueues(kind recordKind, b []byte) (queues []string, rest []byte, err 
 //	recordQueue      one byte of flags
 //	the other kinds  ranges of keys
 func decodeRecord(kind recordKind, b []byte) (r record, err error) {
-	if kind == recordPutOrigins { // only the encoding has this kind
+	if kind == recordPutOrigins { // a recordPut of dead letters, each of which carries the queue that it came from
 		kind, r.origins = recordPut, true
 	}
 	r.kind = kind

@@ -40,11 +40,11 @@ type copyFacts struct {
 	Partial           bool          `json:"partial,omitempty"` // the copy was never in sync, and no publish has depended on it
 	Lineage           lineage       `json:"lineage,omitempty"` // the processes that have assigned the IDs in the copy
 
-	// From a failover.
+	// From a failover. Taken is also set when an operator deletes messages from a topic's own queue.
 	Importing   bool      `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
 	Imported    bool      `json:"imported,omitempty"`    // all were moved, and the primary has not returned
 	Messages    int64     `json:"messages,omitempty"`    // how many were moved
-	Taken       bool      `json:"taken,omitempty"`       // the primary may not know yet that some were moved
+	Taken       bool      `json:"taken,omitempty"`       // the primary may still have messages that were removed here
 	Provisional bool      `json:"provisional,omitempty"` // the moved messages are not replicated yet
 	Moved       watermark `json:"moved,omitzero"`        // where they are in this nsqd's own stream
 }
@@ -300,10 +300,12 @@ func (c *heldCopy) maintain() (more bool) {
 	return c.syncAndReclaim()
 }
 
-// syncAndReclaim checks and syncs the store, and removes its dead segments. It reports whether a compaction has
-// more to do. After an error, the store is loaded again.
+// syncAndReclaim checks and syncs the store, and removes its dead segments. These are the files that have no
+// unfinished message, or whose unfinished messages a compaction has just written again. It reports whether the
+// compaction has more to do. After an error, it closes the store, which the next step loads again.
 //
-// mu is held, but is released during each fsync, so that the session continues. The store can be closed meanwhile.
+// mu is held, but is released during each fsync, so that the session continues. If the store is closed meanwhile,
+// c.store changes, and the function returns.
 func (c *heldCopy) syncAndReclaim() (more bool) {
 	s := c.store
 	var dead []*segment
@@ -329,7 +331,7 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		err = s.drop(dead)
 	}
 
-	// Their space counts as free only when a power failure can no longer restore them.
+	// The space of removed segments counts as free only when a power failure can no longer restore them.
 	if err == nil && s.dropped > 0 {
 		c.mu.Unlock()
 		err = s.disk.SyncDir(s.dir)

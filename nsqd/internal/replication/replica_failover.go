@@ -13,8 +13,10 @@ import (
 
 // A holder cannot tell a dead primary from an unreachable one, so the decisions in this file are safe in both
 // cases. A failover deletes no message: it moves the messages into this nsqd's queues, and a needless one only
-// causes duplicates. Timeouts may therefore start a failover, but never delete an unfinished message. That
-// requires the primary's permission, which the registry records (invariant 2 in doc.go).
+// causes duplicates. Timeouts may therefore start a failover, but never delete an unfinished message. A holder
+// deletes a copy with such messages only if the record lists it as obsolete, or if an operator or the primary
+// requests that directly (heldCopy.release, and invariant 2 in doc.go).
+
 const (
 	// pollInterval is the interval at which a holder reads the record of a disconnected primary.
 	// idlePollInterval applies once the copy was delivered.
@@ -30,8 +32,8 @@ type supervision struct {
 	pollAt      time.Time // earliest time of the next read of the record
 	watch       watch
 	primaryDown bool   // the last read of the record did not show a working primary
-	released    bool   // the copy was deleted although the record lists it
-	stranger    string // a process with the primary's ID that cannot merge the copy: its key or its lineage differs
+	released    bool   // this nsqd has given up the copy on request or for lack of space, although the record lists it
+	stranger    string // the instance of a process that has the primary's ID, but was refused as not the copy's owner
 	recorded    bool   // the registry knows of this nsqd's failover
 	reclaimAll  bool   // the next StepDisk frees all dead segments, whatever the cost of a checkpoint
 	problem     string // why a failover is or would be blocked
@@ -97,10 +99,12 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	session := c.facts.Session
 	responsive := c.session != nil && c.session.pulse.silence(now) < quietTime
 	loading := c.store == nil && !c.deleted
-	if responsive || loading {
+	if responsive || loading { // there is nothing to decide, or the copy's content is not known yet
 		c.mu.Unlock()
 		return
 	}
+	// After a hand-over, or if this nsqd is leaving with what may be the last copy, the import needs no permission.
+	// Here and below, explain shows an error in the status, and clears it for nil.
 	if c.importsWithoutRegistry(now) {
 		c.explain(c.beginImport())
 	}
@@ -125,7 +129,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 
-	// The record of a silent primary is only observed, so that its lease already runs when the session times out.
+	// observe measures how long the record has stayed unchanged, from which the primary's lease lapses. No decision
+	// is made while a silent session exists, but the time until that session ends already counts.
 	c.observe(status, o.Now())
 	if c.session != nil {
 		return
@@ -133,16 +138,16 @@ func (c *heldCopy) supervise(ctx context.Context) {
 
 	c.supervision.primaryDown = !c.primaryWorks(status, o.Now())
 	if status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID {
-		c.supervision.recorded = true // also after a restart, or if the response to the proposal was lost
+		c.supervision.recorded = true // this process may have restarted since its proposal, or missed the response
 	}
-	c.checkReboot(status)
+	c.checkReboot(status) // an import leaves large queues to a rebooting primary only while that can still return
 
 	act, blocked := c.decide(status, o.Now())
 	if act != wait {
 		c.execute(ctx, act, status, self)
 		return
 	}
-	if c.facts.Imported {
+	if c.facts.Imported { // no message is waiting for a decision
 		c.supervision.pollAt = o.Now().Add(idlePollInterval)
 	}
 	c.explain(blocked)
@@ -179,14 +184,14 @@ func (c *heldCopy) execute(ctx context.Context, act action, s replicaset.Status,
 		err = c.delete("deleting an obsolete copy of another nsqd's messages")
 	case forget:
 		c.drop()
-	default:
+	default: // the other actions change the record
 		proposal := c.proposalFor(act, s, self)
 		session := c.facts.Session
 		c.mu.Unlock()
 		_, err = c.r.o.Registry.Propose(ctx, proposal)
 		c.mu.Lock()
 		if primaryReturned := c.session != nil || c.facts.Session != session; primaryReturned {
-			return // it keeps its messages, even if the registry has accepted a failover
+			return // the primary delivers its own messages, even if the registry has just accepted a failover
 		}
 		if err == nil && proposal.Kind == replicaset.FailOver {
 			c.supervision.recorded = true
@@ -196,7 +201,8 @@ func (c *heldCopy) execute(ctx context.Context, act action, s replicaset.Status,
 		}
 	}
 
-	// One action often leads to another, and a conflict only means that s was outdated. Both call for a new decision.
+	// The next decision is due at once after a success, because one action often leads to another. That also
+	// applies after a conflict, which only means that s was outdated.
 	if err == nil || errors.Is(err, replicaset.ErrConflict) {
 		err = nil
 		c.supervision.pollAt = time.Time{}
@@ -242,13 +248,17 @@ var (
 // decide returns the action for the copy of a disconnected primary whose record is s, and changes nothing. With
 // wait, the error explains why a failover is blocked. It returns discard only if the copy has no unfinished
 // message or the primary has declared it obsolete (invariant 2). mu is held.
+//
+// The first matching case applies. A copy that can be deleted needs nothing else, and an import that has begun
+// continues whatever the record says. The last group of cases can therefore rely on a record and on no import.
 func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f := &c.facts
 	self := c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		// The record must not list a copy that no longer exists. A running primary may be about to send one,
-		// so its record stays unless this nsqd has given up the copy on purpose.
+		// The record must not list a deleted copy, either as obsolete or with this nsqd as a holder. However, a
+		// running primary may be about to send a new copy. This nsqd then stays listed as a holder, unless it has
+		// given up the copy on purpose (released).
 		wronglyListed := s.Holds(self) && (!s.Running || c.supervision.released)
 		if obsolete >= 0 || wronglyListed {
 			return release, nil
@@ -261,52 +271,61 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 
 	empty := c.store.ledger.count() == 0
 	noRecord := s.Epoch == 0
-	silence := now.Sub(c.heard) // it counts from this nsqd's start, so a primary that starts with it has time to connect
+	// The silence counts from this nsqd's start at the earliest. Requiring some gives a primary that starts at the
+	// same time the chance to connect.
+	silence := now.Sub(c.heard)
+	// Each session that can add messages changes the session number, so a superseded copy has gained none since.
 	superseded := obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session
 	abandoned := !s.Running && now.Sub(f.Changed) > replicaset.Retention && silence > idlePollInterval
 	switch {
 	case superseded && !f.Importing:
-		// The primary has merged the copy, and a successor has then synced all messages unless replication is
-		// disabled. Each session that can add messages changes the session number, so the copy has gained none since.
+		// The primary has merged the copy. It has then synced all messages to a successor, or has disabled
+		// replication. An import that is in progress still reads the copy, and ends first.
 		return discard, nil
 	case empty && abandoned:
-		// The copy has only finishes, which spare a returning primary some duplicates. They are not kept for ever.
+		// The copy has only finishes, which spare a returning primary some duplicates. This primary has been away
+		// for so long that it is no longer expected.
 		return discard, nil
 	case f.Importing || (f.Imported && empty):
+		// An imported copy is empty unless damage has removed its finishes. It is then treated like any other.
 		return c.decideAfterFailover(s), nil
 
 	case noRecord && empty && !s.Running && silence > time.Minute:
 		// No message is lost, and without a record no primary would visit the copy to merge its finishes.
 		return discard, nil
-	case noRecord && empty:
+	case noRecord && empty: // a running or recently heard primary may still create its record
 		return wait, nil
 	case noRecord:
 		// The primary may be working in another cluster, so only an operator can tell that it is lost.
 		return wait, errNoRecord
 
 	case c.supervision.stranger == s.Instance:
-		// The process that has the record can never merge this copy, so no other nsqd will deliver its messages.
-		// That process works, and so the record must not show a failover.
+		// The record names a process that can never merge this copy, so only this nsqd can deliver its messages.
+		// It does so without a proposal, because a failover in the record would disturb that working process.
 		return inherit, nil
 	case c.supervision.primaryDown && c.failoverDue(s, now):
-		// This is only a proposal. It fails if the primary has changed its record since s was read.
+		// This is only a proposal. It fails if the primary has changed its record since s was read. It also adds
+		// this nsqd to the holders, and so precedes the next case.
 		return failOver, nil
 	case !s.Holds(self):
 		// A primary merges only listed copies, and only a merged copy becomes obsolete.
 		return report, nil
 	case s.State == replicaset.Single && now.Sub(s.Changed) > time.Minute:
+		// The primary has disabled replication, and has had enough time to merge the copy and make it obsolete.
 		return wait, errRetired
 	}
 	return wait, nil
 }
 
-// decideAfterFailover is decide for a copy whose import has begun. Its actions only bring the record s up to
-// date. The copy stays, because a returning primary learns from its finishes which messages were taken over.
-// mu is held.
+// decideAfterFailover returns the action for a copy whose import has begun. The actions only bring the primary's
+// record s up to date: first with the failover itself, then with the copy, and then with the import's progress. The
+// copy stays, because its finishes tell a returning primary which messages were taken over. mu is held.
 func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	f := &c.facts
 	self := c.r.o.ID
-	sameProcess := f.Instance == s.Instance || f.Instance == "" // a converted or damaged copy names no process
+	// The record names the process that sent the copy. That is assumed if the copy names no process, because it was
+	// converted from format 1 or its facts were damaged.
+	sameProcess := f.Instance == s.Instance || f.Instance == ""
 	primaryGone := c.supervision.primaryDown || f.HandedOver
 	recorded := s.Failover
 	replicated := !f.Provisional
@@ -315,12 +334,12 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	case s.Epoch == 0:
 		return wait // only a primary can create a record
 	case !c.supervision.recorded && sameProcess && primaryGone:
-		// The import has begun without the registry. A failover in the record would fence a primary that
-		// works or has restarted, which learns of the import through a merge instead.
+		// The import has begun without the registry. It is not announced if the primary has restarted or still
+		// works, because a failover in the record would stop that primary's delivery. A merge informs it instead.
 		return announce
 	case !s.Holds(self) && s.Running:
-		return report // the primary merges only listed copies
-	case recorded.By.ID == self && recordLags:
+		return report // a running primary is to merge the finishes, but visits only the holders in its record
+	case recorded.By.ID == self && recordLags: // the record describes the import of only one holder
 		return progress
 	}
 	return wait
@@ -329,23 +348,25 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 // failoverDue reports whether to propose the failover of a primary that does not work. The delay only avoids
 // the duplicates of a needless failover, so no choice of it can lose a message. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
-	// No delay applies if another holder has already waited, a new data directory has replaced the primary's,
-	// or this nsqd is leaving with what may be the last copy.
+	// No delay applies if another holder has already failed over, if an nsqd with a new data directory has the
+	// primary's address, or if this nsqd is leaving with what may be the last copy (orphaned).
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}
 
-	// The delay counts from the primary's last sign of life.
+	// The delay counts from the primary's last sign of life. For the in-sync replica, that is the last request.
+	// Other holders also count the signs of life in the record, because the primary may have continued without them.
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
-	if !inSync && c.supervision.watch.alive.After(since) { // the primary continued without this holder
+	if !inSync && c.supervision.watch.alive.After(since) {
 		since = c.supervision.watch.alive
 	}
 
-	// The record and the copy each describe a process of the primary. The later process counts.
+	// The delay depends on the primary's last process: on its settings, and on whether it stopped gracefully. The
+	// record and the copy each describe a process. The record's is the later one, except in these two cases.
 	stopped, delay := s.Stopped, s.TakeoverAfter
 	switch f := &c.facts; {
-	case f.Instance == s.Instance: // its graceful stop may have reached only one of them
+	case f.Instance == s.Instance: // one process, whose stop may have reached only the registry or only this nsqd
 		stopped, delay = stopped || f.Left, f.TakeoverAfter
 	case f.Epoch >= s.Epoch: // the record was restored from a backup, or has missed the primary's last start
 		stopped, delay = f.Left, f.TakeoverAfter
@@ -353,7 +374,7 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	if stopped {
 		delay = c.facts.TakeoverAfterStop
 	} else {
-		delay = c.unannouncedDelay(delay)
+		delay = c.unannouncedDelay(delay) // longer if the primary may have stopped together with the whole cluster
 	}
 	return delay > 0 && now.Sub(since) > delay // a delay of 0 disables the automatic failover
 }

@@ -61,12 +61,15 @@ func (c *heldCopy) beginImport() error {
 	})
 }
 
-// importSome takes over one batch if an import is in progress, and reports whether it can continue at
+// importSome takes over one batch if an import is in progress, and reports whether the import can continue at
 // once. The error is the reason why some messages wait. mu is held.
+//
+// It also maintains importDue. A primary in a hand-over keeps waiting only while that deadline is set, so the
+// deadline is renewed for each batch, and is cleared when the import stops advancing.
 func (c *heldCopy) importSome() (more bool, err error) {
-	// A session means that the primary is back, and delivers the rest.
+	// A store that is not loaded cannot be read. A session means that the primary is back, and delivers the rest.
 	if !c.facts.Importing || c.store == nil || c.session != nil {
-		// A primary in a hand-over waits as long as importDue is set; see awaitsImport.
+		// A hand-over sets the first deadline before its import begins.
 		aboutToBegin := c.facts.HandedOver && c.store != nil
 		if !aboutToBegin {
 			c.importDue.Store(nil)
@@ -74,7 +77,7 @@ func (c *heldCopy) importSome() (more bool, err error) {
 		return false, nil
 	}
 
-	c.expectBatch()
+	c.expectBatch() // sets importDue
 	defer c.publish()
 	more, err = c.importBatch()
 	if !more {
@@ -159,7 +162,8 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	parts := ByQueue(batches)
 	failed := make(QueueErrors)
-	// A dead letter waits until its source topic exists here. Queues without dead letters continue.
+	// A batch with Origins has dead letters. The topics that they came from must exist here, so that the dead
+	// letters can be sent back. If these topics cannot be created, only the queues without dead letters continue.
 	if err := c.createSources(batches); err != nil {
 		for _, b := range batches {
 			if b.Origins {
@@ -194,12 +198,13 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 		return blocked
 	}
 
-	// confirm waits until this nsqd's own replica has acknowledged the stream up to this position.
+	// The imported messages are now in this nsqd's own stream, if it has one. Their finishes in the copy stay
+	// provisional until its own replica has acknowledged that stream up to this position.
 	if c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
 	before := c.store.ledger.count()
-	c.shrink(finishes) // the next checkpoint makes up for a failure
+	c.shrink(finishes) // after a failed write, the finishes still apply in memory, and are saved with the ledger later
 	c.facts.Messages += before - c.store.ledger.count()
 	return blocked
 }
@@ -238,9 +243,10 @@ func (c *heldCopy) endImport() error {
 	return nil
 }
 
-// confirm ends the provisional state of an import that is no longer running. It lets the primary drop the imported
-// messages once they have a second copy. If this nsqd may have lost some before that, it withdraws its finishes,
-// so that the primary keeps them (invariant 1). mu is held.
+// confirm ends the provisional state of an import that is no longer running, in one of two ways. Once this nsqd has
+// replicated the imported messages, their finishes become final, and the primary may drop the messages. If this nsqd
+// may have lost some of them before that, it removes the finishes from the copy, so that the primary keeps the
+// messages (invariant 1). mu is held.
 func (c *heldCopy) confirm() {
 	if !c.facts.Provisional || c.facts.Importing || c.store == nil {
 		return
@@ -249,12 +255,14 @@ func (c *heldCopy) confirm() {
 	if c.r.own != nil {
 		replicated, lost = c.r.own.replicated(c.facts.Moved)
 	}
-	if !replicated && !lost {
+	if !replicated && !lost { // the replication is still in progress
 		return
 	}
 
 	if lost {
-		c.endSession(false) // its greeting has listed the finishes, which the primary would now apply
+		// The greeting of a current session has listed the finishes. The primary would apply them as soon as they
+		// are no longer provisional, so it must greet again.
+		c.endSession(false)
 		c.completeness = replicaset.Incomplete
 		if err := c.forgetFinishes(); err != nil {
 			c.invalidate(err)
@@ -326,7 +334,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	defer c.mu.Unlock()
 	delivered := c.store != nil && c.facts.Imported && c.store.ledger.count() == 0
 	switch {
-	case c.deleted, delivered:
+	case c.deleted, delivered: // the copy has nothing left to deliver
 		return 0, ErrNoCopy
 	case c.session != nil:
 		return 0, ErrConnected
@@ -338,7 +346,8 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	if err := c.beginImport(); err != nil {
 		return 0, err
 	}
-	if errRegistry == nil && status.Epoch > 0 { // otherwise StepFailover records it later
+	// A proposal needs an existing record (Epoch > 0). Without one, StepFailover records the failover when it can.
+	if errRegistry == nil && status.Epoch > 0 {
 		proposal := replicaset.Proposal{
 			Kind: replicaset.FailOver, Primary: replicaset.Member{ID: primary}, Epoch: status.Epoch,
 			Member: self, Failover: c.failover(status), Forced: true,

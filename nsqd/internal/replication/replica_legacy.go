@@ -18,7 +18,7 @@ type Adoption struct {
 	Taken   map[string][]idset.Range // messages that this nsqd has taken over, by queue
 }
 
-// Adopt durably adds a part of an older copy to the copy of the same primary. It ends the primary's
+// Adopt durably adds a part of a copy in format 1 to the same primary's copy in format 2. It ends the primary's
 // session, so that the primary merges the additions. Adopting a part twice is harmless.
 func (r *Replica) Adopt(a Adoption) error {
 	c := r.acquire(a.Primary, true)
@@ -29,9 +29,10 @@ func (r *Replica) Adopt(a Adoption) error {
 		return errNotLoaded
 	}
 
-	// The new session number keeps an earlier Obsolete from matching, which would delete the additions.
 	c.endSession(false)
 	err := c.create(func(f *copyFacts) {
+		// The registry permits the deletion of a copy for one session number. A new number voids an earlier
+		// permission, which would delete the additions too.
 		f.Session = r.o.Random()
 		f.Taken = f.Taken || len(a.Taken) > 0
 		f.Imported = false // an earlier import has not covered the additions
@@ -45,7 +46,7 @@ func (r *Replica) Adopt(a Adoption) error {
 
 	var records []record
 	for _, q := range a.Queues {
-		if c.store.ledger[q.Name] == nil { // the record would reset the flags of a known queue
+		if c.store.ledger[q.Name] == nil { // for a known queue, this would erase a pause or a deletion
 			records = append(records, record{kind: recordQueue, queues: []string{q.Name}})
 		}
 	}

@@ -59,11 +59,11 @@ func (r *Replica) Discard(m Removal) cluster.Discarded {
 	return result
 }
 
-// discard applies a removal to the copy of a disconnected primary, as an explicit finish of its messages
-// (invariant 2). It returns their number. found reports that the removal changes a copy that a failover would
-// deliver. mu is held.
+// discard applies a removal to the copy of a disconnected primary, as an explicit finish of the removed messages
+// (invariant 2). It returns their number. found reports that the removal changes what a failover would do: it
+// removes messages, or deletes a queue that the failover would create. mu is held.
 func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
-	if c.deleted || c.dropped || c.streaming() { // a connected primary sends the removal itself
+	if c.deleted || c.dropped || c.streaming() { // the copy is gone, or its connected primary sends the removal itself
 		return 0, false, nil
 	}
 	if c.store == nil {
@@ -90,8 +90,13 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 	}
 
 	defer c.publish()
-	c.endSession(false) // a primary learns a holder's finishes only from a greeting
-	if inTopic {        // otherwise the primary would keep them; see Link.applyFinishes
+	// A read-only or silent session may still exist. It must end, because a primary learns a holder's finishes only
+	// from the greeting of a new session.
+	c.endSession(false)
+
+	// A primary normally ignores a holder's finishes in a topic's own queue, which only mean that the messages were
+	// passed to the channels. Taken makes it drop those messages, as after a failover.
+	if inTopic {
 		if err := c.update(func(f *copyFacts) { f.Taken = true }); err != nil {
 			return 0, true, err
 		}

@@ -35,7 +35,7 @@ type Session struct {
 
 	informed      bool   // the greeting was not provisional, so the primary applies its finishes
 	gap           bool   // messages were refused since the last requestSync
-	handedOver    uint64 // the copy's session number at a hand-over; 0 before one
+	handedOver    uint64 // the copy's session number when this session accepted a hand-over; 0 before that
 	handedNothing bool   // the copy was empty then
 
 	classes sizeClasses // of the messages in the first requestFetch; nil before it
@@ -251,12 +251,15 @@ func (c *heldCopy) flag(response []byte) {
 // serve handles a request after the greeting. It completes response, which has only its header so far.
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
 	now := s.r.o.Now()
-	// During a hand-over, the primary polls with heartbeats. They must not wait for copy.mu, which the import holds.
+	// During a hand-over, the primary polls with heartbeats, which are empty requestRecords. While the import
+	// advances, they are answered without copy.mu, because the import holds that mutex for a long time.
 	if kind == requestRecords && s.awaitsImport(now) {
 		response[8] |= flagPending | flagProvisional
 		return response, nil
 	}
-	// A request that may wait for the disk counts as progress. A heartbeat can wait for StepDisk's I/O.
+	// While a request waits for the disk, the primary gets progress reports for up to syncTime, so that it does not
+	// time out. The other kinds of request read or sync the copy, and requestRecords syncs it with SyncWrites. A
+	// heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk.
 	mayWaitForDisk := kind != requestRecords || s.r.o.SyncWrites || len(payload) == 0
 	if mayWaitForDisk {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
@@ -270,7 +273,9 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	if err != nil {
 		return nil, err
 	}
-	if len(records) < len(all) { // the store writes the payload as it is
+	// authorize has dropped the records of topics that the client may not publish to. The store writes the payload
+	// as it is, so the payload must omit them too.
+	if len(records) < len(all) {
 		payload = encodeRecords(records)
 	}
 
@@ -278,17 +283,18 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flag(response)
-	// A hand-over has ended the session's use of the copy, but its primary still polls for the result.
+	// A hand-over has ended the session, but the primary still polls for the result, so this precedes the next
+	// check. A primary with revision 0 of the protocol does not poll.
 	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
 		return response, s.reportHandOver(response)
 	}
-	if c.session != s { // it has timed out or was replaced; the next greeting reports what has changed since
+	if c.session != s { // this session has timed out or was replaced, so the primary must greet again
 		return nil, busy("the session has ended")
 	}
 
 	c.heard, c.contact = now, now
 	switch {
-	case kind == requestFetch && c.store != nil: // a read-only session may have no copy, and trim then refuses
+	case kind == requestFetch && c.store != nil: // only a read-only session can lack a store; the next case refuses it
 		return s.fetch(response, records)
 	case s.hello.ReadOnly:
 		return response, s.trim(kind, records)
@@ -360,12 +366,13 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if kind != requestRecords && !vouches {
 		return fmt.Errorf("unknown request type %d: the primary runs a later version", kind)
 	}
-	if slices.ContainsFunc(records, c.store.ledger.repeats) { // the primary has restored them from this copy
+	// A primary that restores messages from this copy also streams them back. They are not stored a second time.
+	if slices.ContainsFunc(records, c.store.ledger.repeats) {
 		records = slices.DeleteFunc(records, c.store.ledger.repeats)
 		payload = encodeRecords(records)
 	}
 
-	// Only messages need a reservation. Finishes must reach a full copy, because they free its space.
+	// Only messages must reserve disk space. Finishes must reach a full copy, because they free its space.
 	if slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut }) {
 		if err := c.reserve(int64(len(payload))); err != nil {
 			return err
@@ -381,16 +388,19 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if err := c.verify(records); err != nil {
 		return err
 	}
-	if c.store.unsynced >= syncBytes {
+	if c.store.unsynced >= syncBytes { // StepDisk syncs the copy
 		signal(s.r.wakeDisk)
 	}
 
-	// The loss of a finish or a requeue causes only a duplicate, so they wait for StepDisk.
+	// With SyncWrites, messages and changes of queues are synced before the response. The loss of a finish or a
+	// requeue causes at most a duplicate, so these records wait for the regular sync in StepDisk.
 	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
 	if vouches || (s.r.o.SyncWrites && essential) {
 		return s.commit(kind)
 	}
-	if len(c.store.ledger) <= fewQueues || len(records) == 0 { // publish visits every queue
+	// publish updates the copy's status, and visits every queue for that. With many queues, only a heartbeat on an
+	// idle link is worth that cost.
+	if len(c.store.ledger) <= fewQueues || len(records) == 0 {
 		c.publish()
 	}
 	return nil

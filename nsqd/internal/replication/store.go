@@ -55,8 +55,8 @@ type store struct {
 //
 // The next append starts a new segment, so that nothing follows a damaged entry.
 //
-// It syncs the files, which a killed process may have left in the page cache only. If that fails, the store can
-// still be read, but every sync after an append fails.
+// openStore syncs the files, which a killed process may have left in the page cache only. If that fails, the
+// store is volatile: it can still be read, but every sync after an append fails.
 func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool, err error) {
 	s = &store{disk: disk, dir: dir, segmentSize: segmentSize, ledger: make(ledger), finishes: true}
 	files, err := disk.List(dir)
@@ -71,7 +71,8 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 			continue
 		}
 
-		// The sync comes first, because the primary does not resend a message that the ledger lists.
+		// The file is synced before it is read. The primary does not send a message again that the ledger lists, so
+		// the ledger should list only durable ones.
 		s.volatile = s.volatile || disk.SyncFile(path.Join(dir, f.Name)) != nil
 		content, err := disk.ReadFile(path.Join(dir, f.Name))
 		if err != nil {
@@ -171,13 +172,14 @@ func (s *store) append(encoded []byte, records []record) error {
 	return s.appendEntry(entry, parts)
 }
 
-// appendEntry is append with a single entry: a length, a checksum and the encoded records. The entry is not durable
-// before the next sync. After an error, no record is applied.
+// appendEntry writes one entry to the last segment, and applies records to the ledger and the index. An entry
+// consists of a length, a checksum and encoded, which is the encoding of the records. It is not durable before the
+// next sync. After an error, no record is applied.
 func (s *store) appendEntry(encoded []byte, records []record) error {
 	if len(encoded) == 0 {
 		return nil
 	}
-	if s.volatile { // no later sync may vouch for a copy whose earlier files are not durable
+	if s.volatile { // the earlier files may not be durable, so no sync may report the copy as safe
 		s.failed.Store(true)
 	}
 
@@ -204,7 +206,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	s.unsynced += int64(n)
 	partial := err != nil && n > 0 // a reader stops at such an entry, so nothing may follow it
 	if partial || seg.size >= s.segmentSize {
-		s.seal()
+		s.seal() // the next entry starts a new segment
 	}
 	if err == nil {
 		s.index(seg, seg.size-int64(n), records)

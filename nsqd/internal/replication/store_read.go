@@ -113,8 +113,11 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *
 	return nil
 }
 
-// readBlock adds the wanted messages in one block of seg to result, until that is full, and removes them from
-// wanted. If it reads the block to its end, it lets later reads of higher keys skip the block; see extent.seek.
+// readBlock adds the wanted messages in one block of seg to result, until result is full, and removes them from
+// wanted. A block is a run of entries in the segment's file.
+//
+// If readBlock reaches the end of the block, it marks the block as passed for each queue that still wants messages,
+// with that queue's highest key in the block. A later read that wants only higher keys can then skip the block.
 func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set, result *reading) error {
 	start, end := seg.bounds(block)
 	content, err := s.content(seg, start, end)
@@ -131,7 +134,7 @@ func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set,
 		for _, r := range records {
 			for _, queue := range r.queues {
 				keys := wanted[queue]
-				if r.kind != recordPut || keys == nil {
+				if r.kind != recordPut || keys == nil { // the record has no messages, or none of a wanted queue
 					continue
 				}
 				for _, k := range r.keys {
@@ -141,7 +144,7 @@ func (s *store) readBlock(seg *segment, block int, wanted map[string]*idset.Set,
 				s.take(r, queue, keys, result)
 				if keys.Empty() {
 					delete(wanted, queue)
-					delete(highest, queue) // its later records are not examined
+					delete(highest, queue) // the queue's later records are skipped, so its highest key stays unknown
 				}
 				if result.full() || len(wanted) == 0 {
 					return nil // the rest of the block is unread, so it must not count as passed

@@ -10,11 +10,15 @@ import (
 
 // A store frees disk space in three steps: prepareReclaim appends the records that are still needed
 // from some segments, the caller syncs the store, and drop removes those segments.
+//
+// A dropped segment also takes its finishes, requeues and queue changes with it. A checkpoint therefore appends
+// that part of the ledger again. Waste is the space of finished messages in segments that also have unfinished ones.
+// A compaction frees it by appending the unfinished messages of such a segment again.
 
-// prepareReclaim returns segments that can be dropped after the next sync. These are the segments
-// without unfinished messages. If finished messages still take more space than unfinished ones, it
-// also copies the unfinished messages out of the emptiest segment. With all, it ignores the cost of a
-// checkpoint. With tight, it tolerates only an eighth of that waste.
+// prepareReclaim returns segments that can be dropped after the next sync. These are the segments without
+// unfinished messages. If the waste exceeds the space of the unfinished messages, it also compacts the emptiest
+// segment. With tight, the copy is short of space, and an eighth of that waste suffices. With all, it returns the
+// segments without unfinished messages even if they free less than their checkpoint takes.
 //
 // Without an error, every unfinished message is also in a segment that is not returned (invariant 2).
 func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
@@ -31,7 +35,8 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if tight {
 		tolerated /= 8
 	}
-	// Each reclaim writes a checkpoint, so it must free clearly more than that.
+	// A reclaim must free clearly more than it writes. It always writes a checkpoint, and a compaction also writes
+	// up to one segment.
 	s.compacting = u.wasted > tolerated+2*max(s.segmentSize, s.checkpointSize)
 	worthDropping := len(u.dead) > 0 && (all || u.freed >= 2*s.checkpointSize)
 	if !s.compacting && !worthDropping {
@@ -49,7 +54,9 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if err == nil {
 		err = s.checkpoint(dead)
 	}
-	if isDiskFull(err) { // losing finish records causes duplicates, but frees the disk
+	// On a full disk, the segments are dropped even without a checkpoint. The loss of their finishes can cause
+	// duplicates, but it frees the disk. A segment whose rewrite has failed is not in dead.
+	if isDiskFull(err) {
 		err = nil
 	}
 	return dead, err
@@ -105,8 +112,9 @@ func (s *store) size() (bytes int64) {
 	return bytes
 }
 
-// rewrite appends the unfinished messages of seg again, unless a later segment has them, as it does after
-// an attempt that ran out of space. Their delivery states need a checkpoint.
+// rewrite appends the unfinished messages of seg again, so that seg can be dropped. It skips the messages that a
+// later segment already has, for example from an earlier rewrite that ran out of space. It does not append the
+// messages' attempts and deadlines from later requeues, so the caller must write a checkpoint.
 func (s *store) rewrite(seg *segment) error {
 	wanted := s.live(seg)
 	for _, later := range s.segments[slices.Index(s.segments, seg)+1:] {
@@ -116,6 +124,7 @@ func (s *store) rewrite(seg *segment) error {
 			}
 		}
 	}
+	// missing reports whether any message is still wanted.
 	missing := func() bool {
 		maps.DeleteFunc(wanted, func(_ string, keys *idset.Set) bool { return keys.Empty() })
 		return len(wanted) > 0
@@ -124,7 +133,7 @@ func (s *store) rewrite(seg *segment) error {
 		return nil
 	}
 
-	// extract removes each message from wanted, so any that remain are unreadable. The caller must then keep seg.
+	// extract removes each message that it finds from wanted. Any that remain are unreadable, which is an error.
 	content, err := s.content(seg, 0, seg.size)
 	if err != nil {
 		return err
@@ -141,7 +150,7 @@ func (s *store) rewrite(seg *segment) error {
 		return seg.lacks(wanted)
 	}
 
-	// The entries get about the size of a request, like those of the stream.
+	// Each write makes one entry. It gets about requestSize bytes, like the entries that store the stream.
 	first, size := 0, 0
 	for i, r := range kept {
 		size += len(r.frames)

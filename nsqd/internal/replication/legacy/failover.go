@@ -58,42 +58,46 @@ type facts struct {
 	older    bool              // the nsqlookupds have no replication records
 }
 
-// decide applies the rules in the package comment to the copy k, and changes nothing. due means that a failover
-// should be attempted. With wait, the error explains why it is blocked. Only discard drops messages, so the
-// other verdicts can at worst cause duplicates.
+// decide applies the three rules in the package comment to the copy k, in their order, and changes nothing. due
+// means that a failover should be attempted. With wait, the error explains why the failover is blocked. Only discard
+// drops messages, so the other verdicts can at worst cause duplicates.
 func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 	a := f.assigned // its NSQD is the primary's address, and its Keeper the replica's
 	assigned := a.Keeper != ""
-	running := a.Owner == cluster.OwnerThere
+	running := a.Owner == cluster.OwnerThere // according to the assignment, which does not tell the version
 	upgraded := f.record.Epoch > 0
 	superseded := running && f.other // the primary has its messages, and another nsqd has a complete copy
 	disabled := a.Keeper == a.NSQD   // a primary with --copies=1 assigns itself
 	switch {
 	case assigned && !a.Taken && (superseded || disabled):
-		// After a failover, the assignment no longer shows that another nsqd has a complete copy.
+		// Rule 1. After a failover (Taken), the assignment no longer shows that another nsqd has a complete copy.
 		return discard, nil
 
 	case upgraded && k.HandedOver && !running && !assigned:
-		// The primary has handed over on a relayed link, and there is no assignment in which to record that.
+		// An exception to rule 2. An upgraded primary has used format 1 to ask this nsqd to deliver its messages,
+		// and has exited. There is no assignment in which to record the failover first.
 		return deliver, nil
 	case upgraded && (f.record.Running || (!running && !k.HandedOver)):
-		// The rules of format 2 then apply to the copy. A primary that runs without its record was rolled back,
-		// and needs format 1. A copy that was handed over is delivered below.
+		// Rule 2. The primary either runs the new version (record.Running) or is down. If only the assignment shows
+		// it as running, it was rolled back and needs format 1. If it is down after a hand-over, rule 3 applies.
 		return convert, nil
 
-	case !due && a.Owner != cluster.OwnerReplaced: // a replaced primary is not expected back, so no delay applies
+	case !due && a.Owner != cluster.OwnerReplaced:
+		// Rule 3 begins here. A replaced primary is not expected back, so its failover need not be due.
 		return wait, nil
-	case !assigned && f.older:
+	case !assigned && f.older: // like the next case, with a second explanation
 		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
 	case !assigned:
 		return wait, errNoAssignment
-	case running && !a.Taken:
+	case running && !a.Taken: // the primary delivers its own messages, unless a failover is already recorded
 		return wait, errRegistered
 	case f.other:
-		// The failover is the assigned replica's to record, but this copy may have messages that its copy lacks.
+		// Only the assigned replica records the failover. This nsqd delivers too, because it may have messages
+		// that the assigned replica lacks.
 		return deliver, nil
 	}
-	return failOver, nil // under the assigned address, which this nsqd may have had before
+	// No other nsqd has the assigned address, so it is this nsqd's or may have been before.
+	return failOver, nil
 }
 
 // run supervises the copies and the lists of taken messages until ctx is done.
@@ -107,18 +111,20 @@ func (r *Replica) run(ctx context.Context) {
 			}
 		}
 
+		// A primary may have lost the messages of an older copy that its resend has omitted. salvage delivers them.
 		if err := r.salvage(); err != nil && err.Error() != salvageProblem {
 			salvageProblem = err.Error()
 			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
 		}
 
-		// The messages in these lists are already being delivered, so the lists are checked less often.
+		// Given returns the primaries that have a list of taken messages. This nsqd already delivers those
+		// messages, so the lists are checked less often than the copies.
 		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
 			takenAt = now
 			for _, primary := range r.keeper.Given() {
 				if err := r.superviseTaken(ctx, primary); err != nil {
 					r.o.Log.Debug("failed to check a failover of an earlier version", "id", primary, "err", err)
-					takenAt = time.Time{}
+					takenAt = time.Time{} // the next round tries again
 				}
 			}
 		}
@@ -161,15 +167,17 @@ func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) 
 // supervise deletes, converts or delivers the copy of a disconnected primary when that is due. The error explains
 // why a failover is blocked.
 func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
+	// A failover is due after a hand-over or the failover delay. It is also due if the copy is orphaned: this nsqd
+	// is leaving, and may have the last copy of the messages. leavingSince is zero unless that is so.
 	leavingSince := r.orphanedSince(k)
-	orphaned := !leavingSince.IsZero() // this nsqd is leaving, and may have the last copy
+	orphaned := !leavingSince.IsZero()
 	due := copies.Due(k, r.o.Now()) || orphaned
 
 	f, err := r.ask(ctx, k.ID)
 	v := wait
 	if err == nil {
 		v, err = decide(k, f, due)
-	} else if !due { // the unavailable registry blocks nothing yet
+	} else if !due { // the registry is unavailable, but no failover is waiting for it yet
 		return nil
 	}
 	if v == failOver { // the registry can still refuse, for example if the primary has returned
@@ -185,7 +193,8 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	case v == convert:
 		err = r.convert(ctx, k)
 	case permitted, orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout:
-		// A leaving nsqd eventually delivers without permission, because duplicates are better than a loss.
+		// An orphaned copy is eventually delivered without the registry's permission, because duplicates are
+		// better than a loss.
 		_, err = r.deliver(k.ID)
 	}
 	return err
@@ -278,13 +287,14 @@ func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 
 // superviseTaken handles the list of messages that this nsqd took over from a primary. It records a
 // manual failover that the registry has missed, and converts the list once the primary is upgraded.
-// The list is kept until the primary is in sync, because that primary may still ask with TAKEN.
+// The list is kept until the primary is in sync, because the primary may request it until then (command TAKEN).
 func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	f, err := r.ask(ctx, primary)
 	if err != nil {
 		return err
 	}
-	// The registry has missed the failover if it still relies on a copy that this nsqd no longer has.
+	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds. It is told
+	// only once. An answer is final if it is a success or a refusal, which a repetition would not change.
 	self := r.o.Self().HTTP
 	reliedOn := f.assigned.Keeper == self && !f.assigned.Taken
 	if reliedOn && !r.recorded[primary] && !r.Holds(primary) {
@@ -294,8 +304,8 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		r.recorded[primary] = true
 	}
 
-	// The list becomes finishes in format 2, for which an upgraded primary drops its own copies of the messages.
-	// They must therefore have a second copy first.
+	// The conversion turns the list into finishes in format 2. An upgraded primary drops the finished messages,
+	// so this nsqd must first have replicated them to its own replica.
 	if upgraded := f.record.Epoch > 0; !upgraded || !r.replicated() {
 		return nil
 	}
@@ -303,7 +313,7 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	if r.adopted[primary] != len(list) { // only a changed list, because Adopt ends the primary's session
+	if r.adopted[primary] != len(list) { // Adopt ends the primary's session, so an unchanged list is skipped
 		err := r.node.Replica.Adopt(replication.Adoption{
 			Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter,
 			Taken: parseTaken(list),

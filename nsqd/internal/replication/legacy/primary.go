@@ -46,7 +46,7 @@ type Primary struct {
 
 	mu       sync.Mutex
 	previous string // the HTTP address of the replica in format 1; empty if none is known
-	recalled bool   // the outcome of any failover in format 1 is known, or no longer awaited
+	recalled bool   // delivery need not wait for recall, which asks whether a failover took place in format 1
 }
 
 // openPrimary finds out from bootFile whether a copy in format 1 may exist, and whether the host has lost power
@@ -62,14 +62,17 @@ func openPrimary(o *Options) (*Primary, error) {
 
 	// A graceful exit empties the file, so another ID in it means that the host has restarted under a running nsqd.
 	hostRestarted := len(p.boot) > 0 && len(lastBoot) > 0 && string(lastBoot) != string(p.boot)
-	p.powerLost = hostRestarted && !o.SyncWrites
+	p.powerLost = hostRestarted && !o.SyncWrites // an nsqd that syncs each message has lost none
 
 	// A used directory without the files of format 2 may come from an earlier version.
 	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
 	mayHaveCopy := hasBootFile || upgraded
+
+	// There is nothing to recall if replication is disabled, or if no copy in format 1 can have failed over.
 	p.recalled = o.Copies < 2 || !mayHaveCopy
 
-	// After a power failure, the old ID stays until recall has ended, so that another restart repeats the recovery.
+	// mark writes the current boot ID to bootFile, which is needed only if there is a copy to recall. After a power
+	// failure, the old ID stays until recall has ended, so that another restart detects that failure too.
 	if p.recalled || p.powerLost {
 		return p, nil
 	}

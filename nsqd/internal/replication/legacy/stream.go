@@ -40,12 +40,12 @@ type keepStream struct {
 	send          func(command []byte) error // waits for the response
 	completed     func()                     // called once, when the replica has acknowledged the end of the resend
 
-	records    []byte
-	command    []byte
+	records    []byte                // for the next command
+	command    []byte                // a reused buffer
 	unfinished map[string]*idset.Set // the keys of the replica's messages, by queue
 	irregular  map[uint64]copies.ID  // the IDs that idset.ID cannot restore from their keys
-	complete   bool
-	announced  bool
+	complete   bool                  // the resend has ended: all unfinished messages were put
+	announced  bool                  // completed was called
 }
 
 func appendName(b []byte, name string) []byte { return append(append(b, byte(len(name))), name...) }
@@ -110,18 +110,19 @@ func (s *keepStream) idOf(key uint64) copies.ID {
 	return idset.ID(key)
 }
 
-// Finish sends the IDs of those finished messages that the replica has. The first protocol has no ranges, so a
+// Finish sends the IDs of those finished messages that the replica has. KEEP has no ranges of IDs, so a
 // large number of IDs takes several commands.
 func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	unfinished := s.unfinished[queue]
-	if unfinished == nil {
+	if unfinished == nil { // the replica has received no message of this queue
 		return nil
 	}
 
 	finished := idset.Of(keys...).Intersect(unfinished)
 	unfinished.RemoveAll(finished)
-	// If many finishes leave the queue empty, one record replaces their IDs. During the resend, that record
-	// would also drop the queue from the replica's older copy.
+	// If many finishes leave the queue empty, one recordEmptied replaces their IDs. That is safe only after the
+	// resend. The replica also applies recordEmptied to the copy that it keeps from the previous connection, which
+	// may have messages that this nsqd has lost.
 	if s.complete && unfinished.Empty() && finished.Count() > int64(idsPerRecord) {
 		s.add(recordEmptied, appendName(nil, queue))
 		return nil
