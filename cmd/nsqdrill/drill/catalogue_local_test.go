@@ -105,7 +105,9 @@ func TestSingleAddressDetectsAnOmittedNSQDAndRestoresItsAddresses(t *testing.T) 
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			l := &fakeLocal{fakeCluster: newFakeCluster()}
-			l.omits = func() bool { return (tt.whileDown && len(l.broken) > 0) || (tt.afterwards && len(l.begun) > len(l.broken)) }
+			l.omits = func() bool {
+				return (tt.whileDown && len(l.broken) > 0) || (tt.afterwards && len(l.begun) > len(l.broken))
+			}
 			got := l.runDrill(t, "single-address")
 			if c := claimOf(t, got, "available/discovery"); c.Status != tt.want {
 				t.Errorf("%s: %+v, want %s", name, c, tt.want)

@@ -156,7 +156,8 @@ func TestPublishesDoNotWaitForAFileThatAQuotaLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if synctest.Wait(); allocations != 1 {
+		synctest.Wait()
+		if allocations != 1 {
 			t.Errorf("%d allocations, want 1", allocations)
 		}
 	})
