@@ -184,7 +184,7 @@ interop-situations: ## compare nsqctl, nsqadmin and the alerts with the clients 
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 40m -tags long -v -run '^TestOperatorSituations$$' ./production
 
 interop-playbook: ## run the Ansible playbook under load, on containers with systemd (needs root, a Docker Engine, debootstrap and dpkg-dev)
-	go test -C interop $(TESTFLAGS) -count=1 -timeout 50m -v ./playbook
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 80m -v ./playbook
 
 # The planner needs the Python that runs Ansible. ansible-lint refuses to run if another version of
 # Ansible comes first in PATH, as on GitHub's runners.
@@ -247,7 +247,7 @@ package: ## build the release files into dist/ (needs GNU tar; TARGETS=linux/amd
 # targets above, and .ci/run defines them. As root, it installs the Debian packages that they require.
 CI_STAGES := test-new-seeds generate-check race-daemons interop-limits-short drill-selftest-short build-darwin \
 	race-rest simulate-seeds simulate-defects interop-playbook-lifecycle interop-playbook-adoption \
-	drill-unprivileged deploy-test-images deploy-test-packages
+	interop-playbook-drills drill-unprivileged deploy-test-images deploy-test-packages
 .PHONY: $(CI_STAGES)
 $(CI_STAGES):
 	.ci/run $@

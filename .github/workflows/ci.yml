@@ -63,6 +63,7 @@ jobs:
           - interop-situations
           - interop-playbook-lifecycle
           - interop-playbook-adoption
+          - interop-playbook-drills
           - interop-race
           - drill-smoke-auto
           - drill-unprivileged

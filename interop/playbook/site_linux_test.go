@@ -34,13 +34,28 @@ type site struct {
 	user    string // on admin
 	key     string // the user's public SSH key
 	hosts   []string
+	ipv6    bool // the hosts also have IPv6 addresses
 	loaded  bool
 }
 
 func newSite(t *testing.T, user string, release func(host string) string, hosts ...string) *site {
-	s := &site{t: t, network: "nsqraft-playbook-" + strings.ToLower(rand.Text()[:8]), release: release, user: user}
-	s.key = command(t, "docker", "run", "--rm", "--pull=never", "--network=none", hostImage(t, release("admin")), "cat", "/root/.ssh/authorized_keys")
-	command(t, "docker", "network", "create", "--internal", s.network)
+	s := &site{t: t, release: release, user: user}
+	s.create(hosts...)
+	return s
+}
+
+// create creates the network and its first hosts, and removes them when the test ends.
+func (s *site) create(hosts ...string) {
+	t := s.t
+	s.network = "nsqraft-playbook-" + strings.ToLower(rand.Text()[:8])
+	s.key = command(t, "docker", "run", "--rm", "--pull=never", "--network=none", hostImage(t, s.release("admin")), "cat", "/root/.ssh/authorized_keys")
+	create := []string{"network", "create", "--internal", s.network}
+	if s.ipv6 {
+		var id [5]byte
+		rand.Read(id[:])
+		create = append(create, "--ipv6", fmt.Sprintf("--subnet=fd%x:%x:%x::/64", id[:1], id[1:3], id[3:]))
+	}
+	command(t, "docker", create...)
 	t.Cleanup(func() {
 		for _, name := range s.hosts {
 			if t.Failed() {
@@ -52,7 +67,6 @@ func newSite(t *testing.T, user string, release func(host string) string, hosts 
 		command(t, "docker", "network", "rm", s.network)
 	})
 	s.boot(hosts...)
-	return s
 }
 
 func onlyDebian12(string) string { return debian12 }
@@ -65,7 +79,7 @@ func (s *site) boot(names ...string) {
 		s.hosts = append(s.hosts, name)
 		command(s.t, "docker", "run", "--detach", "--pull=never", "--name="+s.container(name), "--hostname="+name,
 			"--network="+s.network, "--network-alias="+name+".example.com", "--dns=127.0.0.1", "--restart=always",
-			"--cap-add=SYS_ADMIN", "--cap-add=SYS_PTRACE", "--security-opt=apparmor=unconfined", "--cgroupns=private",
+			"--cap-add=SYS_ADMIN", "--cap-add=SYS_PTRACE", "--cap-add=NET_ADMIN", "--security-opt=apparmor=unconfined", "--cgroupns=private",
 			"--tmpfs=/run", "--tmpfs=/run/lock", "--volume=/var/lib/nsqd", "--volume=/var/lib/nsqlookupd",
 			"--volume=/root", // configure.sh of 0.7.0 fails on fuse-overlayfs
 			"--env=container=docker", "--stop-signal=RTMIN+3", hostImage(s.t, s.release(name)), "/boot.sh")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # image.sh SUITE TAG creates the Docker image of a Debian host that boots systemd and sshd. The user deploy
-# may use sudo, and shares an SSH key with root. HAProxy and Prometheus are in a local package repository,
-# so a host needs no network. The script requires root, debootstrap and dpkg-dev.
+# may use sudo, and shares an SSH key with root. HAProxy, Prometheus and the firewall tools are in a local
+# package repository, so a host needs no network. The script requires root, debootstrap and dpkg-dev.
 set -euo pipefail
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
@@ -16,7 +16,7 @@ echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/minimal
 echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/fast
 apt-get install -qq -y systemd systemd-sysv dbus openssh-server sudo curl openssl python3-apt ansible-core
 apt-get clean
-apt-get install -qq -y --download-only haproxy prometheus
+apt-get install -qq -y --download-only haproxy prometheus nftables iptables
 mkdir /var/local/packages
 mv /var/cache/apt/archives/*.deb /var/local/packages
 rm /usr/sbin/policy-rc.d
