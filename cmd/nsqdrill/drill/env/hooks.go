@@ -196,20 +196,24 @@ func beginByCommand(ctx context.Context, guard *guardian, begin, end string) (un
 		if ended {
 			return nil
 		}
-		err := runCommand(ctx, end)
+		err := runCommand(ctx, ignoreTerminal, end)
 		if err != nil {
 			return err
 		}
 		ended = true
 		return guard.forget(end)
-	}, runCommand(ctx, begin)
+	}, runCommand(ctx, "", begin)
 }
 
-// runCommand runs a shell command without placeholders, and waits for it.
-func runCommand(ctx context.Context, filled string) error {
+// ignoreTerminal is shell code that lets an end command finish although its terminal sends another
+// Ctrl-C or closes. A separate process group would keep the command from asking for a password.
+const ignoreTerminal = "trap '' INT HUP; "
+
+// runCommand runs the shell code prelude and then a command without placeholders, and waits for it.
+func runCommand(ctx context.Context, prelude, filled string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandWithin)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "sh", "-c", filled)
+	cmd := exec.CommandContext(ctx, "sh", "-c", prelude+filled)
 	cmd.WaitDelay = time.Second // background processes may keep the output pipe open
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {

@@ -120,6 +120,17 @@ func TestCommandsReceiveTheHostAndDaemonOfTheirTarget(t *testing.T) {
 	}
 }
 
+func TestEndCommandSurvivesTheSignalsOfATerminal(t *testing.T) {
+	guard, err := newGuardian(t.TempDir())
+	must(t, err)
+	end, err := beginByCommand(waitContext(t), guard, "true", "kill -INT $$; kill -HUP $$")
+	must(t, err)
+	if err := end(waitContext(t)); err != nil {
+		t.Errorf("the end command failed: %v", err)
+	}
+	must(t, guard.close())
+}
+
 func TestMemberReportsItsTCPPortUnlessItIsForwarded(t *testing.T) {
 	for _, tt := range []struct{ name, given, reportedHTTP, reportedTCP, want string }{
 		{"adjacent ports", "a:4161", "b:4161", "b:4160", "a:4160"},
