@@ -36,10 +36,8 @@ signal_daemon() {
         systemd-run --quiet --collect --unit="nsqdrill-$daemon" sh -c "while kill -STOP $pid; do
             sleep \`shuf -n 1 -i $((paused * 9 / 10))-$((paused * 11 / 10))\`e-3; kill -CONT $pid; sleep ${running}e-3; done"
         ;;
-    end-kill | end-stop)
-        systemctl reset-failed "$daemon" || true # systemd limits the rate of starts
-        systemctl start "$daemon"
-        ;;
+    # systemd limits the rate of starts until a reset.
+    end-kill | end-stop) systemctl start "$daemon" || { systemctl reset-failed "$daemon" && systemctl start "$daemon"; } ;;
     end-pause | end-throttle)
         if systemctl is-active --quiet "nsqdrill-$daemon"; then systemctl stop "nsqdrill-$daemon"; fi
         systemctl kill --kill-who=main --signal=CONT "$daemon" || systemctl start "$daemon"
@@ -203,12 +201,14 @@ run_nsqdrill() {
 
 usage="usage: drill.sh INVENTORY run|list [ARGUMENT...]; for the arguments, see: nsqdrill run --help"
 (($# >= 2)) || fail "$usage"
-script=$(realpath "$0") inventory=$(realpath --canonicalize-missing --no-symlinks -- "$1")
+inventory=$1
+[[ $inventory == /* ]] || inventory=$PWD/$inventory
 # The state is not temporary, because nsqdrill's heal.sh needs it after a reboot of this host.
 state=${inventory%/*}/.drill tls=${inventory%/*}/tls
 shift
 case $1 in
 run | list)
+    script=$(realpath "$0")
     read_inventory
     load_hosts
     check_hosts
