@@ -43,9 +43,6 @@ func TestDrillsOnTheClusterOfThePlaybook(t *testing.T) {
 	s.step("keep odd names as text", s.keepOddNamesAsText)
 	s.step("set up firewalls", s.setUpFirewalls)
 	s.step("only observe without consent", s.onlyObserve)
-	for i := 1; i <= 3; i++ {
-		s.step(fmt.Sprint("default profile ", i), s.defaultProfile)
-	}
 
 	s.startApplication()
 	s.step("hit only the named daemon", s.hitOnlyTheNamedDaemon)
@@ -55,6 +52,11 @@ func TestDrillsOnTheClusterOfThePlaybook(t *testing.T) {
 	s.wantAllMessages()
 
 	s.step("interrupt", s.interrupt)
+
+	// These steps have time bounds. They come late, so that a busy machine hides few other results.
+	for i := 1; i <= 3; i++ {
+		s.step(fmt.Sprint("default profile ", i), s.defaultProfile)
+	}
 	s.step("lose a backlog", s.loseABacklog)
 }
 
