@@ -131,7 +131,7 @@ func (l *Link) Progress() {
 func (l *Link) Receive(response []byte) {
 	valid := len(response) >= responseHeader
 	if valid && response[8]&flagHung != 0 { // the header is the request's 8-byte number and a byte of flags
-		defer l.holderHangs() // it may end the link, so it runs after the response has been counted
+		defer l.holderHangs() // deferred, because ending the link now would abandon the request that is answered
 	}
 	if valid && binary.BigEndian.Uint64(response) == 0 { // a progress report, which answers no request
 		l.Progress()
@@ -155,7 +155,7 @@ func (l *Link) Receive(response []byte) {
 	l.waiting, l.idleBefore = l.heard, 0
 	l.position = max(l.position, req.position)
 	req.replicated = l.recorded() // a copy that the registry does not know may never fail over
-	if l == p.streaming() {       // a response of the replica shows that it has not taken over, and so can end a fence
+	if l == p.streaming() {       // the replica takes nothing over during a session, so its response can end a fence
 		p.confirmLink(l, req.sent)
 	}
 	// req may have held back the next request: because maxInFlight were unanswered, or because a group commit
@@ -173,9 +173,7 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 	l.provisional = flags&flagProvisional != 0
 	pending := flags&flagPending != 0
 
-	// The order matters in three places. A refusal comes first, because a refused requestSync must not count as a
-	// verification. The first case of a hand-over is an exception to the second. The last case is for the
-	// responses that no other case has handled.
+	// A refusal comes first, because a refused requestSync must not count as a verification.
 	switch h := l.handOver; {
 	case flags&flagRefused != 0:
 		l.noteRefusals(req, payload)
@@ -187,8 +185,8 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 		h.accepted = true
 		p.left, p.handedOver = true, true
 	case req.kind == requestHandOff, h != nil && h.accepted:
-		// The import has begun, and each later response reports whether it is still pending. When it is not, Work
-		// ends the hand-over, because that may drop the messages from this disk and so needs I/O.
+		// The holder has begun its import, and each later response reports whether the import is still pending.
+		// Work then ends the hand-over, because dropping the messages from this disk needs I/O.
 		h.accepted, h.pending = true, pending
 	case req.kind == requestHello, req.kind == requestFetch: // Work handles the payload
 		l.reply = payload
@@ -202,7 +200,9 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 		l.refused = nil
 		p.linkSynced(l)
 	case l.phase == synced && l.provisional == wasProvisional:
-		return // an ordinary acknowledgement; Work needs it only during a merge, or to apply provisional finishes
+		// An ordinary acknowledgement gives Work nothing to do. Before the sync, it may let a paused scan continue,
+		// and a cleared flagProvisional lets Work apply the holder's finishes.
+		return
 	}
 	signal(l.workable)
 }
@@ -220,7 +220,7 @@ func (l *Link) Tick() {
 	unanswered := len(l.out.sent) > 0
 	// A response is overdue well before the link times out. suspected keeps each wait from being handled twice.
 	newlyOverdue := unanswered && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting)
-	// The holder reports only in responses, so each Tick sends a heartbeat while this nsqd waits for a report:
+	// The holder reports only in responses, so a heartbeat is due at each Tick while this nsqd waits for a report:
 	// that provisional finishes are final, that a hand-over is complete, or whether the holder's disk has stalled
 	// together with this nsqd's.
 	polling := l.provisional || l.handOver != nil || l.p.hasStalled(now)
@@ -231,10 +231,12 @@ func (l *Link) Tick() {
 	case l.phase == ended:
 	case unanswered && l.silence(now) > responseTimeout:
 		l.end(errNoResponse)
-	case l.out.bytes-l.out.bodies > maxBehind+l.syncSize: // message bodies need no bound, because their writers wait
+	case l.out.bytes-l.out.bodies > maxBehind+l.syncSize:
+		// Message bodies are exempt, because their writers wait and the scan pauses. So is the ledger that precedes
+		// a pending requestSync (syncSize).
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	case newlyOverdue:
-		// Both steps prepare for a timeout. StepConfig reads the record again, and so finds a working nsqlookupd
+		// The primary prepares for a timeout. StepConfig reads the record again, and so finds a working nsqlookupd
 		// if one has failed together with the holder. StepLinks may select the holder's successor.
 		l.suspected = l.waiting
 		l.p.registry.refreshed = time.Time{}

@@ -84,35 +84,35 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.restore(reply) }
 	}
 
-	// The first two steps run once each, in any phase. The others follow the order of the phases.
+	// Link.distrust and Link.applyFinishes run once each, whatever the phase. The other cases follow the phases.
 	switch {
 	case l.merge.verifies && !l.merge.distrusted:
 		// After a crash or damage, a message without a checksum counts as damaged if the holder can replace it.
 		// The queues must know that before the scan, and before applyFinishes starts delivery.
 		return l.distrust
 	case !l.merge.applied && !l.provisional:
-		// This precedes the scan, because a held delivery waits for it. Provisional finishes are applied later,
-		// because this nsqd still has the only second copy of those messages (invariant 1).
+		// This precedes the scan, because a held delivery waits for it. Provisional finishes wait until they are
+		// final: the holder has not replicated those messages yet, so dropping them would leave one copy (invariant 1).
 		return l.applyFinishes
 	case l.phase == scanning && l.out.admitsBacklog(): // the scan pauses while too many of its messages are unanswered
 		return l.scanSome
 	case l.phase == repairing && l.merge.fetching == nil: // one requestFetch is pending at a time
-		// If nothing more is wanted, fetch ends the repair. It may then let a holder without disk space delete its
-		// copy (mayRelease). This nsqd's disk would have the only copy, and is therefore tested first.
+		// If nothing more is wanted, Link.fetch ends the repair, and may let a holder without disk space delete its
+		// copy (mayRelease). This nsqd's disk would then have the only copy, and is therefore tested first.
 		if l.mayRelease() && !l.merge.diskTested && l.merge.want.count() == 0 {
 			return l.testDisk
 		}
 		l.fetch()
 	case l.handOver != nil: // before the next case, because a copy that is handed over is not verified again
-		// The import is complete when it is no longer pending. endHandOver sets left, and so runs only once.
+		// The holder's import is complete when it is no longer pending. endHandOver sets p.left, and so runs once.
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
 			return l.endHandOver
 		}
 	case l.phase == synced && l.covering == nil && !l.coversMerged(), l.reverificationDue():
-		// mark sends a requestSync, which starts another verification. The first condition means that none is
-		// pending, and that another holder's copy was merged after the last one. That copy becomes obsolete only
-		// through a verification that follows its merge (invariant 2). The second condition means that the holder
-		// has refused a topic, which it may accept by now.
+		// Link.mark starts another verification with a requestSync, for one of two reasons:
+		//   - Another holder's copy was merged after the last verification, and none is pending (covering). That
+		//     copy becomes obsolete only through a verification that follows its merge (invariant 2).
+		//   - The holder has refused a topic, which it may accept by now (reverificationDue).
 		l.mark()
 	}
 	return nil
@@ -138,7 +138,8 @@ func (l *Link) accept(reply []byte) (err error) {
 	}
 
 	// This nsqd may have lost queues that the holder lists, or for which its own ledger lists unfinished messages.
-	// They are created before the scan, because a queue that is missing only from nsqd.dat still has its messages.
+	// A queue that is missing only from nsqd.dat still has its messages on disk. The scan would count them as lost,
+	// so the queues are created first.
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
@@ -166,7 +167,7 @@ func (l *Link) accept(reply []byte) (err error) {
 
 	l.phase = scanning
 	l.holder.ID = remote.Holder
-	p.placement.alone = p.placement.alone && l.readOnly // with a main link, this nsqd has found a replica
+	p.placement.alone = p.placement.alone && l.readOnly // a main link clears it; a read-only link does not
 	delete(p.merged, l.holder.ID)                       // an earlier merge no longer describes the copy
 	l.planScan()
 
@@ -275,7 +276,7 @@ func (l *Link) applyFinishes() error {
 	if l.merge.remote.Taken {
 		l.repeatDiscards(finished)
 	}
-	p.discarding++ // keeps a held delivery waiting for the second stage, even if the link ends
+	p.discarding++ // a held delivery waits for the second stage, even if the link ends meanwhile
 	holder := l.holder.Address
 	p.mu.Unlock()
 
@@ -292,7 +293,9 @@ func (l *Link) applyFinishes() error {
 	p.discarding--
 	l.merge.applied = true
 	p.greeted[l.holder.ID] = true
-	if l.phase == scanning { // the remaining scans discard any of these messages that they still find
+	// The remaining scans discard any of these messages that they still find. Finishes that were provisional can be
+	// applied in a later phase, when no scan remains.
+	if l.phase == scanning {
 		l.merge.discards = finished
 	}
 	p.mu.Unlock()
@@ -394,8 +397,10 @@ func (l *Link) discardAgain(queue string) {
 }
 
 // examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of the queue is over.
-// keys[i] are the keys of batches[i], and atEnd means that the snapshot has no more. It also corrects the ledger: a
-// verifying scan adds the messages that the ledger lacks, and any complete scan reports those that the queue lacks.
+// keys[i] are the keys of batches[i], and atEnd means that the snapshot has no more batches.
+//
+// It also corrects the ledger. A verifying scan adds the messages that the ledger lacks. Any scan that reaches the
+// end of the snapshot records the unfinished messages that it has not seen as lost.
 func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
 	p := l.p
 	s := l.merge.scan
@@ -413,7 +418,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
 			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
-				// These messages are gone from the queue, but Empty has finished only those that the ledger listed.
+				// The whole batch is gone from the queue, so nothing is sent. Primary.Empty has finished only the
+				// messages that the ledger listed, which leaves those in found.
 				p.finish(queue, slices.Collect(found.All()))
 				continue
 			}
@@ -447,7 +453,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		}
 	}
 
-	mayEndEarly := !atEnd && !l.merge.verifies // a verification must read every message
+	// A verifying scan must read every message. A read-only link runs no other kind, so need is not nil below.
+	mayEndEarly := !atEnd && !l.merge.verifies
 	sentAllNeeded := mayEndEarly && need.Intersect(&own.unfinished).Empty()
 	over = atEnd || sentAllNeeded
 	if over {

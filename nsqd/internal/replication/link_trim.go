@@ -72,7 +72,7 @@ func (l *Link) trimmed() {
 //
 // A queue also finishes a message when it passes the message on: to its channels, or to another topic, as with a
 // dead letter. The holder does not receive the message in its new queue, so it must keep the one that it has.
-// originals lists, by source queue, the messages that were passed to another topic.
+// An original is a message that was passed to another topic. The argument originals lists them by source queue.
 func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (records []record) {
 	for _, queue := range remote.names() {
 		keys := l.account(queue).finished.Intersect(&remote[queue].unfinished)
@@ -82,7 +82,8 @@ func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (rec
 				keys = keys.Without(moved)
 			}
 		}
-		// A topic's message stays while a channel has it unfinished, or has lost it and not restored it yet.
+		// A topic's message stays while a channel has it unfinished, or has lost it and not restored it yet. The loop
+		// also matches the topic itself, which removes nothing, because the topic has finished all of keys.
 		if isTopic(queue) && !keys.Empty() {
 			for name, a := range l {
 				if topicOf(name) == queue {

@@ -426,9 +426,9 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 	s.State = cluster.ReplicationCatchingUp
 	s.SameDomain = l.sameDomain
 
-	// The record counts if it names this process (started). A record of the previous process is normally about to
-	// be replaced. It counts only while the registry fails, because it then stays and permits a failover. It does
-	// not count if it shows a graceful stop, which prevents the usual failover.
+	// The state in the record counts only if that record will stay. A record that names this process (started) stays.
+	// A record of the previous process stays only while the registry fails. Such a record still permits the usual
+	// failover, unless it shows a graceful stop.
 	recordStays := p.registry.started || (p.registryFails() && !p.registry.config.Stopped)
 	recordInSync := p.registry.config.State == replicaset.InSync && recordStays
 	handingOver := l.handOver != nil // the replica is in sync, although the record then shows a failover
@@ -445,7 +445,8 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 	}
 	l.describeRelay(s) // corrects s for a relayed link, whose holder the record cannot name
 
-	// The lag is the unacknowledged stream and the unsent backlog. It is unknown until a scan has verified the ledger.
+	// The lag is the unacknowledged stream and the unsent backlog. It is unknown until a scan has verified the ledger,
+	// because the size of that backlog comes from the ledger.
 	if p.verified {
 		lag := p.position - l.position
 		for _, keys := range l.merge.need {

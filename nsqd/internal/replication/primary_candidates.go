@@ -53,7 +53,7 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 // empty if registryDown. mu is held.
 //
 // The previous replica needs only the messages that it has missed, whereas another nsqd needs a whole copy. The
-// primary therefore waits for it during a grace period (inGrace). awaited reports that this wait continues.
+// primary therefore waits for it, normally during a grace period (inGrace). awaited reports that this wait continues.
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
 	for _, n := range nodes {
 		// An nsqd that failed on a relayed link and now has an ID was upgraded, so that failure no longer counts.
@@ -62,7 +62,9 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		}
 	}
 	all := p.eligible(self, nodes)
-	// During an upgrade from version 0.4.0, the previous replica is the nsqd that has a copy in format 1.
+	// During an upgrade from version 0.4.0, an nsqd that has or converts a copy in format 1 is awaited instead. This
+	// wait has no grace period. It ends at the latest when that nsqd is no longer eligible, or when a link to it fails
+	// with an error other than a busy refusal.
 	if i := p.olderCopy(all); i >= 0 {
 		return []candidate{{Node: all[i]}}, true
 	}
@@ -73,10 +75,11 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 	}
 	isReplica := func(n replicaset.Node) bool { return n.ID == replica }
 
-	// A replaceable replica gets no grace period once the registry has recorded its loss. That applies with required
-	// copies, because the publishers' wait matters more than the cost of a new copy. It needs another nsqd that has
-	// not refused, and a working registry to record that nsqd. It does not apply while delivery is held back,
-	// because delivery waits for the finishes of the recorded replica.
+	// A replaceable replica gets no grace period once the registry has recorded its loss. A replica is replaceable if:
+	//   - copies are required, so that the publishers' wait matters more than the cost of a new copy;
+	//   - another nsqd is eligible and has not refused;
+	//   - delivery is not held back, because a held delivery waits for the finishes of the recorded replica; and
+	//   - the registry works, and so can record the successor.
 	hasSuccessor := slices.ContainsFunc(all, func(n replicaset.Node) bool { return !isReplica(n) && !p.placement.failures[n.TCP].refused })
 	replaceable := p.o.Required && hasSuccessor && !p.holding && !p.registryFails()
 
@@ -84,7 +87,8 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return p.candidatesWithReplica(self, all, i, replaceable)
 	}
 
-	// The replica is not among the eligible nodes. The first two cases give it up, even during the grace period.
+	// The replica is not among the eligible nodes. The first two cases give it up, even during the grace period. It is
+	// also given up if no case applies.
 	addressKnown := p.placement.lastReplica.ID == replica
 	switch {
 	case replaceable && p.lossRecorded():
@@ -93,8 +97,8 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		// The replica is registered but not eligible, for example because it drains. Waiting would not help.
 	case addressKnown && !replaceable && (registryDown || p.inGrace()):
 		// The replica can be reachable although the registry does not list it. Its last address is tried during the
-		// grace period, and afterwards while no other nsqd is known. A replaceable replica is not tried, because
-		// the first case will soon give it up.
+		// grace period, and afterwards while the registry is down. A replaceable replica is not tried, because it is
+		// given up as soon as its loss is recorded.
 		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
 	case p.inGrace():
 		return nil, true // the replica may be restarting
@@ -104,20 +108,20 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 
 // candidatesWithReplica returns the candidates for a new main link, the best first, if eligible[i] is the recorded
 // replica. That replica needs only the messages that it has missed, so it comes first during a grace period
-// (inGrace). awaited reports that it does. replaceable means that publishes are waiting and another nsqd could
-// succeed the replica. The function modifies eligible. mu is held.
+// (inGrace). awaited reports that it comes first. replaceable means that copies are required and another nsqd could
+// succeed the replica now; see Primary.candidates. The function modifies eligible. mu is held.
 func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replicaset.Node, i int, replaceable bool) (best []candidate, awaited bool) {
 	replica := eligible[i]
 	f := p.placement.failures[replica.TCP]
 
 	// The replica is occupied if it has a session with another process that has this nsqd's ID. If this process
 	// chose a second replica, both processes would acknowledge publishes, and their messages can have the same IDs.
-	// An occupied replica is therefore never given up.
+	// An occupied replica therefore stays the first candidate, even after the grace period.
 	occupied := servesOtherProcess(f.err)
 	waitedEnough := !occupied && !p.inGrace()
 
-	// Waiting publishes cut the grace period short if the replica has refused the last link or is still loading its
-	// copy. The registry must first have recorded that the replica is not in sync, which shows that it has a quorum.
+	// A replaceable replica loses its grace period if it has refused the last link or is still loading its copy. The
+	// registry must first have recorded that the replica is not in sync, which shows that the registry has a quorum.
 	declined := !occupied && (f.refused || f.loading)
 	replaceNow := declined && replaceable && p.lossRecorded()
 	if waitedEnough || replaceNow {
@@ -125,8 +129,9 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 	}
 
 	best = []candidate{{Node: replica, holds: true}}
-	// A replica that has not declined may be dead, because a registration can outlast its host. If publishes are
-	// waiting, its possible successors are therefore probed together with it, in worse tiers.
+	// A replica that has not declined may be dead, because a registration can outlast its host. If it is replaceable,
+	// its possible successors are therefore probed together with it, in worse tiers. This includes an occupied
+	// replica. A successor is chosen only if the replica fails that probe.
 	if replaceable && !declined {
 		others := slices.DeleteFunc(eligible, func(n replicaset.Node) bool { return n.ID == replica.ID })
 		for _, c := range p.sample(self, others) {
@@ -174,7 +179,7 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 			tier++
 		}
 		// An nsqd that runs version 0.4.0 or earlier (no ID) or has failed is asked only if it is in the best tier.
-		// Such nodes sort last, so the loop can end at the first one.
+		// Both kinds sort after all other nodes, so the loop can end at the first one outside that tier.
 		lastResort := n.ID == "" || p.placement.failures[n.TCP].err != nil
 		if len(sample) == 2*mostProbed || (tier > 0 && lastResort) {
 			break

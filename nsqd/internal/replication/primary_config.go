@@ -46,8 +46,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		return retryInterval / 4
 	}
 
-	// If the target of a move has closed its link, its record shows whether it crashed or stopped gracefully. That
-	// record is read first, because the target's next start erases the stop.
+	// If the target of a move has closed its link, the target's own record shows whether it crashed or stopped
+	// gracefully. The target's next start erases a stop, so this check precedes the work on this nsqd's record.
 	p.verifyCrash(ctx)
 
 	self := p.o.member()
@@ -58,7 +58,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	p.noteOutcome(err, began)
 	idle := p.left || p.registry.unsupported || p.registry.cloned // a quick retry would not help
 	upToDate := err == nil && !proposed
-	// With --copies=1, the primary exists only until the record lists no copy.
+	// With --copies=1, the primary retires, once, when an up-to-date record lists no copy.
 	done := p.o.Copies < 2 && !p.retired && upToDate && len(p.registry.config.Holders()) == 0
 	p.mu.Unlock()
 
@@ -203,7 +203,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.registry.seenEpoch = c.Epoch
 	p.registry.refreshed = p.o.Now()
 	// If a read returns an older record, the registry was restored or rebuilt. This nsqd keeps its own version, and
-	// proposes Start again, which restores the holders from that version.
+	// proposes Start again. Start restores the epoch and the holders from that version, so its result is not older.
 	if accepted == nil && c.Epoch < p.registry.config.Epoch {
 		p.registry.started = false
 		return
@@ -287,26 +287,28 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 }
 
 // describeLinks completes the proposal of a working primary if the record does not match its links, and otherwise
-// leaves its Kind empty. The first matching case applies, so Degrade is left for a primary without a synced link.
-// mu is held.
+// leaves its Kind empty. The first matching case applies. A relayed link counts as no link. mu is held.
 func (p *Primary) describeLinks(next *replicaset.Proposal) {
 	c := p.registry.config
 	l := p.streaming()
 	linked := l != nil && !l.relayed // the record cannot name an nsqd without an ID
 	targetGreeted := p.move.next != nil && !p.move.next.heard.IsZero()
+	// A changed number of unfinished messages is reported regularly, as long as any holder has a copy.
 	backlogOutdated := next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval
 
 	switch {
 	case targetGreeted:
 		// The target of a move has accepted the greeting, and is to be recorded as the joining replica. The old
-		// link is still synced, so the next case would promote its holder again, which would undo that Join.
+		// link is still synced, so the next case would promote its holder again, which would undo that Join. After
+		// the Join, nothing is proposed until the target's link has replaced the old one or has ended.
 		if !p.move.next.recorded() {
 			next.Kind, next.Member = replicaset.Join, p.move.next.holder
 		}
 	case linked && l.phase == synced:
 		// Promote records the holder as the in-sync replica, and makes the copies in Superseded obsolete. These
 		// are only the copies that this nsqd had merged before the holder verified and synced all messages
-		// (invariant 2). Promote is needed if the record lacks any of that.
+		// (invariant 2). Promote is needed if the record is not in sync, has another ID or address for the replica,
+		// or still has copies to make obsolete.
 		next.Member = l.holder
 		next.Superseded = p.superseded(l.covered)
 		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {
@@ -316,8 +318,8 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 		// The holder is catching up. The record must name it, and no other nsqd as the joining one.
 		next.Kind, next.Member = replicaset.Join, l.holder
 	case c.State == replicaset.InSync, p.renewalDue(), backlogOutdated:
-		// No replica is in sync. Degrade corrects a record that says otherwise. It is repeated to renew the lease,
-		// and to report the number of unfinished messages.
+		// No replica that the record can name is in sync. Degrade corrects a record that says otherwise. It is
+		// repeated to renew the lease, and to report the number of unfinished messages.
 		next.Kind = replicaset.Degrade
 	}
 }

@@ -112,8 +112,9 @@ func (p *Primary) StepHealth() time.Duration {
 	// Giving way helps only if a holder can deliver the messages instead.
 	mayGiveWay := !p.left && p.o.Copies > 1 && len(p.registry.config.Holders()) > 0
 
-	// A primary that gives way may hold back delivery, because it expects a failover. If none follows, it delivers
-	// again, because duplicates are better than no delivery.
+	// While the disk has failed, updateDelivery ends no hold, whether giveWay began it or it began earlier. If no
+	// failover follows in time, the hold ends here, because duplicates are better than no delivery. Without automatic
+	// failover, TakeoverAfter is 0, and only holdTimeout applies.
 	failoverOverdue := !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
 	holdExpired := stillFailed && p.holding && failoverOverdue
 	if holdExpired {

@@ -179,7 +179,8 @@ func (p *Primary) updateDelivery() {
 }
 
 // holdOver reports whether the hold of delivery after a start or a disk failure may end. known means that this nsqd
-// has dropped any messages that a holder has taken over. expired means that it has waited long enough. mu is held.
+// has dropped any messages that a holder has taken over. expired means that it has waited long enough. If the record
+// shows a failover, holdOver also sets p.heir. mu is held.
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	c := p.registry.config
 	waited := now.Sub(p.opened)
@@ -192,7 +193,7 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	// unlikely once the registry has given a final answer: it has recorded this process, it has no replication
 	// records, or it knows another process with this ID. The greeting is then awaited only briefly, and not at all
 	// if the record names no replica.
-	known = p.greeted[c.Replica.ID]
+	known = p.greeted[c.Replica.ID] // false if the record names no replica
 	if registryAnswered := p.registry.started || p.registry.unsupported || p.registry.cloned; registryAnswered {
 		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}

@@ -206,10 +206,11 @@ func (p *Primary) abandonMove() {
 }
 
 // delayMove delays the next move to the holder of l. l is the link to the target of a move, and has ended with err,
-// possibly long after it became the main link. Each move sends the whole backlog, so the delay grows while the
-// target is at fault, and is otherwise moveRetry. mu is held.
+// possibly long after it became the main link. Each move sends the whole backlog, so the delay doubles if the move
+// fails before its sync, or if the target is unreliable or keeps restarting. It is otherwise moveRetry. mu is held.
 func (p *Primary) delayMove(l *Link, err error) {
 	now := p.o.Now()
+	// A target's history is forgotten an hour after its last delay has ended.
 	maps.DeleteFunc(p.move.backoffs, func(_ string, b backoff) bool { return now.Sub(b.until) > time.Hour })
 	b := p.move.backoffs[l.holder.ID]
 	neverSynced := l.syncedAt.IsZero()
@@ -226,12 +227,13 @@ func (p *Primary) delayMove(l *Link, err error) {
 	// is likely to last: the target was unreliable, or its link never became the main link.
 	b.futile = neverSynced && !temporary && (unreliable || neverMain)
 
-	// The first matching case applies. The cases after the second are therefore for a move that had reached the sync.
 	delay := moveRetry
 	switch {
 	case errors.Is(err, errMoveAbandoned), errors.Is(err, errMoved): // this nsqd has changed its plan
-	case neverSynced, unreliable: // the move has failed
+	case neverSynced, unreliable: // the move has failed; before the sync, the cause does not matter
 		delay = max(2*b.delay, moveRetry)
+
+	// In the remaining cases, the link had reached the sync.
 	case errors.Is(err, errRescan), p.disk.failure != nil: // this nsqd's own disk has ended the link
 	case b.restarts < toleratedRestarts: // the target has closed the connection, as in a restart
 		b.restarts++

@@ -258,7 +258,7 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 	}
 
 	// Untried candidates come first in best, and then the one with the oldest failure. If even the first has
-	// refused, all have been tried.
+	// refused, the others have failed more recently, in whatever way.
 	p.placement.alone = !awaited && (none || p.placement.failures[best[0].TCP].refused)
 
 	s := p.switchover
@@ -267,7 +267,8 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 	}
 	// A refusal from before the switchover may be outdated, so each candidate gets one more attempt.
 	allTried := none || p.placement.failures[best[0].TCP].at.After(s.began)
-	// If the switchover began because the replica's disk hung, that disk may recover while the publishes wait.
+	// A holder has reported a hung disk shortly before the switchover or during it. That disk may recover while the
+	// publishes wait.
 	replicaHung := s.began.Sub(p.disk.holderHung) <= sharedStallGrace
 	if allTried && !replicaHung {
 		p.endSwitchover()
@@ -338,9 +339,9 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
 
-	// The next search comes soon if there is a holder to visit, and otherwise after a long delay. The long delay is
-	// omitted while the main link is in its greeting, because the holder of that link may be about to refuse the
-	// stream, and then needs a visit.
+	// The next search comes soon if a holder to visit is reachable or delivery is held back, and otherwise after a
+	// long delay. While the main link is in its greeting, the search stays due instead of taking the long delay,
+	// because the holder of that link may be about to refuse the stream, and then needs a visit.
 	mainGreets := p.main != nil && p.streaming() == nil
 	switch now := p.o.Now(); {
 	case len(reachable) > 0, p.holding: // a held delivery may be waiting for the finishes of an absent holder
