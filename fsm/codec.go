@@ -105,12 +105,13 @@ func check(b *fsmpb.Batch) error {
 // same verdict. A kind without a case has no such requirement.
 func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	// A kind of a later version is decoded as an unknown field. Such a field is rejected even if m also has a known
-	// kind, because the later version might apply the other kind.
+	// kind, because the later version might apply the unknown kind instead.
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		return ErrUnknownKind
 	}
 
-	// A session is identified by the batch's writer and epoch, so every mutation of a session needs a writer.
+	// A session number is relative to the batch's writer and epoch, so every mutation with a session number needs a
+	// writer. EndProducer and EndNode need none, because they find their sessions by producer or by incarnation.
 	needsWriter := false
 	switch k := m.GetKind().(type) {
 	case nil:

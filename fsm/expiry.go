@@ -97,7 +97,7 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return // the legacy expiry rule applies, which abandons no channel
 	}
 	if !slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) }) {
-		return // the command has removed no registration
+		return // the producer had not registered n, so the command has deleted nothing
 	}
 	t, known := r.topics.Get(n.topic)
 	if !known {
@@ -121,9 +121,9 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return
 	}
 
-	// The UNREGISTERs of a deleted topic's channels can precede that of the topic. The channels that this
-	// producer has just abandoned were part of this deletion, so their abandonment is undone. The two
-	// times may come from the clocks of different members, so either can be the later one.
+	// The UNREGISTERs of a deleted topic's channels can precede that of the topic. The channels that this producer has
+	// abandoned within TopicDeletionTime were part of this deletion, so their abandonment is undone. The two times may
+	// come from the clocks of different members, so either can be the later one.
 	for _, c := range t.abandonedChannels() {
 		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(TopicDeletionTime) {
 			r.cancelExpiry(queue{n.topic, c.name})

@@ -142,15 +142,17 @@ func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
 	//   - Each nsqd has answered, or has finished sending its registrations. Any other nsqd may have the channels.
 	answersValid := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
 	for _, e := range m.GetExpiries() {
-		// An expiry names its channel by the position in c.Channels. Decode could not validate that position.
-		inCheck := int64(e.GetChannel()) < int64(len(c.Channels)) // Decode cannot know the check's length
+		// An expiry names its channel by the position in c.Channels. Decode cannot validate that position, because it
+		// does not have the check.
+		inCheck := int64(e.GetChannel()) < int64(len(c.Channels))
 		if !answersValid || !inCheck {
 			continue
 		}
 
-		// Every nsqd with the topic must have answered, and none may have asked for more time in ch.Wait. Even an idle
-		// channel is kept while it or its topic is paused, or while no nsqd has the topic. Under the legacy expiry
-		// rule, an absent holder replaces the last condition.
+		// Every nsqd with the topic must have answered, and none may have asked for more time in ch.Wait. keepsIdle
+		// spares even an idle channel if the channel or its topic is paused. Under the current expiry rule, it also
+		// spares the channels of a topic that no nsqd has registered. Under the legacy rule, it spares a channel that
+		// has an absent holder.
 		ch := c.Channels[e.GetChannel()]
 		idleEverywhere := ch.Wait == 0 && r.holdersAnswered(ch.Topic)
 		if !idleEverywhere || r.keepsIdle(ch.Topic, ch.Channel) {

@@ -77,9 +77,10 @@ func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 	}
 
 	for _, next := range m.GetSet() {
-		// Every member that was connected to an nsqd process reports its absence, and only the first report counts.
-		// Instance identifies the process, so a repetition cannot be recognized without it. A report with a message
-		// count is not treated as a repetition, because the earlier report may lack that count.
+		// Only the first report of each kind about an nsqd process counts. For example, every member that was connected
+		// to the process reports its absence. Instance identifies the process, so a repetition cannot be recognized
+		// without it. A report with a message count is not treated as a repetition, because the earlier report may lack
+		// that count.
 		repeated := next.GetInstance() != "" && next.GetMessages() == 0 &&
 			slices.ContainsFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, next) && i.GetInstance() == next.Instance })
 		if repeated {
@@ -91,8 +92,9 @@ func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 			continue
 		}
 
-		// next replaces the nsqd's earlier incident of this kind. An earlier incident without a data ID is matched
-		// by its address, even if next has a data ID.
+		// next replaces the nsqd's earlier incident of this kind. An earlier incident without a data ID has only its
+		// address to identify the nsqd. It is therefore matched by that address even if next has a data ID, which
+		// sameKey does not do.
 		all = slices.DeleteFunc(all, func(i *fsmpb.Incident) bool {
 			matchesByAddress := i.GetDataId() == "" && i.GetAddress() == next.GetAddress()
 			return sameKey(i, next) || (i.GetKind() == next.GetKind() && matchesByAddress)

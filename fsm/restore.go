@@ -479,7 +479,8 @@ func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if hash := mix(r.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
-	// Strays are the nsqds that were removed after their sessions had been orphaned. They are not part of the hash.
+	// Strays are the nsqds that were removed after their sessions had been orphaned. They are not part of the hash,
+	// because the snapshots of older versions lack them.
 	r.strays = straysOf(rec.GetStrays())
 	return nil
 }
