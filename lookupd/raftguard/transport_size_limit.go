@@ -95,8 +95,8 @@ func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, to
 		// A failed request may have timed out because of its size, and a slow one came close to that.
 		peer.maxBytes = max(limit/2, minRequestBytes)
 	case size > limit/2 && 2*transfer < fastTransfer:
-		// A request of twice this size would be in time too. Only a request of more than half the limit counts,
-		// because a small one says little about a request at the limit.
+		// A request of twice this size would take less than fastTransfer, so the limit can double. Only a request of
+		// more than half the limit counts, because a small one says little about a request at the limit.
 		peer.maxBytes = min(2*limit, maxRequestBytes)
 	}
 	l.peers[id] = peer

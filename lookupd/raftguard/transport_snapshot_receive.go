@@ -95,8 +95,9 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 
 	// An election has happened during the transfer, so Raft would discard the snapshot. A transfer that saturates a
 	// link can cause an election at every attempt. The request is therefore changed to come from the current leader.
-	// That is safe, because a snapshot holds only committed entries, which every later leader has too. The response
-	// carries the new term, which makes the sender step down.
+	// That is safe, because a snapshot holds only committed entries, which every later leader has too. If no leader is
+	// known yet, the ID and the address are empty, which Raft stores as "no leader". The response carries the new term,
+	// so the sender learns that its own term has ended.
 	if s.req.Term < term { // term is 0 without a Raft, so r is not nil here
 		address, id := r.LeaderWithID()
 		s.req.Term = term
