@@ -149,7 +149,8 @@ func (c *Client) survey(known membership) membership {
 //
 // A report is current if it comes from a ready member with a leader. Only a current report can drop a member. That
 // report must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
-// recovery has left two working clusters, the members of both are kept.
+// recovery has left two working clusters, the members of both are kept. A member without a known cluster ID can be
+// dropped by a current report from any cluster.
 //
 // The steps below set the cluster ID of an address from increasingly reliable sources, so the last write wins: first m,
 // then the lists of members in the reports, and then the current report from that address itself.
@@ -165,7 +166,8 @@ func (m membership) updated(reports []report) membership {
 	}
 	anyCurrent := len(decided) > 0
 
-	// The nsqd stays connected to a configured address even if that is no member, so its cluster ID is always kept.
+	// The nsqd stays connected to a configured address even if that is no member, so the address always keeps an entry
+	// in Clusters. The later steps may update that entry.
 	next := newMembership(m.Given)
 	for _, addr := range m.Given {
 		next.Clusters[addr] = m.Clusters[addr]

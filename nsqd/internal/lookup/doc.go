@@ -35,6 +35,8 @@
 //   - A declared channel was created in the registry by an operator, with /channel/create.
 //   - An ordinary channel is one that upstream nsqd would have too. A copy, which the manual calls a copied
 //     channel, exists only because the registry lists it. See reconcile_copies.go.
+//   - A listing records that one nsqlookupd has listed a copy.
+//   - An adopting topic existed before the nsqd recorded deletions, and has had no current answer since.
 //   - A withheld channel is an ordinary channel that the nsqd does not register. See reconcile_withheld.go.
 //   - The hold is the time in which a topic keeps its messages from its channels, because it waits for its first
 //     answers. See subscription_topics.go.

@@ -129,9 +129,9 @@ func (f *fallback) learn(l *link) {
 		m = *c.reported
 	}
 
-	// Only a configured link records its member. If the nsqlookupd reports another cluster than before, or none, the
-	// link accepts that only once the nsqlookupd is working. Until then, the nsqlookupd may be a member of the previous
-	// cluster that has lost its data and will rejoin.
+	// Only a configured link records its member. It does so immediately if it has no cluster yet, or if the cluster is
+	// unchanged. Another cluster, or an empty m, is accepted only once the nsqlookupd is working. Until then, the
+	// nsqlookupd may be a member of the previous cluster that has lost its data and will rejoin.
 	configured := l.target == nil
 	changesCluster := c.member.cluster != "" && c.member.cluster != m.Cluster
 	if configured && (c.working || !changesCluster) {

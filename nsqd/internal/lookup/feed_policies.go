@@ -47,6 +47,7 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	previous := l.offer
+	// One consistent answer confirms the later offers of the same connection too. policyFeed.disconnected ends that.
 	l.offer = offer{policies: p, confirmed: previous.confirmed || consistent}
 	current := f.choose() // the policies that the nsqd follows from now on
 
@@ -63,14 +64,14 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	// Warn if the offer is older than the policies in use. Only a consistent answer shows that the whole registry is
 	// behind, and not just this member. An offer without a cluster ID is from an nsqlookupd that does not support
 	// policies, and needs no warning.
-	registryIsBehind := consistent && p.Cluster != "" && compareChanges(p, current) < 0
+	olderOffer := consistent && p.Cluster != "" && compareChanges(p, current) < 0
 	// If this connection has already delivered the same offer with a quorum, the warning was considered then.
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
-	if !registryIsBehind || repeated {
+	if !olderOffer || repeated {
 		return
 	}
-	// The registry is not behind if the policies in use come from the same cluster and a link has offered them. Another
-	// member has then delivered a later change while this offer was in transit.
+	// Despite the older offer, the registry is not behind if the policies in use come from the same cluster and a link
+	// has offered them. Another member has then delivered a later change while this offer was in transit.
 	overtaken := p.Cluster == current.Cluster && f.offeredByAny(current)
 	if !overtaken {
 		f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
@@ -135,12 +136,14 @@ func (f *policyFeed) choose() *wire.Policies {
 //   - After a forced recovery, two clusters have the same last change. The one with a quorum wins.
 func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 	// An nsqlookupd that has not answered may belong to the cluster of current, so it rules out a move. An offer with
-	// revision 0 still shows its cluster, so the offers without policies are removed only after this test.
+	// revision 0 still shows its cluster, so the offers without policies are removed only after this test. moved is
+	// also true if offers is empty, but then has no effect.
 	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
 	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
 
 	// Find the most recent change. If the nsqd has moved and some cluster has a quorum, the search begins with that
-	// cluster's offer instead of current. The policies of the previous cluster then cannot win.
+	// cluster's offer instead of current. The policies of the previous cluster then cannot win. In either case, an
+	// offer with a later change wins even without a quorum.
 	chosen := current
 	if i := slices.IndexFunc(offers, func(o offer) bool { return o.confirmed }); moved && i >= 0 {
 		chosen = offers[i].policies

@@ -52,7 +52,9 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 		c.trust.await(ctx)
 	}
 
-	// Rotate the list to begin at c.answered, so that a failed nsqlookupd does not delay every call.
+	// Rotate the list to begin at c.answered, so that a failed nsqlookupd does not delay every call. c.answered is the
+	// link that answered last or, after a failure, the link that follows the failed one. If it is nil or was removed,
+	// the order is unchanged.
 	links := slices.Clone(c.list())
 	if i := slices.Index(links, c.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
@@ -84,8 +86,9 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 			return err
 		}
 
-		// Make the next call begin at the link after the failed one. That is needed if it would otherwise begin at the
-		// failed link, or at a link that is not usable. Any other value may come from a concurrent call, and stays.
+		// Make the next call begin at the link after the failed one. That is needed if c.answered is the failed link,
+		// is nil, or is a link that this call has omitted. Any other link may have been stored by a concurrent call,
+		// and stays.
 		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) {
 			c.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
 		}

@@ -188,7 +188,8 @@ func (l *link) run() {
 	for {
 		begun := time.Now()
 		level := hclog.Debug
-		if backoff == minBackoff { // only the first attempt of an outage is logged at info level
+		// Each wait below doubles the backoff, so only the attempts before the link's first wait are logged at info level.
+		if backoff == minBackoff {
 			level = hclog.Info
 		}
 		l.log.Log(level, "LOOKUP connecting to "+l.addr)

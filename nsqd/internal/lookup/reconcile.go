@@ -398,7 +398,7 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 		// declaration after that index shows that an operator wants the channel back.
 		declaredAgain := known.Fence != 0 && c.Declared > known.Fence
 		// The first three cases are independent reasons not to create the channel. The adopting case precedes the
-		// abandoned one, so that it records every channel that the topic lacks.
+		// abandoned one, so that an adopting topic records an abandoned channel as deleted too.
 		switch {
 		case deleted && !declaredAgain:
 			// The registry keeps a name after its deletion on this nsqd, so being listed does not restore it.

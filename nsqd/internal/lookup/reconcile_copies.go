@@ -83,7 +83,7 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 
 		delete(r.doubted, a.address) // doubt and noteOmitted add the address again if necessary
 		for name := range r.copies {
-			c, listed := channels[name]
+			c, listed := channels[name] // c is zero if the channel is not listed
 			// A lagging member's committed channels may have been deleted since. Its pending ones are its own
 			// registrations, which the other members may not know.
 			currentlyListed := listed && (c.Pending || !lagging)
@@ -94,7 +94,9 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 				// and only an answer with a higher index than the listing's proves a deletion.
 			case currentlyListed:
 				r.noteListed(name, a, c.Pending)
-			case lagging: // the member may not know the channel yet
+			case lagging:
+				// The answer decides nothing. An omitted channel may be too new for this member, and a committed
+				// channel that it lists may have been deleted.
 				r.doubt(a.address)
 			case r.noteOmitted(name, a, addresses): // true if the answer is final
 				omitted[name] = true

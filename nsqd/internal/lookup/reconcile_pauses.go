@@ -134,10 +134,13 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 // result is the sorted names that count as paused, with which the next answer is compared. The name "" is the topic.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
 	for name, paused := range pausesOf(a.Topic) {
-		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request and must
-		// not undo it. The previous value then replaces the answer's, so that a later answer still reveals a real
-		// change. Without last, there is no previous value. Polled answers, which have no cluster ID, need no
-		// replacement, because they are never compared with last.
+		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request. The
+		// value in last then replaces the answer's, so that this answer changes nothing and a later one still reveals a
+		// real change.
+		//
+		// Two kinds of answers are not overridden. A cluster's first answer has no last. It can pause a name despite
+		// the local request, but if that pause is outdated, a later answer undoes it as a change. A polled answer,
+		// which has no cluster ID, is never compared with the pauses in last.
 		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
 		if overridden {
 			paused = last.hasPause(name)

@@ -354,7 +354,8 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 
 	delete(s.stored, src)
 	s.heard[src] = true
-	// q.mark identifies the local deletions and pauses that preceded the question.
+	// q.mark identifies the local deletions and pauses that preceded the question. It is zero for a pushed change,
+	// which the nsqlookupd never marks as consistent.
 	if answersQuestion {
 		// The answer is newer than those local pauses, so they no longer override the registry's.
 		s.reconciler.answered(q.mark)
@@ -463,8 +464,8 @@ func (t *topics) useStored(s *Subscription) {
 // waitLimit returns how long s may wait for its first answers, counted from s.since. Each source justifies a wait
 // according to the chance that its answer adds a channel, and the longest wait applies. mu is held.
 //
-// querying reports that the topic's first query to some source is still in progress. The request that created the topic
-// then keeps waiting too. It does not wait for the retries of a query that has failed.
+// querying reports that the topic waits for the first attempt of some source since the topic's creation. The client
+// request that created the topic then keeps waiting too. querying is false if the topic waits only for retries.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
 	// A new topic without any answer also waits up to minHold for the retries of failed queries. That needs an
 	// nsqlookupd to be configured. It is useless with CopyNone, because the channels that a retry finds would be
