@@ -127,12 +127,15 @@ func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	r.deleted.evicted = rec.Evicted
 	r.facts += r.lifeCycleFact()
 
-	// Abandonment selects the current expiry rule. That rule requires snapshot version 10, and has no absent holders.
-	// The legacy rule has no abandoned channels.
+	// Abandonment selects the current expiry rule instead of the legacy one.
 	r.abandonment = rec.Abandonment
-	fitsCurrentRule := r.version >= 10 && r.absent.Len() == 0
-	fitsLegacyRule := !r.needsAbandonment
-	if (r.abandonment && !fitsCurrentRule) || (!r.abandonment && !fitsLegacyRule) {
+	var fitsRule bool
+	if r.abandonment {
+		fitsRule = r.version >= 10 && r.absent.Len() == 0 // the current rule came with version 10, and has no absent holders
+	} else {
+		fitsRule = !r.needsAbandonment // the legacy rule has no abandoned channels
+	}
+	if !fitsRule {
 		return errors.New("the expiry rule does not match the channels or the snapshot's version")
 	}
 	if r.abandonment {
