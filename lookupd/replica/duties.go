@@ -23,7 +23,8 @@ const (
 	endChunk = 256
 	// dutyTimeout limits the time to commit one decision.
 	dutyTimeout = 2 * time.Second
-	// maxClears limits the tombstones removed in one tick.
+	// maxClears limits the tombstones that one call of dueDecisions clears. The decisions about sessions count towards
+	// the limit, but are never omitted because of it.
 	maxClears = 1024
 )
 
@@ -65,11 +66,12 @@ type term struct {
 // A member's silence counts against its lease and grace period only while this leader could have heard that
 // member. The leader would otherwise remove running nsqds because of a fault of its own.
 func (d *duties) lead(ctx context.Context, number uint64) {
-	// An election that no leadership transfer has caused is recorded as unplanned, for the cluster's status.
+	// Every election that no leadership transfer has caused, including the cluster's first, is recorded as unplanned.
+	// The cluster's status reports these elections.
 	if !d.transferred(number) {
 		d.elections.merge(map[uint64]uint32{number: 0}) // the value is the election's age in seconds
 	}
-	// begin commits and applies an empty entry. Until then, the local registry may lack acknowledged writes, and must
+	// d.begin commits and applies an empty entry. Until then, the local registry may lack acknowledged writes, and must
 	// not be used for reads or decisions.
 	if err := d.begin(ctx, number); err != nil {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
@@ -117,9 +119,9 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 			d.graceTimers.start(now)
 			t.leases.restart(now)
 		}
-		// A late tick does no work. No lease can expire right after its restart, and the other work is left to the next
-		// tick. A leader that hears no quorum does continue, because that state can last, and clearing tombstones and
-		// promoting members do not depend on renewals.
+		// After a pause, the work waits for the next tick. That delays no lease expiry, because all leases have just
+		// restarted. A leader that hears no quorum does not skip the work, because that state can last for many ticks,
+		// and clearing tombstones and promoting members do not depend on renewals.
 		if wasPaused {
 			continue
 		}
@@ -229,13 +231,14 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	for i, l := range lives {
 		id := incarnation{l.Node, l.Epoch}
 		known[id] = true
+		// silent is the time since the last renewal or restart of the lease. renewedSinceOrphaned implies l.Orphaned.
 		silent, renewedSinceOrphaned := t.leases.status(id, l.Orphaned, now)
 		leaseExpired := silent > leaseTTL
 		mayBeRunning := isNewestIncarnation(lives, i) // only a member's newest process can still be running
 		var waited time.Duration                      // the elapsed part of the grace period; 0 without orphaned sessions
 		if l.Orphaned && l.Sessions > 0 {
 			inGrace[id] = true
-			waited = d.graceTimers.elapsed(l, silent)
+			waited = d.graceTimers.elapsed(l, silent) // at least silent: the grace period counts from the last renewal
 		}
 		graceExpired := waited > d.opts.SessionGrace
 

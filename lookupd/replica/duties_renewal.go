@@ -35,8 +35,8 @@ func (d *duties) renew(ctx context.Context) {
 			return
 		}
 
-		// The leader renews its own lease in dueDecisions. A stopping member must not renew, because the leader
-		// would reclaim the sessions that Member.Leave has orphaned.
+		// A renewal needs another member as the leader. The leader renews its own lease in dueDecisions. A stopping
+		// member must not renew, because the leader would reclaim the sessions that Member.Leave has orphaned.
 		addr, leader := d.quorum.raft.LeaderWithID()
 		follows := leader != "" && leader != d.quorum.self
 		if !follows || d.quorum.stopping.Load() {
@@ -44,9 +44,10 @@ func (d *duties) renew(ctx context.Context) {
 		}
 		d.renewWith(ctx, leader, addr)
 
-		// A starting member delays its readiness until the other members have committed the registrations that they
-		// accepted without a quorum. The response to a renewal reports that, and sets settling.index. Until then, the
-		// member renews more often. A node outside Raft's configuration does not, because it cannot catch up anyway.
+		// A starting member delays its readiness until the cluster has settled, which means that the members have
+		// committed the registrations that they accepted without a quorum. renewWith sets settling.index when the
+		// leader reports a settled cluster. Until then, this member renews more often, to become ready sooner. A node
+		// outside Raft's configuration keeps the normal interval, because it cannot catch up anyway.
 		awaitsSettling := !d.reads.ready.Load() && d.reads.settling.index.Load() == nil
 		if awaitsSettling && d.quorum.isMember() {
 			soon = time.After(renewEvery / 4)

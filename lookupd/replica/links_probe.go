@@ -84,6 +84,7 @@ func (p *linkProber) run(ctx context.Context) {
 	for {
 		peers := p.quorum.linkPeers()
 		now := time.Now()
+		// quorum.links holds the results of the probes. It follows changes of the members and of the timeout.
 		p.quorum.links.track(peers, p.quorum.probeTimeout())
 
 		// Drop the members that have left or moved. A running probe owns its connection, so its target stays until
@@ -105,7 +106,8 @@ func (p *linkProber) run(ctx context.Context) {
 			}
 		}
 
-		// The probes carry the reports, which all members need soon after a change to decide about leadership.
+		// Each probe carries its sender's report of how well it is connected. The choice of the leader depends on these
+		// reports, so every tick probes for a while after a change.
 		hurry := now.Sub(changed) < hurryPeriod
 		for _, s := range peers {
 			t := targets[s]

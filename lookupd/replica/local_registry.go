@@ -66,7 +66,7 @@ var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); r
 // restore rebuilds the state that this member had applied before it stopped: it loads the newest
 // snapshot and replays the log up to the commit mark. It returns the number of replayed bytes.
 // Raft delivers the same entries again once it learns that they are committed, and the state
-// machine skips them.
+// machine skips them. path is the data directory, for error messages.
 func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
 	snapshots, err := store.Snapshots.List()
 	if err != nil {
@@ -101,7 +101,8 @@ func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 		return 0, err
 	}
 
-	// Entries after the mark may be uncommitted, so only Raft may deliver them.
+	// Entries after the mark may be uncommitted, so only Raft may deliver them. After CheckComplete, the mark can
+	// exceed last only if the snapshot covers the mark, and nothing is replayed in that case.
 	for index := r.view().Index() + 1; index <= min(mark, last); index++ {
 		bytes, err := r.replay(store, index)
 		if err != nil {

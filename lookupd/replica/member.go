@@ -128,7 +128,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		return nil, err
 	}
 	// Raft's timeouts adapt to the measured write latency. On a slow disk, the first election already needs a
-	// measurement.
+	// measurement. The log records the latency itself, so the result is not needed here.
 	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}

@@ -99,8 +99,8 @@ func hasPlaceholder(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && isVacated(o) })
 }
 
-// acceptJoin adds a node as a non-voter; promote makes it a voter once it has caught up. acceptJoin must run on the
-// leader.
+// acceptJoin adds a node as a non-voter. membership.promote makes it a voter once it has caught up. acceptJoin must run
+// on the leader.
 //
 // A node with a known member ID and an empty data directory is a new instance. The old instance has lost its terms and
 // votes, and must never vote again. If the old instance was a voter, it stays as a placeholder until the new instance
@@ -139,8 +139,9 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 				return err
 			}
 		case sameMember && !isVacated(s):
-			// s is the member's old instance, which may be replaced only if it no longer runs. vacate frees its
-			// address, because the new instance usually has the same address, and Raft rejects duplicates.
+			// s is the member's old instance, which may be replaced only if it no longer runs. m.vacate turns a voter
+			// into a placeholder, and removes a non-voter. Both free the address, which is necessary because the new
+			// instance usually has the same address, and Raft rejects duplicates.
 			if err := m.checkReplaceable(ctx, s, req.Address); err != nil {
 				return err
 			}
@@ -218,10 +219,12 @@ func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// promote records new addresses and promotes the non-voters that have caught up. It removes the
-// placeholder of a replaced instance first, because with both as voters the quorum would
-// immediately depend on the new one. If the leader fails between the two steps, the next leader
-// completes them. The leader calls promote at every tick, so a failed step is only logged.
+// promote records new addresses and promotes the non-voters that have caught up. The leader calls it at every tick, so
+// a failed step is only logged.
+//
+// The placeholder of a replaced instance is removed before the new instance is promoted. In the other order, a cluster
+// of three would have four voters, one of them the placeholder, and its quorum of three would immediately depend on the
+// new instance. If the leader fails between the two steps, the next leader completes them.
 func (m *membership) promote(ctx context.Context) {
 	if err := m.recordAddresses(ctx); err != nil {
 		m.log.Warn("cannot record the new address of a member", "err", err)
@@ -236,7 +239,9 @@ func (m *membership) promote(ctx context.Context) {
 		}
 		isNonvoter := s.Suffrage == raft.Nonvoter
 		if isNonvoter && !(m.caughtUp(s) && m.canApply(s)) {
-			continue // as a voter, it would count towards the quorum size without being able to help
+			// s lags, does not respond, or is not known to support the voters' command set. As a voter, it would
+			// count towards the quorum size without being able to help.
+			continue
 		}
 		// A voter can have a placeholder too, because leaders of older versions promote without removing it.
 		if err := m.removePlaceholders(ctx, s, servers); err != nil {
@@ -312,15 +317,15 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		instances, voters, live = m.planRemoval(id)
 	}
 
-	// Only a leader knows which voters are live, and only a leader can transfer leadership. A member that has lost
-	// its leadership therefore skips those two cases, and gets ErrNotLeader below. The quorum is checked before the
-	// transfer, so that a refused removal does not change the leader.
+	// The second and third cases require leadership, because only a leader knows which voters are live and can transfer
+	// leadership. A member that has lost its leadership gets ErrNotLeader from RemoveServer below. The quorum is
+	// checked before the transfer, so that a refused removal does not change the leader.
 	switch {
 	case len(instances) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
 	case m.quorum.leads() && live < voters/2+1:
 		// A quorum of the remaining voters must commit the removal. Without one, the cluster would have no leader
-		// until enough of them return.
+		// until enough of them return. This case also refuses to remove the only voter, for which both counts are 0.
 		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable",
 			id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():

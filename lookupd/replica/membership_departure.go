@@ -47,11 +47,12 @@ func (m *membership) depart(why string) {
 }
 
 // watchRemoval watches for the removal of this instance, and returns after it or when ctx is done.
-// The cluster sends no notification, because the member may be down or partitioned at the time. So
-// it polls the other members while the latest configuration omits this instance or no leader is
-// known. It stores the result on disk.
+// The cluster sends no notification, because the member may be down or partitioned at the time. watchRemoval therefore
+// polls the other members while the latest configuration omits this instance or no leader is known. It stores a removal
+// on disk.
 func (m *membership) watchRemoval(ctx context.Context) {
-	// A removal is permanent, so a restarted member needs no leader to confirm it again.
+	// A removal is permanent, so a restarted member needs no leader to confirm it again. If no reason is stored or the
+	// read fails, the loop below can still learn of a removal from the other members.
 	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
 		return
@@ -67,8 +68,8 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			recoveryChecked = time.Now()
 		}
 
-		// There is no reason to ask while this member has a leader, because a leader stops contacting a removed member.
-		// A node that has not joined yet cannot have been removed either.
+		// There is no reason to ask while this instance is in its own configuration and knows a leader, because a
+		// leader stops contacting a removed member. A node that has not joined yet cannot have been removed either.
 		known, _ := m.quorum.knownLeader()
 		followsAsMember := known && m.quorum.isMember()
 		if followsAsMember || !m.joined() {

@@ -83,15 +83,15 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		return m.joinVia(ctx, m.opts.joinAddresses()...)
 	}
 	if len(m.initial) == 0 {
-		// Without either flag, an empty node forms its own cluster at startup, and does not get here. This node
-		// is therefore not empty: a cluster added it, but it stopped before it stored the cluster ID.
+		// Without --join and --initial-cluster, an empty node forms its own cluster at startup, and does not get here.
+		// This node is therefore not empty: a cluster added it, but it stopped before it stored the cluster ID.
 		return errors.New("this nsqlookupd was stopped while joining a cluster; restart it with --join")
 	}
 
 	// others has the statuses of the members that have responded, and silent has the errors of the rest.
 	others, silent := m.askInitialMembers(ctx)
-	joined := ""     // the ID of a member that was started without --initial-cluster, or ""
-	leaderless := "" // the ID of a member with the same --initial-cluster that knows no leader, or ""
+	unconfirmed := "" // the ID of a member that was started without --initial-cluster, or ""
+	leaderless := ""  // the ID of a member with the same --initial-cluster that knows no leader, or ""
 	for _, id := range sortedIDs(m.initial) {
 		st := others[id]
 		if st == nil || st.Empty {
@@ -101,7 +101,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		// --initial-cluster has the same member IDs. The addresses are not compared, because they may have changed.
 		switch idsOf(st.Initial) {
 		case "":
-			joined = id
+			unconfirmed = id // it has no list to compare, but another member may have one
 		case idsOf(m.initialKey()):
 			if st.LeaderAddress != "" {
 				return m.joinVia(ctx, m.initial[id])
@@ -114,14 +114,15 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	}
 
 	// No member with the same --initial-cluster has named a leader. joinVia asks one of them again, and otherwise
-	// reports the missing leader. This precedes the next error, because that member has confirmed the flag.
+	// reports the missing leader. This check precedes that of unconfirmed, because one member with the same
+	// --initial-cluster is enough to show that the cluster is the intended one.
 	if leaderless != "" {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
-	if joined != "" {
+	if unconfirmed != "" {
 		return fmt.Errorf("%s already belongs to a cluster, "+
 			"and no reachable member can confirm that it was formed with this --initial-cluster; "+
-			"to join that cluster, use --join instead", joined)
+			"to join that cluster, use --join instead", unconfirmed)
 	}
 
 	// A member that does not respond may already belong to a cluster, and a bootstrap would then form a second
@@ -144,9 +145,12 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 // checkCluster stops a member whose data belongs to one cluster while its flags point to another. The member would
 // otherwise stay in its old cluster, while the operator expects it in the other one.
 //
-// It polls the members in --join or --initial-cluster until each has responded once, or a majority has proved to be
-// foreign. A foreign member is one that belongs to an unrelated cluster. A foreign minority is probably misconfigured
-// itself, and is only logged. A foreign majority is fatal, with the two exceptions at the end.
+// It polls the other members in --join or --initial-cluster until each has responded once, or a majority has proved to
+// be foreign. A foreign member is one that belongs to an unrelated cluster. The majority is that of all entries of
+// --initial-cluster, including this member's, or that of the other addresses in --join.
+//
+// A foreign minority is probably misconfigured itself, and is only logged. A foreign majority is fatal, unless this
+// member has performed a forced recovery, is shutting down, or belongs to a working cluster with other members.
 //
 // movedFrom is this member's previous address, or "". It is used only in the error message.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
@@ -192,7 +196,8 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 		return
 	}
 	// A member that is shutting down needs no error. If a leader appears within --serve-stale-after, this member's own
-	// cluster works, and the member keeps serving that cluster despite its flags.
+	// cluster works, and the member keeps serving that cluster despite its flags. awaitLeader is always false for a
+	// single-member cluster, in which a leader proves nothing.
 	if ctx.Err() != nil || m.awaitLeader(ctx) {
 		return
 	}

@@ -98,7 +98,8 @@ func recoveredFrom(st *peerpb.StatusResponse, cluster string) bool {
 func (m *membership) spreadLineage(ctx context.Context) {
 	lineage := m.lineage.current.Load()
 	own := m.store.ClusterID()
-	// The lineage can contain this cluster's own ID, so its length does not show whether a cluster was replaced.
+	// A recovery adds this cluster's own ID to the lineage before it takes effect. A non-empty lineage therefore does
+	// not show that a cluster was replaced.
 	if own == "" || !slices.ContainsFunc(lineage.Clusters, m.lineage.replaced) {
 		return // this member has no cluster, or one that no recovery has created
 	}
@@ -113,7 +114,8 @@ func (m *membership) spreadLineage(ctx context.Context) {
 		if m.leftBehind(st) {
 			continue // a later recovery has replaced this cluster with that of st, so this member is the outdated one
 		}
-		// The old address may now belong to an unrelated cluster, which is no split.
+		// The member of st is related if it runs in a cluster of the lineage, or in a cluster that was recovered from
+		// one of those. Otherwise, an unrelated cluster now uses the address, which is no split.
 		related := slices.ContainsFunc(lineage.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) })
 		if related {
 			m.splitMembers.record(st.Node)

@@ -35,9 +35,9 @@ var ErrRestart = errors.New("restarting to force a new single-member cluster")
 // survivor has a newer log, another recovery has started, or disk space is insufficient.
 func (m *Member) Recover(ctx context.Context) error { return m.membership.recover(ctx) }
 
-// recover implements Member.Recover. A recovery can lose acknowledged writes and split the cluster, so recover
-// first excludes every alternative that this member can see. All checks precede the claim, so that a refused
-// request does not keep another survivor from recovering.
+// recover implements Member.Recover. A recovery can lose acknowledged writes and split the cluster, so every
+// alternative that this member can see is excluded first. Those checks precede m.claim.acquire, so that a request that
+// they refuse does not keep another survivor from recovering.
 func (m *membership) recover(ctx context.Context) error {
 	switch {
 	case m.departed() != "":
@@ -46,13 +46,15 @@ func (m *membership) recover(ctx context.Context) error {
 		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
 
-	// A second recovery would create a second new cluster.
+	// A second recovery would create a second new cluster. askVoters returns the statuses of the other voters that
+	// respond, and the address of a voter that has already forced a new cluster.
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
 		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; " +
 			"restart this member with an empty --data-path and --join=" + successor + ", without --initial-cluster")
 	}
-	// A reachable quorum elects a leader by itself, and loses nothing.
+	// No recovery is needed if a leader is known, or if a reachable quorum can elect one, which loses nothing.
+	// m.electorate counts the voters that can take part in one election.
 	voters := len(m.quorum.voterIDs())
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
 		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed",
@@ -78,7 +80,8 @@ func (m *membership) recover(ctx context.Context) error {
 	}
 
 	// The claim is the exclusive right to recover. It is taken before it is announced in GoesAlone. Of two connected
-	// members that recover at once, at least one therefore sees the claim of the other.
+	// members that recover at once, at least one therefore sees the claim of the other. A voter reports its own claim
+	// only in response to such an announcement, and askVoters then returns its address.
 	if by := m.claim.acquire(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; " +
 			"if it has not done so in a minute, retry on this member")

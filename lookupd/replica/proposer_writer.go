@@ -167,7 +167,7 @@ func (w *writer) run(ctx context.Context) {
 	defer close(w.settled)
 	defer w.drain() // fails the remaining proposals through w.settled, so it must run before the close
 
-	// begin commits an empty first batch, which announces this incarnation to the registry.
+	// w.begin commits an empty first batch, which announces this incarnation to the registry.
 	if w.begin(ctx) != nil {
 		return
 	}
@@ -197,8 +197,9 @@ func (w *writer) run(ctx context.Context) {
 		switch {
 		case err == nil:
 			// A follower can learn the outcome before its own registry has applied the batch. w.unapplied keeps the
-			// batch for readers until then, and must have it before settle reports the results to the callers. With
-			// any other status, the registry has refused the epoch or sequence number, and settle starts a new epoch.
+			// batch for readers until then, and must have it before w.settle reports the results to the callers. With a
+			// status other than StatusApplied, the epoch or sequence number is unusable, and w.settle starts a new
+			// epoch.
 			if outcome.Status == fsm.StatusApplied {
 				w.unapplied.add(outcome.Index, withoutRejected(batch, outcome.Results))
 			}
@@ -350,7 +351,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			return fsm.Outcome{}, err
 		case errors.Is(err, ErrNotLeader):
 			// An earlier attempt may be in a log, and only a leader can report its outcome. The batch is sent again.
-		default:
+		default: // any other error leaves the outcome unknown
 			mayBeInLog = true
 			if took >= w.attemptLimit { // the attempt timed out, perhaps because the disks are slow
 				w.attemptLimit = min(2*w.attemptLimit, maxAttempt)

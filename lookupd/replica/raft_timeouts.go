@@ -49,7 +49,8 @@ func (t *tuner) run(ctx context.Context) {
 		leaderChanges = t.quorum.leaderChanges.Load()
 		stable := known && leaderChanges == previous
 
-		// backOff stores the current backoff in t.floor. It comes first, because tune applies that floor.
+		// t.backoff.update computes the minimum for all timeouts, and t.backOff stores it in t.floor. That comes first,
+		// because t.tune applies the floor.
 		if err := t.backOff(t.backoff.update(stable)); err != nil {
 			t.log.Error("cannot extend the Raft timeouts", "err", err)
 		}
@@ -71,7 +72,8 @@ func (t *tuner) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		t.backoff.recordWait(due) // a late wake-up reveals a pause of this process
+		// A wake-up long after due reveals a pause of this process. recordWait ignores a punctual or early one.
+		t.backoff.recordWait(due)
 	}
 }
 

@@ -80,9 +80,10 @@ type Stats struct {
 	DataBytes, DiskFreeBytes int64                       // of the data path; 0: not known
 }
 
-// stats returns the Raft statistics for one metrics scrape. It queries no other member. HasLeader is true only for a
-// leader that is usable: one that commits and is connected to a quorum, or, as seen from a follower, one to which the
-// follower is connected.
+// stats returns the Raft statistics for one metrics scrape. It queries no other member.
+//
+// HasLeader is true only if the leader is usable. On the leader, that requires that it commits and is connected to a
+// quorum. On a follower, it requires that no link between the follower and the leader is broken.
 func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{

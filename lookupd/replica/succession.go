@@ -91,13 +91,14 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 				// A retry cannot help: the target is no voter (ErrRejected), or was unreachable from the start.
 				return next, err
 			case noSuccessor:
-				// A target responded for the earlier attempt, and is probably still busy with that election.
+				// A target responded for an earlier attempt, and is probably still busy with that election.
+				// attemptedTerm stays unchanged, so the next iteration tries again in this term.
 				sleep(ctx, retryPause)
 			default:
 				attemptedTerm = term // also after an error, because the target may still win
 			}
 			if ctx.Err() == nil {
-				continue
+				continue // the leader and the term were read before the attempt, and may be outdated
 			}
 		case attemptedTerm == 0:
 			// This member lost its leadership before the first attempt. This case precedes the next, so that a leader

@@ -160,8 +160,8 @@ func (s *succession) awaitTurn(ctx context.Context, gone raft.ServerID) bool {
 	return !contested
 }
 
-// rank returns the number of voters that should start an election before this member. gone is the dead leader, which
-// does not count. contested reports that one of the counted voters is already a candidate.
+// rank returns the number of voters that should start an election before this member. contested reports that one of
+// those voters is already a candidate. gone is the dead leader, which is left out.
 //
 // A voter with a longer log ranks first, because Raft grants no vote to a candidate with a shorter log. Among equal
 // logs, the lower ID ranks first, so that all followers compute the same order. A voter that does not respond is

@@ -111,9 +111,9 @@ func (p *movePacer) withdraw() { p.wanted = time.Time{} }
 // because those never start on a leader that cannot commit.
 //
 // Raft itself ignores connectivity, so a member that is not connected to a quorum can win an election and stay the
-// leader. watchLinks therefore does two things at each tick. It makes such a member abstain, which means that the
-// member starts no election. On the leader, it moves leadership to a better-connected voter, if there is one. See
-// "Broken links" in ../DESIGN.md.
+// leader. watchLinks therefore does two things at each tick. If this member is not connected to a quorum but another
+// voter is, this member abstains, which means that it starts no election. If this member is the leader, it moves
+// leadership to a better-connected voter, if there is one. See "Broken links" in ../DESIGN.md.
 func (s *succession) watchLinks(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()

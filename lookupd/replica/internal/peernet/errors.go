@@ -34,8 +34,8 @@ func Explain(err error) string {
 	var untrusted *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError
 	var network *net.OpError
-	// The specific causes come first, because the general ones wrap them: a failed dial wraps a DNS error or a
-	// refusal, a failed verification wraps an expiry, and a handshakeError wraps every TLS error.
+	// The specific causes come first, because the general ones wrap them: a failed dial wraps a DNS error or
+	// ECONNREFUSED, a failed verification wraps an expiry, and a handshakeError wraps every TLS error.
 	switch {
 	case errors.As(err, &dns) && (dns.IsTimeout || dns.IsTemporary):
 		return "the DNS server did not answer the query for " + dns.Name
@@ -48,12 +48,14 @@ func Explain(err error) string {
 	case errors.As(err, &untrusted):
 		return "its certificate is not trusted: " + untrusted.Err.Error()
 	case isAlert(err):
+		// The peer has sent a TLS alert. The text assumes the usual cause, and ends with the actual alert.
 		errors.As(err, &network) // succeeds, because isAlert has found that type
 		return "it rejected this member's certificate (see its log for the reason): " + network.Err.Error()
 	case errors.As(err, &network) && network.Op == "dial":
 		return "cannot connect: " + network.Err.Error()
 	case errors.As(err, new(*handshakeError)):
-		// A process accepted the connection, but it speaks another protocol, or only one side uses TLS.
+		// The connection was accepted, but the handshake failed in any other way, including a timeout. The text names
+		// the usual causes: the process speaks another protocol, or only one side uses TLS.
 		return "the Raft handshake failed: check that the address has the member's --raft-address port, " +
 			"and that --raft-tls-cert is set on all members or on none"
 	}

@@ -269,8 +269,9 @@ func (p *Port) connectOnce(
 }
 
 // clientHandshake performs the dialler's side of the handshake: it sends the kind of connection and a Hello, and
-// returns the reply. to is the server ID that is expected at addr. It uses TLS if secure is set. The error wraps
-// ErrRefused if the peer rejects the connection. After any error, the caller must close conn.
+// returns the reply. The parameter to is the server ID that is expected at addr; the peer ignores it for
+// kindIntroduction. If secure is set, the TLS handshake comes first. The error wraps ErrRefused if the peer rejects the
+// connection. After any error, the caller must close conn.
 func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
 	// A deadline in the past interrupts the handshake when ctx ends. The deadline is set on conn.raw, because
 	// dialTLS may be replacing conn.Conn at that moment.
@@ -290,8 +291,9 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 		writeErr = writeMessage(conn, hello)
 	}
 
-	// Read even if the write failed: a peer that rejects this member's certificate sends a TLS
-	// alert before it closes, and that alert explains the failure better.
+	// Read even if the write failed: a peer that rejects this member's certificate sends a TLS alert before it closes,
+	// and that alert explains the failure better. writeErr is returned only if the read yields neither an alert nor a
+	// reply.
 	reply := &peerpb.HelloReply{}
 	if err := readMessage(conn, reply); err != nil {
 		if writeErr != nil && !isAlert(err) {

@@ -203,7 +203,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err
 			return fmt.Errorf("invalid log key %x", key)
 		}
 		index := binary.BigEndian.Uint64(key)
-		if index <= last {
+		if index <= last { // also true for the index 0, which Raft never uses
 			return fmt.Errorf("log entry %d is out of order: it follows entry %d", index, last)
 		}
 		// The part without gaps begins at the first entry, for which contiguousFrom is still 0, and again after
@@ -232,8 +232,9 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err
 		_, err := verifyChecksum(key, sealed)
 		return err
 	})
-	// A member that has lost its term could vote twice in one term, so a missing term is damage. A log with at most
-	// entry 1 is exempt. That entry is the initial configuration, which precedes the first election.
+	// A member that has lost its term could vote twice in one term, so a missing term is damage. A log that is empty or
+	// has only entry 1 is exempt. Entry 1 is the initial configuration, which precedes the first election, so such a
+	// log is no evidence of a vote.
 	if err == nil && last > 1 && !found[string(currentTermKey)] {
 		err = errNoTerm
 	}

@@ -50,9 +50,10 @@ var instanceKey = []byte("NsqraftInstance")
 
 var currentTermKey = []byte("CurrentTerm") // Raft's
 
-// Open opens or creates the data directory dir of the member with the ID node, and migrates its log to store. Without
-// enough disk space for the migration, it logs a warning and keeps the current store. fail is called once, when the log
-// can no longer be written. took observes the duration of each append in seconds.
+// Open opens or creates the data directory dir of the member with the ID node. The parameter store selects the log
+// store (BoltDB or WAL), and Open migrates an existing log to it. Without enough disk space for the migration, Open
+// logs a warning and keeps the current log store. The callback fail is called once, when the log can no longer be
+// written. The observer took receives the duration of each append in seconds.
 //
 // Open verifies each file before anything relies on it. It checks the identity first, then raft.db with any log entries
 // in it, then that these two belong together, and then the WAL. It repairs the effects of an interrupted write, such as
@@ -72,7 +73,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		return nil, err
 	}
 
-	// bbolt trusts the content of its file, so the check must precede OpenBolt.
+	// bbolt trusts the content of its file, so the check must precede OpenBolt. boltFrom is the index from which the
+	// entries in raft.db have no gaps, or 0 if there are none.
 	boltFrom, err := checkLog(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, err
@@ -82,7 +84,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		return nil, fmt.Errorf("open %s: %w", filepath.Join(dir, logFile), err)
 	}
 
-	// The files are closed in reverse order, by Store.Close or after an error below.
+	// The files are closed in reverse order, by Store.Close or after an error below. closeAll also closes those that
+	// are added to closers later.
 	closers := []func() error{bolt.Close}
 	closeAll := func() error {
 		var errs []error
@@ -155,8 +158,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
 		return nil, err
 	}
-	// If node differs from the stored member ID, rename replaces that ID. It comes last, because it must read the log
-	// and the snapshots: only a member without any Raft state may change its ID.
+	// If node differs from the stored member ID, s.rename replaces that ID, or fails if the member has any Raft state.
+	// It comes last, because it looks for that state in the log and the snapshots.
 	if err := s.rename(dir, node); err != nil {
 		return nil, err
 	}
