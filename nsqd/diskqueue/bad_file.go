@@ -15,8 +15,8 @@ import (
 func (q *Queue) badFile(number int64) string { return q.file(number) + ".bad" }
 
 // preserve links the file of s to its .bad name, so that the corrupt data outlives the segment. If the link fails,
-// preserve sets s.keep, and the file is later renamed instead of being removed. first is true if s.gaps had no
-// corrupt part before the one that the caller has just found.
+// preserve sets s.keep, and the file is later renamed instead of being removed. The caller has just added a
+// corrupt part to s.gaps, and first is true if s.gaps had no other one.
 func (q *Queue) preserve(s *segment, first bool) {
 	name, bad := q.file(s.number), q.badFile(s.number)
 	err := q.dir.Link(name, bad)
@@ -38,8 +38,8 @@ func (q *Queue) preserve(s *segment, first bool) {
 
 	// If the link exists but no corruption was recorded, an earlier process has skipped an unknown part of s. The
 	// .bad file is later reduced to the recorded parts, and must not lose the unknown one. Readers find that part
-	// again only if it follows the released position. All bytes of s before that position are therefore recorded as
-	// corrupt.
+	// again only if it follows the released position. If that position is inside s, all bytes before it are therefore
+	// recorded as corrupt. If it is at or before the start of s, readers pass all of s, and nothing needs recording.
 	hasUnrecordedGap := alreadyLinked && first
 	released := q.releasedLocked()
 	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {

@@ -114,10 +114,11 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 		}
 		// Equal content does not prove that the ID is corrupt. The messages of one MPUB share their timestamp and may
 		// have equal bodies, and another program may have written them again at other offsets. The adjacent entries
-		// are then stale too, and the message counts as unverified.
+		// are then stale too. The ID is therefore corrected only if neither of them is stale.
 		if stale, err := r.staleNeighbour(end); !stale || err != nil {
 			return m, err
 		}
+		// An adjacent entry is stale, so the message counts as unverified below.
 	case sameID:
 		// The frame's length may be the corrupt part, so the entry determines where the next frame starts.
 		return &mismatch{reason: "a message does not match its checksum", next: min(offset+prefix+e.length(), end)}, nil

@@ -41,12 +41,13 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		return f, err
 	}
 
-	var keep int64 // the bytes of the checksum file that stay; none for an empty segment
+	// keep is the number of bytes of the checksum file that stay. It is 0 if that file or the segment is empty.
+	var keep int64
 	size, err := sizeOf(checksums)
 	if err == nil && size > 0 && s.size > 0 {
 		r := entryReader{q: q, file: checksums}
 		averageFrame := max(1, s.size/(size/entrySize+1)) // only a hint for the search
-		keep, err = r.search(s.size, averageFrame)        // the number of entries up to the end of s
+		keep, err = r.search(s.size, averageFrame)        // the number of entries before the offset s.size
 		keep *= entrySize
 		if r.file == nil {
 			// The entryReader has met a bad sector and treated the file as empty. Truncating to keep would drop valid
@@ -140,8 +141,9 @@ func (q *Queue) findChecksums(recorded position) error {
 		}
 
 		// The checksum file is missing. A power failure can have lost it only if the queue writes checksums and the
-		// segment was not synced. An unsynced segment is newer than the meta file. It is also the last segment, or
-		// one of at most maxRolled before the last. Any other segment counts as written without checksums.
+		// segment was not synced. An unsynced segment starts at or after the recorded tail. It is also the last
+		// segment or one of the maxRolled before it, because Put waits for a round when that many are unsynced. Any
+		// other segment counts as written without checksums.
 		isNew := !position{segment: s.number}.before(recorded)
 		mayBeUnsynced := isNew && len(q.segments)-i <= maxRolled+1
 		if !q.o.Checksums || !mayBeUnsynced {

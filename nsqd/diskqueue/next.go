@@ -75,12 +75,13 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			return nil, damage, nil
 		}
 
-		// A reader that keeps up with the writer receives the messages from memory.
+		// A reader that keeps up with the writer receives the messages from memory. They are loaded already, so
+		// admit is not asked.
 		messages = q.takeRecentLocked(maxMessages, maxBytes)
 		if messages != nil {
 			damage = q.appendMissedLocked(damage)
 			q.mu.Unlock()
-			if q.inNumber != head.segment { // q.in is an earlier segment, and would keep its disk space
+			if q.inNumber != head.segment { // q.in, if open, is an earlier segment, and would keep its disk space
 				q.closeReader()
 			}
 			return messages, damage, nil

@@ -135,8 +135,8 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
 		q.wait(batch) // the round reports the error
 	case every > 0:
-		// A background fsync starts after SyncEvery messages. It also starts when fewer, large messages have filled a
-		// large segment, so that the fsync of that segment overlaps the next writes.
+		// A background fsync starts after SyncEvery messages. With large segments, it also starts as soon as one is
+		// rolled, normally because it is full. The fsync of that segment then overlaps the next writes.
 		q.mu.Lock()
 		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
 		if unsynced >= every || filledLargeSegment {

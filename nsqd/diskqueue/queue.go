@@ -367,19 +367,21 @@ func (q *Queue) drop(deleting bool) error {
 	q.reading.Lock()
 
 	q.mu.Lock()
-	hadSegments := q.next > 0 // also true if an earlier Empty has removed them
+	hadSegments := q.next > 0 // at any time: an earlier removal may not be durable yet
 	segments, state := q.clearAndUnlock()
 	q.window = window{format: q.format}
 
-	// The positions are written first, so that a crash leaves either the whole queue or none of it. On a full disk,
-	// that write can fail. It is then repeated below, after the removal has freed space.
+	// Unless the queue is being deleted, the positions are written first, so that a crash leaves either the whole
+	// queue or none of it. On a full disk, that write can fail. It is then repeated below, after the removal has freed
+	// space.
 	var errs []error
 	written := false
 	if !deleting {
 		written = q.writeMeta(state, datadir.Now) == nil
 	}
 	if !written && len(segments) > 0 {
-		// The old positions must not outlive their segments. forgetMeta empties the meta file, which needs no space.
+		// The write has failed or the queue is being deleted, so the meta file still refers to the segments that are
+		// removed below. forgetMeta empties that file, which needs no space.
 		q.forgetMeta()
 	}
 	q.syncBeforeRemoval(segments)
@@ -524,7 +526,8 @@ func (q *Queue) advanceLocked() {
 		}
 		if s.left == unknown {
 			// Open has not counted the messages of s, and knows only the total of all such segments. A loss therefore
-			// shows only when the head has passed the last of those segments.
+			// shows only when the head has passed the last of those segments. They are adjacent, so s is the last one
+			// unless its successor is uncounted too.
 			s.left = 0
 			if isLast || q.segments[i+1].left != unknown {
 				q.settleDepthLocked(s, q.segments[i+1:])

@@ -193,8 +193,9 @@ func (q *Queue) recover() error {
 	if err != nil {
 		return err
 	}
-	// find fills in q.segments. complete means that the positions are valid, and that no segment to which they refer
-	// is missing or truncated.
+	// q.find fills in q.segments. It omits the segments before a valid released position, although their files may
+	// still exist. complete means that the positions are valid, and that no segment to which they refer is missing or
+	// truncated.
 	complete, err := q.find(meta)
 	if err != nil {
 		return err
@@ -203,8 +204,9 @@ func (q *Queue) recover() error {
 		return err
 	}
 
-	// Only valid positions can prove that data is missing. Forgotten positions prove nothing: the earlier process has
-	// emptied the meta file to remove consumed segments, and the log has returned its outdated content.
+	// Only valid positions can prove that data is missing. q.forgotten detects an exception. The earlier process may
+	// have emptied the meta file and removed consumed segments while the commits of the redo log were failing. meta
+	// then comes from the log's outdated copy of that file, and still refers to the removed segments.
 	var missing []*Damage
 	if meta.valid && !complete && !q.forgotten(meta.state) {
 		missing = q.missing(meta.state)
@@ -213,14 +215,14 @@ func (q *Queue) recover() error {
 		return q.recoverSegments(meta, complete, missing)
 	}
 
-	// The queue has no segments, so any messages that the meta file counts are lost.
+	// q.segments is empty, so the queue starts empty. If data is missing, all messages that meta counts are lost.
 	q.next = meta.firstUnused()
 	q.head = position{segment: q.next}
 	// An existing meta file must be rewritten if it is invalid or differs from the empty queue. A new queue writes no
 	// file.
 	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked())
 	q.reportMissing(missing, meta.depth)
-	if complete { // the positions are confirmed, so the segments before them are consumed
+	if complete { // the positions are confirmed, so any files that q.find has omitted are consumed
 		q.removeStale(meta.released.segment)
 	}
 	return nil
@@ -289,8 +291,9 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 	newer := unrecorded{from: meta.tail, unsynced: !q.o.Restored && !meta.corrupt}
 
 	for _, s := range q.segments {
-		// A segment that starts before scanFrom has messages that are not scanned. The meta file has only the total
-		// of such messages, so the count of that segment stays unknown.
+		// With trusted, the unread messages before scanFrom are not scanned. The meta file has only their total, so
+		// the count of a segment that starts before scanFrom stays unknown. Without trusted, scanFrom is the head, and
+		// the messages before it are consumed.
 		hasUnscanned := trusted && position{segment: s.number}.before(scanFrom)
 		if hasUnscanned {
 			s.left = unknown
@@ -373,7 +376,8 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 		return 0
 	}
-	// gone records that the segments from first to last do not exist.
+	// gone records that the segments from first to last do not exist. The Damage has a byte range only if meta
+	// requires bytes of the first one that were not consumed. Otherwise From equals To.
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from { // the bytes before the released position were consumed, and are no loss

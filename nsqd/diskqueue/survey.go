@@ -27,8 +27,9 @@ func (u unrecorded) offsetIn(s *segment) int64 {
 // survey scans s from offset on for Open, and returns the number of messages there. u describes the unrecorded part
 // of the queue, which is the data after the tail in the meta file.
 //
-// survey truncates an incomplete message at the end of s, records the causes of the gaps in the unrecorded part, and
-// syncs the file. Any other damage stays in the file. Next later skips that damage and preserves it.
+// survey truncates a partial frame or zeros at the end of s, whether a crash or corruption has left them. It also
+// records the causes of the gaps in the unrecorded part, and syncs the file. Any other damage stays in the file. Next
+// later skips that damage and preserves it.
 func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
@@ -63,8 +64,9 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 		end = validEnd
 	}
 
-	// A torn write can also leave a valid frame with a zeroed sector in its body. count does not notice such a frame,
-	// but explainGaps finds it if the segment has checksums.
+	// damaged covers only the gaps between valid frames and after them. A torn write can also leave a valid frame with
+	// a zeroed sector in its body. w.count does not notice such a frame, but explainGaps finds it if the segment has
+	// checksums.
 	mayHaveTornBodies := u.unsynced && s.checksummed.Load()
 	if damaged || mayHaveTornBodies {
 		if err := q.explainGaps(s, span{u.offsetIn(s), end}, u.unsynced); err != nil {
@@ -144,11 +146,12 @@ func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
 			s.gaps.unsynced.add(at.from, at.to)
 			s.gaps.changed = true
 		case !framed:
-			// Open's count omits these messages, so no reader would notice their loss, and they are counted here. The
-			// checksum file may have their number, and otherwise they count as one. A corrupt message with a valid
-			// frame needs no case, because Next counts it.
+			// The gap is corruption: it has no zeroed sector, or no crash can have torn it. The depth omits its
+			// messages, so no reader would notice their loss, and they are counted here. The checksum file may have
+			// their number, and otherwise they count as one. A corrupt message with a valid frame needs no case,
+			// because Next counts it.
 			q.countSkipped(max(1, entriesIn(f, at)))
-			q.unsettled = true
+			q.unsettled = true // so that the next Open does not count them again
 		}
 	}
 	return nil

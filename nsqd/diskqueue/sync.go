@@ -143,9 +143,9 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	q.mu.Unlock()
 
 	// With a log, the fsync of the last segment can wait for the log's checkpoint, by which time the segment may be
-	// removed. That is likely if the reader keeps up: it has released all messages, or more than the queue had at the
-	// previous round. A file that is closed with messages left is synced early in any case, because the log would
-	// otherwise have to read it back later.
+	// removed. That is likely if the reader keeps up: its released position is at the tail, or past the tail of the
+	// previous round. With shut, only the first of these counts. A file that is closed with messages left must be
+	// synced early, because the log would otherwise have to read it back later.
 	drained := state.released == state.tail
 	keepsUp := drained || (!shut && q.lastTail.before(state.released))
 	q.lastTail = state.tail
@@ -189,7 +189,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	earlier := q.unsafeLocked() // an earlier failed fsync, or nil once its messages are consumed
 	if errSync != nil {
 		// The failure extends to the current tail, because puts may have reached the same file during the round. The
-		// new record replaces that of an earlier failure, and so keeps its flag damaged.
+		// new record replaces that of an earlier failure, and so inherits failedSync.damaged while that failure applies.
 		q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
 	}
 	q.endLocked(b, errSync)
@@ -215,9 +215,9 @@ func (q *Queue) syncMessages(files syncSet) error {
 	logged := q.dir.journal() != nil
 	var errs []error
 	for _, f := range files.rolled {
-		errs = append(errs, q.syncSegment(f, true))
+		errs = append(errs, q.syncSegment(f, true)) // early, because f is closed below
 		if !logged {
-			q.syncChecksums(f)
+			q.syncChecksums(f) // a failure needs no sealFile, because f accepts no more messages
 		}
 		// If the file was deleted, the descriptor has the only copy of the messages. They are restored before Close.
 		q.restoreUnlinked(f)
@@ -506,7 +506,9 @@ func (q *Queue) tick() {
 	freeing := q.freeing
 	freesSpace := q.full || freeing || q.hasConsumedSegmentLocked()
 	positions := due || q.created || freesSpace
-	idle := false // nothing has changed since the positions were last written
+	// Only a round that writes the positions can find the queue idle. After any other round, the timer is rearmed for
+	// the rest of delay.
+	idle := false
 	if positions {
 		delay = q.o.SyncTimeout
 		idle = q.activity == q.seen && q.unsynced == 0 // no change since the last such round, and no message to sync
@@ -524,8 +526,9 @@ func (q *Queue) tick() {
 	err := q.observedRoundAndUnlock(positions, idle)
 
 	q.mu.Lock()
-	// After a failure, freeing stays set. That keeps the budget from requesting another round at once, so the retry
-	// waits for SyncTimeout.
+	// Only a request from before the round has been served, so the test uses the earlier copy of q.freeing. After a
+	// failure, q.freeing stays set. That keeps the budget from requesting another round at once, so the retry waits
+	// for SyncTimeout.
 	if freeing && err == nil {
 		q.freeing = false
 	}

@@ -159,6 +159,7 @@ func (l *Log) commitUnlocking(r *round) error {
 	b := l.pending
 	lastCommitted := l.committed
 	table := l.tableBytes + l.smallBytes // an upper bound of the table's size in bytes
+	// The next batch reuses the map, which this round does not need.
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
@@ -174,8 +175,8 @@ func (l *Log) commitUnlocking(r *round) error {
 	}
 
 	// A full round syncs all files, so it drops the records of the batch. It begins a generation, because recovery
-	// must not apply the earlier frames. A generation also begins when the current one would exceed Config.Size,
-	// which does not count the table.
+	// must not apply the earlier frames. A generation also begins when the current one would exceed Config.Size.
+	// The table does not count towards that limit.
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}

@@ -167,7 +167,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 		// Both log files are durable before the first commit, so one was lost. The lost file may have had the newest
 		// generation.
 		return plan{}, fmt.Errorf("%w: one of its two files is missing or empty", ErrDamaged)
-	case older.length > 0 && older.last.id != p.last.id:
+	case older.length > 0 && older.last.id != p.last.id: // a file without a readable frame has no ID
 		return plan{}, fmt.Errorf("%w: its two files belong to different logs", ErrDamaged)
 	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
 		// An intact frame that is later than p.last follows some unreadable bytes. A frame is written only after the
@@ -177,11 +177,11 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	}
 
 	// The older generation is applied only if it directly precedes the newer one and has the length that the newer
-	// one has recorded for it, p.last.previous. That length is 0 if a full round has made the older generation
-	// unnecessary.
+	// one has recorded for it, p.last.previous. Otherwise recovery does not need it, for one of two reasons:
 	//
-	// Any other mismatch means that a third generation had begun to overwrite the older file before the crash. That
-	// happens only after a checkpoint has made the older generation's writes durable in the covered files.
+	//   - p.last.previous is 0. A full round has synced all files and begun the newer generation.
+	//   - A third generation had begun to overwrite the older file before the crash. That happens only after a
+	//     checkpoint has made the older generation's writes durable in the covered files.
 	frames := newer.frames
 	isPredecessor := older.last.generation+1 == p.last.generation
 	if isPredecessor && older.length == p.last.previous {

@@ -153,7 +153,7 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	e.unwatched = false
 	e.sums.forget(e.syncedSize) // reads of synced bytes need no verification
 	if e.last > upTo {          // a change has arrived during the fsync, and may need another one
-		e.unsynced = upTo + 1
+		e.unsynced = upTo + 1 // this fsync has covered the changes up to upTo
 	}
 	l.endUnusedLocked(e) // a synced file that is not in use needs no entry
 	return nil
