@@ -22,8 +22,8 @@ type Copy struct {
 	Imported     bool   `json:"imported,omitempty"`    // the replica has moved all messages into its own queues
 	Replicated   bool   `json:"replicated,omitempty"`  // the replica has also replicated them, or runs with --copies=1
 	HandedOver   bool   `json:"handed_over,omitempty"` // the primary requested the failover, as in a scale-in
-	Stopped      bool   `json:"stopped,omitempty"`     // the primary stopped gracefully, so there is no automatic failover
-	// TakeoverAfter is the primary's failover delay in nanoseconds; 0: no automatic failover.
+	Stopped      bool   `json:"stopped,omitempty"`     // the primary stopped gracefully, so Kept.TakeoverAfterStop is the failover delay
+	// TakeoverAfter is the primary's failover delay in nanoseconds, unless Stopped is set; 0: no automatic failover.
 	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`
 }
 

@@ -69,7 +69,7 @@ func (n *tcpNetwork) watch(l *Link, conn *Conn) {
 	}
 }
 
-// writeRequests writes the link's commands to conn until the link ends or a write fails.
+// writeRequests writes the link's requests to conn until the link ends or a write fails.
 func writeRequests(l *Link, conn *Conn) error {
 	lingering := time.NewTimer(linger)
 	defer lingering.Stop()
@@ -96,7 +96,7 @@ func writeRequests(l *Link, conn *Conn) error {
 		case <-l.done:
 			return nil
 		}
-		select {
+		select { // this wait is short, so it need not watch l.done
 		case <-l.urgent:
 		case <-lingering.C:
 		}

@@ -91,9 +91,11 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 		switch {
 		case foundPreferred && preferredPending == 0: // no further answer can change the choice
 			return loads
-		case foundPreferred, found && preferredPending == 0: // an equally good candidate may have a lower load
+		case foundPreferred, found && preferredPending == 0:
+			// Either a preferred candidate is suitable and more are pending, or only other candidates remain. In
+			// both cases, a later answer can win only with a lower load, which is worth a short wait.
 			timeout = min(timeout, time.Since(began)+slack)
-		case found: // a preferred candidate may still answer, and is worth a longer wait
+		case found: // only other candidates are suitable so far, and a pending preferred one is worth a longer wait
 			timeout = min(timeout, time.Since(began)+distantSlack)
 		}
 	}

@@ -184,11 +184,11 @@ func decodeQueues(kind recordKind, b []byte) (queues []string, rest []byte, err 
 	return queues, b, nil
 }
 
-// decodeRecord decodes the bytes that follow a record's kind and length. They may come from the network, and the
-// users of a record check nothing again. The queue names are followed by these fields:
+// decodeRecord decodes the bytes that follow a record's kind and length. They may come from the network, so it
+// checks the structure on which the users of a record rely. The queue names are followed by these fields:
 //
 //	recordPut        the deferral deadline, and the frames
-//	recordRequeue    the deferral deadline, the attempts, and the message's key as one range
+//	recordRequeue    the deferral deadline, the attempts, and one range, whose first key is the message's
 //	recordQueue      one byte of flags
 //	the other kinds  ranges of keys
 func decodeRecord(kind recordKind, b []byte) (r record, err error) {
@@ -219,7 +219,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		if attempts, n := binary.Uvarint(b); n > 0 {
 			r.attempts = uint16(attempts)
 			r.keys, ok = idset.Decode(b[n:])
-			ok = ok && len(r.keys) == 1
+			ok = ok && len(r.keys) == 1 // ledger.apply reads r.keys[0]
 		}
 	case recordQueue:
 		ok = len(b) == 1

@@ -22,16 +22,18 @@ const factsFile = "state.json"
 type copyFacts struct {
 	Format int `json:"format"`
 
-	// From the last session that could write.
+	// From the last session that could write, except for Changed, which is the time of the last update of any fact.
+	// Session is a random number that is replaced whenever the copy may gain messages, also by Replica.Adopt. Epoch
+	// is that of the record as the primary knew it in its greeting.
 	KeyHash       string        `json:"key_hash,omitempty"`
 	Session       uint64        `json:"session,string"`
 	Instance      string        `json:"instance,omitempty"`
 	Address       string        `json:"address"`
 	Epoch         uint64        `json:"epoch"`
 	TakeoverAfter time.Duration `json:"takeover_after"`
-	Left          bool          `json:"left,omitempty"`        // the primary exited and will return
-	HandedOver    bool          `json:"handed_over,omitempty"` // the primary exited and will not
-	Whole         bool          `json:"whole,omitempty"`       // it did so while the copy was in sync
+	Left          bool          `json:"left,omitempty"`        // the primary has announced a graceful exit, and is expected to return
+	HandedOver    bool          `json:"handed_over,omitempty"` // the primary has requested a hand-over, and has not connected again
+	Whole         bool          `json:"whole,omitempty"`       // the copy was in sync when Left or HandedOver was set
 	Changed       time.Time     `json:"changed"`
 
 	// Also from that session, unless the primary runs version 0.5.0.
@@ -42,11 +44,11 @@ type copyFacts struct {
 
 	// From a failover. Taken is also set when an operator deletes messages from a topic's own queue.
 	Importing   bool      `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
-	Imported    bool      `json:"imported,omitempty"`    // all were moved, and the primary has not returned
+	Imported    bool      `json:"imported,omitempty"`    // all were moved, and the copy has not been opened for new messages since
 	Messages    int64     `json:"messages,omitempty"`    // how many were moved
 	Taken       bool      `json:"taken,omitempty"`       // the primary may still have messages that were removed here
 	Provisional bool      `json:"provisional,omitempty"` // the moved messages are not replicated yet
-	Moved       watermark `json:"moved,omitzero"`        // where they are in this nsqd's own stream
+	Moved       watermark `json:"moved,omitzero"`        // the position of the moved messages in this nsqd's own stream
 }
 
 // A heldCopy is the copy of one primary's messages.
@@ -60,8 +62,8 @@ type heldCopy struct {
 	size    atomic.Int64 // of the files, in bytes
 	granted atomic.Int64 // bytes that the copy may grow before the next measurement; see reserve
 
-	// importDue is when the import's next batch must have ended. It is nil unless an import is advancing,
-	// and is changed with mu held.
+	// importDue is the deadline for the import's next batch. It is set when a hand-over is accepted and before each
+	// batch, and is nil once the import has ended or is blocked. It is changed with mu held.
 	importDue atomic.Pointer[time.Time]
 
 	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
@@ -72,16 +74,16 @@ type heldCopy struct {
 	// Status requests do not need it.
 	mu           iolock.Mutex
 	facts        copyFacts
-	store        *store                  // nil until it is loaded, and after damage was found
+	store        *store                  // nil until it is loaded, after a disk error or damage, and if deleted is set
 	session      *Session                // nil if the primary is not connected
-	heard        time.Time               // the last accepted request of the primary; at first, when this value was created
-	contact      time.Time               // the last request of the primary, also a refused one
+	heard        time.Time               // the primary's last accepted request; before the first, the creation of this heldCopy
+	contact      time.Time               // the primary's last request, even a greeting refused after Session.admit; initially zero
 	began        time.Time               // when the current session began
 	completeness replicaset.Completeness // as far as this process has seen
-	deleted      bool                    // it has no files
-	dropped      bool                    // it is no longer in Replica.copies
+	deleted      bool                    // the copy has no files: they were removed, or are not created yet
+	dropped      bool                    // the copy is no longer in Replica.copies
 	diskProblem  string                  // the last error of the store; empty after a successful load
-	tight        bool                    // the copy is close to its limit
+	tight        bool                    // the copy is close to its size limit, so compaction starts earlier
 	supervision  supervision
 	importing    importState
 
@@ -309,7 +311,7 @@ func (c *heldCopy) maintain() (more bool) {
 func (c *heldCopy) syncAndReclaim() (more bool) {
 	s := c.store
 	var dead []*segment
-	err := s.check()
+	err := s.check() // finds removed or truncated files, for which an fsync would succeed
 	if err == nil {
 		dead, err = s.prepareReclaim(c.supervision.reclaimAll, c.tight)
 		c.supervision.reclaimAll = false
@@ -339,7 +341,7 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		if c.store != s {
 			return false
 		}
-		s.dropped = 0
+		s.dropped = 0 // after an error, s is discarded below
 	}
 
 	if err != nil {
@@ -347,5 +349,6 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		return false
 	}
 	c.publish()
+	// A compaction that has freed nothing, as on a full disk, is not repeated at once.
 	return len(dead) > 0 && s.compacting
 }

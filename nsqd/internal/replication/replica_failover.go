@@ -104,7 +104,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 	// After a hand-over, or if this nsqd is leaving with what may be the last copy, the import needs no permission.
-	// Here and below, explain shows an error in the status, and clears it for nil.
+	// Here and below, c.explain shows an error in the copy's status, or clears the previous error if it gets nil.
 	if c.importsWithoutRegistry(now) {
 		c.explain(c.beginImport())
 	}
@@ -119,7 +119,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A session that began during the request makes the answer obsolete.
+	// If the copy has gained messages or was deleted during the request, its session number has changed, and the
+	// answer is outdated. A read-only session keeps the number; the check of c.session below covers it.
 	if c.facts.Session != session {
 		return
 	}
@@ -129,8 +130,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 
-	// observe measures how long the record has stayed unchanged, from which the primary's lease lapses. No decision
-	// is made while a silent session exists, but the time until that session ends already counts.
+	// The primary's lease lapses when its record has stayed unchanged for long enough. c.observe measures that time
+	// even while a session exists, but no decision is made until the session has ended.
 	c.observe(status, o.Now())
 	if c.session != nil {
 		return
@@ -140,14 +141,16 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID {
 		c.supervision.recorded = true // this process may have restarted since its proposal, or missed the response
 	}
-	c.checkReboot(status) // an import leaves large queues to a rebooting primary only while that can still return
+	// An import postpones large queues while it expects the primary back from a reboot. This call ends that wait if
+	// the record shows that the primary cannot return. It does not affect the decision below.
+	c.checkReboot(status)
 
 	act, blocked := c.decide(status, o.Now())
 	if act != wait {
 		c.execute(ctx, act, status, self)
 		return
 	}
-	if c.facts.Imported { // no message is waiting for a decision
+	if c.facts.Imported { // the messages were delivered, so no decision is urgent
 		c.supervision.pollAt = o.Now().Add(idlePollInterval)
 	}
 	c.explain(blocked)
@@ -190,6 +193,7 @@ func (c *heldCopy) execute(ctx context.Context, act action, s replicaset.Status,
 		c.mu.Unlock()
 		_, err = c.r.o.Registry.Propose(ctx, proposal)
 		c.mu.Lock()
+		// A changed session number also reveals a session that has already ended again.
 		if primaryReturned := c.session != nil || c.facts.Session != session; primaryReturned {
 			return // the primary delivers its own messages, even if the registry has just accepted a failover
 		}
@@ -250,7 +254,8 @@ var (
 // message or the primary has declared it obsolete (invariant 2). mu is held.
 //
 // The first matching case applies. A copy that can be deleted needs nothing else, and an import that has begun
-// continues whatever the record says. The last group of cases can therefore rely on a record and on no import.
+// continues whatever the record says. The last group of cases can therefore assume that the record exists, and
+// that no import is running.
 func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f := &c.facts
 	self := c.r.o.ID
@@ -287,7 +292,8 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		// for so long that it is no longer expected.
 		return discard, nil
 	case f.Importing || (f.Imported && empty):
-		// An imported copy is empty unless damage has removed its finishes. It is then treated like any other.
+		// An imported copy is empty unless damage has removed its finishes. A copy with such damage has messages to
+		// deliver again, and goes on to the cases below.
 		return c.decideAfterFailover(s), nil
 
 	case noRecord && empty && !s.Running && silence > time.Minute:
@@ -299,7 +305,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		// The primary may be working in another cluster, so only an operator can tell that it is lost.
 		return wait, errNoRecord
 
-	case c.supervision.stranger == s.Instance:
+	case c.supervision.stranger == s.Instance: // a record's Instance is never empty, so an unset stranger does not match
 		// The record names a process that can never merge this copy, so only this nsqd can deliver its messages.
 		// It does so without a proposal, because a failover in the record would disturb that working process.
 		return inherit, nil
@@ -326,10 +332,11 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	// The record names the process that sent the copy. That is assumed if the copy names no process, because it was
 	// converted from format 1 or its facts were damaged.
 	sameProcess := f.Instance == s.Instance || f.Instance == ""
+	// A primary that has requested a hand-over may still be running, but no longer delivers.
 	primaryGone := c.supervision.primaryDown || f.HandedOver
-	recorded := s.Failover
+	inRecord := s.Failover
 	replicated := !f.Provisional
-	recordLags := f.Imported && (!recorded.Imported || recorded.Replicated != replicated)
+	recordLags := f.Imported && (!inRecord.Imported || inRecord.Replicated != replicated)
 	switch {
 	case s.Epoch == 0:
 		return wait // only a primary can create a record
@@ -339,7 +346,7 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 		return announce
 	case !s.Holds(self) && s.Running:
 		return report // a running primary is to merge the finishes, but visits only the holders in its record
-	case recorded.By.ID == self && recordLags: // the record describes the import of only one holder
+	case inRecord.By.ID == self && recordLags: // the record describes the import of only one holder
 		return progress
 	}
 	return wait
@@ -362,17 +369,19 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 		since = c.supervision.watch.alive
 	}
 
-	// The delay depends on the primary's last process: on its settings, and on whether it stopped gracefully. The
-	// record and the copy each describe a process. The record's is the later one, except in these two cases.
+	// The delay depends on the settings of the primary's latest process, and on whether that process stopped
+	// gracefully. The record and the copy each describe a process. The record is used, except in these two cases.
 	stopped, delay := s.Stopped, s.TakeoverAfter
 	switch f := &c.facts; {
 	case f.Instance == s.Instance: // one process, whose stop may have reached only the registry or only this nsqd
 		stopped, delay = stopped || f.Left, f.TakeoverAfter
-	case f.Epoch >= s.Epoch: // the record was restored from a backup, or has missed the primary's last start
+	case f.Epoch >= s.Epoch:
+		// The copy's process is the later one, because the start of a still later process would have raised the epoch
+		// above f.Epoch. The record has missed the start of the copy's process, or was restored from a backup.
 		stopped, delay = f.Left, f.TakeoverAfter
 	}
 	if stopped {
-		delay = c.facts.TakeoverAfterStop
+		delay = c.facts.TakeoverAfterStop // the record lacks this setting, so the copy's applies to any process
 	} else {
 		delay = c.unannouncedDelay(delay) // longer if the primary may have stopped together with the whole cluster
 	}

@@ -69,9 +69,11 @@ func (c *heldCopy) beginImport() error {
 func (c *heldCopy) importSome() (more bool, err error) {
 	// A store that is not loaded cannot be read. A session means that the primary is back, and delivers the rest.
 	if !c.facts.Importing || c.store == nil || c.session != nil {
-		// A hand-over sets the first deadline before its import begins.
-		aboutToBegin := c.facts.HandedOver && c.store != nil
-		if !aboutToBegin {
+		// Session.acceptHandOver sets the first deadline before the import begins, and that deadline must stay. After
+		// the import, keepDeadline is true as well, but the last batch has already cleared the deadline. It is never
+		// true during a session, because an accepted greeting clears HandedOver.
+		keepDeadline := c.facts.HandedOver && c.store != nil
+		if !keepDeadline {
 			c.importDue.Store(nil)
 		}
 		return false, nil
@@ -158,7 +160,8 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 }
 
 // moveToQueues moves messages from the copy into this nsqd's queues. It finishes a message in the copy only after
-// its queue has stored it durably (invariant 2). It returns the error of the first queue that failed. mu is held.
+// its queue has stored it durably (invariant 2). Each batch names one queue. It returns the error of the first queue
+// that failed. mu is held.
 func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	parts := ByQueue(batches)
 	failed := make(QueueErrors)
@@ -201,7 +204,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	// The imported messages are now in this nsqd's own stream, if it has one. Their finishes in the copy stay
 	// provisional until its own replica has acknowledged that stream up to this position.
 	if c.r.own != nil {
-		c.facts.Moved.position = c.r.own.watermark().position
+		c.facts.Moved.position = c.r.own.watermark().position // saved by the next c.update, as at the end of the import
 	}
 	before := c.store.ledger.count()
 	c.shrink(finishes) // after a failed write, the finishes still apply in memory, and are saved with the ledger later
@@ -255,7 +258,7 @@ func (c *heldCopy) confirm() {
 	if c.r.own != nil {
 		replicated, lost = c.r.own.replicated(c.facts.Moved)
 	}
-	if !replicated && !lost { // the replication is still in progress
+	if !replicated && !lost { // the replication is still in progress; otherwise exactly one of the two is true
 		return
 	}
 
@@ -346,7 +349,8 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	if err := c.beginImport(); err != nil {
 		return 0, err
 	}
-	// A proposal needs an existing record (Epoch > 0). Without one, StepFailover records the failover when it can.
+	// A proposal needs a record that was read and exists (Epoch > 0). If the proposal is skipped or fails,
+	// StepFailover may record the failover later; see decideAfterFailover.
 	if errRegistry == nil && status.Epoch > 0 {
 		proposal := replicaset.Proposal{
 			Kind: replicaset.FailOver, Primary: replicaset.Member{ID: primary}, Epoch: status.Epoch,

@@ -60,8 +60,8 @@ func (r *Replica) Discard(m Removal) cluster.Discarded {
 }
 
 // discard applies a removal to the copy of a disconnected primary, as an explicit finish of the removed messages
-// (invariant 2). It returns their number. found reports that the removal changes what a failover would do: it
-// removes messages, or deletes a queue that the failover would create. mu is held.
+// (invariant 2). It returns their number. found reports that the removal affects a failover: it removes
+// messages, or deletes a queue of a copy that has messages. Otherwise the copy stays unchanged. mu is held.
 func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 	if c.deleted || c.dropped || c.streaming() { // the copy is gone, or its connected primary sends the removal itself
 		return 0, false, nil
@@ -80,7 +80,7 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 		messages += a.unfinished.Count()
 		inTopic = inTopic || (isTopic(queue) && !a.unfinished.Empty())
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, slices.Collect(a.unfinished.All())))
-		if m.Delete && !a.deleted() {
+		if m.Delete && !a.deleted() { // a repeated deletion adds no record, and so does not count as found
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
 		}
 	}

@@ -198,11 +198,12 @@ func (s *Session) admit(c *heldCopy) error {
 		}
 	}
 
-	// An empty and unused copy accepts a new key, so that a primary that has lost copies.key is not locked out.
+	// A copy without messages and without a session accepts a new key, so that a primary that has lost copies.key is
+	// not locked out. A copy has no key to compare if it was converted from format 1 or has lost its facts.
 	known := c.facts.KeyHash
 	guarded := known != "" && (c.store.ledger.count() > 0 || c.session != nil)
 	if guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
-		c.supervision.stranger = s.hello.Instance // see decide
+		c.supervision.stranger = s.hello.Instance // if the record names this process, heldCopy.decide delivers the copy
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
 	// A process may replace its own session. A restarted one retries until its predecessor's session has timed out.
@@ -252,7 +253,8 @@ func (c *heldCopy) flag(response []byte) {
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
 	now := s.r.o.Now()
 	// During a hand-over, the primary polls with heartbeats, which are empty requestRecords. While the import
-	// advances, they are answered without copy.mu, because the import holds that mutex for a long time.
+	// advances, they are answered without copy.mu, because the import holds that mutex for a long time. The payload
+	// is not examined, because a session stores nothing after its hand-over.
 	if kind == requestRecords && s.awaitsImport(now) {
 		response[8] |= flagPending | flagProvisional
 		return response, nil
@@ -273,7 +275,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	if err != nil {
 		return nil, err
 	}
-	// authorize has dropped the records of topics that the client may not publish to. The store writes the payload
+	// s.authorize has dropped the records of topics that the client may not publish to. The store writes the payload
 	// as it is, so the payload must omit them too.
 	if len(records) < len(all) {
 		payload = encodeRecords(records)
@@ -284,7 +286,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	defer c.mu.Unlock()
 	c.flag(response)
 	// A hand-over has ended the session, but the primary still polls for the result, so this precedes the next
-	// check. A primary with revision 0 of the protocol does not poll.
+	// check. A primary with revision 0 of the protocol does not poll, and that check refuses its further requests.
 	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
 		return response, s.reportHandOver(response)
 	}
@@ -385,7 +387,7 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if len(payload) > 0 { // a heartbeat writes no entry
 		c.size.Add(int64(entryHeader + len(payload)))
 	}
-	if err := c.verify(records); err != nil {
+	if err := c.verify(records); err != nil { // the copy must have each message that a recordUnfinished lists
 		return err
 	}
 	if c.store.unsynced >= syncBytes { // StepDisk syncs the copy
@@ -398,8 +400,8 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if vouches || (s.r.o.SyncWrites && essential) {
 		return s.commit(kind)
 	}
-	// publish updates the copy's status, and visits every queue for that. With many queues, only a heartbeat on an
-	// idle link is worth that cost.
+	// c.publish updates the copy's status, and visits every queue for that. With many queues, that cost is paid only
+	// for a request that has stored nothing, which is normally the heartbeat of an idle link.
 	if len(c.store.ledger) <= fewQueues || len(records) == 0 {
 		c.publish()
 	}
@@ -420,10 +422,12 @@ func (c *heldCopy) verify(records []record) error {
 	return nil
 }
 
-// commit syncs the copy, and then records what a request of the given kind has established. copy.mu is held.
+// commit syncs the copy, and then records what a request of the given kind has established. A requestRecords
+// establishes nothing, and Session.acceptHandOver records a requestHandOff. copy.mu is held.
 func (s *Session) commit(kind requestKind) error {
 	c := s.copy
-	// An fsync also succeeds for a removed file, so a request that vouches for the copy checks the files.
+	// After every kind but requestRecords, the primary relies on the whole copy. An fsync also succeeds for a removed
+	// file, so the files are checked too.
 	err := c.sync()
 	if err == nil && kind != requestRecords {
 		err = c.store.check()
@@ -436,12 +440,13 @@ func (s *Session) commit(kind requestKind) error {
 	defer c.publish()
 	switch kind {
 	case requestSync:
-		if s.gap { // the response has flagRefused, and the next verification starts afresh
+		if s.gap { // the copy lacks refused messages; the response says so, and the next requestSync starts afresh
 			s.gap = false
 			return nil
 		}
 		c.completeness = replicaset.Complete
-		// An informed primary has applied the finishes of a failover before it verifies the copy.
+		// Taken ends if the primary is informed, because it has then applied the finishes of a failover before this
+		// request. Partial ends because the copy is now in sync. The facts are written only if one of them changes.
 		stillTaken := c.facts.Taken && !s.informed
 		if stillTaken != c.facts.Taken || c.facts.Partial {
 			return c.update(func(f *copyFacts) { f.Taken, f.Partial = stillTaken, false })

@@ -16,9 +16,9 @@ import (
 // A compaction frees it by appending the unfinished messages of such a segment again.
 
 // prepareReclaim returns segments that can be dropped after the next sync. These are the segments without
-// unfinished messages. If the waste exceeds the space of the unfinished messages, it also compacts the emptiest
-// segment. With tight, the copy is short of space, and an eighth of that waste suffices. With all, it returns the
-// segments without unfinished messages even if they free less than their checkpoint takes.
+// unfinished messages. If the waste clearly exceeds a tolerance, it also compacts the segment with the most waste.
+// The tolerance is the space of the unfinished messages, or an eighth of that space with tight, which means that the
+// copy is short of space. With all, it returns the segments without unfinished messages however little they free.
 //
 // Without an error, every unfinished message is also in a segment that is not returned (invariant 2).
 func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
@@ -26,7 +26,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 		return nil, nil
 	}
 	s.finishes = false
-	if all { // the open segment is reclaimed too
+	if all { // only sealed segments are reclaimed, so this includes the open one
 		s.seal()
 	}
 
@@ -45,7 +45,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 
 	dead := u.dead
 	var err error
-	if s.compacting {
+	if s.compacting { // there is waste, so u.emptiest is not nil
 		s.finishes = true // there may be more to do
 		if err = s.rewrite(u.emptiest); err == nil {
 			dead = append(dead, u.emptiest)

@@ -47,7 +47,7 @@ const (
 	discard
 	convert
 	failOver // record the failover, and then deliver
-	deliver  // the registry names another replica, and has no record of this failover
+	deliver  // deliver without recording the failover, because the assignment is missing or names another nsqd
 )
 
 // facts are the registry's answers about one primary.
@@ -96,14 +96,15 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 		// that the assigned replica lacks.
 		return deliver, nil
 	}
-	// No other nsqd has the assigned address, so it is this nsqd's or may have been before.
+	// The assigned address is this nsqd's, or no other registered nsqd has it. In the second case, this nsqd may
+	// have changed its address, so it records the failover under the assigned one. A wrong guess causes only duplicates.
 	return failOver, nil
 }
 
 // run supervises the copies and the lists of taken messages until ctx is done.
 func (r *Replica) run(ctx context.Context) {
 	var takenAt time.Time // when the lists were last checked; zero if that is due at once
-	salvageProblem := ""  // the last logged error, which is not logged again
+	salvageProblem := ""  // the last logged error of r.salvage; only a different one is logged
 	for ctx.Err() == nil {
 		for _, k := range r.keeper.List() {
 			if !k.Connected { // a connected primary delivers its own messages
@@ -111,14 +112,14 @@ func (r *Replica) run(ctx context.Context) {
 			}
 		}
 
-		// A primary may have lost the messages of an older copy that its resend has omitted. salvage delivers them.
+		// If a resend has omitted messages of the older copy, the primary may have lost them, so they are delivered.
 		if err := r.salvage(); err != nil && err.Error() != salvageProblem {
 			salvageProblem = err.Error()
 			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
 		}
 
-		// Given returns the primaries that have a list of taken messages. This nsqd already delivers those
-		// messages, so the lists are checked less often than the copies.
+		// The keeper has one list of taken messages for each primary in r.keeper.Given. This nsqd already delivers
+		// those messages, so the lists are checked less often than the copies.
 		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
 			takenAt = now
 			for _, primary := range r.keeper.Given() {
@@ -168,7 +169,7 @@ func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) 
 // why a failover is blocked.
 func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	// A failover is due after a hand-over or the failover delay. It is also due if the copy is orphaned: this nsqd
-	// is leaving, and may have the last copy of the messages. leavingSince is zero unless that is so.
+	// is leaving, and may have the last copy of the messages. leavingSince is zero for any other copy.
 	leavingSince := r.orphanedSince(k)
 	orphaned := !leavingSince.IsZero()
 	due := copies.Due(k, r.o.Now()) || orphaned
@@ -193,8 +194,8 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	case v == convert:
 		err = r.convert(ctx, k)
 	case permitted, orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout:
-		// An orphaned copy is eventually delivered without the registry's permission, because duplicates are
-		// better than a loss.
+		// An orphaned copy is eventually delivered even if the registry is unavailable, has refused the failover, or
+		// lists the primary as running. The copy would leave with this nsqd, and duplicates are better than a loss.
 		_, err = r.deliver(k.ID)
 	}
 	return err
@@ -293,8 +294,9 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds. It is told
-	// only once. An answer is final if it is a success or a refusal, which a repetition would not change.
+
+	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds. The request
+	// is repeated until the registry has either accepted or refused it, which r.recorded remembers.
 	self := r.o.Self().HTTP
 	reliedOn := f.assigned.Keeper == self && !f.assigned.Taken
 	if reliedOn && !r.recorded[primary] && !r.Holds(primary) {
@@ -313,7 +315,8 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	if r.adopted[primary] != len(list) { // Adopt ends the primary's session, so an unchanged list is skipped
+	// Adopt ends the primary's session, so it is skipped if the list has the same length as at its last conversion.
+	if r.adopted[primary] != len(list) {
 		err := r.node.Replica.Adopt(replication.Adoption{
 			Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter,
 			Taken: parseTaken(list),

@@ -60,19 +60,20 @@ func openPrimary(o *Options) (*Primary, error) {
 	}
 	hasBootFile := err == nil
 
-	// A graceful exit empties the file, so another ID in it means that the host has restarted under a running nsqd.
+	// A graceful exit empties bootFile, so another ID in it means that the host has restarted under a running nsqd.
+	// If either ID is empty, no restart is assumed.
 	hostRestarted := len(p.boot) > 0 && len(lastBoot) > 0 && string(lastBoot) != string(p.boot)
 	p.powerLost = hostRestarted && !o.SyncWrites // an nsqd that syncs each message has lost none
 
-	// A used directory without the files of format 2 may come from an earlier version.
+	// An earlier version may have written no bootFile. Its data directory has an ID (Reused), but no files of format 2.
 	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
 	mayHaveCopy := hasBootFile || upgraded
 
 	// There is nothing to recall if replication is disabled, or if no copy in format 1 can have failed over.
 	p.recalled = o.Copies < 2 || !mayHaveCopy
 
-	// mark writes the current boot ID to bootFile, which is needed only if there is a copy to recall. After a power
-	// failure, the old ID stays until recall has ended, so that another restart detects that failure too.
+	// The current boot ID is written to bootFile only if there may be a copy to recall. After a power failure, the
+	// old ID stays until Primary.recall has ended, so that another restart detects that failure too.
 	if p.recalled || p.powerLost {
 		return p, nil
 	}

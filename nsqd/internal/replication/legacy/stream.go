@@ -121,8 +121,8 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	finished := idset.Of(keys...).Intersect(unfinished)
 	unfinished.RemoveAll(finished)
 	// If many finishes leave the queue empty, one recordEmptied replaces their IDs. That is safe only after the
-	// resend. The replica also applies recordEmptied to the copy that it keeps from the previous connection, which
-	// may have messages that this nsqd has lost.
+	// resend (s.complete). Before, the replica would also empty the queue in its older copy from the previous
+	// connection, which may have messages that this nsqd has lost.
 	if s.complete && unfinished.Empty() && finished.Count() > int64(idsPerRecord) {
 		s.add(recordEmptied, appendName(nil, queue))
 		return nil
