@@ -64,32 +64,39 @@ type facts struct {
 func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 	a := f.assigned // its NSQD is the primary's address, and its Keeper the replica's
 	assigned := a.Keeper != ""
-	running := a.Owner == cluster.OwnerThere // according to the assignment, which does not tell the version
 	upgraded := f.record.Epoch > 0
-	superseded := running && f.other // the primary has its messages, and another nsqd has a complete copy
-	disabled := a.Keeper == a.NSQD   // a primary with --copies=1 assigns itself
+	// The assignment and the record each tell whether the primary runs.
+	runsAnyVersion := a.Owner == cluster.OwnerThere // false without an assignment
+	runsNewVersion := f.record.Running
+
+	superseded := runsAnyVersion && f.other // the primary has its messages, and another nsqd has a complete copy
+	disabled := a.Keeper == a.NSQD          // a primary with --copies=1 assigns itself
 	switch {
 	case assigned && !a.Taken && (superseded || disabled):
 		// Rule 1. After a failover (Taken), the assignment no longer shows that another nsqd has a complete copy.
 		return discard, nil
 
-	case upgraded && k.HandedOver && !running && !assigned:
-		// An exception to rule 2. An upgraded primary has used format 1 to ask this nsqd to deliver its messages,
-		// and has exited. There is no assignment in which to record the failover first.
+	case upgraded && k.HandedOver && !runsAnyVersion && !assigned:
+		// An exception to rule 2, whether or not the primary has exited yet. It has asked this nsqd to deliver the
+		// copy, and there is no assignment in which to record the failover first.
 		return deliver, nil
-	case upgraded && (f.record.Running || (!running && !k.HandedOver)):
-		// Rule 2. The primary either runs the new version (record.Running) or is down. If only the assignment shows
-		// it as running, it was rolled back and needs format 1. If it is down after a hand-over, rule 3 applies.
+	case upgraded && runsNewVersion:
+		// Rule 2. The primary merges only copies in format 2.
+		return convert, nil
+	case upgraded && !runsAnyVersion && !k.HandedOver:
+		// Rule 2 for a primary that is down. Its record then decides about a failover.
 		return convert, nil
 
+	// Rule 3 begins here. It also covers two kinds of upgraded primary: one that was rolled back and so runs with
+	// format 1 again, and one that is down after a hand-over and has an assignment.
 	case !due && a.Owner != cluster.OwnerReplaced:
-		// Rule 3 begins here. A replaced primary is not expected back, so its failover need not be due.
+		// If an nsqd with a new data directory has replaced the primary, the failover does not wait until it is due.
 		return wait, nil
 	case !assigned && f.older: // like the next case, with a second explanation
 		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
 	case !assigned:
 		return wait, errNoAssignment
-	case running && !a.Taken: // the primary delivers its own messages, unless a failover is already recorded
+	case runsAnyVersion && !a.Taken: // the primary delivers its own messages, unless a failover is already recorded
 		return wait, errRegistered
 	case f.other:
 		// Only the assigned replica records the failover. This nsqd delivers too, because it may have messages
