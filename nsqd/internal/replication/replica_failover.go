@@ -119,8 +119,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// If the copy has gained messages or was deleted during the request, its session number has changed, and the
-	// answer is outdated. A read-only session keeps the number; the check of c.session below covers it.
+	// The answer is outdated if the session number has changed during the request, because the copy may have gained
+	// messages or was deleted. A read-only session keeps the number; the check of c.session below covers it.
 	if c.facts.Session != session {
 		return
 	}
