@@ -127,7 +127,9 @@ func (o *Options) validate(w *typed.Warnings) error {
 	if o.InactiveProducerTimeout <= 0 {
 		return errors.New("--inactive-producer-timeout must be greater than 0")
 	}
-	// Fit replaces a value that is out of range, and adds a warning.
+	// Fit replaces a value that is out of range, and adds a warning. Its last arguments are the minimum, the maximum
+	// and the replacement for a value below the minimum. The first call can only lower its value, because of the check
+	// above.
 	typed.Fit(w, "inactive-producer-timeout", &o.InactiveProducerTimeout, 1, typed.Forever, 1)
 	typed.Fit(w, "tombstone-lifetime", &o.TombstoneLifetime, 0, typed.Forever, 0)
 	if o.MaxConnections < 1 {
@@ -192,7 +194,8 @@ func (o *Options) validateMember() error {
 
 	// m is a copy of the cluster options.
 	m := o.member()
-	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") { // a standalone member has no Raft port
+	// A standalone member has no Raft port. A key or a CA without a certificate fails the next check instead.
+	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") {
 		return errors.New("--raft-tls-* and --raft-advertise apply only to cluster members and require --data-path")
 	}
 	hasCert, hasKey, hasCA := o.TLSCert != "", o.TLSKey != "", o.TLSCA != ""

@@ -75,8 +75,9 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 
-	// The first plan assumes that all members support every mutation. A new cluster needs a moment to learn whether
-	// they do. If one of them is older, the second plan skips the data that it cannot store.
+	// Plan as if all members supported every mutation, and wait until they are known to support the planned ones. A new
+	// cluster needs a moment to learn that. With an older member, the wait lasts until ctx ends, and the plan is made
+	// again without the data that the older member cannot store.
 	otherCluster := about.ClusterID != own
 	plan := planRestore(current, backup, otherCluster, fsm.CommandSet)
 	for s.reg.CommandSet() < plan.commandSet() && ctx.Err() == nil {
@@ -93,7 +94,8 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	if params.Get("dry_run") == "true" {
 		return plan.Restored, nil
 	}
-	// A restore that fails partway can be repeated, because its next plan omits the data that was committed.
+	// Each batch has its own timeout, because the wait above may have used up ctx. A restore that fails partway can be
+	// repeated, because its next plan omits the data that was committed.
 	for batch := range slices.Chunk(plan.mutations, restoreBatchSize) {
 		if err := commitAll(r.Context(), s.reg, batch); err != nil {
 			return nil, err

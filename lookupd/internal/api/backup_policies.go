@@ -30,9 +30,9 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster
 		return
 	}
 
-	// An operator has deleted the missing policies on purpose if this is the backup's own cluster, and its last
-	// policy change is no older than the backup's. A cluster without any policy counts as one that has lost them all,
-	// and gets them back.
+	// PoliciesChanged is the time of the last policy change. If that time is no earlier in the backup's own cluster
+	// than in the backup, the cluster has had the backup's policies, so an operator has deleted the missing ones. The
+	// exception is a cluster without any policy. It counts as one that has lost them all, and gets them back.
 	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
 	unsupported := commandSet < policies.CommandSet(missing...) // an older member could not apply them
 	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.

@@ -111,8 +111,8 @@ func (s *Server) deletePolicy(r *http.Request) (any, error) {
 }
 
 // parsePolicyChange parses the parameters that /policy/set and /policy/delete share. more names the additional
-// parameters that the caller reads from params. Any other parameter is rejected, because a misspelled dry_run or
-// channel would change a policy by accident.
+// parameters that the caller reads from params. Any other parameter is rejected, because ignoring a misspelled one is
+// dangerous: a dry run would take effect, or a deletion meant for a channel would remove its topic's policy.
 func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params url.Values, err error) {
 	if params, err = httpapi.Query(r); err != nil {
 		return c, nil, err
@@ -235,6 +235,8 @@ func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 	defer s.policyTurns.end()
 
 	for ctx.Err() == nil {
+		// ctx only decides whether another attempt begins. An attempt uses the request's context and the timeouts of
+		// its own steps.
 		view, previous, _, err := s.planPolicyChange(r.Context(), c)
 		if err != nil {
 			return nil, err

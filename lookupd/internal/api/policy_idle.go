@@ -60,6 +60,7 @@ func (s *Server) answerIdleCheck(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
+	// view precedes the commit of m. That is harmless, because the response omits the recorded answers.
 	return idleCheckFor(view, answer), nil
 }
 

@@ -134,7 +134,7 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 	// The staleness is read before the view, so that it is also an upper bound for that newer view. A request with
 	// ?max_stale= needs the exact value, because the cached one is slightly too high and could exceed a small limit.
 	fresh := s.freshness(q.bounded)
-	state := s.stateFor(q)
+	state := s.stateFor(q) // includes the overlay if q.merged is set
 	if q.blocking {
 		fresh, state = s.awaitChange(ctx, q, watch)
 	}
@@ -173,7 +173,7 @@ func (s *Server) awaitConsistent(ctx context.Context) error {
 
 // awaitChange implements a blocking query. It returns the first state in which the response has changed after
 // q.index, and the staleness of that state. It returns the current state instead when q.wait elapses, the client
-// disconnects, the member stops, or maxWaiting is exceeded.
+// disconnects, the member stops, or more than maxWaiting queries are waiting.
 //
 // A response can change in three ways:
 //
@@ -207,17 +207,17 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		state := s.stateFor(q)
 		view := state.Committed
 
-		changed, nextExpiry := watch(s, view, q.topic)
-		// q.topic is empty if the request is not about one topic. An unknown topic has no index of its own, so watch
-		// reports the last change of the list of topics. When the topic is first found unknown, that change may be
-		// its deletion. Later changes of the list concern other topics, and must not end the wait.
+		changedIndex, nextExpiry := watch(s, view, q.topic)
+		// q.topic is empty if the request is not about one topic. An unknown topic has no index of its own, so
+		// changedIndex is then that of the last change of the list of topics. When the topic is first found unknown,
+		// that change may be its deletion. Later changes of the list concern other topics, and must not end the wait.
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if wasUnknown {
-				changed = 0
+				changedIndex = 0
 			}
 			wasUnknown = true
 		}
-		if changed > q.index || stop || uncommitted.changed(s, state, q, watch) {
+		if changedIndex > q.index || stop || uncommitted.changed(s, state, q, watch) {
 			return fresh, state
 		}
 

@@ -170,7 +170,8 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 	switch {
 	case !registered || (registeredID != "" && registeredID != id):
 		// The primary is not registered at the address that the request names. Without this check, any client could
-		// make the replica of a lost primary delete the only copy.
+		// make the replica of a lost primary delete the only copy. If the nsqd there has no ID, only the address can be
+		// checked.
 		return nil, errPrimaryUnlisted
 	case assignedAtOtherAddress && s.runsAtAddress(view, last, index):
 		// The nsqd at the earlier address is still running, so two nsqds have this ID. A new assignment would make
@@ -178,8 +179,9 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 		return nil, httpapi.NewError(http.StatusConflict,
 			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case unchanged && view.Copy(id).Index > 0:
-		// Primaries repeat this request, and SetCopy has already stored the assignment. With the index 0, the
-		// assignment is only in the audit log. It is then written again, because that log evicts old entries.
+		// Primaries repeat this request, and the registry already has the assignment. view.Copy does not find an
+		// assignment that is only in the audit log. Such an assignment is written again below, because that log evicts
+		// old entries.
 		return last, nil
 	}
 

@@ -156,9 +156,9 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			return err
 		}
 
-		// Changes are ignored during the rest after a push, so that one push covers a burst of them. They are also
-		// ignored while the nsqd follows nothing. No change is lost, because both Go channels stay closed until the
-		// next push.
+		// Changes are ignored for pushInterval after a push, so that one push covers a burst of them. They are also
+		// ignored while the nsqd follows nothing. No change is lost: a change closes s.changed or s.overlayChanged, and
+		// only the next push replaces the closed Go channel.
 		changed, overlayChanged := s.changed, s.overlayChanged
 		followsNothing := len(s.sent) == 0 && !s.wantsPolicies
 		if resting != nil || followsNothing {
@@ -175,8 +175,8 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
 		case <-s.reloaded:
-			// The new --auth-file may refuse this client. It may also change the protection, which the nsqd must
-			// learn.
+			// The new --auth-file may refuse this client. It may also change what anonymous clients can do
+			// (s.protection), which the nsqd must learn.
 			err = s.restate(ctx)
 		case <-s.abandonments.due: // an abandonment becomes final with time, not with a log entry
 			err = s.reviewAbandonments(ctx)
@@ -264,7 +264,7 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 		if !wire.ValidTopic(topic) {
 			return fmt.Errorf("topic name %.80q is not valid", topic)
 		}
-		// A removed topic is no longer followed. An added topic is deleted too, so that send repeats its settings
+		// A removed topic is no longer followed. An added topic is deleted too, so that s.send repeats its settings
 		// even if the nsqd follows it already.
 		delete(s.sent, topic)
 	}
@@ -274,16 +274,16 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 	if len(s.sent)+len(r.Add) > maxFollowed {
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
-	s.wantsPolicies = s.wantsPolicies || r.Policies
+	s.wantsPolicies = s.wantsPolicies || r.Policies // one request suffices for the whole subscription
 
 	// The nsqd starts an added topic with the settings in this response, so those settings should include every
-	// committed change. confirm makes the consistent read that ensures this. The policies need that read too, until
-	// they have once been sent after one. A starting member cannot make the read. Without it, the events have the
-	// local state, and their field Consistent is false.
+	// committed change. s.confirm makes the consistent read that ensures this. The policies need such a read too, until
+	// they have been sent once as consistent. If the member is starting or the read fails, the events have the local
+	// state, and their field Consistent is false.
 	needsConfirmation := len(r.Add) > 0 || (s.wantsPolicies && !s.policiesConfirmed)
 	consistent := needsConfirmation && !s.starting && s.confirm(ctx)
 
-	// push loads the current views and sends the policies. It comes first, because the policies must apply before an
+	// s.push loads the current views and sends the policies. It comes first, because the policies must apply before an
 	// added topic starts.
 	if err := s.push(ctx, consistent); err != nil {
 		return err

@@ -217,6 +217,7 @@ func Decide(f Facts) (d Decision) {
 	case Connected:
 		// The session proves that its nsqd is running only with recent PINGs, because a connection stays open after a
 		// power failure. An inactive session has missed its PINGs, and no member receives those of an orphaned one.
+		// f.Elapsed shows missed PINGs directly, but only for an nsqd that is connected to this member.
 		if f.Inactive || f.Orphaned || f.Elapsed > MissedPings {
 			d.Action = Suspect
 		}
@@ -240,15 +241,15 @@ func Decide(f Facts) (d Decision) {
 			d.Action = CloseUnconfirmed
 		case f.HadOtherSessions && f.OnlySession && !f.Hidden:
 			// The nsqd has closed all its other connections since its last PING here. It has probably exited, and
-			// this link has failed to deliver the close. Hidden prevents a repeated proposal.
+			// this link has failed to deliver the close. f.Hidden prevents a repeated proposal.
 			d.Action = Hide
 		}
 
 	case Superseded:
-		// If one nsqd has reconnected, its old session may list topics that the nsqd no longer has. There are two
-		// exceptions. A connection that has outlived an earlier rival is known to be a second connection, not a
-		// half-open one. With a deferred rival, SetAside could hide the nsqd before its new registrations are
-		// committed.
+		// If both connections may come from one nsqd, that nsqd has probably reconnected, and its old session may list
+		// topics that it no longer has. The session is then set aside, with two exceptions. A connection that has
+		// outlived an earlier rival is known to be a second connection, not a half-open one. With a deferred rival,
+		// SetAside could hide the nsqd before its new registrations are committed.
 		if f.SameNSQD && !f.OutlivedARival && !f.RivalIsDeferred {
 			d.Action = SetAside
 		}
@@ -335,8 +336,8 @@ func decideEnded(f Facts) (d Decision) {
 	d.Missing = f.SendsBye && mayHaveMessages // without SendsBye, the lack of a BYE means nothing
 
 	// An nsqraft nsqd that is still running reconnects before the first check of the stage Exited, so a wrong
-	// conclusion is harmless for it. Nsqraft depends on the version string. AcceptsPending adds the clients that use
-	// the same protocol under another version, such as nsqdrill's simulated nsqds.
+	// conclusion is harmless for it. f.Nsqraft is derived from the version string. f.AcceptsPending adds the clients
+	// that use the same protocol under another version, such as nsqdrill's simulated nsqds.
 	if f.Nsqraft || f.AcceptsPending {
 		// An exit closes the connection normally, or resets it if a response was unread. A normal close always counts
 		// as an exit. A reset counts only while this member cannot commit (Deferring). That usually means that other

@@ -94,8 +94,9 @@ func (w *Worker) checkIdleChannels(ctx context.Context) {
 	}
 	t.observe(view, now)
 
-	// finish and start return nil if nothing is due. A mutation that fails or has no effect needs no handling,
-	// because the next step decides again.
+	// t.finish and t.start return nil if nothing is due. t.finish comes first, because t.start would replace this
+	// member's overdue check. A mutation that fails or has no effect needs no handling, because the next step decides
+	// again.
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	if m := t.finish(now); m != nil {
@@ -134,7 +135,8 @@ func (w *Worker) logExpired(ctx context.Context) {
 func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	last := t.view // nil if no earlier observation counts
 	if last == nil || now.Sub(t.observed) > maxUnobserved {
-		// An nsqd may have come and gone unobserved, so all periods start again.
+		// This is the first observation, or it follows a gap in which an nsqd may have come and gone. All periods begin
+		// now.
 		last = nil
 		t.periods = nil
 	}
@@ -306,9 +308,9 @@ func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
 		// An nsqd has just disconnected. It may yet be recorded as absent, which restarts all periods.
 		return nil
 	}
-	// A new check replaces the last one. A finished check stays for idleResultTime, so that the nsqds can read its
-	// result. The member that started a check normally finishes it within idleCheckTimeout. A check that is still
-	// open after twice that time has been given up, and may be replaced.
+	// A new check replaces the last one. If that check is finished, age is the time since it finished, and it stays for
+	// idleResultTime so that the nsqds can read its result. If it is open, age is the time since its start. Its member
+	// normally finishes it within idleCheckTimeout, so it counts as given up after twice that time.
 	last := t.view.IdleCheck()
 	if last != nil {
 		age := now.Sub(t.checkChanged)
@@ -352,7 +354,8 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 	for i, ch := range c.Channels {
 		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
 		case p == nil || t.proposed.Sub(p.since) < p.maxIdle:
-			// This member's period has ended or restarted during the check.
+			// The period was complete when the check was proposed. It has since ended (nil) or restarted, which
+			// moves p.since forward.
 		case ch.Wait > 0: // on some nsqd, the channel has not been idle for its max-idle
 		case age > 2*idleCheckTimeout: // the answers are too old to show that there is still no consumer
 		case t.view.IdleCheckAnswered(ch.Topic): // every nsqd that may have the channel has answered

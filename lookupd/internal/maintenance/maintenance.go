@@ -70,7 +70,8 @@ func (w *Worker) Step(ctx context.Context) {
 			mutations = presence.Renewals(view, now)
 		}
 		// An import does not change the audit log, but renewals may still be due after the import. With typed
-		// incidents, the work therefore counts as done only when a step finds nothing to commit.
+		// incidents, the work therefore counts as done only when a step finds nothing to commit. Without them, there is
+		// no import, and one successful commit completes the work.
 		needsAnotherStep := typed && len(mutations) > 0
 		if w.commit(ctx, mutations) && !needsAnotherStep {
 			w.journal = view.JournalChanged()
@@ -86,8 +87,8 @@ func (w *Worker) Step(ctx context.Context) {
 		w.commit(ctx, []*fsmpb.Mutation{fsm.EnableAbandonment()}) // the next step repeats a failed one
 	}
 
-	// A sweep removes the expired records and channels. It requires typed, because an older member could not apply
-	// the removals.
+	// A sweep removes the expired records and channels. It waits until all members support typed incidents, because an
+	// older member could not apply the removals. A failed removal is left to a later sweep.
 	if typed && now.Sub(w.lastSweep) >= SweepInterval {
 		w.lastSweep = now
 		w.commit(ctx, w.sweeper.Sweep(view, now))

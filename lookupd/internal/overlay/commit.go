@@ -73,7 +73,8 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	}
 
 	// planPass needs to know which nsqds the other members have recorded as absent. Readable waits briefly until the
-	// local registry has applied the entries before the probes.
+	// local registry has applied the entries before the probes. Its result is ignored, because planPass itself checks
+	// whether the view is current.
 	o.member.Readable(ctx)
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost { // these cannot be restored, so their nsqds must reconnect and register again
@@ -168,7 +169,9 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
-		// The first three cases leave a session out whatever its probe has found. The last two handle a lost session.
+		// The first three cases leave a session out whatever its probe has found. The fourth is the normal case. The
+		// last two handle a lost session: one that was opened, but that the probe has not found. A lost session counts
+		// as planned, so it does not delay the removals below.
 		switch {
 		case !o.backlogged[s]: // the connection has closed during the probes
 			continue

@@ -92,8 +92,8 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	n, registers := registration(m) // n is zero unless m registers or unregisters a name
 	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
 
-	// The limit applies only to new sessions and registrations. A removal needs no limit, because it gets an entry
-	// only if its name is registered.
+	// The limit applies only to new sessions and registrations. A removal needs no limit, because it gets an entry only
+	// if its name may be registered. Of each other kind of mutation, s.unsent keeps only the latest.
 	if (opens || registers) && o.size() >= o.config.Limit {
 		if opens && !submitted {
 			s.local = true // the registry never gets this session, so End has nothing to commit
@@ -112,8 +112,8 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 		s.sent = append(s.sent, m)
 		s.attempts = append(s.attempts, attempt)
 	case submitted:
-		// m cannot join s.sent. A removal is kept in any case, because an earlier attempt may have registered its
-		// name.
+		// m cannot join s.sent, so it goes to s.unsent and is submitted again. A removal is recorded without asking
+		// s.mayHold, because an earlier attempt may have registered its name.
 		s.unsent.add(m, func(name) bool { return true })
 	default: // a removal is dropped if mayHold rules out a registration of its name
 		s.unsent.add(m, s.mayHold)

@@ -77,7 +77,8 @@ func Missing(v *fsm.View, now time.Time) []cluster.Absence {
 // it only if ImportedThrough is unchanged.
 //
 // An entry names its nsqd only by address. The registry may already have an incident for the same absence, with the
-// data directory ID. Import matches the entry and that incident by address.
+// data directory ID. Import finds that incident by address, and gives it the entry's message count. A loss is
+// attributed to the nsqd that is registered at its address now.
 func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	absences, losses := newAbsenceEntries(v), newLossEntries(v)
 	if len(absences)+len(losses) == 0 {
@@ -113,8 +114,10 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 			counted.Messages = a.Messages
 			set(counted)
 		case registeredID == "":
-			// The entry becomes an incident. If an nsqd with an ID is registered at the address, the entry is
-			// outdated instead.
+			// The entry becomes an incident without an ID. This case includes an entry without a message count for
+			// which known exists. The new incident replaces known if that has no ID either, and is otherwise stored
+			// beside it. If an nsqd with an ID is registered at the address, the entry is outdated, and no case
+			// applies.
 			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 		}
 	}

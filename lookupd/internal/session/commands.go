@@ -261,6 +261,8 @@ func (s *session) handlePing(now time.Time, state string) error {
 		s.hasOtherSessions.Store(len(p.Sessions()) > 1)
 	}
 
+	// s.state is the state that this session proposed last. A new state is proposed even if v already shows it, because
+	// v may lack that last proposal.
 	stateChanged := state != s.state
 	registryDiffers := p != nil && p.State != state // for example, because the last SetState was lost
 	if stateChanged || registryDiffers {

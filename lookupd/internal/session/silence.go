@@ -110,7 +110,8 @@ func (t *Table) Suspects(v *fsm.View) map[string]bool {
 				facts.HasSilentSession = true
 			case s.Inactive || s.Orphaned: // such a session is no sign of life
 			case reporting[id.Node] || t.LastPing(id) != 0:
-				// The session's member is this one or sends reports, so its silence would be known.
+				// The session's member sends reports, or is this member (LastPing is 0 for any other). A silence
+				// would therefore be known. A session that matches no case is neither silent nor heard.
 				facts.HasHeardSession = true
 			}
 		}
