@@ -36,11 +36,12 @@ func (q *Queue) preserve(s *segment, first bool) {
 	defer q.mu.Unlock()
 	s.keep = err != nil && !alreadyLinked
 
-	// If the link exists but no corruption was recorded, an earlier process has skipped an unknown part of s. The
-	// .bad file is later reduced to the recorded parts, and must not lose the unknown one. Readers find that part
-	// again only if it follows the released position. If that position is inside s, all bytes before it are therefore
-	// recorded as corrupt. If it is at or before the start of s, readers pass all of s, and nothing needs recording.
+	// A link that precedes the first recorded part comes from an earlier process, which has skipped a part of s without
+	// saving its range. The .bad file is later reduced to the recorded parts, and must not lose that unknown part.
 	hasUnrecordedGap := alreadyLinked && first
+	// Readers find the unknown part again only if it follows the released position. If that position is inside s, all
+	// bytes before it are therefore recorded as corrupt. If it is at or before the start of s, readers pass all of s,
+	// and nothing needs recording.
 	released := q.releasedLocked()
 	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {
 		s.gaps.corrupt.add(0, released.offset)

@@ -116,14 +116,17 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 		// have equal bodies, and another program may have written them again at other offsets. The adjacent entries
 		// are then stale too. The ID is therefore corrected only if neither of them is stale.
 		if stale, err := r.staleNeighbour(end); !stale || err != nil {
-			return m, err
+			return m, err // with an error, the caller does not use the message
 		}
 		// An adjacent entry is stale, so the message counts as unverified below.
 	case sameID:
 		// The frame's length may be the corrupt part, so the entry determines where the next frame starts.
 		return &mismatch{reason: "a message does not match its checksum", next: min(offset+prefix+e.length(), end)}, nil
 	}
-	return r.unverified(message, offset), nil // the entry belongs to a message that was overwritten
+
+	// Either the ID and the content both differ, or an adjacent entry is stale. In both cases, the entry may describe a
+	// message that was overwritten, so it proves nothing about this one.
+	return r.unverified(message, offset), nil
 }
 
 // staleNeighbour reports whether an entry adjacent to the last result of find describes a different

@@ -136,18 +136,18 @@ func (q *Queue) findChecksums(recorded position) error {
 			if err != nil {
 				return err
 			}
-			s.checksummed.Store(true)
+			s.checksummed.Store(true) // the checksum file exists
 			continue
 		}
 
-		// The checksum file is missing. A power failure can have lost it only if the queue writes checksums and the
-		// segment was not synced. An unsynced segment starts at or after the recorded tail. It is also the last
-		// segment or one of the maxRolled before it, because Put waits for a round when that many are unsynced. Any
-		// other segment counts as written without checksums.
+		// The checksum file is missing. A power failure can have lost it only if s was not synced, and so starts at or
+		// after the recorded tail.
 		isNew := !position{segment: s.number}.before(recorded)
+		// Put waits for a round once maxRolled rolled segments are unsynced. Only those and the last segment are
+		// therefore considered.
 		mayBeUnsynced := isNew && len(q.segments)-i <= maxRolled+1
 		if !q.o.Checksums || !mayBeUnsynced {
-			continue
+			continue // s counts as written without checksums
 		}
 		if q.o.Unchecked {
 			q.unchecked = true // see RecordUnchecked

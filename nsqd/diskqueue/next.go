@@ -75,8 +75,8 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			return nil, damage, nil
 		}
 
-		// A reader that keeps up with the writer receives the messages from memory. They are loaded already, so
-		// admit is not asked.
+		// A reader that keeps up with the writer receives the messages from memory. admit is not asked, because it
+		// guards only the memory for a read from a file.
 		messages = q.takeRecentLocked(maxMessages, maxBytes)
 		if messages != nil {
 			damage = q.appendMissedLocked(damage)
@@ -94,7 +94,8 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		q.mu.Unlock()
 
 		// locate loads the frame at the head into the window. If no valid frame starts there, invalid has the reason.
-		// The two skip functions handle the first three cases above, and return an error if no loss is proven.
+		// skipUnreadable handles a truncated or missing file and a bad sector, and skipInvalid handles an invalid
+		// frame. After an error that proves no loss, they leave the head at the unread data and return that error.
 		invalid, err := q.locate(s, head.offset, admit)
 		if err != nil || invalid != "" {
 			var found error
@@ -114,7 +115,7 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 
 		// The frame is valid and in the window, but its content may differ from the checksum file. repair returns
 		// true if there is no mismatch, or if it has corrected the header.
-		length, _ := q.window.begins(head.offset)
+		length, _ := q.window.begins(head.offset) // locate has checked the header
 		mismatch, err := q.window.verify(head.offset, length)
 		if err != nil {
 			return nil, damage, err
@@ -267,7 +268,8 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		return "", err
 	}
 	if !ok {
-		// peek is the size of the smallest frame. If that fits, the header was read and is invalid.
+		// peek is the size of a frame's header, and no frame is smaller. If a header fits, the frame was read and
+		// rejected, either for its header or because its length would swallow another frame.
 		if peek := q.window.peek(); offset+peek <= q.window.end {
 			return fmt.Sprintf("invalid message header: the length field is %d (allowed: %d to %d), and %d bytes remain in the file",
 				n, q.format.min, q.format.max, q.window.end-offset-prefix), nil
@@ -288,7 +290,7 @@ func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 	q.lengths = q.lengths[:0]
 	var bytes int64
 	for {
-		n, _ := w.begins(offset) // the length of the message at offset
+		n, _ := w.begins(offset) // the caller or the previous iteration has checked this header
 		q.lengths = append(q.lengths, int32(n))
 		bytes += n
 		offset += prefix + n
@@ -302,12 +304,12 @@ func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 		if !ok || bytes+n > int64(maxBytes) { // the header is invalid, or the message exceeds the limit
 			return offset
 		}
-		// w.frame checks the length against the header after this frame, and would move the window to load that
-		// header.
+		// The whole frame must be in the window, and so must the header after it. w.frame checks the length against
+		// that header, and would otherwise move the window.
 		if !w.has(offset, prefix+n+w.peek()) {
 			return offset
 		}
-		if _, ok, err := w.frame(offset); !ok || err != nil {
+		if _, ok, err := w.frame(offset); !ok || err != nil { // the length is corrupt or cannot be checked
 			return offset
 		}
 		if m, err := w.verify(offset, n); m != nil || err != nil { // the checksum file shows damage or is unreadable

@@ -105,8 +105,8 @@ func (q *Queue) checkLength(n int) error {
 // durability only if SyncEvery is 1, and so returns the error of an fsync only in that case. Unless records is nil,
 // it has n elements and receives the locations of the messages.
 func (q *Queue) put(frames []byte, n int64, records []Record) error {
-	// Each rolled segment stays open until a round has synced it. With too many of them, this put first waits for a
-	// round, which bounds the open files.
+	// Each rolled segment stays open until a round has synced it. Once there are maxRolled of them, this put first
+	// waits for a round, which bounds the open files.
 	q.mu.Lock()
 	var behind *batch
 	if len(q.rolled) >= maxRolled {
@@ -135,8 +135,8 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
 		q.wait(batch) // the round reports the error
 	case every > 0:
-		// A background fsync starts after SyncEvery messages. With large segments, it also starts as soon as one is
-		// rolled, normally because it is full. The fsync of that segment then overlaps the next writes.
+		// A background fsync starts after SyncEvery messages. It also starts as soon as a large segment is rolled, so
+		// that the fsync of that segment overlaps the next writes. Small segments fill too often to get an fsync each.
 		q.mu.Lock()
 		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
 		if unsynced >= every || filledLargeSegment {

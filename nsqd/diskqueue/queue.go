@@ -253,7 +253,7 @@ type Queue struct {
 	freeing  bool  // the budget has requested a round, which has not succeeded yet
 
 	lastTail position // at the previous round; owned by the round in progress
-	hasMeta  bool     // the meta file's directory entry is synced; owned by the round in progress
+	hasMeta  bool     // Open has read a non-empty meta file, or a round has synced one; owned by the round in progress
 	keeping  bool     // Options.MayLetGo has refused; owned by the round in progress
 
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
@@ -367,7 +367,8 @@ func (q *Queue) drop(deleting bool) error {
 	q.reading.Lock()
 
 	q.mu.Lock()
-	hadSegments := q.next > 0 // at any time: an earlier removal may not be durable yet
+	// hadSegments includes the segments that were removed earlier, because their removal may not be durable yet.
+	hadSegments := q.next > 0
 	segments, state := q.clearAndUnlock()
 	q.window = window{format: q.format}
 
@@ -384,7 +385,7 @@ func (q *Queue) drop(deleting bool) error {
 		// removed below. forgetMeta empties that file, which needs no space.
 		q.forgetMeta()
 	}
-	q.syncBeforeRemoval(segments)
+	q.syncBeforeRemoval(segments) // a power failure must not bring back the old positions
 	for _, s := range segments {
 		if err := q.removeFiles(s); err != nil {
 			errs = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err))
@@ -407,7 +408,7 @@ func (q *Queue) drop(deleting bool) error {
 	q.reading.Unlock()
 	q.writing.Unlock()
 	q.mu.Lock()
-	q.endLocked(round, nil)
+	q.endLocked(round, nil) // the messages of the waiting puts are dropped, so they need no fsync
 	err := errors.Join(errs...)
 	if err != nil {
 		q.changedLocked() // a later round repeats the failed steps
@@ -503,7 +504,7 @@ func (q *Queue) advanceLocked() {
 	for {
 		// i is the index of the head's segment, or else of the next segment that exists.
 		i := q.indexLocked(q.head.segment)
-		if i == len(q.segments) { // the queue has no segments
+		if i == len(q.segments) { // the head is never past the last segment, so the queue has no segments
 			return
 		}
 		s := q.segments[i]
@@ -525,9 +526,9 @@ func (q *Queue) advanceLocked() {
 			q.moved = true
 		}
 		if s.left == unknown {
-			// Open has not counted the messages of s, and knows only the total of all such segments. A loss therefore
-			// shows only when the head has passed the last of those segments. They are adjacent, so s is the last one
-			// unless its successor is uncounted too.
+			// Open has not counted the messages of s, because s starts before the tail that the meta file had recorded.
+			// The uncounted segments are therefore adjacent, and only their total is known. A loss shows when the head
+			// has passed the last of them.
 			s.left = 0
 			if isLast || q.segments[i+1].left != unknown {
 				q.settleDepthLocked(s, q.segments[i+1:])

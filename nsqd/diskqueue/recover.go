@@ -204,9 +204,9 @@ func (q *Queue) recover() error {
 		return err
 	}
 
-	// Only valid positions can prove that data is missing. q.forgotten detects an exception. The earlier process may
-	// have emptied the meta file and removed consumed segments while the commits of the redo log were failing. meta
-	// then comes from the log's outdated copy of that file, and still refers to the removed segments.
+	// Only valid positions can prove that data is missing, and only if they are not outdated. q.forgotten detects
+	// outdated ones: the redo log has supplied an old copy of the meta file, which still refers to segments that the
+	// earlier process had consumed and removed.
 	var missing []*Damage
 	if meta.valid && !complete && !q.forgotten(meta.state) {
 		missing = q.missing(meta.state)
@@ -218,8 +218,8 @@ func (q *Queue) recover() error {
 	// q.segments is empty, so the queue starts empty. If data is missing, all messages that meta counts are lost.
 	q.next = meta.firstUnused()
 	q.head = position{segment: q.next}
-	// An existing meta file must be rewritten if it is invalid or differs from the empty queue. A new queue writes no
-	// file.
+	// The meta file must be rewritten if it is corrupt or differs from the empty queue. A missing or empty file leaves
+	// q.hasMeta false, and has no positions to correct.
 	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked())
 	q.reportMissing(missing, meta.depth)
 	if complete { // the positions are confirmed, so any files that q.find has omitted are consumed
@@ -233,6 +233,9 @@ func (q *Queue) recover() error {
 // refers to but the segments lack.
 func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damage) error {
 	first, last := q.segments[0], q.segments[len(q.segments)-1]
+
+	// The last segments may be missing. A new one must still not be numbered below the recorded positions, or the next
+	// Open could mistake it for a consumed one.
 	q.next = max(meta.tail.segment, last.number+1)
 
 	// The next Put starts a new segment, because an fsync of the earlier process may have failed. On ext4, later
@@ -243,7 +246,7 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 	q.head = meta.released // zero without valid positions
 	switch {
 	case first.number != q.head.segment:
-		// The segment of the read position does not exist, so reading starts with the next one that does.
+		// The segment of the head does not exist, so reading starts with the first one that does.
 		q.head = position{segment: first.number}
 	case q.head.offset > first.size:
 		// The file was truncated below the read position, so nothing in it is left to read.
@@ -376,8 +379,8 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 		return 0
 	}
-	// gone records that the segments from first to last do not exist. The Damage has a byte range only if meta
-	// requires bytes of the first one that were not consumed. Otherwise From equals To.
+	// gone records that the segments from first to last do not exist. meta has a size only for the tail's segment, so
+	// the Damage has a byte range only if first is that segment. Otherwise From equals To.
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from { // the bytes before the released position were consumed, and are no loss
@@ -409,7 +412,8 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 	}
 
-	// The loop has found the missing files that precede an existing one. The missing files up to the tail remain.
+	// The loop has found the missing files that precede an existing one. The files from next to the last segment with a
+	// recorded message are missing too.
 	if meta.tail.offset == 0 {
 		to-- // the tail's segment has no recorded message, and may not have been created yet
 	}

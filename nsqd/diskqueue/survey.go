@@ -48,7 +48,7 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	w := window{format: q.format, file: reader, end: s.size}
 	// validEnd is the end of the last valid frame. damaged is true if any bytes belong to no valid frame.
 	n, validEnd, damaged, err := w.count(offset)
-	torn := false // the bytes after validEnd are a partial frame or zeros
+	torn := false // the bytes after validEnd are a partial frame or zeros, whatever the cause
 	if err == nil && validEnd < s.size {
 		torn, err = w.torn(validEnd)
 	}
@@ -56,17 +56,18 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 		return 0, err
 	}
 
-	// A crash explains a torn end only in the unrecorded part. Elsewhere, the data was synced, so its loss is
-	// corruption. A torn end that a crash explains is left out of the range that explainGaps examines.
+	// A crash explains a torn end only if that end starts in the unrecorded part. The earlier data was synced, so its
+	// loss is corruption. With u.unsynced false, a crash explains nothing.
 	unsyncedEnd := u.unsynced && validEnd >= u.offsetIn(s)
+	// explainGaps examines the unrecorded part of s up to end. A torn end that a crash explains is left out, because it
+	// is truncated below and is no loss to count.
 	end := s.size
 	if torn && unsyncedEnd {
 		end = validEnd
 	}
 
-	// damaged covers only the gaps between valid frames and after them. A torn write can also leave a valid frame with
-	// a zeroed sector in its body. w.count does not notice such a frame, but explainGaps finds it if the segment has
-	// checksums.
+	// A torn write can also leave a valid frame with a zeroed sector in its body. w.count does not notice such a frame,
+	// so damaged may be false. explainGaps finds the frame if the segment has checksums.
 	mayHaveTornBodies := u.unsynced && s.checksummed.Load()
 	if damaged || mayHaveTornBodies {
 		if err := q.explainGaps(s, span{u.offsetIn(s), end}, u.unsynced); err != nil {

@@ -132,34 +132,36 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		q.full = false
 	}
 
-	// The urgency matters only with a log. With Soon, the write of the positions waits briefly to share another
-	// commit, and reaches the meta file itself later. That suits only a round of the timer that removes no segment,
-	// because the meta file must be current before a removal. A round that has to free space may remove segments too.
+	// The urgency matters only with a log. With Soon, the log waits briefly for a commit that the positions can share.
+	// It also updates the meta file only later.
 	urgency := datadir.Now
 	needsSpace := full || q.freeing
+	// Only a round of the timer can afford that delay, and only if it removes no segment, because the meta file must be
+	// current before a removal. A round that has to free space may remove segments.
 	if b.periodic && !needsSpace && !q.hasConsumedSegmentLocked() {
 		urgency = datadir.Soon
 	}
 	q.mu.Unlock()
 
-	// With a log, the fsync of the last segment can wait for the log's checkpoint, by which time the segment may be
-	// removed. That is likely if the reader keeps up: its released position is at the tail, or past the tail of the
-	// previous round. With shut, only the first of these counts. A file that is closed with messages left must be
-	// synced early, because the log would otherwise have to read it back later.
+	// A log can postpone the fsync of the last segment until its checkpoint. If the reader keeps up, the segment is
+	// probably removed by then, which saves that fsync. The reader keeps up if it has released all messages, or more
+	// than the previous round had found in the queue.
 	drained := state.released == state.tail
+	// With shut, only a drained queue postpones the fsync. A new descriptor may miss a write error from the time when
+	// the file was closed, so the log would have to verify the remaining messages by reading them from the disk.
 	keepsUp := drained || (!shut && q.lastTail.before(state.released))
 	q.lastTail = state.tail
 	files.early = !keepsUp
 
 	errSync := q.syncMessages(files)
-	if hasOrphans {
+	if hasOrphans { // a failed Put could not remove its new segments, so each round tries again
 		q.writing.Lock()
 		q.removeOrphans()
 		q.writing.Unlock()
 	}
-	// A rewrite is a Put of held messages, whose earlier frames the caller then releases. errRewrites is not nil
-	// while a failed fsync may have lost a rewrite. The check runs in every round, because it records the result of
-	// each fsync.
+	// A rewrite puts held messages again, and the caller then releases their earlier frames. errRewrites is not nil
+	// while a failed fsync may have lost the new frames. The check runs in every round, because it records the result
+	// of each fsync.
 	errRewrites := q.checkRewrites(state, errSync)
 
 	var errMeta error
@@ -167,9 +169,10 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		// The failed removals of earlier rounds are repeated. Only the first failure of each is reported.
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
 
-		// Saving the released position gives up the consumed messages. That must wait while their new copies may be
-		// lost. errRewrites covers the copies in this queue, and letGo asks any other holder. If the positions have
-		// not moved, nothing is given up.
+		// Saving the released position gives up the consumed messages, so it must wait until they are durable in their
+		// new place. For a rewrite, that place is this queue, and errRewrites is the answer. For messages that have
+		// moved elsewhere, q.letGo asks Options.LetGo and Options.MayLetGo. If the positions have not moved, nothing is
+		// given up.
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
@@ -186,10 +189,10 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 
 	q.mu.Lock()
 	q.removing = len(q.unremoved)+len(q.orphans) > 0
-	earlier := q.unsafeLocked() // an earlier failed fsync, or nil once its messages are consumed
+	earlier := q.unsafeLocked() // the error of an earlier fsync, or nil if that no longer matters
 	if errSync != nil {
 		// The failure extends to the current tail, because puts may have reached the same file during the round. The
-		// new record replaces that of an earlier failure, and so inherits failedSync.damaged while that failure applies.
+		// new record replaces the earlier one. It inherits damaged, so that Durable keeps reporting a possible loss.
 		q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
 	}
 	q.endLocked(b, errSync)
@@ -224,15 +227,15 @@ func (q *Queue) syncMessages(files syncSet) error {
 		f.Close()
 	}
 
-	// After a failed fsync, the segment must not be extended, because a later fsync could succeed without the lost
-	// pages. abandon closes the segment. A failed fsync of the checksum file endangers no message, so sealFile only
-	// makes the next Put start a new segment.
 	if out := files.out; out != nil {
-		q.restoreUnlinked(out)
+		q.restoreUnlinked(out) // first, because abandon closes the descriptor
 		if err := q.syncSegment(out, files.early); err != nil {
 			errs = append(errs, err)
+			// The segment must not be extended, because a later fsync could succeed without the lost pages.
 			q.abandon(out, err)
 		} else if files.checksums && !logged && !q.syncChecksums(out) {
+			// The checksum file must not be extended either, so the next Put starts a new segment. The round succeeds,
+			// because messages without an entry are still returned.
 			q.sealFile(out)
 		}
 	}
@@ -500,11 +503,12 @@ func (q *Queue) tick() {
 		q.mu.Lock()
 	}
 
-	// The positions are written before they are due in two cases. One is a new segment, because upstream nsqd appends
-	// at the recorded tail after a crash. The other is a chance or a request to free space, because segments are
-	// removed only after the positions are written.
-	freeing := q.freeing
+	// A chance or a request to free space needs the positions early, because segments are removed only after the
+	// positions are written.
+	freeing := q.freeing // the budget's request from before the round
 	freesSpace := q.full || freeing || q.hasConsumedSegmentLocked()
+	// A new segment also needs them early. If upstream nsqd opens the queue after a crash, it does not search for newer
+	// segments, and appends at the recorded tail.
 	positions := due || q.created || freesSpace
 	// Only a round that writes the positions can find the queue idle. After any other round, the timer is rearmed for
 	// the rest of delay.
@@ -526,9 +530,8 @@ func (q *Queue) tick() {
 	err := q.observedRoundAndUnlock(positions, idle)
 
 	q.mu.Lock()
-	// Only a request from before the round has been served, so the test uses the earlier copy of q.freeing. After a
-	// failure, q.freeing stays set. That keeps the budget from requesting another round at once, so the retry waits
-	// for SyncTimeout.
+	// The round has served only a request that was made before it began. After a failure, q.freeing stays set. That
+	// keeps the budget from requesting another round at once, so the retry waits for the timer.
 	if freeing && err == nil {
 		q.freeing = false
 	}

@@ -159,7 +159,7 @@ func (l *Log) commitUnlocking(r *round) error {
 	b := l.pending
 	lastCommitted := l.committed
 	table := l.tableBytes + l.smallBytes // an upper bound of the table's size in bytes
-	// The next batch reuses the map, which this round does not need.
+	// The next batch reuses the map b.bodies, which this round does not need.
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
@@ -174,14 +174,13 @@ func (l *Log) commitUnlocking(r *round) error {
 		}
 	}
 
-	// A full round syncs all files, so it drops the records of the batch. It begins a generation, because recovery
-	// must not apply the earlier frames. A generation also begins when the current one would exceed Config.Size.
-	// The table does not count towards that limit.
+	// A full round syncs all files, so it drops the records of the batch.
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}
+	// The table does not count towards Config.Size. A large table would otherwise fill each generation at once.
 	exceedsSize := l.writer.length+int64(len(b.frame)) > l.config.Size+table
-	begins := b.full || exceedsSize
+	begins := b.full || exceedsSize // after a full round, recovery must not apply the earlier frames
 	if begins {
 		// The first frame has the table, because the records of the previous generation will be overwritten.
 		for _, s := range l.small {
@@ -199,10 +198,9 @@ func (l *Log) commitUnlocking(r *round) error {
 		return err
 	}
 
-	// The other log file reserves space for a table, so that a full round can commit even on a full disk. This commit
-	// may not need that space, so an error is ignored here. The write that needs the space reports the error.
+	// The other log file reserves space for a table, so that a full round can commit even on a full disk.
 	w := &l.writer
-	w.reserve(w.other(), firstFrame+headerSize+table)
+	w.reserve(w.other(), firstFrame+headerSize+table) // an error is ignored: the write that needs the space reports it
 	if begins {
 		l.begunAt = lastCommitted        // the next checkpoint must sync the changes up to lastCommitted
 		return w.begin(b.frame, !b.full) // after a full round, recovery does not need the previous generation
