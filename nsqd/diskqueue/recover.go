@@ -265,10 +265,10 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 	q.reportMissing(missing, lost)
 
 	// removeStale deletes the segments before the released position. Only the meta file states that they are
-	// consumed, so the other files must confirm its positions. They do so if they match the positions entirely, or if
-	// at least one segment between the positions exists.
+	// consumed, so the other files must confirm its positions. They do so if at least one segment between the
+	// positions exists.
 	hasRecordedSegment := meta.valid && first.number <= meta.tail.segment
-	if trusted || hasRecordedSegment {
+	if hasRecordedSegment {
 		q.removeStale(meta.released.segment)
 	}
 	return nil
