@@ -96,7 +96,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 	// leadership to a member with a faster disk.
 	diskCheck := time.NewTimer(d.succession.nextYieldCheck())
 	defer diskCheck.Stop()
-	last := time.Now()
+	last := time.Now() // when the previous tick was handled
 	for {
 		select {
 		case <-tick.C:
@@ -120,16 +120,19 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 			t.leases.restart(now)
 		}
 		// After a pause, the work waits for the next tick. That delays no lease expiry, because all leases have just
-		// restarted. A leader that hears no quorum does not skip the work, because that state can last for many ticks,
-		// and clearing tombstones and promoting members do not depend on renewals.
+		// restarted.
 		if wasPaused {
 			continue
 		}
 
+		// The work is done even if this leader hears no quorum. That state can last for many ticks, and clearing
+		// tombstones and promoting members do not depend on renewals.
+		//
 		// d.run commits the due decisions, but ends only a limited number of sessions. It is repeated immediately while
-		// more remain. An error is not logged if it is due to the end of the leadership.
+		// more remain. After an error, more is false, so the retry waits for the next tick.
 		for more := true; more && ctx.Err() == nil; {
 			var err error
+			// An error is expected, and not logged, once the leadership has ended.
 			if more, err = d.run(ctx, t); err != nil && ctx.Err() == nil {
 				d.log.Debug("leader maintenance failed", "term", number, "err", err)
 			}
@@ -213,9 +216,11 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 // most endChunk of them.
 //
 // The sessions of an incarnation disappear in two steps. When its lease expires, they are orphaned but stay listed.
-// When --session-grace has passed as well, they are ended. A renewal in between reclaims them, so that they are no
-// longer orphaned. A decision that is not committed is made again at the next tick, because the decisions follow only
-// from the registry and the timers.
+// When --session-grace has passed since its last renewal, they are ended. A renewal in between reclaims them, so that
+// they are no longer orphaned.
+//
+// A decision that is not committed is made again at the next tick, because the decisions follow only from the registry
+// and the timers.
 func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
 	view := d.local.view()
 	known := make(map[incarnation]bool)   // the incarnations in the registry, which need a lease
@@ -242,14 +247,15 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 		}
 		graceExpired := waited > d.opts.SessionGrace
 
-		// The cases exclude each other. An incarnation that is renewing again is reclaimed even after the grace period.
+		// The cases exclude each other, so their order does not matter. If none applies, no decision is due yet.
 		switch {
 		case !l.Orphaned && leaseExpired:
 			t.leases.setDecision(id, decidedOrphan)
 			decisions = append(decisions, fsm.OrphanNode(l.Node, l.Epoch, t.number))
 		case renewedSinceOrphaned && !leaseExpired && mayBeRunning:
-			// The incarnation was only unreachable, and is still renewing. An unexpired lease alone would not show
-			// that, because a new leader gives every incarnation a full lease.
+			// The incarnation was only unreachable, and is still renewing, so it is reclaimed even after the grace
+			// period. An unexpired lease alone would not show a renewal, because a new leader gives every incarnation a
+			// full lease.
 			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
 		case graceExpired && (leaseExpired || !mayBeRunning):
@@ -271,7 +277,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	// must also leave the registry, because a restarted member could otherwise give it a new lifetime.
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
-			break
+			break // a later call clears the rest
 		}
 		if now.Sub(d.local.tombstones.since(stone.Time)) > d.opts.TombstoneLifetime {
 			decisions = append(decisions, fsm.ClearTombstone(stone))

@@ -84,7 +84,8 @@ func (p *linkProber) run(ctx context.Context) {
 	for {
 		peers := p.quorum.linkPeers()
 		now := time.Now()
-		// quorum.links holds the results of the probes. It follows changes of the members and of the timeout.
+		// quorum.links holds the results of the probes. track gives it the current peers and probe timeout, and
+		// discards the results for the members that have left.
 		p.quorum.links.track(peers, p.quorum.probeTimeout())
 
 		// Drop the members that have left or moved. A running probe owns its connection, so its target stays until

@@ -101,8 +101,10 @@ func (r *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 		return 0, err
 	}
 
-	// Entries after the mark may be uncommitted, so only Raft may deliver them. After CheckComplete, the mark can
-	// exceed last only if the snapshot covers the mark, and nothing is replayed in that case.
+	// The replay stops at the mark, because later entries may be uncommitted, and only Raft may deliver those.
+	//
+	// The log can end before the mark. CheckComplete has then verified that the snapshot covers the mark, so no entry
+	// is left to replay.
 	for index := r.view().Index() + 1; index <= min(mark, last); index++ {
 		bytes, err := r.replay(store, index)
 		if err != nil {

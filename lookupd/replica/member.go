@@ -128,7 +128,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		return nil, err
 	}
 	// Raft's timeouts adapt to the measured write latency. On a slow disk, the first election already needs a
-	// measurement. The log records the latency itself, so the result is not needed here.
+	// measurement. MeasureWrite records the latency itself, so its result is not needed here.
 	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
@@ -164,7 +164,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	// Raft would mistake the remains of an interrupted bootstrap for an existing cluster.
+	// This must precede openRaft, because Raft would mistake the remains of an interrupted bootstrap for an existing
+	// cluster.
 	if err := m.store.ResetUnfinishedBootstrap(); err != nil {
 		return nil, err
 	}

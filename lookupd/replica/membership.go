@@ -123,7 +123,10 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	}
 
 	// Each existing server is compared with the request. The cases go from the closest match to the weakest, and each
-	// excludes those before it. A placeholder of the same member needs no action.
+	// excludes those before it.
+	//
+	// A placeholder of the same member matches no case. It already has no usable address, and stays until
+	// membership.promote removes it.
 	id := serverID(req.Node, req.Instance)
 	for _, s := range m.quorum.servers() {
 		sameInstance := s.ID == id
@@ -307,8 +310,9 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	// voters is the number of voters that would remain, and live is how many of those this leader can reach.
 	instances, voters, live := m.planRemoval(id)
 
-	// A new leader has had no contact with its followers yet. They get recentContact to respond before their
-	// silence prevents the removal.
+	// A new leader has had no contact with its followers yet. If too few voters are live, they therefore get
+	// recentContact to respond before their silence prevents the removal. The wait ends early if this member loses its
+	// leadership, because it then hears from no follower.
 	for begun := time.Now(); live < voters/2+1 && m.quorum.leads(); {
 		if time.Since(begun) >= recentContact || ctx.Err() != nil {
 			break
@@ -317,9 +321,8 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		instances, voters, live = m.planRemoval(id)
 	}
 
-	// The second and third cases require leadership, because only a leader knows which voters are live and can transfer
-	// leadership. A member that has lost its leadership gets ErrNotLeader from RemoveServer below. The quorum is
-	// checked before the transfer, so that a refused removal does not change the leader.
+	// Only a leader knows which voters are live and can transfer leadership, so two of the cases require leadership. A
+	// member that has lost it gets ErrNotLeader from RemoveServer below.
 	switch {
 	case len(instances) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
@@ -329,6 +332,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable",
 			id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():
+		// This case follows the quorum check, so that a refused removal does not change the leader.
 		next, err := m.succession.transferAndWait(ctx, "")
 		if err != nil {
 			return err

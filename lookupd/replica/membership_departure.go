@@ -58,7 +58,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 		return
 	}
 
-	quietSince := time.Now() // when this member last had no reason to ask, or last asked
+	quietSince := time.Now() // when a removal query was last unnecessary, or last ended
 	recoveryChecked := time.Now()
 	for ; ctx.Err() == nil; sleep(ctx, cadence.Until(renewEvery)) {
 		// A forced recovery also separates members without notifying them, so this loop polls for that too.
@@ -68,7 +68,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			recoveryChecked = time.Now()
 		}
 
-		// There is no reason to ask while this instance is in its own configuration and knows a leader, because a
+		// A removal query is unnecessary while this instance is in its own configuration and knows a leader, because a
 		// leader stops contacting a removed member. A node that has not joined yet cannot have been removed either.
 		known, _ := m.quorum.knownLeader()
 		followsAsMember := known && m.quorum.isMember()
@@ -76,13 +76,14 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			quietSince = time.Now()
 			continue
 		}
-		// A missing leader usually means only an election, so the query waits. It does not wait if the local
-		// configuration already omits this instance.
+		// If the local configuration includes this instance, only the leader is missing. That usually means an
+		// election, so the query waits. An instance that the configuration omits queries in every iteration.
 		if m.quorum.isMember() && time.Since(quietSince) < removalCheckInterval {
 			continue
 		}
 
 		if why := m.queryRemoval(ctx); why != "" {
+			// The member departs even if the write fails. After a restart, it then has to query again.
 			if err := m.store.Log.Set(departureKey, []byte(why)); err != nil {
 				m.log.Error("cannot record on disk that this member has left the cluster", "err", err)
 			}

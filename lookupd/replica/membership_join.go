@@ -108,6 +108,8 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 			}
 			leaderless = id // after a forced recovery, a later member in the list may still know a leader
 		default:
+			// The lists contradict each other. The operator has to resolve that, so the remaining members are not
+			// considered.
 			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; "+
 				"to join that cluster, use --join instead", id, st.Initial, m.initialKey())
 		}
@@ -145,9 +147,9 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 // checkCluster stops a member whose data belongs to one cluster while its flags point to another. The member would
 // otherwise stay in its old cluster, while the operator expects it in the other one.
 //
-// It polls the other members in --join or --initial-cluster until each has responded once, or a majority has proved to
-// be foreign. A foreign member is one that belongs to an unrelated cluster. The majority is that of all entries of
-// --initial-cluster, including this member's, or that of the other addresses in --join.
+// A foreign member is one that belongs to an unrelated cluster. checkCluster polls the other members in --join or
+// --initial-cluster until each has responded once, or the foreign ones are a majority. With --initial-cluster, that is
+// a majority of all entries, including this member's. With --join, it is a majority of the other addresses.
 //
 // A foreign minority is probably misconfigured itself, and is only logged. A foreign majority is fatal, unless this
 // member has performed a forced recovery, is shutting down, or belongs to a working cluster with other members.
@@ -162,7 +164,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			st, err := m.peers.Status(ask, addr)
 			cancel()
 			if err != nil {
-				continue
+				continue // addr stays in unanswered, and is asked again in the next round
 			}
 
 			delete(unanswered, addr)
@@ -171,7 +173,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			case st.Empty || st.Cluster == own:
 				// The other member is in no cluster yet, or in this one.
 			case m.lineage.replaced(st.Cluster):
-				// A forced recovery has replaced the other member's cluster with this one, so it is not foreign.
+				// The other member is not foreign, because a forced recovery has replaced its cluster with this one.
 				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; "+
 					"restart it with an empty --data-path to join this cluster", "address", addr)
 			case m.leftBehind(st):
@@ -195,9 +197,11 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 		// running, because the mistake is the cluster that the others have formed without it.
 		return
 	}
-	// A member that is shutting down needs no error. If a leader appears within --serve-stale-after, this member's own
-	// cluster works, and the member keeps serving that cluster despite its flags. awaitLeader is always false for a
-	// single-member cluster, in which a leader proves nothing.
+	// A member that is shutting down needs no error.
+	//
+	// If a leader appears within --serve-stale-after, this member's own cluster works, and the member keeps serving
+	// that cluster despite its flags. awaitLeader is always false for a single-member cluster, in which a leader proves
+	// nothing.
 	if ctx.Err() != nil || m.awaitLeader(ctx) {
 		return
 	}

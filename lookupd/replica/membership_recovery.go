@@ -42,7 +42,7 @@ func (m *membership) recover(ctx context.Context) error {
 	switch {
 	case m.departed() != "":
 		return Conflict("NO_MEMBER: " + m.departed())
-	case !m.joined() || !m.opts.Clustered():
+	case !m.joined() || !m.opts.Clustered(): // a standalone member counts as joined, but has no peers to lose
 		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
 
@@ -79,13 +79,14 @@ func (m *membership) recover(ctx context.Context) error {
 		return err
 	}
 
-	// The claim is the exclusive right to recover. It is taken before it is announced in GoesAlone. Of two connected
-	// members that recover at once, at least one therefore sees the claim of the other. A voter reports its own claim
-	// only in response to such an announcement, and askVoters then returns its address.
+	// The claim is the exclusive right to recover. It is taken before it is announced below. Of two connected members
+	// that recover at once, at least one therefore sees the claim of the other.
 	if by := m.claim.acquire(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; " +
 			"if it has not done so in a minute, retry on this member")
 	}
+	// GoesAlone announces the claim. A voter reports its own claim only in response to such an announcement, so the
+	// first call of askVoters could not find a rival.
 	self, _ := findServer(m.quorum.servers(), m.quorum.self) // peers may not know a new address
 	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: string(self.Address)}); rival != "" {
 		m.claim.release()
@@ -94,7 +95,9 @@ func (m *membership) recover(ctx context.Context) error {
 	}
 
 	// Only the intent is stored here. forceNewCluster carries it out at the restart, while Raft is not running.
-	// The lineage is saved first, because the recovery discards the configuration with the old members' addresses.
+	//
+	// The lineage is saved first, because the recovery discards the configuration with the old members' addresses. If
+	// storing the intent then fails, the added ID is harmless, because lineage.replaced ignores the current cluster.
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
 	if err == nil {
 		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })

@@ -197,12 +197,13 @@ func (w *writer) run(ctx context.Context) {
 		switch {
 		case err == nil:
 			// A follower can learn the outcome before its own registry has applied the batch. w.unapplied keeps the
-			// batch for readers until then, and must have it before w.settle reports the results to the callers. With a
-			// status other than StatusApplied, the epoch or sequence number is unusable, and w.settle starts a new
-			// epoch.
+			// batch for readers until then, and must have it before w.settle reports the results to the callers. The
+			// rejected mutations are left out, because readers must not see them.
 			if outcome.Status == fsm.StatusApplied {
 				w.unapplied.add(outcome.Index, withoutRejected(batch, outcome.Results))
 			}
+			// With a status other than StatusApplied, the epoch or sequence number is unusable, and w.settle starts a
+			// new epoch.
 			w.settle(ctx, outcome)
 		case errors.Is(err, ErrNotLeader):
 			// The batch has reached no log, so it may be built again for the next leader.
@@ -310,8 +311,9 @@ func (w *writer) nextSequence(batch *fsmpb.Batch) {
 	}
 }
 
-// deliver sends batch until its outcome is known or ctx ends. ErrNotLeader and
-// ErrRejected are returned only if no attempt can have reached a log.
+// deliver sends batch until its outcome is known or ctx ends. It returns ErrNotLeader and ErrRejected only if no
+// attempt can have reached a log. If the batch is rejected after an attempt that may have reached one, deliver returns
+// an outcome with StatusGap instead.
 func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, error) {
 	// The batch is decoded again as a check, because a log entry that cannot be decoded would stop every member.
 	data, err := fsm.Encode(batch)
@@ -328,8 +330,8 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 		begun := time.Now()
 		outcome, err := w.attempt(ctx, data)
 		took := time.Since(begun)
-		// An outcome or a rejection is final, so it is returned even if ctx has ended. The cases after the check of
-		// ctx all lead to another attempt, here or in the caller.
+		// An outcome or a rejection is final, so its case precedes the check of ctx. Every other error leads to another
+		// attempt, here or in the caller, which requires that ctx has not ended.
 		switch {
 		case err == nil:
 			// The timeout follows the last commit: it stays long on slow disks, and shrinks when they recover.

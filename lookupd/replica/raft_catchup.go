@@ -53,12 +53,15 @@ func (l *raftLog) advanceBase(p logPosition) {
 // A changed request never makes this member commit an entry that has not been compared with the leader's log.
 func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 	base := l.base.Load()
+	// The base is an entry that a snapshot covers, and after which this log lacks no entry.
 	if base == nil || req.PrevLogEntry > base.index {
 		return // the request refers to no entry that a snapshot has replaced
 	}
 	// If the log still has the previous entry, Raft's own check works, and the request stays unchanged. Any read error
-	// other than a missing entry is left to Raft too. PrevLogEntry is 0 if the request begins with entry 1, and Raft
-	// then needs to find that entry instead.
+	// other than a missing entry is left to Raft too.
+	//
+	// A request that begins with entry 1 has no previous entry, and its PrevLogEntry is 0. Raft then looks up entry 1
+	// to compare it with the request, so that entry is read instead.
 	if err := l.GetLog(max(req.PrevLogEntry, 1), new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
 		return
 	}

@@ -49,8 +49,8 @@ func (t *tuner) run(ctx context.Context) {
 		leaderChanges = t.quorum.leaderChanges.Load()
 		stable := known && leaderChanges == previous
 
-		// t.backoff.update computes the minimum for all timeouts, and t.backOff stores it in t.floor. That comes first,
-		// because t.tune applies the floor.
+		// update computes the minimum for all timeouts, and the method backOff stores it in t.floor. That precedes
+		// t.tune, which applies t.floor.
 		if err := t.backOff(t.backoff.update(stable)); err != nil {
 			t.log.Error("cannot extend the Raft timeouts", "err", err)
 		}
@@ -58,8 +58,8 @@ func (t *tuner) run(ctx context.Context) {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
 
-		// A quick reaction is needed only during an election, or while the timeouts are extended. contactTimeout
-		// exceeds the configured heartbeat timeout in the second case.
+		// A quick reaction is needed only while no leader is known, or while slow disks or links have raised
+		// contactTimeout above the configured heartbeat timeout.
 		interval := tuneInterval
 		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
 			interval = calmTuneInterval

@@ -97,6 +97,8 @@ func (r *reads) becomeReady(ctx context.Context) {
 			// reports that the local registry has those too. The wait is limited, so that the other members cannot keep
 			// this one from serving.
 			if caughtUp && (r.settled() || time.Since(caughtUpAt) >= maxSettleWait) {
+				// WasReady lets a later start serve the stored state without a leader. A failed write only makes that
+				// start wait for a leader, so this member becomes ready anyway.
 				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
 					r.log.Error("cannot record on disk that this member has been ready", "err", err)
 				}
@@ -118,6 +120,8 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-reported:
 		case <-tick.C:
 		case <-staleTimer.C:
+			// A member that may not serve its stored state keeps waiting. The timer stays expired until a working
+			// leader resets it above.
 			if r.serveStoredState() { // false if this member has never been ready, or belongs to no cluster
 				return
 			}

@@ -48,6 +48,8 @@ func (r *report) health() []Check {
 		{"running", failing(r.quorum.stopping.Load(), "this member is stopping")},
 		{"member", member},
 		{"leader", leader},
+		// Neither condition implies the other. A member that is not ready yet can be fresh while it waits for the other
+		// members' registrations, and a ready member can be stale.
 		{"caught-up", failing(!r.reads.ready.Load() || tooStale, "the registry has not caught up with the leader")},
 	}
 }

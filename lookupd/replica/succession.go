@@ -105,6 +105,7 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 			// that no transfer has produced is not reported as a success.
 			return next, ErrNotLeader
 		case next.ID != "" && next.ID != s.quorum.self:
+			// Another member leads after an attempt. It need not be the target, because any voter can win the election.
 			return next, nil
 		}
 

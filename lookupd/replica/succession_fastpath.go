@@ -81,8 +81,9 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 		if !ok || string(leader.id) != closedPeer {
 			continue // only the loss of its own leader concerns a follower
 		}
-		// One crash closes several connections, and a second election for it would disturb the first. A member abstains
-		// from elections while it is too poorly connected to lead.
+		// One crash closes several connections, and a second election for the same crash would disturb the first.
+		//
+		// A member that abstains is too poorly connected to lead, and starts no election; see watchLinks.
 		if leader == handled || s.abstains.Load() {
 			continue
 		}
@@ -92,8 +93,10 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 			continue
 		}
 
+		// The queued events are discarded. Those for the leader would only repeat the check that follows, and those for
+		// other peers would be ignored.
 		for len(s.lost) > 0 {
-			<-s.lost // the dials in s.crashed make another check for these events unnecessary
+			<-s.lost
 		}
 		if !s.crashed(ctx, leader.addr) {
 			continue
@@ -105,11 +108,12 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 			continue
 		}
 		// The dials and the wait took time. Meanwhile, an election may have changed the leader or the term, or this
-		// member may have begun to stop.
+		// member may have begun to stop or been closed.
 		if current, ok := s.following(); !ok || current != leader || ctx.Err() != nil {
 			continue
 		}
 
+		// A failed campaign is not repeated, because Raft starts its own election after the heartbeat timeout.
 		handled = leader
 		s.log.Warn("the leader's process has exited; starting an election", "leader", nodeOf(leader.id), "term", leader.term)
 		campaign, cancel := context.WithTimeout(ctx, campaignTimeout)

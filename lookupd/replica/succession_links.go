@@ -157,7 +157,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 		if unfit {
 			// The others may have elected a new leader. On stalled links, only heartbeats get a response, and Raft
 			// ignores a later term in the response to an ordinary heartbeat. VerifyLeader makes Raft step down if the
-			// heartbeats are refused.
+			// heartbeats are refused. Only that effect is needed, so the result is not awaited.
 			s.quorum.raft.VerifyLeader()
 		}
 
@@ -169,10 +169,11 @@ func (s *succession) watchLinks(ctx context.Context) {
 			pacer.withdraw()
 			continue
 		}
-		// A move interrupts writes, so the pacer allows it only if it has been wanted for a while, and the target has
-		// sent a new report in that time. overload is the time by which slow disks or links have extended the probe
-		// timeout. It lengthens that wait, because a slow link can be mistaken for a broken one.
+		// overload is the time by which slow disks or links have extended the probe timeout. It makes the pacer wait
+		// longer, because a slow link can be mistaken for a broken one.
 		overload := s.quorum.probeTimeout() - max(minProbeTimeout, s.quorum.heartbeat)
+		// A move interrupts writes, so the pacer allows it only if it has been wanted for a while, and the target has
+		// sent a new report in that time.
 		if pacer.allow(now, move.to.reported, overload) {
 			s.moveLeadership(ctx, move, own, unfit)
 		}

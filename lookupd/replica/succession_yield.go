@@ -73,8 +73,9 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 		if ok && theirs >= took {
 			continue // it is no faster than best
 		}
-		// The latency may have been reported before the member failed or its links broke. worseConnected compares the
-		// numbers of connected voters, and links.broken checks the links between the two members.
+		// The latency may have been reported before the other member failed or its links broke. That member must
+		// therefore still respond, be no worse connected than this leader, and have no broken link to or from this
+		// leader.
 		if _, responds := s.quorum.responding(other); responds && !s.worseConnected(other.ID) && !s.quorum.links.broken(other.ID) {
 			best, ok = other, true
 			took = theirs

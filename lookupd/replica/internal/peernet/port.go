@@ -178,8 +178,8 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
-		// A member that has started at a new address is in quarantine, because it could be a copy of a member that
-		// still runs. It admits only the peers that have accepted the new address.
+		// If this member has started at a new address, it is in quarantine, because it could be a copy of a member that
+		// still runs. It then admits only the diallers that have accepted its new address.
 		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
 		}

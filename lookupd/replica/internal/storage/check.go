@@ -191,7 +191,7 @@ var errNoTerm = errors.New("it has log entries but no Raft term")
 func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (contiguousFrom uint64, err error) {
 	logs, conf := tx.Bucket([]byte("logs")), tx.Bucket([]byte("conf"))
 	if logs == nil && conf == nil {
-		return 0, nil // the creation of the file was interrupted
+		return 0, nil // the creation of the file was interrupted; checkLog treats it like a missing file
 	}
 	if logs == nil || conf == nil {
 		return 0, errors.New("its logs or conf bucket is missing")
