@@ -299,6 +299,9 @@ func (inj *injector) end(x *injectedFault) {
 	inj.open = slices.DeleteFunc(inj.open, func(other *injectedFault) bool { return other == x })
 	inj.done = append(inj.done, x)
 	err := inj.env.End(inj.ctx, x.fault)
+	if _, byCommand := inj.health.env.(*env.Hooks); byCommand {
+		x.record.EndCommand = inj.rec.Now() - x.record.End
+	}
 	x.record.Ended = inj.ended(x)
 	if err != nil {
 		x.record.Note = err.Error()

@@ -106,13 +106,17 @@ func (e *evidence) checkWriteOutages(f *finding, limit time.Duration, episodes [
 // checkRecoveries records in f how soon writes resumed after each episode. A limit of 0 means none.
 func (e *evidence) checkRecoveries(f *finding, limit time.Duration, episodes []measuredEpisode) {
 	var recoveries spread
+	var longestCommand time.Duration
 	for _, ep := range episodes {
 		took := ep.figure.Recovery
 		if took > 0 { // otherwise, writes had not stopped
 			recoveries.add(took)
 		}
-		if limit > 0 && took > limit {
-			f.exceedBound(e.starvedPast(ep.recovery, limit), took, limit,
+		// "Fault commands" in docs/operations/fault-injection.md: the time of an end command is not the cluster's.
+		allowed := limit + ep.endCommand()
+		longestCommand = max(longestCommand, ep.endCommand())
+		if limit > 0 && took > allowed {
+			f.exceedBound(e.starvedPast(ep.recovery, allowed), took, allowed,
 				"slow: %s: writes resumed only %s after the fault ended", ep, seconds(took))
 		}
 	}
@@ -121,6 +125,9 @@ func (e *evidence) checkRecoveries(f *finding, limit time.Duration, episodes []m
 	}
 	f.seen = len(episodes)
 	f.Observed = recoveries.String()
+	if longestCommand > 0 && len(recoveries.values) > 0 {
+		f.Observed += fmt.Sprintf("; the bound excludes the end command, which took up to %s", seconds(longestCommand))
+	}
 }
 
 // checkLeaderChanges records the leader changes of each episode in f. If limited is false, it only

@@ -440,6 +440,8 @@ func TestSmallHistories(t *testing.T) {
 		{"no writes", quietRun().fault("kill", "n1", "leader-kill", 1_000, 3_000), "drill/leader-kill/writes", Inconclusive, "attempted only 0 writes"},
 		{"writes resume 0.4 s after the fault", writesStop(2_400).fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000), "drill/pause-all/recovery", Holds, ""},
 		{"writes resume 0.6 s after the fault", writesStop(2_600).fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000), "drill/pause-all/recovery", Missed, "writes resumed only 0.6"},
+		{"a slow end command delays the recovery", writesStop(3_400).fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000).with(func(r *Run) { r.Faults[0].EndCommand = time.Second }), "drill/pause-all/recovery", Holds, ""},
+		{"writes resume 0.6 s after a slow end command", writesStop(3_600).fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000).with(func(r *Run) { r.Faults[0].EndCommand = time.Second }), "drill/pause-all/recovery", Missed, "writes resumed only 1.6"},
 		{"recovery cannot be measured without writes", quietRun().fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000), "drill/pause-all/recovery", Inconclusive, "attempted only 0 writes"},
 		{"recovery cannot be measured without an outage", writesStop(0).fault("pause", "n1,n2,n3", "pause-all", 1_000, 3_000), "drill/pause-all/recovery", Inconclusive, "writes did not stop long enough"},
 		{"no member reported a leader", writesStop(100).sample(900, Sample{Node: "n1", Role: "leader", Term: 1}).fault("kill", "n1", "leader-kill", 1_000, 3_000), "drill/leader-kill/leaders", Inconclusive, "no member reported its leader during the fault"},

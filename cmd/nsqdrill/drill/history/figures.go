@@ -122,6 +122,15 @@ func (e *evidence) episodeEnd(ep *episode) time.Duration {
 	return last
 }
 
+// endCommand returns the duration of the command that began at ep.end, or 0.
+func (ep *episode) endCommand() time.Duration {
+	i := slices.IndexFunc(ep.faults, func(f *Fault) bool { return f.End == ep.end })
+	if i < 0 {
+		return 0
+	}
+	return ep.faults[i].EndCommand
+}
+
 // String names the episode.
 func (ep *episode) String() string {
 	f := ep.faults[0]

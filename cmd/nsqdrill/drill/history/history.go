@@ -126,6 +126,9 @@ type Fault struct {
 	Healed   time.Duration `json:"t1done"`   // when the cluster was healthy again; 0: never
 	Verified bool          `json:"verified"` // its effect was observed
 	Note     string        `json:"note,omitempty"`
+	// EndCommand is how long the user's end command ran after End. The fault ended at an unknown moment
+	// of that time. It is 0 if nsqdrill itself ended the fault.
+	EndCommand time.Duration `json:"end_command,omitempty"`
 	// OldLeader and NewLeader name the leader before and after a fault that targeted the
 	// leader.
 	OldLeader string `json:"old_leader,omitempty"`
