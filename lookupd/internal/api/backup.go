@@ -75,9 +75,8 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 
-	// Plan as if all members supported every mutation, and wait until they are known to support the planned ones. A new
-	// cluster needs a moment to learn that. With an older member, the wait lasts until ctx ends, and the plan is made
-	// again without the data that the older member cannot store.
+	// Plan as if all members supported fsm.CommandSet, the newest version of the mutations. Then wait until they are
+	// known to support the planned mutations, which a new cluster needs a moment to learn.
 	otherCluster := about.ClusterID != own
 	plan := planRestore(current, backup, otherCluster, fsm.CommandSet)
 	for s.reg.CommandSet() < plan.commandSet() && ctx.Err() == nil {
@@ -86,6 +85,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		case <-ctx.Done():
 		}
 	}
+	// With an older member, the wait has lasted until ctx ended. Plan again without the data that it cannot store.
 	if known := s.reg.CommandSet(); known < plan.commandSet() {
 		plan = planRestore(current, backup, otherCluster, known)
 	}
@@ -164,13 +164,9 @@ func planRestore(current, backup *fsm.View, otherCluster bool, commandSet uint32
 	return plan
 }
 
-// restoreNames adds the durable topics and channels of backup that current, the registry, lacks. It also adds their
-// pauses. It omits ephemeral names, which exist only while an nsqd registers them. otherCluster is true if the backup
-// is from another cluster. commandSet is the newest command set that all members support.
-//
-// A pause is not restored if an operator may have ended that pause after the backup. This can happen only in the
-// backup's own cluster, in two cases: the name still exists, or the name was deleted and the audit log has a later
-// unpause. In another cluster, a name may exist merely because an nsqd has registered it, so the pause is restored.
+// restoreNames adds the durable topics and channels of backup that current, the registry, lacks. It also pauses those
+// that are paused in backup. It omits ephemeral names, which exist only while an nsqd registers them. otherCluster is
+// true if the backup is from another cluster. commandSet is the newest command set that all members support.
 func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
 	unpaused := unpausedSince(current, backup) // the names that the audit log shows as unpaused after the backup
 	for _, name := range backup.TopicNames() {
@@ -189,6 +185,9 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			}
 			m := fsm.SetPaused(name, channel, true)
 			queue := strings.TrimSuffix(name+"/"+channel, "/")
+			// The restore must not undo an operator's unpause. In the backup's own cluster, there may have been one if
+			// the name exists without its pause, or if the audit log shows one for a name that was deleted since. In
+			// another cluster, a name may exist merely because an nsqd has registered it.
 			mayHaveBeenUnpaused := !otherCluster && (exists || unpaused[queue])
 			// A pause is also skipped if an older member could not apply its mutation.
 			if fsm.CommandSetOf(m) > commandSet || mayHaveBeenUnpaused {
@@ -203,7 +202,7 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			}
 		}
 
-		var channels []string // those that current has
+		var channels []string // those that current has, sorted
 		topic := current.Topic(name)
 		if topic != nil {
 			channels = topic.Channels()

@@ -16,7 +16,7 @@ import (
 // messages of a queue that a more specific policy exempts. A policy that current has with other settings is reported,
 // and not changed.
 func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
-	existing := policies.Of(current)
+	existing := policies.Of(current) // sorted by selector
 	var missing []policy.Policy
 	for _, p := range policies.Of(backup) {
 		i, found := slices.BinarySearchFunc(existing, p, func(a, b policy.Policy) int { return a.Compare(b.Selector) })
@@ -31,8 +31,8 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster
 	}
 
 	// PoliciesChanged is the time of the last policy change. If that time is no earlier in the backup's own cluster
-	// than in the backup, the cluster has had the backup's policies, so an operator has deleted the missing ones. The
-	// exception is a cluster without any policy. It counts as one that has lost them all, and gets them back.
+	// than in the backup, the cluster has had the backup's policies, so an operator has deleted the missing ones.
+	// A cluster without any policy gets them back regardless, even if an operator has deleted them all.
 	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
 	unsupported := commandSet < policies.CommandSet(missing...) // an older member could not apply them
 	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.

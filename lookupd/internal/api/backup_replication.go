@@ -26,9 +26,9 @@ func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View, commandSe
 	}
 }
 
-// restoreIncidents adds the absences and losses of backup, unless current, the registry, has its own information
-// about the nsqd. otherCluster is true if the backup is from another cluster. commandSet is the newest command set
-// that all members support.
+// restoreIncidents adds the incidents of backup, unless current, the registry, has its own information about the
+// nsqd. An incident records that an nsqd is absent, or that it has lost messages. otherCluster is true if the backup
+// is from another cluster. commandSet is the newest command set that all members support.
 func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
 	roster := presence.RosterOf(current) // the registered nsqds
 	// The backup's own cluster has had all these incidents if its log has reached the backup's index. An incident
@@ -46,7 +46,7 @@ func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluste
 			}
 			return other.Address == i.Address
 		}
-		// The first two cases are not counted as skipped, because the registry lacks nothing in them.
+		// The cases in which the registry lacks nothing come first, so that they are not counted as skipped.
 		switch {
 		case slices.ContainsFunc(current.Incidents(), sameKindAndNSQD): // the registry keeps its own incident
 		case i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address): // the nsqd has returned

@@ -58,7 +58,8 @@ type query struct {
 // and ignores unknown ones. Its errors are *httpapi.Error.
 func parseQuery(r *http.Request) (query, error) {
 	raw := r.URL.RawQuery
-	// The usual request has only a topic, without a separator or an escape, and needs no map of parameters.
+	// The usual request has only a topic, without a separator or an escape, and needs no map of parameters. It does
+	// not block, so it needs no default for wait either.
 	if topic, ok := strings.CutPrefix(raw, "topic="); ok && !strings.ContainsAny(topic, "&%+;") {
 		return query{topic: topic, hasTopic: true}, nil
 	}
@@ -131,12 +132,13 @@ func (s *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, ht
 		return nil, nil, errNodeNotReady
 	}
 
-	// The staleness is read before the view, so that it is also an upper bound for that newer view. A request with
-	// ?max_stale= needs the exact value, because the cached one is slightly too high and could exceed a small limit.
+	// s.freshness normally returns a cached staleness, which is slightly too high. A request with ?max_stale= gets the
+	// exact value, because its limit may be small.
 	fresh := s.freshness(q.bounded)
+	// The state is read after the staleness, which is then an upper bound for that state too.
 	state := s.stateFor(q) // includes the overlay if q.merged is set
 	if q.blocking {
-		fresh, state = s.awaitChange(ctx, q, watch)
+		fresh, state = s.awaitChange(ctx, q, watch) // replaces both with the values at the end of the wait
 	}
 	if q.consistent {
 		// The view includes every write acknowledged before start. The time since start is therefore a staleness too,
@@ -237,8 +239,8 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		case <-s.reg.Changed(view):
 		case <-overlayChanged:
 		case <-uncommitted.expired:
-			// The overlay is in use, and q.index cannot show whether the client has missed one of its changes between
-			// two queries. The wait is therefore limited to maxUncommittedWait.
+			// uncommitted.changed starts this timer, for maxUncommittedWait, when it first finds changes in the overlay.
+			// q.index cannot show whether the client has missed such a change between two queries, so the wait is short.
 			stop = true
 		case <-tombstoneExpired:
 			stop = true

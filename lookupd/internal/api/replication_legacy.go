@@ -220,14 +220,17 @@ func (s *Server) commitFailover(r *http.Request) (any, error) {
 		return nil, errPrimaryListed
 	}
 
-	// The failover is written twice. The stored assignment, c, keeps its original time, because the function replaced
-	// orders assignments by that time. The audit log entry, decided, has the time of the failover for GET /cluster.
-	// The ID of that entry derives from the assignment's index, so concurrent requests add only one entry.
+	// The failover is written twice: as the assignment c, and as the audit log entry decided. c keeps its original
+	// time, by which the function replaced orders assignments. decided has the time of the failover, for GET /cluster.
 	c.Taken = true
+	// The entry's ID derives from the assignment's index, so concurrent requests add only one entry.
 	entry := strconv.FormatUint(index, 10) + "/taken"
 	decided := c
 	decided.Since = time.Now().UTC()
-	// If the second write fails, GET /cluster finds the assignment without Taken, and reports no current failover.
+
+	// With older members, setCopy also writes to the audit log, under the same ID. The log keeps the first entry,
+	// decided, which then serves as the assignment too. Otherwise, if setCopy fails, GET /cluster finds the
+	// assignment without Taken, and reports no current failover.
 	if err := s.recordCopy(r, decided, entry); err != nil {
 		return nil, err
 	}

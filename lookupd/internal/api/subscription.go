@@ -178,7 +178,7 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			// The new --auth-file may refuse this client. It may also change what anonymous clients can do
 			// (s.protection), which the nsqd must learn.
 			err = s.restate(ctx)
-		case <-s.abandonments.due: // an abandonment becomes final with time, not with a log entry
+		case <-s.abandonments.due: // no log entry marks the time at which an abandoned channel may be removed
 			err = s.reviewAbandonments(ctx)
 		case <-recheck:
 			// A starting member serves its stored state, and has told the nsqd so. When the member becomes ready, the

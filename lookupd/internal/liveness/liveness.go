@@ -247,9 +247,10 @@ func Decide(f Facts) (d Decision) {
 
 	case Superseded:
 		// If both connections may come from one nsqd, that nsqd has probably reconnected, and its old session may list
-		// topics that it no longer has. The session is then set aside, with two exceptions. A connection that has
-		// outlived an earlier rival is known to be a second connection, not a half-open one. With a deferred rival,
-		// SetAside could hide the nsqd before its new registrations are committed.
+		// topics that it no longer has. The session is then set aside, with two exceptions:
+		//
+		//   - A connection that has outlived an earlier rival is known to be a second connection, not a half-open one.
+		//   - With a deferred rival, SetAside could hide the nsqd before its new registrations are committed.
 		if f.SameNSQD && !f.OutlivedARival && !f.RivalIsDeferred {
 			d.Action = SetAside
 		}

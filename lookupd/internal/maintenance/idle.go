@@ -95,8 +95,8 @@ func (w *Worker) checkIdleChannels(ctx context.Context) {
 	t.observe(view, now)
 
 	// t.finish and t.start return nil if nothing is due. t.finish comes first, because t.start would replace this
-	// member's overdue check. A mutation that fails or has no effect needs no handling, because the next step decides
-	// again.
+	// member's overdue check. A mutation that fails or has no effect needs no handling, because the next call of
+	// checkIdleChannels decides again.
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	if m := t.finish(now); m != nil {
@@ -107,8 +107,9 @@ func (w *Worker) checkIdleChannels(ctx context.Context) {
 		t.proposed = now
 		// Several members may propose a check at once, and only one of them gets ResultOK.
 		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK {
-			// This member recognizes its own check by the log index, which only a new view has. If that read fails,
-			// the check stays open until a member replaces it after a timeout.
+			// This member recognizes its own check by the log index, which only a new view has. No other member has
+			// replaced the check yet, because start lets an open check run for much longer than ctx lasts. If the read
+			// fails, the check stays open until a member replaces it.
 			if view, err := w.reg.Consistent(ctx); err == nil {
 				t.own = view.IdleCheck().GetIndex()
 			}
@@ -308,13 +309,14 @@ func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
 		// An nsqd has just disconnected. It may yet be recorded as absent, which restarts all periods.
 		return nil
 	}
-	// A new check replaces the last one. If that check is finished, age is the time since it finished, and it stays for
-	// idleResultTime so that the nsqds can read its result. If it is open, age is the time since its start. Its member
-	// normally finishes it within idleCheckTimeout, so it counts as given up after twice that time.
+	// The registry holds one check, so a new check replaces the last one.
 	last := t.view.IdleCheck()
 	if last != nil {
-		age := now.Sub(t.checkChanged)
+		age := now.Sub(t.checkChanged) // since the check finished, or since it started if it is open
+		// The member that started a check normally finishes it within idleCheckTimeout. After twice that time, the
+		// check counts as given up.
 		inProgress := !last.Finished && age < 2*idleCheckTimeout
+		// A finished check stays for idleResultTime, so that the nsqds can read its result.
 		if age < idleResultTime || inProgress {
 			return nil
 		}
@@ -357,7 +359,9 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 			// The period was complete when the check was proposed. It has since ended (nil) or restarted, which
 			// moves p.since forward.
 		case ch.Wait > 0: // on some nsqd, the channel has not been idle for its max-idle
-		case age > 2*idleCheckTimeout: // the answers are too old to show that there is still no consumer
+		case age > 2*idleCheckTimeout:
+			// The answers are too old to show that there is still no consumer. At this age, start also treats the
+			// check as given up.
 		case t.view.IdleCheckAnswered(ch.Topic): // every nsqd that may have the channel has answered
 			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
 				Channel: uint32(i),

@@ -58,12 +58,13 @@ func NewWorker(reg replica.Registry, logger hclog.Logger) *Worker {
 func (w *Worker) Step(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
 
-	// The absences and losses in the audit log must survive its evictions. If all members support typed incidents,
-	// those entries are imported. Otherwise, or once nothing is left to import, the entries that still hold state are
-	// renewed. This work is due after a change of the audit log, and after a change of the support for incidents.
-	typed := w.reg.CommandSet() >= commandset.Replication
+	// Some audit log entries hold state, such as the absence of an nsqd, which must survive their eviction. They need
+	// attention whenever the audit log or typed has changed.
+	typed := w.reg.CommandSet() >= commandset.Replication // all members can store such state as incidents
 	if view.JournalChanged() != w.journal || typed != w.typed {
 		var mutations []*fsmpb.Mutation
+		// If possible, the entries are imported as incidents. Otherwise, or once nothing is left to import, the entries
+		// that are about to be evicted are renewed, which appends them to the audit log again.
 		if u := presence.Import(view, now); typed && u != nil {
 			mutations = append(mutations, fsm.UpdateIncidents(u))
 		} else {
@@ -87,8 +88,8 @@ func (w *Worker) Step(ctx context.Context) {
 		w.commit(ctx, []*fsmpb.Mutation{fsm.EnableAbandonment()}) // the next step repeats a failed one
 	}
 
-	// A sweep removes the expired records and channels. It waits until all members support typed incidents, because an
-	// older member could not apply the removals. A failed removal is left to a later sweep.
+	// A sweep removes the expired replication records, incidents and channels. It waits until all members support
+	// typed incidents, because an older member could not apply the removals. A failed removal is left to a later sweep.
 	if typed && now.Sub(w.lastSweep) >= SweepInterval {
 		w.lastSweep = now
 		w.commit(ctx, w.sweeper.Sweep(view, now))

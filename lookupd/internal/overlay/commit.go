@@ -56,13 +56,14 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 	sessions, due := o.candidates()
-	if !due { // only unconfirmed sessions have changes
+	if !due { // the only changes are those of sessions that wait for a sign of life from their nsqds
 		return false
 	}
 
-	// A probe unregisters an empty name. The probes queue behind all earlier proposals with an unknown result. They
-	// also delay the pass until a quorum exists, so that the pass commits the latest net effect. The first probe
-	// belongs to no session. It makes a pass without sessions wait too.
+	// A probe unregisters an empty name, and its result tells whether the registry has the session. The probes queue
+	// behind all earlier proposals with an unknown result. They also delay the pass until a quorum exists, so that the
+	// pass commits the latest net effect. The first probe belongs to no session. It makes a pass without sessions wait
+	// too.
 	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
 	for _, s := range sessions {
 		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
@@ -91,8 +92,9 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	// finishPass returns each session with a registration that its fence has rejected. The name may have been deleted
-	// before the nsqd registered it, so the nsqd must reconnect and register the names that it has now.
+	// finishPass returns each session with a registration that its fence has rejected. A fence comes from the local
+	// registry, which may lag, so it can also reject a registration that arrived after the deletion. Only the nsqd
+	// knows whether it still has the name, so it must reconnect and register again.
 	for _, s := range o.finishPass(p, results) {
 		s.hangUp()
 	}
@@ -146,6 +148,8 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	// Unapplied is read before View. In the other order, a batch that is applied in between would make an outdated
+	// view count as current.
 	current := len(o.member.Unapplied()) == 0 // the view includes the probes and everything before them
 	view := o.member.View()
 	o.restoreLost(view)
@@ -169,25 +173,26 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
-		// The first three cases leave a session out whatever its probe has found. The fourth is the normal case. The
-		// last two handle a lost session: one that was opened, but that the probe has not found. A lost session counts
-		// as planned, so it does not delay the removals below.
+		// The cases that skip a session come first, because they apply whatever its probe has found.
 		switch {
 		case !o.backlogged[s]: // the connection has closed during the probes
 			continue
-		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // the session waits for a later pass
+		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // it awaits a sign of life, or the pass is full
 			continue
 		case s.attemptInFlight(): // the result of a direct proposal decides whether its mutation is repeated
 			continue
 		case exists || s.unopened: // addSession opens a session that does not exist yet
 			p.addSession(s, exists, commandSet)
 		case view.Session(s.id) != nil:
-			// A leader has ended the session, but the local registry lags and still has the registrations. This view
-			// becomes the checkpoint, from which restoreLost takes them once the local registry shows the end.
+			// The session is lost, but the local registry lags and still has its registrations. This view becomes the
+			// checkpoint, from which restoreLost takes them once the local registry shows the end.
 			o.checkpoint = view
-		default: // only the nsqd still knows the registrations
+		default: // the session is lost, and only the nsqd still knows its registrations
 			p.lost = append(p.lost, s)
 		}
+		// A lost session counts as planned too, because this pass has no registrations of it to commit. The removals
+		// need not wait for it. A leader ends all sessions of a partitioned member, so the closed sessions of its nsqd
+		// were due to end with it.
 		planned[s] = true
 	}
 

@@ -104,15 +104,19 @@ func (o *Overlay) show(d *disconnect) {
 	o.invalidate()
 }
 
-// reviewDisconnects drops the disconnects that have reached view, the local registry. A disconnect that has not
-// done so within overdueAfter is shown in merged views instead, so that lookups stop listing the nsqd.
+// reviewDisconnects drops each disconnect that is committed and has reached view, the local registry. Any other
+// disconnect becomes overdue after overdueAfter, so that lookups stop listing the nsqd; see disconnect.overdue. The
+// caller holds o.mu.
 func (o *Overlay) reviewDisconnects(view *fsm.View) {
 	for key, d := range o.disconnects {
+		// A disconnect without a direct proposal is committed by a pass, and finishPass then sets the field.
 		if d.proposal != nil && d.proposal.Settled() && !d.proposal.Failed() {
 			d.committed = true
 		}
 		switch {
-		case d.committed && view.Session(key.session) == nil: // after the commit alone, a lagging view still lists it
+		case d.committed && view.Session(key.session) == nil:
+			// The commit alone does not suffice, because a lagging view still lists the session. If the session was
+			// never submitted, key.session is zero, and no view has it.
 			delete(o.disconnects, key)
 			if d.shown {
 				o.shown--
@@ -120,7 +124,7 @@ func (o *Overlay) reviewDisconnects(view *fsm.View) {
 			}
 		case !d.overdue && time.Since(d.at) >= overdueAfter:
 			d.overdue = true
-			o.show(d)
+			o.show(d) // d may be shown already, but merged views must be rebuilt for d.overdue
 		}
 	}
 }

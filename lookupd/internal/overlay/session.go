@@ -92,8 +92,8 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	n, registers := registration(m) // n is zero unless m registers or unregisters a name
 	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
 
-	// The limit applies only to new sessions and registrations. A removal needs no limit, because it gets an entry only
-	// if its name may be registered. Of each other kind of mutation, s.unsent keeps only the latest.
+	// The limit applies only to new sessions and registrations. The removal of a name needs no limit, because it gets
+	// an entry only if the name may be registered. Of each other kind of mutation, s.unsent keeps only the latest.
 	if (opens || registers) && o.size() >= o.config.Limit {
 		if opens && !submitted {
 			s.local = true // the registry never gets this session, so End has nothing to commit

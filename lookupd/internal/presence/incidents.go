@@ -114,10 +114,10 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 			counted.Messages = a.Messages
 			set(counted)
 		case registeredID == "":
-			// The entry becomes an incident without an ID. This case includes an entry without a message count for
-			// which known exists. The new incident replaces known if that has no ID either, and is otherwise stored
-			// beside it. If an nsqd with an ID is registered at the address, the entry is outdated, and no case
-			// applies.
+			// The entry becomes an incident without an ID. If known exists, the entry has no message count. The new
+			// incident then replaces known if that has no ID either, and is otherwise stored beside it.
+			//
+			// If an nsqd with an ID is registered at the address, the entry is outdated, and no case applies.
 			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 		}
 	}

@@ -50,7 +50,7 @@ func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 		}
 		// The PINGs that other members receive count too. Otherwise one failed link to this member would let a clone
 		// of the data directory take over the replication record of a running process.
-		usable := !s.Inactive && !s.Orphaned
+		usable := !s.Inactive && !s.Orphaned // as in running, any other session is no sign of life
 		if running(s.Inactive, s.Orphaned, lastPing[key], now) || (usable && pings.HeardElsewhere(s.ID)) {
 			all[key.id] = append(all[key.id], s.Info)
 		}

@@ -229,12 +229,12 @@ func (s *session) handlePing(now time.Time, state string) error {
 		return errSessionEnded // the nsqd sends its registrations again only on a new connection
 	}
 
-	// The replay is complete, so this session now replaces the nsqd's orphaned sessions, and FinishReplay ends them.
-	// FinishReplay is proposed at the first PING, and again after a failure. It is also repeated if a session that
-	// was orphaned later still lists a topic that the nsqd has deleted (Outdated). It is not repeated while the
-	// previous proposal is pending, because that proposal may end the same session.
+	// A PING shows that the replay is complete. This session therefore replaces the nsqd's orphaned sessions, and
+	// FinishReplay ends them. It is proposed at the first PING, and again after a failure.
 	v := s.reg.View()
 	replayUnrecorded := s.replayed == nil || s.replayed.Failed()
+	// FinishReplay is also repeated if a session that was orphaned later lists a topic that the nsqd has deleted
+	// (Outdated). The previous proposal must have settled, because it may end that same session.
 	if replayUnrecorded || (s.replayed.Settled() && v.Outdated(s.id)) {
 		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
 		// If this member closed an earlier connection of the nsqd, it has kept that session listed until now.
@@ -244,10 +244,11 @@ func (s *session) handlePing(now time.Time, state string) error {
 	}
 
 	// SetActive lists a session again that was hidden for its silence. A proposed deactivation counts too, because v
-	// may not show it yet. SetActive also restores the registrations that were set aside. stillSetAside requires that
-	// they were set aside at the previous PING too, so that the nsqd has had time to unregister them.
+	// may not show it yet.
 	own := v.Session(s.id) // nil if v lacks the session
 	hidden := s.deactivation != nil || (own != nil && own.Inactive)
+	// SetActive also restores the registrations that were set aside. stillSetAside requires that they were set aside
+	// at the previous PING too, so that the nsqd has had time to unregister them.
 	if hidden || s.stillSetAside(own) {
 		s.deactivation = nil
 		s.setActive(true)

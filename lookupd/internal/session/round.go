@@ -82,7 +82,7 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 		// The registry has dropped the session for good, so the nsqd must reconnect and register again.
 		return false, errSessionEnded
 	case v.Session(s.id) != nil && !changes(v):
-		// The session must exist. If it is only restorable, v lacks its registrations, and so proves nothing.
+		// The session must exist. If the overlay has yet to reopen it, v lacks its registrations and proves nothing.
 		s.resetRound() // no mutation is in flight, so the next command may be checked in the same way
 		return true, nil
 	}
@@ -99,8 +99,9 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 		result, err = resp.proposal.Wait()
 	}
 	if resp.rejected() {
-		// The fence has rejected the registration, and the round had no time left to propose it again with a current
-		// fence. The registration counts as not committed.
+		// The fence has rejected the registration, and repeatRejected could not propose it again in this round. The
+		// rejection may be due only to the lag of the local registry; see fences.go. The registration therefore counts
+		// as not committed, and goes to the overlay if it can. It keeps its fence there, so it cannot undo a deletion.
 		result, err = 0, replica.ErrUnavailable
 	}
 	if resp.counted {
@@ -113,8 +114,8 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	followsDeferred := s.round.deferred && resp.mutation != nil
 	// Without an overlay, s.tracked is nil. A response without a mutation, such as that to BYE, has nothing to defer.
 	deferrable := s.tracked != nil && resp.mutation != nil
-	// In the first two cases, the proposal has decided the outcome. Any other mutation goes to the overlay below,
-	// unless the third case makes that impossible.
+	// A mutation that matches no case goes to the overlay below. That includes one that has timed out or was rejected,
+	// and one whose session the registry has dropped but the overlay can reopen.
 	switch {
 	case result == fsm.ResultNoSession && !s.restorable(): // the nsqd must reconnect and register again
 		return false, errSessionEnded
