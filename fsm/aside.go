@@ -238,7 +238,7 @@ func (r *Registry) restoreAside(s *session) *session {
 		lostWithTopic := ephemeral(topic) && r.lifeCycleSince == 0
 		t := r.addHolding(r.createTopic(topic), s)
 		for _, name := range names {
-			if name == "" { // the topic itself, which addHolding has registered
+			if name == "" { // the topic itself, which Registry.addHolding has registered above
 				continue
 			}
 			// The channel is registered if it still exists, or if it may have disappeared without a deletion.

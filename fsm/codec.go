@@ -100,9 +100,11 @@ func check(b *fsmpb.Batch) error {
 // checkMutation validates m, one mutation of b. The error is ErrUnknownKind for a mutation of a later
 // version, and otherwise wraps ErrMalformed.
 //
-// It checks what Apply and Restore take for granted: required fields, and the limits of values that the
-// registry stores. It does not depend on the registry's state, so the proposer and all replicas reach the
-// same verdict. A kind without a case has no such requirement.
+// It checks only what Apply and Restore take for granted: required fields, and the limits of values that the registry
+// stores. A kind without a case has no such requirement. Names of topics and channels are left to the proposer, because
+// an invalid name cannot corrupt the registry.
+//
+// The checks do not depend on the registry's state, so the proposer and all replicas reach the same verdict.
 func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	// A kind of a later version is decoded as an unknown field. Such a field is rejected even if m also has a known
 	// kind, because the later version might apply the unknown kind instead.
@@ -136,7 +138,8 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
-		needsWriter = k.OrphanNode.GetTerm() == 0 // term 0 means that the writer orphans its own incarnation
+		// With term 0, the writer orphans its own incarnation. Any other term marks a decision of that term's leader.
+		needsWriter = k.OrphanNode.GetTerm() == 0
 	case *fsmpb.Mutation_DeleteChannel:
 		needsWriter = true // the registry records which members have requested the deletion
 

@@ -104,8 +104,8 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return // an ephemeral topic has disappeared with its last registration
 	}
 
-	// The command has unregistered one channel. That channel is abandoned if it can expire and no session still
-	// registers it.
+	// The command has unregistered one channel. That channel is abandoned if it can expire and no session still registers
+	// it. Only a channel that registrations alone have created can expire. Any other stays until it is deleted.
 	if n.channel != "" {
 		canExpire := r.usageOf(n.topic, n.channel) != nil
 		if canExpire && !t.registers(n.channel) {
@@ -115,8 +115,9 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return
 	}
 
-	// The command has unregistered the whole topic. An nsqd deletes an ephemeral topic because its last channel was
-	// deleted. That deletion of the channel was intended, so the channel stays abandoned.
+	// The command has unregistered the whole topic. An nsqd deletes an ephemeral topic by itself after the deletion of the
+	// last channel. That deletion of the channel was intended, so the channel stays abandoned. An operator's deletion of
+	// an ephemeral topic sends the same commands, and is treated alike.
 	if ephemeral(n.topic) {
 		return
 	}
@@ -294,7 +295,7 @@ func (r *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 		}
 		t.channels.Set(restored, c.name, c)
 		r.facts += c.usage.fact(n)
-		r.needsLifeCycle = true
+		r.needsLifeCycle = true // no channel can expire before EnableLifeCycle
 	}
 	return nil
 }

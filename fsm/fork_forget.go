@@ -3,8 +3,10 @@ package fsm
 import "slices"
 
 // Forget removes from the Fork the names that base lacks and that no session of the Fork still registers. base is the
-// committed View from which the Fork was made. Forget examines the channel name, or the topic and all its channels if
-// name is empty.
+// committed View from which the Fork was made.
+//
+// Forget always examines the topic. If the topic stays, Forget examines the channel with the given name, or all
+// channels if name is empty.
 //
 // A durable name normally outlives its registrations. Forget lets an uncommitted REGISTER and its UNREGISTER cancel
 // out, as if the name had never been registered.
@@ -14,7 +16,8 @@ func (f *Fork) Forget(base *View, topic, name string) {
 	if !known {
 		return
 	}
-	committed := base.TopicOrDormant(topic) // nil if the topic exists only in the Fork
+	// committed is nil if the topic exists only in the Fork. A dormant topic counts, because its channels must stay.
+	committed := base.TopicOrDormant(topic)
 	if committed == nil && !t.Registered() {
 		r.dropTopic(r.ownTopic(t)) // with all its channels
 		return

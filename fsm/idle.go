@@ -139,7 +139,7 @@ func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
 	// The check ends without removing a channel unless all of these hold:
 	//   - The Raft term is the same. Otherwise, the answers may predate a long loss of the quorum.
 	//   - The policies are the same. Otherwise, max-idle may have changed.
-	//   - Each nsqd has answered, or has finished sending its registrations. Any other nsqd may have the channels.
+	//   - Each nsqd that is still sending its registrations has answered. Such an nsqd may have any topic.
 	answersValid := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
 	for _, e := range m.GetExpiries() {
 		// An expiry names its channel by the position in c.Channels. Decode cannot validate that position, because it
@@ -149,12 +149,11 @@ func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
 			continue
 		}
 
-		// Every nsqd with the topic must have answered, and none may have asked for more time in ch.Wait. keepsIdle
-		// spares even an idle channel if the channel or its topic is paused. Under the current expiry rule, it also
-		// spares the channels of a topic that no nsqd has registered. Under the legacy rule, it spares a channel that
-		// has an absent holder.
+		// Every nsqd with the topic must have answered, and none may have asked for more time in ch.Wait.
 		ch := c.Channels[e.GetChannel()]
 		idleEverywhere := ch.Wait == 0 && r.holdersAnswered(ch.Topic)
+		// Even an idle channel stays while it is paused, or while the nsqds that would serve it are away.
+		// View.KeepsIdleChannel states the exact conditions.
 		if !idleEverywhere || r.keepsIdle(ch.Topic, ch.Channel) {
 			continue
 		}

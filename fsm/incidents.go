@@ -77,10 +77,12 @@ func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 	}
 
 	for _, next := range m.GetSet() {
-		// Only the first report of each kind about an nsqd process counts. For example, every member that was connected
-		// to the process reports its absence. Instance identifies the process, so a repetition cannot be recognized
-		// without it. A report with a message count is not treated as a repetition, because the earlier report may lack
-		// that count.
+		// An nsqd process can be reported several times, for example by every member that was connected to it. Such a
+		// repetition is skipped. It is recognized by Instance, which identifies the process, so a report without an instance
+		// is never skipped.
+		//
+		// A report with a message count is not skipped either, because the earlier report may lack the count. It replaces the
+		// earlier report below, so it adds no second incident.
 		repeated := next.GetInstance() != "" && next.GetMessages() == 0 &&
 			slices.ContainsFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, next) && i.GetInstance() == next.Instance })
 		if repeated {

@@ -186,7 +186,7 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 			return fmt.Errorf("node %q has invalid result code %d", id, code)
 		}
 	}
-	if inc.applied > r.index {
+	if inc.applied > r.index { // applied is the log index of the incarnation's last batch
 		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, inc.applied, r.index)
 	}
 	// orphanedAt is a log index, so it cannot be after the snapshot. It must be 0 unless the incarnation is orphaned.
@@ -199,7 +199,7 @@ func (r *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	n, known := r.nodes.Get(id)
 	if !known {
 		n = &node{id: id}
-		r.nodes.Load(id, n)
+		r.nodes.Load(id, n) // Load inserts a key, and is fast for ascending keys
 	}
 	inc.node = n.id // an equal string, whose memory the incarnations share
 	n.incarnations = append(n.incarnations, inc)
@@ -340,7 +340,7 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		if i > 0 && producer <= rec.Tombstones[i-1].GetProducer() {
 			return fmt.Errorf("tombstones are not in order")
 		}
-		p, _ := r.producers.Get(producer)
+		p, _ := r.producers.Get(producer) // exists, because it has a listing
 		p.tombstones++
 		t.tombstones.Set(restored, p.id, tomb.GetTime())
 		r.facts += tombstoneFact(t.name, p.id, tomb.GetTime())
@@ -351,7 +351,7 @@ func (r *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 
 	r.topics.Set(restored, t.name, t)
 	r.facts += topicFact(t.name)
-	r.counts.Topics++
+	r.counts.Topics++ // a dormant topic does not count, so addDormant has subtracted one
 	r.counts.Channels += t.channels.Len()
 	r.counts.Tombstones += t.tombstones.Len()
 	return nil
@@ -447,6 +447,7 @@ func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
 	}
 
+	// These steps do not depend on each other. They refer only to the records before the trailer.
 	if err := r.addNotes(rec); err != nil {
 		return err
 	}
@@ -479,8 +480,8 @@ func (r *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if hash := mix(r.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
-	// Strays are the nsqds that were removed after their sessions had been orphaned. They are not part of the hash,
-	// because the snapshots of older versions lack them.
+	// Strays, which are removed nsqds that may still be running, are not part of the hash, because the snapshots of older
+	// versions lack them.
 	r.strays = straysOf(rec.GetStrays())
 	return nil
 }

@@ -53,9 +53,11 @@ func (s *termStore) SetUint64(key []byte, term uint64) error {
 	if string(key) != currentTermKey {
 		return s.Store.SetUint64(key, term)
 	}
-	// Raft also saves an unchanged term: in NewRaft, and whenever a candidate becomes a follower of its old leader
-	// again. That write is skipped, so that a full disk does not block NewRaft. A failed read returns 0. That is
-	// correct for an absent term, and after any other read error, every term above 0 is written.
+	// Raft also saves an unchanged term: in NewRaft, and whenever a candidate becomes a follower of its old leader again.
+	// That write is skipped, so that a full disk does not block NewRaft.
+	//
+	// The error of the read is ignored, because stored is then 0. That can skip only the write of term 0, which is
+	// equivalent to an absent term.
 	//
 	// The write is not skipped if the Store has failed permanently, because the term that was read may then not be
 	// durable. Such a Store blocks below until stop is closed, so it must not be passed to NewRaft.

@@ -79,7 +79,10 @@ func (l *sizeLimiter) adapt(id raft.ServerID, req *raft.AppendEntriesRequest, to
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	peer := l.peers[id]
-	transfer := took - peer.roundTrip - peer.writeLatency // the part that depends on the size
+	// transfer is the part that depends on the size. It is negative if the request was faster than the two estimates,
+	// and then counts as fast.
+	transfer := took - peer.roundTrip - peer.writeLatency
+
 	// maxBytes is 0 for a new peer, which starts at the minimum. The first three cases handle all requests without
 	// entry data, so only a request with data changes the limit.
 	switch limit := max(peer.maxBytes, minRequestBytes); {

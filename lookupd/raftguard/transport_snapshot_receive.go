@@ -93,22 +93,21 @@ func (t *Transport) forwardSnapshot(s receivedSnapshot) {
 		return
 	}
 
-	// An election has happened during the transfer, so Raft would discard the snapshot. A transfer that saturates a
-	// link can cause an election at every attempt. The request is therefore changed to come from the current leader.
-	// That is safe, because a snapshot holds only committed entries, which every later leader has too. If no leader is
-	// known yet, the ID and the address are empty, which Raft stores as "no leader". The response carries the new term,
-	// so the sender learns that its own term has ended.
+	// Raft discards a snapshot from an earlier term. A transfer that saturates a link can cause an election at every
+	// attempt, so no snapshot would ever be installed. Such a request is therefore changed to come from the current
+	// leader. That is safe, because a snapshot holds only committed entries, which every later leader has too.
 	if s.req.Term < term { // term is 0 without a Raft, so r is not nil here
+		// If no leader is known yet, both values are empty, which Raft stores as "no leader".
 		address, id := r.LeaderWithID()
-		s.req.Term = term
+		s.req.Term = term // Raft responds with this term, so the sender learns that its own has ended
 		s.req.ID = []byte(id)
 		s.req.Addr = []byte(address)
 		s.req.Leader = []byte(address)
 	}
 	s.rpc.Reader = data
 	if t.deliver(s.rpc) && r != nil {
-		// Wait for the installation. A hook (see RewriteEntries) compares the next AppendEntries request with the
-		// log before Raft receives that request, and must see the log as the snapshot leaves it.
+		// Wait for the installation. The function set by RewriteEntries compares the next AppendEntries request with the log
+		// before Raft receives that request. It must see the log as the snapshot leaves it.
 		t.awaitRaft()
 	}
 }
