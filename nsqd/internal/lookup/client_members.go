@@ -149,8 +149,8 @@ func (c *Client) survey(known membership) membership {
 //
 // A report is current if it comes from a ready member with a leader. Only a current report can drop a member. That
 // report must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
-// recovery has left two working clusters, the members of both are kept. A member without a known cluster ID can be
-// dropped by a current report from any cluster.
+// recovery has left two clusters that both send current reports, the members of both are kept. A member without a known
+// cluster ID can be dropped by a current report from any cluster.
 //
 // The steps below set the cluster ID of an address from increasingly reliable sources, so the last write wins: first m,
 // then the lists of members in the reports, and then the current report from that address itself.
@@ -173,9 +173,10 @@ func (m membership) updated(reports []report) membership {
 		next.Clusters[addr] = m.Clusters[addr]
 	}
 
-	// Keep the known members whose cluster has sent no current report. Also keep a member that has itself answered,
-	// even if its report is not current. The reports of the others may lag, and a removed member's own report is
-	// ignored as soon as that member learns of its removal.
+	// Keep the known members that no current report may drop.
+	//
+	// Also keep a member that has itself answered, even if its report is not current, because the reports of the others
+	// may lag. That does not keep a removed member forever: once it learns of its removal, its report is ignored above.
 	for instance, addr := range m.Members {
 		answered := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
 		if answered || !decided[m.Clusters[addr]] {

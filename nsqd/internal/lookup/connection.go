@@ -69,7 +69,8 @@ func (c *connection) write(ctx context.Context) error {
 		return &stepError{"IDENTIFY", err}
 	}
 
-	// Discard the queued changes of topics and channels, because catchUp sends all current registrations.
+	// Discard the queued changes of topics and channels, because catchUp sends all current registrations. This must
+	// precede catchUp, or a change made after catchUp has read the registrations would be lost.
 	c.link.take()
 	if err := c.send(ctx, []command{{"IDENTIFY", body}}); err != nil {
 		return err

@@ -116,14 +116,15 @@ func (c *connection) checkStatus(cmd command, body []byte) error {
 	}
 
 	l := c.link
-	if name == wire.DetachCommand { // the member has confirmed the end of this fallback link
+	if name == wire.DetachCommand {
+		// The member has confirmed the end of this fallback link, so the link's status no longer matters.
 		l.cancel()
 		return nil
 	}
 	l.setPending(status == wire.Pending)
-	// The fallback, if it is enabled, must know whether this member works. Only the response to a PING shows that. It
-	// follows the responses to all earlier registrations, and its membership states whether the member is isolated from
-	// its cluster.
+	// The fallback, if it is enabled, must know whether this member has committed all registrations and is not isolated
+	// from its cluster. Only the response to a PING shows both: it follows the responses to all earlier registrations, and
+	// it carries any change of the membership.
 	if name == "PING" && l.client.config.fallsBack() {
 		l.client.fallback.pinged(l, c.membership, status == "OK")
 	}

@@ -48,5 +48,6 @@
 // # Concurrency
 //
 // Client.Close and Client.Release wait for the goroutines. The locks are ordered policyFeed.mu, trust.mu, Client.mu,
-// then link.mu or topics.mu. fallback.mu precedes Client.mu. None is held while a Topic is called.
+// then link.mu or topics.mu. fallback.mu precedes Client.mu. None is held while a Topic is called, except that
+// Topic.StateChanged is called with topics.mu held.
 package lookup

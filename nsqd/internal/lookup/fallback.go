@@ -232,7 +232,8 @@ func (f *fallback) plan() (p fallbackPlan) {
 	}
 	maps.DeleteFunc(f.clusters, func(id string, _ memberAddresses) bool { return contacts[id] == nil })
 
-	// End the fallback links that are no longer needed.
+	// End the fallback links that are no longer needed. A cluster has recovered if one of its configured links is
+	// steady, which means that it has worked for fallbackOverlap. fallback.pinged sets that field, and wakes the planner.
 	steady := func(c contact) bool { return c.steady }
 	for _, l := range fallbacks {
 		if members, known := f.clusters[l.target.cluster]; known {

@@ -52,12 +52,9 @@ func (l *link) subscribe() {
 			return
 		}
 
-		// Three components must learn of the failure. New topics stop waiting for this nsqlookupd's answer. The
-		// decision to trust other links stops waiting for this nsqlookupd to state its protection. The policies that it
-		// has offered no longer count as confirmed by a quorum.
-		l.client.topics.failed(l.source)
-		l.standing.decide()
-		l.client.policies.disconnected(l)
+		l.client.topics.failed(l.source)  // new topics stop waiting for this nsqlookupd's answer
+		l.standing.decide()               // the trust in other links stops waiting for it to state its protection
+		l.client.policies.disconnected(l) // the policies that it has offered no longer count as confirmed by a quorum
 
 		// Brief failures are normal while an nsqlookupd restarts. A warning is therefore logged only after the backoff
 		// has reached its maximum, and at most once in each repeatInterval.
@@ -225,8 +222,8 @@ func (s *stream) run(ctx context.Context) error {
 // heartbeat. If the nsqlookupd does not respond in time, s.overdue ends ctx.
 func (s *stream) exchange(ctx context.Context) error {
 	questions, removed := s.topics.take(s.source, maxBatch)
-	// One request subscribes to the policies for the rest of the connection, so s.offered prevents a second one. An
-	// nsqd without a policy store does not use policies.
+	// The first request subscribes to the policies for the rest of the connection. Its response sets s.offered, so later
+	// requests do not ask again. An nsqd without a policy store does not use policies.
 	needsPolicies := !s.offered && s.link.client.policies.store != nil
 	request := wire.SubscriptionRequest{Remove: removed, Policies: needsPolicies}
 	asked := make(map[string]question) // by topic

@@ -37,9 +37,8 @@ type policyFeed struct {
 	mu sync.Mutex
 }
 
-// received records p, the policies that l offers, and applies the best offer of all links. consistent reports that p
-// comes from a consistent answer. received logs a warning if the nsqd does not follow the offer and an operator has to
-// act.
+// received records p, the policies that l offers, and applies the best offer of all links. It logs a warning if the
+// nsqd does not follow p and an operator has to act. consistent reports that p comes from a consistent answer.
 func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	if f.store == nil {
 		return // this nsqd does not use policies
@@ -53,8 +52,8 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 
 	// The rest only decides about warnings. compareChanges orders two sets of policies by their last change.
 	if !l.trustedWithSettings() {
-		// choose has ignored the untrusted offer. trust.ignore logs that, unless the registry has never had a policy
-		// (revision 0) or the nsqd already follows the same policies.
+		// f.choose has ignored the untrusted offer. trust.ignore logs that. Nothing was lost, and no message is needed, if
+		// the registry has never had a policy (revision 0) or the nsqd already follows the same policies.
 		if p.Revision > 0 && compareChanges(p, current) != 0 {
 			l.client.trust.ignore(l, "policies")
 		}
@@ -65,7 +64,8 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 	// behind, and not just this member. An offer without a cluster ID is from an nsqlookupd that does not support
 	// policies, and needs no warning.
 	olderOffer := consistent && p.Cluster != "" && compareChanges(p, current) < 0
-	// If this connection has already delivered the same offer with a quorum, the warning was considered then.
+	// Do not warn about an offer that this connection has already delivered while it was confirmed. Otherwise, every poll
+	// would repeat the warning.
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
 	if !olderOffer || repeated {
 		return

@@ -188,7 +188,8 @@ func (l *link) run() {
 	for {
 		begun := time.Now()
 		level := hclog.Debug
-		// Each wait below doubles the backoff, so only the attempts before the link's first wait are logged at info level.
+		// Retries after a failure are logged at debug level. Each wait below raises the backoff, so it has its minimum here
+		// only before the link's first failure.
 		if backoff == minBackoff {
 			level = hclog.Info
 		}
@@ -212,10 +213,12 @@ func (l *link) run() {
 			continue
 		}
 
-		// After a long connection or attempt, the backoff starts again. If there was a connection, this failure also
-		// begins a new outage, and clearing lastLoggedStep keeps logFailure from treating it as a repetition.
+		// After a long connection or a slow attempt to connect, a prompt retry causes no flood of connections, so the backoff
+		// starts again.
 		if time.Since(begun) >= steadyTime {
 			backoff = minBackoff
+			// The end of a long connection begins a new outage. Clearing lastLoggedStep keeps logFailure from treating it as a
+			// repetition. A slow attempt that failed to connect belongs to the same outage.
 			failure, ok := errors.AsType[*stepError](err)
 			neverConnected := ok && failure.step == connectStep
 			if !neverConnected {

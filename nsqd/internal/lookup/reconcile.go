@@ -394,7 +394,7 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 		}
 
 		deleted := r.deleted[c.Name] > 0 // on this nsqd
-		// Fence is a log index that is known to follow the topic's last local deletion, or 0 if none is known yet. A
+		// Fence is a log index that is known to follow all local deletions of this topic's channels, or 0 if none is known. A
 		// declaration after that index shows that an operator wants the channel back.
 		declaredAgain := known.Fence != 0 && c.Declared > known.Fence
 		// The first three cases are independent reasons not to create the channel. The adopting case precedes the
@@ -408,8 +408,9 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)
 		case c.Abandoned && !ordinary:
-			// The channel was deleted elsewhere, so a copy would only collect messages. An ordinary channel is
-			// created nevertheless, because upstream nsqd would start a new topic with it.
+			// The channel was deleted elsewhere, so a copy would only collect messages. That includes a provisional abandonment:
+			// if the registry cancels it, a later answer creates the copy. An ordinary channel is created nevertheless, because
+			// upstream nsqd would start a new topic with it.
 		default:
 			r.want(c, ordinary)
 		}

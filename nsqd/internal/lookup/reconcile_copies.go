@@ -89,9 +89,11 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 			currentlyListed := listed && (c.Pending || !lagging)
 			switch {
 			case c.Provisional:
-				// The abandonment may still be cancelled, so the copy stays. This case precedes the next, so that
-				// the listing keeps its earlier index. The abandonment can become permanent without a new index,
-				// and only an answer with a higher index than the listing's proves a deletion.
+				// The abandonment may still be cancelled, so the copy and its listings stay unchanged, whether or not the answer is
+				// lagging.
+				//
+				// The next case would raise the listing to this answer's index, which must not happen. The abandonment can become
+				// permanent at the same index, and only an answer with a higher index than the listing's proves a deletion.
 			case currentlyListed:
 				r.noteListed(name, a, c.Pending)
 			case lagging:

@@ -92,12 +92,15 @@ func (r *reconciler) followPauses(a answer, last *clusterState, u *Update) *clus
 // ignorePauses handles the pauses of the untrusted answer a, which must not be applied. last is the previous state of
 // the answer's cluster, or nil. Both results are sorted names, in which "" is the topic.
 //
-// accepted is the next clusterState.Paused. It keeps the pauses of the last trusted answer, so that the next trusted
+// accepted is the next clusterState.Paused. It has the pauses of the last trusted answer, so that the next trusted
 // answer is compared with that one.
 //
 // ignored is the next clusterState.Ignored. It has the names whose pause has changed since the last trusted answer. A
 // name stays in it even if its pause changes back, so that a pause that was withdrawn and set again is applied once the
 // cluster is trusted.
+//
+// Both results drop a name that a omits, as applyPauses does: the registry has deleted the name together with its pause,
+// so there is nothing left to apply or to compare. The exception is accepted for a polled nsqlookupd.
 func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 	for name, paused := range pausesOf(a.Topic) {
 		had := last.hasPause(name) // in the last trusted answer
@@ -113,7 +116,9 @@ func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 		}
 	}
 	if a.Cluster == "" && last != nil {
-		// A name that this answer omits may have been paused by another polled nsqlookupd, so all pauses stay.
+		// A name that this answer omits may have been paused by another polled nsqlookupd, so all accepted pauses stay.
+		// ignored has no such exception, so an ignored pause of that name is forgotten until an untrusted answer reports it
+		// again.
 		accepted = last.Paused
 	}
 	slices.Sort(ignored)
@@ -134,13 +139,13 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 // result is the sorted names that count as paused, with which the next answer is compared. The name "" is the topic.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
 	for name, paused := range pausesOf(a.Topic) {
-		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request. The
-		// value in last then replaces the answer's, so that this answer changes nothing and a later one still reveals a
-		// real change.
+		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request. The value in
+		// last then replaces the answer's, so that this answer changes nothing and a later one still reveals a real change.
 		//
-		// Two kinds of answers are not overridden. A cluster's first answer has no last. It can pause a name despite
-		// the local request, but if that pause is outdated, a later answer undoes it as a change. A polled answer,
-		// which has no cluster ID, is never compared with the pauses in last.
+		// A cluster's first answer is not overridden, because there is no last. It can pause a name despite the local
+		// request. If that pause is outdated, a later answer undoes it as a change.
+		//
+		// A polled answer, which has no cluster ID, needs no override, because it is never compared with the pauses in last.
 		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
 		if overridden {
 			paused = last.hasPause(name)
@@ -177,6 +182,8 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 		if !changed {
 			continue
 		}
+		// A channel that the topic neither has nor wants needs no change. If the topic wants it later, reconciler.want takes
+		// the pause from the answer that lists it.
 		if exists := name == "" || r.local[name]; exists {
 			u.Paused[name] = paused
 		} else if _, wanted := r.missing[name]; wanted {

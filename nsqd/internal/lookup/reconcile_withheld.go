@@ -111,15 +111,17 @@ func (r *reconciler) reviewWithheld(a answer, unaware bool, u *Update) {
 
 	for name, before := range r.withheld {
 		switch c, listed := channels[name]; {
-		case c.Abandoned: // comes first, because an abandoned channel is listed too, but must not be released
+		case c.Abandoned:
+			// An abandoned channel is listed too, so this case comes first. A registration would end the
+			// abandonment, even a provisional one, and thus undo the deletion.
 			r.withheld[name] = listedAsAbandoned
 		case listed && a.current(): // the registry confirms that the channel was not deleted
 			r.release(name)
 		case listed: // the answer is not current, and a partitioned member may still list a deleted channel
 			r.withheld[name] = awaitsConfirmation
-		case unaware: // the registry may have lost the name, and only a registration restores it
+		case unaware: // not listed, but the registry may have lost the name, and only a registration restores it
 			r.release(name)
-		default:
+		default: // not listed by a registry that would know the name, so the channel was deleted
 			r.withheld[name] = notListed
 		}
 

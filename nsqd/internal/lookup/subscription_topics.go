@@ -354,15 +354,15 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 
 	delete(s.stored, src)
 	s.heard[src] = true
-	// q.mark identifies the local deletions and pauses that preceded the question. It is zero for a pushed change,
-	// which the nsqlookupd never marks as consistent.
 	if answersQuestion {
-		// The answer is newer than those local pauses, so they no longer override the registry's.
+		// q.mark identifies the local deletions and pauses that preceded the question. The answer is newer than those pauses,
+		// so they no longer override the registry's.
 		s.reconciler.answered(q.mark)
 	}
 	if e.Consistent {
-		// The index of a consistent answer follows those local deletions. The reconciler stores it, to recognize a
-		// channel that is declared again later. The index can also reveal that the cluster was rolled back.
+		// Only the answer to a question is marked as consistent, so its index follows the local deletions in q.mark. The
+		// reconciler stores the index, to recognize a channel that is declared again later. The index can also reveal that
+		// the cluster was rolled back.
 		s.reconciler.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
@@ -509,7 +509,8 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 			limit = max(limit, shortHold)
 			querying = true
 		default:
-			// A request is in flight, and its answer may have a channel that no other has. This is the longest wait.
+			// A request is in flight, and its answer may have a channel that no other has. t.hold is at least
+			// minHold, so no other source can justify a longer wait.
 			return t.hold, true
 		}
 	}
