@@ -68,6 +68,11 @@
 // that is no longer the replica is merged without the stream, and may then delete its copy. After a
 // failover, a holder's ledger lists the messages as finished, so a returning primary drops them.
 //
+// Two checks have similar names. A scan verifies the ledger if it also compares the primary's ledger with the
+// primary's own queues. A verification is the replica's confirmation in the verifying phase. It covers the
+// copies that the primary had merged when it requested the verification: the replica then has their
+// messages, so these copies may become obsolete.
+//
 // A merge requires that both sides mean the same message by an ID. lineage.go checks that, and handles a copied
 // data directory whose process has run beside the original.
 //

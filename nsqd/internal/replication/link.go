@@ -129,11 +129,13 @@ func (l *Link) Progress() {
 // Receive handles a response, and takes ownership of it. Responses arrive in the order of their requests, and each
 // acknowledges its request's messages. Receive does no I/O, and leaves the further steps of the merge to Work.
 func (l *Link) Receive(response []byte) {
-	valid := len(response) >= responseHeader
-	if valid && response[8]&flagHung != 0 { // the header is the request's 8-byte number and a byte of flags
-		defer l.holderHangs() // deferred, because ending the link now would abandon the request that is answered
+	// The header is the request's 8-byte number and a byte of flags.
+	hasHeader := len(response) >= responseHeader
+	if hasHeader && response[8]&flagHung != 0 {
+		// holderHangs is deferred, because it may end the link, which would abandon the request that is answered.
+		defer l.holderHangs()
 	}
-	if valid && binary.BigEndian.Uint64(response) == 0 { // a progress report, which answers no request
+	if hasHeader && binary.BigEndian.Uint64(response) == 0 { // a progress report, which answers no request
 		l.Progress()
 		return
 	}
@@ -142,7 +144,7 @@ func (l *Link) Receive(response []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var req *request
-	if valid {
+	if hasHeader {
 		req = l.out.answered(binary.BigEndian.Uint64(response))
 	}
 	if req == nil {
@@ -155,9 +157,13 @@ func (l *Link) Receive(response []byte) {
 	l.waiting, l.idleBefore = l.heard, 0
 	l.position = max(l.position, req.position)
 	req.replicated = l.recorded() // a copy that the registry does not know may never fail over
-	if l == p.streaming() {       // the replica takes nothing over during a session, so its response can end a fence
+
+	// The replica takes nothing over during a session. Its response on the main link therefore shows that it has begun
+	// no failover since the greeting, which can end a fence.
+	if l == p.streaming() {
 		p.confirmLink(l, req.sent)
 	}
+
 	// req may have held back the next request: because maxInFlight were unanswered, or because a group commit
 	// waits for each request with messages.
 	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
@@ -174,7 +180,7 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 	pending := flags&flagPending != 0
 
 	// A refusal comes first, because a refused requestSync must not count as a verification.
-	switch h := l.handOver; {
+	switch h := l.handOver; { // HandOver sets l.handOver before it sends a requestHandOff
 	case flags&flagRefused != 0:
 		l.noteRefusals(req, payload)
 	case req == l.last: // the holder has trimmed or deleted its copy, so this read-only link ends
@@ -200,8 +206,8 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 		l.refused = nil
 		p.linkSynced(l)
 	case l.phase == synced && l.provisional == wasProvisional:
-		// An ordinary acknowledgement gives Work nothing to do. Before the sync, it may let a paused scan continue,
-		// and a cleared flagProvisional lets Work apply the holder's finishes.
+		// On a synced link, an ordinary acknowledgement gives Work nothing to do. Any other acknowledgement wakes it:
+		// before the sync, a paused scan may continue, and a changed flagProvisional may let it apply finishes.
 		return
 	}
 	signal(l.workable)
@@ -218,7 +224,7 @@ func (l *Link) Tick() {
 	defer l.p.mu.Unlock()
 	now := l.p.o.Now()
 	unanswered := len(l.out.sent) > 0
-	// A response is overdue well before the link times out. suspected keeps each wait from being handled twice.
+	// A response is overdue well before the link times out. l.suspected marks the wait that was already handled.
 	newlyOverdue := unanswered && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting)
 	// The holder reports only in responses, so a heartbeat is due at each Tick while this nsqd waits for a report:
 	// that provisional finishes are final, that a hand-over is complete, or whether the holder's disk has stalled
@@ -232,8 +238,8 @@ func (l *Link) Tick() {
 	case unanswered && l.silence(now) > responseTimeout:
 		l.end(errNoResponse)
 	case l.out.bytes-l.out.bodies > maxBehind+l.syncSize:
-		// Message bodies are exempt, because their writers wait and the scan pauses. So is the ledger that precedes
-		// a pending requestSync (syncSize).
+		// Message bodies are exempt, because their writers wait and the scan pauses. A pending requestSync raises the
+		// limit by the bytes that were queued with it (syncSize), because these include the whole ledger.
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	case newlyOverdue:
 		// The primary prepares for a timeout. StepConfig reads the record again, and so finds a working nsqlookupd
@@ -242,7 +248,7 @@ func (l *Link) Tick() {
 		l.p.registry.refreshed = time.Time{}
 		signal(l.p.wakeConfig)
 		signal(l.p.wakeLinks)
-	case heartbeatDue && l.out.bytes == 0: // any other request serves as a heartbeat too
+	case heartbeatDue && l.out.bytes == 0: // a queued or unanswered request serves as a heartbeat too
 		l.send(requestRecords, nil)
 	}
 	if l.reverificationDue() { // the holder has refused a topic, and Work regularly checks whether it still does

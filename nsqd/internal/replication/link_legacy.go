@@ -123,7 +123,9 @@ func (l *Link) Translate(s Stream) error {
 // translate passes the records of one request to s, and then the meaning of the request itself. It omits
 // recordUnfinished, because the protocol of version 0.4.0 cannot verify a copy.
 func translate(s Stream, kind requestKind, payload []byte) error {
-	records, err := decodeRecords(payload) // after an error, there are no records, and the last line returns it
+	// A decoding error is returned at the end. Nothing reaches s before that: there are no records then, and the kinds
+	// in the last switch have no payload that could fail to decode.
+	records, err := decodeRecords(payload)
 	for _, r := range records {
 		switch queue := r.queues[0]; {
 		case r.kind == recordPut:
@@ -142,7 +144,6 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 		}
 	}
 
-	// These kinds of request have no payload, so none of them follows a decoding error.
 	switch kind {
 	case requestSync: // it follows the last message of the backlog
 		s.Complete()

@@ -25,7 +25,7 @@ type merge struct {
 	remote   summary // as of the greeting
 	applied  bool    // the holder's finishes were applied here
 	repaired bool    // this nsqd has fetched everything that it lacked
-	verifies bool    // the scan also compares this nsqd's queues with its ledger
+	verifies bool    // the scan also compares this nsqd's queues with its ledger; unrelated to the verifying phase
 
 	distrusted bool // the queues were told which messages the holder can replace; see distrust
 	diskTested bool // this nsqd has written to its disk, as it must before it releases a copy; see testDisk
@@ -84,7 +84,9 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.restore(reply) }
 	}
 
-	// Link.distrust and Link.applyFinishes run once each, whatever the phase. The other cases follow the phases.
+	// The first two cases run at most once each, in any phase. The next two are the scanning and repairing phases.
+	// Link.fetch then begins the verifying phase, in which Work only waits for the holder's response. The last two
+	// cases concern a main link that has received that response.
 	switch {
 	case l.merge.verifies && !l.merge.distrusted:
 		// After a crash or damage, a message without a checksum counts as damaged if the holder can replace it.
@@ -103,7 +105,10 @@ func (l *Link) nextStep() func() error {
 			return l.testDisk
 		}
 		l.fetch()
-	case l.handOver != nil: // before the next case, because a copy that is handed over is not verified again
+	case l.handOver != nil:
+		// A hand-over begins only on a synced link, so no scan or repair remains. This case precedes the next one,
+		// because a copy that is handed over is not verified again.
+		//
 		// The holder's import is complete when it is no longer pending. endHandOver sets p.left, and so runs once.
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
 			return l.endHandOver
@@ -137,9 +142,9 @@ func (l *Link) accept(reply []byte) (err error) {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
 	}
 
-	// This nsqd may have lost queues that the holder lists, or for which its own ledger lists unfinished messages.
-	// A queue that is missing only from nsqd.dat still has its messages on disk. The scan would count them as lost,
-	// so the queues are created first.
+	// Lost queues are created before the scan: those that the holder lists, and those for which this nsqd's own ledger
+	// lists unfinished messages. A queue that is missing only from nsqd.dat still has its messages on disk, and the
+	// scan would otherwise count them as lost.
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
@@ -153,7 +158,8 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
-	if l == p.move.next { // the target of a move replaces the main link now
+	// The link to the target of a move becomes the main link here, under the lock that also starts its stream.
+	if l == p.move.next {
 		if err := p.completeMove(remote.Revision); err != nil {
 			return err
 		}
@@ -167,7 +173,7 @@ func (l *Link) accept(reply []byte) (err error) {
 
 	l.phase = scanning
 	l.holder.ID = remote.Holder
-	p.placement.alone = p.placement.alone && l.readOnly // a main link clears it; a read-only link does not
+	p.placement.alone = p.placement.alone && l.readOnly // a main link provides a replica; a read-only link does not
 	delete(p.merged, l.holder.ID)                       // an earlier merge no longer describes the copy
 	l.planScan()
 
@@ -256,12 +262,17 @@ func (l *Link) distrust() error {
 func (l *Link) applyFinishes() error {
 	p := l.p
 	finished := make(map[string]*idset.Set)
-	var discarded int64 // for the log; omits the messages that this nsqd's ledger never listed
+	var discarded int64 // for the log; counts only the messages that this nsqd's ledger lists as unfinished
+
+	// Stage 1: record the finishes in the ledger.
 	p.mu.Lock()
 	for _, queue := range l.merge.remote.ledger.names() {
 		// A topic finishes a message when it passes the message to its channels. After a power failure on both
 		// sides, the channels may have lost that message, and this nsqd's topic has its last copy. A topic's
-		// finishes therefore apply only if the holder has taken messages over.
+		// finishes are therefore normally ignored, which can only cause duplicates.
+		//
+		// With Taken, the holder may have imported messages of the topic, or an operator has deleted them there.
+		// Its ledger does not distinguish those finishes from the ordinary ones, so all of them apply.
 		if isTopic(queue) && !l.merge.remote.Taken {
 			continue
 		}
@@ -285,6 +296,7 @@ func (l *Link) applyFinishes() error {
 			"replica", holder, "messages", discarded)
 	}
 
+	// Stage 2: prevent the delivery of the messages. The queues take ownership of the sets, so they get clones.
 	queues := slices.Sorted(maps.Keys(finished))
 	for _, queue := range queues {
 		p.o.Queues.Suppress(queue, finished[queue].Clone())
@@ -293,15 +305,15 @@ func (l *Link) applyFinishes() error {
 	p.discarding--
 	l.merge.applied = true
 	p.greeted[l.holder.ID] = true
-	// The remaining scans discard any of these messages that they still find. Finishes that were provisional can be
-	// applied in a later phase, when no scan remains.
+	// Stage 3 stops at a read error, so the scans discard any of these messages that they still find (discardAgain).
+	// Finishes that were provisional can be applied in a later phase, when no scan remains.
 	if l.phase == scanning {
 		l.merge.discards = finished
 	}
 	p.mu.Unlock()
 	p.updateDelivery()
 
-	// The third stage reads the dropped messages from the disk, so it comes after the start of delivery.
+	// Stage 3: remove the messages. This reads them from the disk, so it comes after the start of delivery.
 	for _, queue := range queues {
 		p.o.Queues.Discard(queue, finished[queue].Clone())
 	}
@@ -418,8 +430,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
 			p.dirty = true
 			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
-				// The whole batch is gone from the queue, so nothing is sent. Primary.Empty has finished only the
-				// messages that the ledger listed, which leaves those in found.
+				// The whole batch is gone from the queue, so nothing is sent. Primary.Empty has already finished the
+				// messages that the ledger listed, and the others are finished here.
 				p.finish(queue, slices.Collect(found.All()))
 				continue
 			}
@@ -435,7 +447,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if need == nil {
 			continue
 		}
-		wanted := keys[i].Intersect(need).Intersect(&own.unfinished) // some were finished since the snapshot
+		// Messages that were finished since the snapshot, by a consumer or by Primary.Empty, are not sent.
+		wanted := keys[i].Intersect(need).Intersect(&own.unfinished)
 		b.Frames = selectFrames(b.Frames, keys[i], wanted)
 		if len(b.Frames) > 0 {
 			// One record serves all channels of the topic that need these messages.
@@ -443,7 +456,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 			l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
 			signal(l.urgent)
 		}
-		need.RemoveAll(keys[i])
+		need.RemoveAll(keys[i]) // each was either sent or is no longer needed
 	}
 
 	// A message that the snapshot lacks is lost only if it was unfinished before the snapshot and still is.

@@ -179,8 +179,9 @@ func (o *outbox) seal() {
 // next returns the bytes of the next command, or nil if there is none or too many are in flight.
 // They are valid until the request is answered and next is called again.
 func (o *outbox) next(now time.Time) []byte {
-	// A response can arrive before the write of its request has returned, and the buffer cannot be reused then.
-	// That write has returned by now. It was the newest, so it has been answered if no request is in flight.
+	// outbox.answered does not recycle the buffer of o.writing, because a response can arrive while the connection still
+	// uses that buffer. The write has returned by now. o.writing is the newest request that was sent, so an empty
+	// o.sent means that it is answered.
 	if o.writing != nil && len(o.sent) == 0 {
 		o.recycle(o.writing)
 	}
@@ -189,8 +190,8 @@ func (o *outbox) next(now time.Time) []byte {
 		return nil
 	}
 
-	// The open request collects records until no other is waiting to be sent. With groupCommit, it also stays open
-	// while the holder syncs earlier messages, unless it has no room for more.
+	// The open request collects records while others wait in o.full. With groupCommit, it also stays open while the
+	// holder syncs earlier messages, unless it has no room for more.
 	syncing := o.groupCommit && slices.ContainsFunc(o.sent, func(r *request) bool { return r.bodies > 0 })
 	openIsFull := o.open != nil && o.open.size >= requestSize
 	if len(o.full) == 0 && (!syncing || openIsFull) {

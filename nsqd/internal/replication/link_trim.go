@@ -72,11 +72,12 @@ func (l *Link) trimmed() {
 //
 // A queue also finishes a message when it passes the message on: to its channels, or to another topic, as with a
 // dead letter. The holder does not receive the message in its new queue, so it must keep the one that it has.
-// An original is a message that was passed to another topic. The argument originals lists them by source queue.
+// originals lists the messages that were passed to another topic, by the queue that they came from.
 func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (records []record) {
 	for _, queue := range remote.names() {
 		keys := l.account(queue).finished.Intersect(&remote[queue].unfinished)
-		// An original stays. The copy has it in the source queue, or still in the topic of that queue.
+		// A message in originals stays. The copy has it in the source queue, or in that queue's topic if the holder
+		// has missed its transfer to the channels.
 		for source, moved := range originals {
 			if source == queue || topicOf(source) == queue {
 				keys = keys.Without(moved)
@@ -93,7 +94,9 @@ func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (rec
 		}
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, slices.Collect(keys.All())))
 
-		if l[queue].deleted() && !remote[queue].deleted() { // otherwise a failover could create the queue again
+		// The holder must learn of a deleted queue, because a failover could otherwise create it again. l[queue] is not
+		// nil, because l.account has created it above.
+		if l[queue].deleted() && !remote[queue].deleted() {
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
 		}
 	}

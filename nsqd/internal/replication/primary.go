@@ -426,9 +426,9 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 	s.State = cluster.ReplicationCatchingUp
 	s.SameDomain = l.sameDomain
 
-	// The state in the record counts only if that record will stay. A record that names this process (started) stays.
-	// A record of the previous process stays only while the registry fails. Such a record still permits the usual
-	// failover, unless it shows a graceful stop.
+	// The state in the record counts only if this process is not about to replace it with its Start proposal. Either the
+	// record already names this process (started), or the registry fails and keeps the previous process's record. That
+	// record still permits the usual failover, unless it shows a graceful stop.
 	recordStays := p.registry.started || (p.registryFails() && !p.registry.config.Stopped)
 	recordInSync := p.registry.config.State == replicaset.InSync && recordStays
 	handingOver := l.handOver != nil // the replica is in sync, although the record then shows a failover

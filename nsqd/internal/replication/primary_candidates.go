@@ -87,8 +87,8 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return p.candidatesWithReplica(self, all, i, replaceable)
 	}
 
-	// The replica is not among the eligible nodes. The first two cases give it up, even during the grace period. It is
-	// also given up if no case applies.
+	// The replica is not among the eligible nodes. It is given up in the first two cases, even during the grace period,
+	// and if no case applies. The last two cases wait for it.
 	addressKnown := p.placement.lastReplica.ID == replica
 	switch {
 	case replaceable && p.lossRecorded():
@@ -96,9 +96,9 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 	case slices.ContainsFunc(nodes, isReplica):
 		// The replica is registered but not eligible, for example because it drains. Waiting would not help.
 	case addressKnown && !replaceable && (registryDown || p.inGrace()):
-		// The replica can be reachable although the registry does not list it. Its last address is tried during the
-		// grace period, and afterwards while the registry is down. A replaceable replica is not tried, because it is
-		// given up as soon as its loss is recorded.
+		// The replica can be reachable although the registry does not list it, so its last address is tried during the
+		// grace period. Afterwards it is no longer awaited, but remains the only known nsqd while the registry is down.
+		// A replaceable replica is not tried, because it is given up as soon as its loss is recorded.
 		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
 	case p.inGrace():
 		return nil, true // the replica may be restarting
@@ -116,7 +116,8 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 
 	// The replica is occupied if it has a session with another process that has this nsqd's ID. If this process
 	// chose a second replica, both processes would acknowledge publishes, and their messages can have the same IDs.
-	// An occupied replica therefore stays the first candidate, even after the grace period.
+	// An occupied replica therefore stays the first candidate, even after the grace period. It can be replaced only
+	// if it fails the probe described below.
 	occupied := servesOtherProcess(f.err)
 	waitedEnough := !occupied && !p.inGrace()
 
@@ -130,8 +131,8 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 
 	best = []candidate{{Node: replica, holds: true}}
 	// A replica that has not declined may be dead, because a registration can outlast its host. If it is replaceable,
-	// its possible successors are therefore probed together with it, in worse tiers. This includes an occupied
-	// replica. A successor is chosen only if the replica fails that probe.
+	// its possible successors are therefore probed together with it, in worse tiers. A successor is chosen only
+	// if the replica fails that probe.
 	if replaceable && !declined {
 		others := slices.DeleteFunc(eligible, func(n replicaset.Node) bool { return n.ID == replica.ID })
 		for _, c := range p.sample(self, others) {

@@ -56,7 +56,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 
 	p.mu.Lock()
 	p.noteOutcome(err, began)
-	idle := p.left || p.registry.unsupported || p.registry.cloned // a quick retry would not help
+	retryFutile := p.left || p.registry.unsupported || p.registry.cloned // these states outlast a quick retry
 	upToDate := err == nil && !proposed
 	// With --copies=1, the primary retires, once, when an up-to-date record lists no copy.
 	done := p.o.Copies < 2 && !p.retired && upToDate && len(p.registry.config.Holders()) == 0
@@ -69,7 +69,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	switch {
 	case done:
 		p.retire()
-	case idle: // whatever the error
+	case retryFutile: // whatever the error
 		return time.Second
 	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed: // the record has changed, and may need more
 		return 0
@@ -199,7 +199,7 @@ func (p *Primary) restartRead() {
 func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.confirm(asked) // an answer of the registry can end a fence
+	p.confirm(asked) // any answer shows contact with the registry, and so can end a fence
 	p.registry.seenEpoch = c.Epoch
 	p.registry.refreshed = p.o.Now()
 	// If a read returns an older record, the registry was restored or rebuilt. This nsqd keeps its own version, and
@@ -209,8 +209,9 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 		return
 	}
 
-	// The failover is news if the previous record named this process (started), and no hand-over has requested it.
+	// A failover is unexpected if the previous record named this process (started), and no hand-over has requested it.
 	// The holders then have finishes that this nsqd lacks, so all merges are repeated, and a fence stops delivery.
+	// A failover from before this process's Start is handled by Primary.holdOver instead.
 	if c.FailedOver() && p.registry.started && !p.handingOver() {
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
@@ -286,14 +287,15 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	return next
 }
 
-// describeLinks completes the proposal of a working primary if the record does not match its links, and otherwise
-// leaves its Kind empty. The first matching case applies. A relayed link counts as no link. mu is held.
+// describeLinks completes the proposal of a working primary if the record does not match its links, or if a renewal
+// of the lease or a report of the backlog is due. It otherwise leaves the Kind empty. The first matching case applies.
+// A relayed link counts as no link. mu is held.
 func (p *Primary) describeLinks(next *replicaset.Proposal) {
 	c := p.registry.config
 	l := p.streaming()
 	linked := l != nil && !l.relayed // the record cannot name an nsqd without an ID
 	targetGreeted := p.move.next != nil && !p.move.next.heard.IsZero()
-	// A changed number of unfinished messages is reported regularly, as long as any holder has a copy.
+	// While no replica is in sync (the last case), a changed backlog is reported regularly if any holder has a copy.
 	backlogOutdated := next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval
 
 	switch {
@@ -308,7 +310,7 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 		// Promote records the holder as the in-sync replica, and makes the copies in Superseded obsolete. These
 		// are only the copies that this nsqd had merged before the holder verified and synced all messages
 		// (invariant 2). Promote is needed if the record is not in sync, has another ID or address for the replica,
-		// or still has copies to make obsolete.
+		// or still has copies to make obsolete. A primary that is in sync has no lease to renew.
 		next.Member = l.holder
 		next.Superseded = p.superseded(l.covered)
 		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {

@@ -109,7 +109,7 @@ func (p *Primary) StepHealth() time.Duration {
 	stillFailed := gaveWay && cause != nil
 	// The primary has given way for a hang, and the disk now either works or returns errors.
 	hangEnded := errors.Is(p.disk.failure, datadir.ErrHung) && !errors.Is(cause, datadir.ErrHung)
-	// Giving way helps only if a holder can deliver the messages instead.
+	// Giving way helps only if a holder can deliver the messages instead, and if this nsqd is not exiting anyway.
 	mayGiveWay := !p.left && p.o.Copies > 1 && len(p.registry.config.Holders()) > 0
 
 	// While the disk has failed, updateDelivery ends no hold, whether giveWay began it or it began earlier. If no
@@ -125,7 +125,7 @@ func (p *Primary) StepHealth() time.Duration {
 	switch {
 	case gaveWay && cause == nil: // first, so that hangEnded below means that the hang has turned into an error
 		p.comeBack()
-	case holdExpired:
+	case holdExpired: // true in only one call, whereas hangEnded is still true in the next
 		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
 		p.updateDelivery()
 	case !gaveWay && cause != nil && mayGiveWay, hangEnded:

@@ -54,20 +54,22 @@ func (p *Primary) checkFence() {
 		return
 	}
 
-	consumed := p.o.Queues.Consumed()
+	consumed := p.o.Queues.Consumed() // Queues must not be called with mu held
 	p.mu.Lock()
 	now := p.o.Now()
 	unlinked := p.streaming() == nil // a replica takes nothing over during a session
-	// A freeze shows as a gap since the last check, so the first check cannot detect one.
+	// A freeze shows as a gap since the last check, so the first check cannot detect one. It counts even with a link,
+	// because the replica may have ended that session meanwhile.
 	frozen := !p.fence.checked.IsZero() && now.Sub(p.fence.checked) >= freezeTime
 	// A failover is possible if it is automatic (TakeoverAfter > 0), and its delay has passed since the last answer.
 	// Before the first answer, no fence is needed, because delivery is held back after every start.
 	failoverPossible := p.o.TakeoverAfter > 0 && !p.fence.confirmed.IsZero() && p.untilIsolated(now) <= 0
 	isolated := unlinked && failoverPossible
-	outOfContact := unlinked && p.registryFails() // isolation may follow, so the clients' wait already counts
-	inDoubt := frozen || isolated || outOfContact || p.fence.fenced
 
-	// While the primary is in doubt, the first activity of a client starts the time that clientsWaited measures.
+	// Clients wait for a fence only for a limited time (clientsWaited). That time starts with their first activity
+	// while the primary is in doubt: during a fence, or when one may be about to begin.
+	outOfContact := unlinked && p.registryFails() // isolation may follow
+	inDoubt := frozen || isolated || outOfContact || p.fence.fenced
 	published := p.position != p.fence.appended
 	p.noteDemand(now, frozen, inDoubt, consumed || published)
 

@@ -179,12 +179,13 @@ func (p *Primary) updateDelivery() {
 }
 
 // holdOver reports whether the hold of delivery after a start or a disk failure may end. known means that this nsqd
-// has dropped any messages that a holder has taken over. expired means that it has waited long enough. If the record
-// shows a failover, holdOver also sets p.heir. mu is held.
+// has applied the finishes of any failover that it knows of, and expects news of no other. expired means that it has
+// waited for holdTimeout. If the record shows a failover, holdOver also sets p.heir. mu is held.
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	c := p.registry.config
 	waited := now.Sub(p.opened)
-	// Both states show a failover. awaitsFinishes below then waits for the holder that has taken over.
+	// Resuming follows FailedOver until this nsqd is in sync again. In both states, awaitsFinishes below must wait for
+	// the holder that has taken over (p.heir).
 	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
 		p.heir = c.Failover.By.ID
 	}
@@ -197,7 +198,9 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	if registryAnswered := p.registry.started || p.registry.unsupported || p.registry.cloned; registryAnswered {
 		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}
-	// The finishes of a failover must also have been applied. recalled covers a failover under version 0.4.0.
+
+	// Any pending finishes must also be applied, and the outcome of a failover under version 0.4.0 must be known
+	// (p.recalled).
 	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
 }
 

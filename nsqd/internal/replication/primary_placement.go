@@ -36,7 +36,7 @@ type placement struct {
 	timedOut    *Link              // see takeSpare
 	linkProblem string             // why there is no replica, for the status
 
-	alone         bool      // no replica is in prospect: there is no candidate, or each has refused
+	alone         bool      // no replica is in prospect: there is no candidate, or the next to try has refused
 	outgrown      int       // catch-ups since the last sync that ran out of space
 	separateUntil time.Time // until when the size of a copy is estimated without shared bodies
 	listedAfter   time.Time // earliest time of the next checkListed
@@ -125,8 +125,8 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 		return retryInterval
 	}
 
-	// Both of these start a new main link, after which the other tasks are outdated. They precede the test of
-	// disabled, because connect makes that test itself.
+	// Both of these start a new main link, after which the other tasks are outdated. They may precede the test of
+	// due.disabled, because Primary.connect starts no link while links are disabled.
 	if due.hasSpare {
 		p.connect(self, due.spare, p.copySize())
 		return time.Second
@@ -257,8 +257,9 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 		p.explain("cannot find a replica: " + cmp.Or(errNodes, errors.New("no other nsqd is eligible")).Error())
 	}
 
-	// Untried candidates come first in best, and then the one with the oldest failure. If even the first has
-	// refused, the others have failed more recently, in whatever way.
+	// Untried candidates come first in best, and then the one with the oldest failure. If even the first has refused,
+	// every candidate has therefore failed. The failure of a later one may be temporary, so p.placement.alone is only
+	// an estimate. Each attempt renews it, and the later candidate comes first when those before it have failed again.
 	p.placement.alone = !awaited && (none || p.placement.failures[best[0].TCP].refused)
 
 	s := p.switchover
