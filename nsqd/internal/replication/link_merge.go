@@ -85,7 +85,7 @@ func (l *Link) nextStep() func() error {
 	}
 
 	// The first two cases run at most once each, in any phase. The next two are the scanning and repairing phases.
-	// Link.fetch then begins the verifying phase, in which Work only waits for the holder's response. The last two
+	// Link.fetch then begins the verifying phase, in which Work only waits for the holder's response. The last three
 	// cases concern a main link that has received that response.
 	switch {
 	case l.merge.verifies && !l.merge.distrusted:
@@ -106,18 +106,18 @@ func (l *Link) nextStep() func() error {
 		}
 		l.fetch()
 	case l.handOver != nil:
-		// A hand-over begins only on a synced link, so no scan or repair remains. This case precedes the next one,
+		// A hand-over begins only on a synced link, so no scan or repair remains. This case precedes the next two,
 		// because a copy that is handed over is not verified again.
 		//
 		// The holder's import is complete when it is no longer pending. endHandOver sets p.left, and so runs once.
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
 			return l.endHandOver
 		}
-	case l.phase == synced && l.covering == nil && !l.coversMerged(), l.reverificationDue():
-		// Link.mark starts another verification with a requestSync, for one of two reasons:
-		//   - Another holder's copy was merged after the last verification, and none is pending (covering). That
-		//     copy becomes obsolete only through a verification that follows its merge (invariant 2).
-		//   - The holder has refused a topic, which it may accept by now (reverificationDue).
+	case l.phase == synced && l.covering == nil && !l.coversMerged():
+		// Another holder's copy was merged after the last verification, and no requestSync is pending (l.covering).
+		// That copy may be deleted only when the replica has confirmed its messages too (invariant 2).
+		l.mark() // requests another verification
+	case l.reverificationDue(): // the holder has refused a topic in the last verification, and may accept it by now
 		l.mark()
 	}
 	return nil
