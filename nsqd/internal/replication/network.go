@@ -86,8 +86,8 @@ func writeRequests(l *Link, conn *Conn) error {
 			}
 		}
 
-		// An urgent request is written at once. Other records wait for linger or the next urgent request, so
-		// that several share one.
+		// l.urgent signals a request, such as a publish, that is written at once. l.lazy signals records, such as
+		// finishes, that wait for linger or for the next urgent request, so that one request carries several of them.
 		select {
 		case <-l.urgent:
 			continue

@@ -45,12 +45,15 @@ func (n *tcpNetwork) load(ctx context.Context, p Probe) int {
 // when its context ends. A load of math.MaxInt means that a candidate has not responded or would refuse the copy.
 // Any lower one is suitable, and shortens the wait for the other answers, so that a dead candidate delays the choice
 // only a little. urgent means that publishes wait for the result.
+//
+// The caller chooses a suitable candidate with Probe.Preferred if there is one. It compares the loads only of
+// candidates that it prefers equally.
 func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(context.Context, Probe) int) []int {
 	slack, timeout := probeSlack, probeTimeout
 	if urgent {
 		slack, timeout = urgentProbeSlack, urgentProbeTimeout
 	}
-	// Primaries that have lost the same replica would otherwise all see the same loads, and choose alike.
+	// Without a random delay, primaries that have lost the same replica would all see the same loads, and choose alike.
 	select {
 	case <-time.After(rand.N(slack)):
 	case <-ctx.Done():
@@ -87,13 +90,13 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 			}
 		}
 
-		// The caller chooses a suitable preferred candidate if there is one, and compares loads among equals.
+		// timeout counts from began, and only ever shrinks. It stays unchanged while no candidate is suitable.
 		switch {
 		case foundPreferred && preferredPending == 0: // no further answer can change the choice
 			return loads
 		case foundPreferred, found && preferredPending == 0:
-			// Either a preferred candidate is suitable and more are pending, or only other candidates remain. In
-			// both cases, a later answer can win only with a lower load, which is worth a short wait.
+			// Either a preferred candidate is suitable and more are pending, or all preferred ones are unsuitable
+			// and another one is suitable. A later answer may have a lower load, which is worth a short wait.
 			timeout = min(timeout, time.Since(began)+slack)
 		case found: // only other candidates are suitable so far, and a pending preferred one is worth a longer wait
 			timeout = min(timeout, time.Since(began)+distantSlack)

@@ -77,7 +77,7 @@ func (p Peers) Dial(ctx context.Context, address string) (*Conn, error) {
 }
 
 // negotiate sends the protocol's magic and IDENTIFY. It then starts TLS if both sides support it, and sends AUTH if
-// the other nsqd requires it. An nsqd that is configured for TLS never sends its secret over a plain connection.
+// the other nsqd requires it. The secret is sent over a plain connection only if p.TLS is nil.
 func (p Peers) negotiate(c *Conn, address string) error {
 	identity, _ := json.Marshal(struct { // cannot fail
 		ClientID  string `json:"client_id"`
@@ -99,15 +99,15 @@ func (p Peers) negotiate(c *Conn, address string) error {
 		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
 
-	// TLS comes before AUTH, so that it protects the secret. The later cases refuse to continue without TLS.
+	// TLS comes before AUTH, so that it protects the secret. If no case applies, the connection stays plain.
 	switch {
 	case offers.TLS && p.TLS != nil:
 		if err := p.upgrade(c, address); err != nil {
 			return err
 		}
-	case p.RequireTLS:
+	case p.RequireTLS: // from here on, at least one side lacks TLS
 		return errors.New("that nsqd offers no TLS, which this nsqd requires; give it --tls-cert and --tls-key")
-	case offers.Auth && p.TLS != nil:
+	case offers.Auth && p.TLS != nil: // an nsqd that is configured for TLS does not expose its secret
 		return errors.New("that nsqd offers no TLS, so --copies-auth-secret is not sent; give it --tls-cert and --tls-key")
 	}
 
@@ -194,8 +194,8 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 
 		switch kind := binary.BigEndian.Uint32(head[4:]); {
 		case kind == frameResponse && string(body) == "_heartbeat_":
-			// A heartbeat answers no command, and is skipped. The other nsqd expects some command in return, but
-			// no NOP is needed, because a link sends a request every second.
+			// A heartbeat answers no command, and is skipped. The NOP with which other clients keep their
+			// connection open is not needed: a link sends a request every second, and Peers.Ask reads only one response.
 		case kind == frameResponse:
 			return body, nil
 		case kind != frameError: // this client never subscribes, so it expects no message

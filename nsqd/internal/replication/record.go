@@ -214,12 +214,12 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 	case recordPut:
 		r.frames = b
 		r.keys, ok = keysOf(nil, b)
-		ok = ok && (!r.origins || validOrigins(b))
+		ok = ok && (!r.origins || validOrigins(b)) // with origins, each message must carry a well-formed one
 	case recordRequeue:
 		if attempts, n := binary.Uvarint(b); n > 0 {
-			r.attempts = uint16(attempts)
+			r.attempts = uint16(attempts) // record.appendTo writes no larger value
 			r.keys, ok = idset.Decode(b[n:])
-			ok = ok && len(r.keys) == 1 // ledger.apply reads r.keys[0]
+			ok = ok && len(r.keys) == 1 // ledger.apply reads the first key of r.keys[0]
 		}
 	case recordQueue:
 		ok = len(b) == 1

@@ -304,7 +304,7 @@ func (c *heldCopy) maintain() (more bool) {
 
 // syncAndReclaim checks and syncs the store, and removes its dead segments. These are the files that have no
 // unfinished message, or whose unfinished messages a compaction has just written again. It reports whether the
-// compaction has more to do. After an error, it closes the store, which the next step loads again.
+// compaction has more to do. After an error, it closes the store, and the next StepDisk loads it again.
 //
 // mu is held, but is released during each fsync, so that the session continues. If the store is closed meanwhile,
 // c.store changes, and the function returns.
@@ -323,7 +323,7 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		sync := s.beginSync()
 		c.mu.Unlock()
 		err = sync()
-		c.syncing.Unlock()
+		c.syncing.Unlock() // first, because a session may hold mu while it waits for syncing
 		c.mu.Lock()
 		if c.store != s {
 			return false
@@ -341,7 +341,7 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		if c.store != s {
 			return false
 		}
-		s.dropped = 0 // after an error, s is discarded below
+		s.dropped = 0 // also after an error, because c.invalidate then discards s
 	}
 
 	if err != nil {

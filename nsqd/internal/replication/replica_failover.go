@@ -96,7 +96,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	o := c.r.o
 	c.mu.Lock()
 	now := o.Now()
-	session := c.facts.Session
+	sessionNumber := c.facts.Session
 	responsive := c.session != nil && c.session.pulse.silence(now) < quietTime
 	loading := c.store == nil && !c.deleted
 	if responsive || loading { // there is nothing to decide, or the copy's content is not known yet
@@ -104,9 +104,9 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 	// After a hand-over, or if this nsqd is leaving with what may be the last copy, the import needs no permission.
-	// Here and below, c.explain shows an error in the copy's status, or clears the previous error if it gets nil.
+	// It begins before the read of the record, which may fail or take long.
 	if c.importsWithoutRegistry(now) {
-		c.explain(c.beginImport())
+		c.explain(c.beginImport()) // shows an error in the copy's status; nil clears the previous one
 	}
 	due := !now.Before(c.supervision.pollAt)
 	c.mu.Unlock()
@@ -120,8 +120,9 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// The answer is outdated if the session number has changed during the request, because the copy may have gained
-	// messages or was deleted. A read-only session keeps the number; the check of c.session below covers it.
-	if c.facts.Session != session {
+	// messages or was deleted. pollAt stays due, so the next step reads the record again. A read-only session adds
+	// no messages, and keeps the number.
+	if c.facts.Session != sessionNumber {
 		return
 	}
 	c.supervision.pollAt = now.Add(pollInterval)
@@ -189,12 +190,13 @@ func (c *heldCopy) execute(ctx context.Context, act action, s replicaset.Status,
 		c.drop()
 	default: // the other actions change the record
 		proposal := c.proposalFor(act, s, self)
-		session := c.facts.Session
+		sessionNumber := c.facts.Session
 		c.mu.Unlock()
 		_, err = c.r.o.Registry.Propose(ctx, proposal)
 		c.mu.Lock()
-		// A changed session number also reveals a session that has already ended again.
-		if primaryReturned := c.session != nil || c.facts.Session != session; primaryReturned {
+		// A changed session number reveals a writing session that has already ended again. A read-only one that has
+		// ended goes unnoticed, which at worst causes the duplicates of a needless failover.
+		if primaryReturned := c.session != nil || c.facts.Session != sessionNumber; primaryReturned {
 			return // the primary delivers its own messages, even if the registry has just accepted a failover
 		}
 		if err == nil && proposal.Kind == replicaset.FailOver {
@@ -254,30 +256,28 @@ var (
 // message or the primary has declared it obsolete (invariant 2). mu is held.
 //
 // The first matching case applies. A copy that can be deleted needs nothing else, and an import that has begun
-// continues whatever the record says. The last group of cases can therefore assume that the record exists, and
-// that no import is running.
+// continues whatever the record says, so those cases come first.
 func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f := &c.facts
 	self := c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		// The record must not list a deleted copy, either as obsolete or with this nsqd as a holder. However, a
-		// running primary may be about to send a new copy. This nsqd then stays listed as a holder, unless it has
-		// given up the copy on purpose (released).
+		// A running primary may list this nsqd as a holder because it is about to send a new copy. That listing
+		// stays. No new copy is expected if the primary is down, or if this nsqd has given up the copy on purpose.
 		wronglyListed := s.Holds(self) && (!s.Running || c.supervision.released)
 		if obsolete >= 0 || wronglyListed {
-			return release, nil
+			return release, nil // removes the deleted copy from the record
 		}
-		return forget, nil
+		return forget, nil // the record needs no change
 	}
-	if c.store == nil { // damage was found during the read of the record
+	if c.store == nil { // the store has failed while supervise had released mu, so the copy's content is unknown
 		return wait, nil
 	}
 
 	empty := c.store.ledger.count() == 0
 	noRecord := s.Epoch == 0
-	// The silence counts from this nsqd's start at the earliest. Requiring some gives a primary that starts at the
-	// same time the chance to connect.
+	// The silence counts from this nsqd's start at the earliest. The two cases that delete an empty copy require a
+	// minimum of silence, so that a primary that starts at the same time can connect first.
 	silence := now.Sub(c.heard)
 	// Each session that can add messages changes the session number, so a superseded copy has gained none since.
 	superseded := obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session
@@ -305,6 +305,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		// The primary may be working in another cluster, so only an operator can tell that it is lost.
 		return wait, errNoRecord
 
+	// From here on, the record exists and no import is running.
 	case c.supervision.stranger == s.Instance: // a record's Instance is never empty, so an unset stranger does not match
 		// The record names a process that can never merge this copy, so only this nsqd can deliver its messages.
 		// It does so without a proposal, because a failover in the record would disturb that working process.
@@ -320,7 +321,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		// The primary has disabled replication, and has had enough time to merge the copy and make it obsolete.
 		return wait, errRetired
 	}
-	return wait, nil
+	return wait, nil // the record lists the copy, and the primary works or its failover is not due
 }
 
 // decideAfterFailover returns the action for a copy whose import has begun. The actions only bring the primary's
@@ -334,9 +335,12 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	sameProcess := f.Instance == s.Instance || f.Instance == ""
 	// A primary that has requested a hand-over may still be running, but no longer delivers.
 	primaryGone := c.supervision.primaryDown || f.HandedOver
+	// The record shows two steps of an import: that it has ended (Imported), and that its messages are replicated.
+	// A running import has no step to report.
 	inRecord := s.Failover
 	replicated := !f.Provisional
 	recordLags := f.Imported && (!inRecord.Imported || inRecord.Replicated != replicated)
+
 	switch {
 	case s.Epoch == 0:
 		return wait // only a primary can create a record
@@ -355,14 +359,16 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 // failoverDue reports whether to propose the failover of a primary that does not work. The delay only avoids
 // the duplicates of a needless failover, so no choice of it can lose a message. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
-	// No delay applies if another holder has already failed over, if an nsqd with a new data directory has the
-	// primary's address, or if this nsqd is leaving with what may be the last copy (orphaned).
+	// Waiting for the primary is pointless if the record already shows a failover, or if an nsqd with a new data
+	// directory has the primary's address (Replaced). It is impossible if this nsqd is leaving with what may be the
+	// last copy (orphaned).
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}
 
-	// The delay counts from the primary's last sign of life. For the in-sync replica, that is the last request.
-	// Other holders also count the signs of life in the record, because the primary may have continued without them.
+	// The delay counts from the primary's last sign of life. For the in-sync replica, that is the last request that
+	// it has received. The primary may have continued without any other holder, so such a holder also counts the
+	// last sign of life in the record (watch.alive).
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
 	if !inSync && c.supervision.watch.alive.After(since) {
@@ -376,8 +382,9 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	case f.Instance == s.Instance: // one process, whose stop may have reached only the registry or only this nsqd
 		stopped, delay = stopped || f.Left, f.TakeoverAfter
 	case f.Epoch >= s.Epoch:
-		// The copy's process is the later one, because the start of a still later process would have raised the epoch
-		// above f.Epoch. The record has missed the start of the copy's process, or was restored from a backup.
+		// The processes differ, and the record is no newer than the one that the copy's process knew. A later process
+		// would have raised the epoch, so the copy's process is the latest. The record has missed its start, or was
+		// restored from a backup.
 		stopped, delay = f.Left, f.TakeoverAfter
 	}
 	if stopped {

@@ -69,9 +69,9 @@ func (c *heldCopy) beginImport() error {
 func (c *heldCopy) importSome() (more bool, err error) {
 	// A store that is not loaded cannot be read. A session means that the primary is back, and delivers the rest.
 	if !c.facts.Importing || c.store == nil || c.session != nil {
-		// Session.acceptHandOver sets the first deadline before the import begins, and that deadline must stay. After
-		// the import, keepDeadline is true as well, but the last batch has already cleared the deadline. It is never
-		// true during a session, because an accepted greeting clears HandedOver.
+		// Session.acceptHandOver sets the first deadline before the import begins. That deadline stays, unless the
+		// store has failed, or the primary has returned, which clears HandedOver. After a completed import, there is
+		// no deadline left to keep.
 		keepDeadline := c.facts.HandedOver && c.store != nil
 		if !keepDeadline {
 			c.importDue.Store(nil)
@@ -160,10 +160,10 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 }
 
 // moveToQueues moves messages from the copy into this nsqd's queues. It finishes a message in the copy only after
-// its queue has stored it durably (invariant 2). Each batch names one queue. It returns the error of the first queue
-// that failed. mu is held.
+// its queue has stored it durably (invariant 2). Each batch names one queue. If queues fail, it returns the
+// error of the first one by name. mu is held.
 func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
-	parts := ByQueue(batches)
+	parts := ByQueue(batches) // before any batch is dropped below, so that its queue is postponed too
 	failed := make(QueueErrors)
 	// A batch with Origins has dead letters. The topics that they came from must exist here, so that the dead
 	// letters can be sent back. If these topics cannot be created, only the queues without dead letters continue.
@@ -251,6 +251,7 @@ func (c *heldCopy) endImport() error {
 // may have lost some of them before that, it removes the finishes from the copy, so that the primary keeps the
 // messages (invariant 1). mu is held.
 func (c *heldCopy) confirm() {
+	// A running import still advances c.facts.Moved, and removing the finishes would need a loaded store.
 	if !c.facts.Provisional || c.facts.Importing || c.store == nil {
 		return
 	}
@@ -266,7 +267,7 @@ func (c *heldCopy) confirm() {
 		// The greeting of a current session has listed the finishes. The primary would apply them as soon as they
 		// are no longer provisional, so it must greet again.
 		c.endSession(false)
-		c.completeness = replicaset.Incomplete
+		c.completeness = replicaset.Incomplete // the lost messages are neither in the copy nor in the queues
 		if err := c.forgetFinishes(); err != nil {
 			c.invalidate(err)
 			return
@@ -326,9 +327,10 @@ func (l ledger) queuesOf(topics map[string]bool) (queues []Queue) {
 
 // Takeover delivers the copy of a disconnected primary at an operator's request, whether or not the registry
 // agrees. If the primary is still working, that causes duplicates, but no loss. It returns the number of
-// messages, counted per channel. After an error, StepFailover continues an import that has begun.
+// imported messages, counted per channel, including those of an interrupted import of the same copy. After an
+// error, StepFailover continues an import that has begun.
 func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64, err error) {
-	status, errRegistry := r.o.Registry.Get(ctx, primary)
+	status, errRegistry := r.o.Registry.Get(ctx, primary) // before acquire locks c.mu, because it may take long
 	self := r.o.member()
 	c := r.acquire(primary, false)
 	if c == nil {
@@ -339,7 +341,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	switch {
 	case c.deleted, delivered: // the copy has nothing left to deliver
 		return 0, ErrNoCopy
-	case c.session != nil:
+	case c.session != nil: // importSome imports nothing during any session, even a read-only or silent one
 		return 0, ErrConnected
 	case c.store == nil:
 		return 0, errNotLoaded
@@ -364,7 +366,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 
 	for more := true; more && ctx.Err() == nil; {
 		more, err = c.importSome()
-		c.mu.Unlock() // lets a returning primary in
+		c.mu.Unlock() // lets a returning primary begin a session, which ends the import
 		c.mu.Lock()
 	}
 	// An import that has stopped early without an error was cancelled, or was ended by a returning primary.

@@ -34,9 +34,10 @@ func (r *Replica) Adopt(a Adoption) error {
 		// The registry permits the deletion of a copy for one session number. A new number voids an earlier
 		// permission, which would delete the additions too.
 		f.Session = r.o.Random()
+		// With Taken, the primary also applies the finishes in a topic's own queue, as after a failover in format 2.
 		f.Taken = f.Taken || len(a.Taken) > 0
 		f.Imported = false // an earlier import has not covered the additions
-		if fresh {         // otherwise the existing facts stay
+		if fresh {         // an existing copy keeps its address and delay
 			f.Address, f.TakeoverAfter = a.Address, a.TakeoverAfter
 		}
 	})
@@ -58,10 +59,11 @@ func (r *Replica) Adopt(a Adoption) error {
 	}
 
 	if err := c.store.write(records...); err != nil {
-		return err
+		return err // the ledger lists only what was written, so the store stays usable
 	}
-	if err = c.sync(); err != nil { // the caller deletes the older copy after a success
-		c.invalidate(err)
+	// The part must be durable, because the caller deletes the copy in format 1 after a success.
+	if err = c.sync(); err != nil {
+		c.invalidate(err) // no later sync of this store could be trusted
 	}
 	return err
 }

@@ -191,7 +191,7 @@ func (s *Session) admit(c *heldCopy) error {
 	}
 
 	for _, queue := range c.store.ledger.names() {
-		if !c.store.ledger[queue].unfinished.Empty() {
+		if !c.store.ledger[queue].unfinished.Empty() { // an empty queue has no message to read or finish
 			if err := s.allow(topicOf(queue)); err != nil {
 				return err
 			}
@@ -260,9 +260,10 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 		return response, nil
 	}
 	// While a request waits for the disk, the primary gets progress reports for up to syncTime, so that it does not
-	// time out. The other kinds of request read or sync the copy, and requestRecords syncs it with SyncWrites. A
-	// heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk.
-	mayWaitForDisk := kind != requestRecords || s.r.o.SyncWrites || len(payload) == 0
+	// time out. Only a requestRecords that writes records without a sync gets no reports.
+	mayWaitForDisk := kind != requestRecords || // it reads, syncs or deletes the copy
+		s.r.o.SyncWrites || // its records may be synced
+		len(payload) == 0 // a heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk
 	if mayWaitForDisk {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
 	}
@@ -285,8 +286,8 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flag(response)
-	// A hand-over has ended the session, but the primary still polls for the result, so this precedes the next
-	// check. A primary with revision 0 of the protocol does not poll, and that check refuses its further requests.
+	// An accepted hand-over has cleared c.session, but the primary still polls for the result. A poll is therefore
+	// answered before c.session is checked. A primary with revision 0 of the protocol (version 0.5.0) does not poll.
 	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
 		return response, s.reportHandOver(response)
 	}
@@ -312,12 +313,13 @@ func (s *Session) serveStream(response []byte, kind requestKind, payload []byte,
 		s.gap = true
 		c.completeness = replicaset.Incomplete
 	}
+	// A requestSync also reports earlier refusals, so that the primary does not take the copy as in sync.
 	if refused != nil || (kind == requestSync && s.gap) {
 		response[8] |= flagRefused
 	}
 
-	err := s.r.accepting() // a failed or draining replica acknowledges nothing (invariant 3)
-	if err == nil && c.yields(&s.hello) {
+	err := s.r.accepting()                // a failed or draining replica acknowledges nothing (invariant 3)
+	if err == nil && c.yields(&s.hello) { // this nsqd is short of disk space, and asks for that of the copy
 		err = errCrowded
 	}
 	if err == nil {
@@ -326,7 +328,7 @@ func (s *Session) serveStream(response []byte, kind requestKind, payload []byte,
 	if err == nil && kind == requestHandOff {
 		err = s.acceptHandOver(response)
 	}
-	if err != nil {
+	if err != nil { // the copy may have missed records, and only the merge of a new session can supply them
 		c.completeness = replicaset.Incomplete
 		c.endSession(false)
 		return response, err
@@ -387,7 +389,8 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if len(payload) > 0 { // a heartbeat writes no entry
 		c.size.Add(int64(entryHeader + len(payload)))
 	}
-	if err := c.verify(records); err != nil { // the copy must have each message that a recordUnfinished lists
+	// The copy must have each message that a recordUnfinished lists, counting those that were just appended.
+	if err := c.verify(records); err != nil {
 		return err
 	}
 	if c.store.unsynced >= syncBytes { // StepDisk syncs the copy
@@ -445,9 +448,9 @@ func (s *Session) commit(kind requestKind) error {
 			return nil
 		}
 		c.completeness = replicaset.Complete
-		// Taken ends if the primary is informed, because it has then applied the finishes of a failover before this
-		// request. Partial ends because the copy is now in sync. The facts are written only if one of them changes.
+		// An informed primary has applied the finishes of a failover before this request, which ends Taken.
 		stillTaken := c.facts.Taken && !s.informed
+		// Partial always ends, because the copy is now in sync. The facts are written only if they change.
 		if stillTaken != c.facts.Taken || c.facts.Partial {
 			return c.update(func(f *copyFacts) { f.Taken, f.Partial = stillTaken, false })
 		}

@@ -45,8 +45,8 @@ type store struct {
 	failed   atomic.Bool // a sync has failed, so no later one can be trusted
 	volatile bool        // openStore could not sync the files
 
-	compacting     bool  // the last prepareReclaim rewrote a segment
-	finishes       bool  // a message was finished since the last search for obsolete segments
+	compacting     bool  // the last search of prepareReclaim found enough waste to rewrite a segment
+	finishes       bool  // prepareReclaim is to search the segments, usually because a message was finished
 	checkpointSize int64 // of the last checkpoint
 }
 
@@ -64,7 +64,7 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		return nil, false, err
 	}
 
-	for _, f := range files {
+	for _, f := range files { // sorted by name, and so oldest first
 		digits, isLog := strings.CutSuffix(f.Name, ".log")
 		number, err := strconv.Atoi(digits)
 		if !isLog || err != nil { // not a segment, such as factsFile
@@ -72,7 +72,7 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		}
 
 		// The file is synced before it is read. The primary does not send a message again that the ledger lists, so
-		// the ledger should list only durable ones.
+		// the ledger should list only durable ones. One failure makes the store volatile, so no further sync is tried.
 		s.volatile = s.volatile || disk.SyncFile(path.Join(dir, f.Name)) != nil
 		content, err := disk.ReadFile(path.Join(dir, f.Name))
 		if err != nil {

@@ -22,7 +22,7 @@ import (
 //
 // Without an error, every unfinished message is also in a segment that is not returned (invariant 2).
 func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
-	if !s.finishes && !all { // only a finish makes space reclaimable
+	if !s.finishes && !all { // nothing has changed that could make space reclaimable
 		return nil, nil
 	}
 	s.finishes = false
@@ -35,8 +35,8 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if tight {
 		tolerated /= 8
 	}
-	// A reclaim must free clearly more than it writes. It always writes a checkpoint, and a compaction also writes
-	// up to one segment.
+	// A reclaim must free clearly more than it writes, hence the factors of 2. It always writes a checkpoint, and
+	// a compaction also writes up to one segment.
 	s.compacting = u.wasted > tolerated+2*max(s.segmentSize, s.checkpointSize)
 	worthDropping := len(u.dead) > 0 && (all || u.freed >= 2*s.checkpointSize)
 	if !s.compacting && !worthDropping {

@@ -73,12 +73,14 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 	disabled := a.Keeper == a.NSQD          // a primary with --copies=1 assigns itself
 	switch {
 	case assigned && !a.Taken && (superseded || disabled):
-		// Rule 1. After a failover (Taken), the assignment no longer shows that another nsqd has a complete copy.
+		// Rule 1. The primary has its messages, and either has another replica or wants none. A recorded failover
+		// (Taken) suspends the rule, because the assigned replica has then given up its copy by delivering it.
 		return discard, nil
 
 	case upgraded && k.HandedOver && !runsAnyVersion && !assigned:
-		// An exception to rule 2, whether or not the primary has exited yet. It has asked this nsqd to deliver the
-		// copy, and there is no assignment in which to record the failover first.
+		// An exception to rule 2: the primary has asked this nsqd to deliver the copy, and there is no assignment in
+		// which to record the failover first. The record is not consulted, because it shows a primary as running
+		// while that primary is still leaving.
 		return deliver, nil
 	case upgraded && runsNewVersion:
 		// Rule 2. The primary merges only copies in format 2.
@@ -92,9 +94,9 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 	case !due && a.Owner != cluster.OwnerReplaced:
 		// If an nsqd with a new data directory has replaced the primary, the failover does not wait until it is due.
 		return wait, nil
-	case !assigned && f.older: // like the next case, with a second explanation
+	case !assigned && f.older: // as in the next case, but the error also says that the nsqlookupds are outdated
 		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
-	case !assigned:
+	case !assigned: // the primary may be working in another cluster, so only an operator can tell that it is lost
 		return wait, errNoAssignment
 	case runsAnyVersion && !a.Taken: // the primary delivers its own messages, unless a failover is already recorded
 		return wait, errRegistered
@@ -110,8 +112,8 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 
 // run supervises the copies and the lists of taken messages until ctx is done.
 func (r *Replica) run(ctx context.Context) {
-	var takenAt time.Time // when the lists were last checked; zero if that is due at once
-	salvageProblem := ""  // the last logged error of r.salvage; only a different one is logged
+	var takenAt time.Time // when the lists of taken messages were last checked; zero if a check is due at once
+	salvageProblem := ""  // the last logged error of r.salvage, which is not repeated even after a success
 	for ctx.Err() == nil {
 		for _, k := range r.keeper.List() {
 			if !k.Connected { // a connected primary delivers its own messages
@@ -125,8 +127,8 @@ func (r *Replica) run(ctx context.Context) {
 			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
 		}
 
-		// The keeper has one list of taken messages for each primary in r.keeper.Given. This nsqd already delivers
-		// those messages, so the lists are checked less often than the copies.
+		// r.keeper.Given returns the primaries for which there is a list of taken messages. This nsqd already
+		// delivers those messages, so the lists are checked less often than the copies.
 		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
 			takenAt = now
 			for _, primary := range r.keeper.Given() {
@@ -182,7 +184,7 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	due := copies.Due(k, r.o.Now()) || orphaned
 
 	f, err := r.ask(ctx, k.ID)
-	v := wait
+	v := wait // stays if the registry is unavailable, and err then explains why a due failover is blocked
 	if err == nil {
 		v, err = decide(k, f, due)
 	} else if !due { // the registry is unavailable, but no failover is waiting for it yet
@@ -201,8 +203,8 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	case v == convert:
 		err = r.convert(ctx, k)
 	case permitted, orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout:
-		// An orphaned copy is eventually delivered even if the registry is unavailable, has refused the failover, or
-		// lists the primary as running. The copy would leave with this nsqd, and duplicates are better than a loss.
+		// After inheritTimeout, an orphaned copy is delivered whatever has blocked its failover. The copy would
+		// otherwise leave with this nsqd, and duplicates are better than a loss.
 		_, err = r.deliver(k.ID)
 	}
 	return err
@@ -302,15 +304,14 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		return err
 	}
 
-	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds. The request
-	// is repeated until the registry has either accepted or refused it, which r.recorded remembers.
+	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds.
 	self := r.o.Self().HTTP
 	reliedOn := f.assigned.Keeper == self && !f.assigned.Taken
 	if reliedOn && !r.recorded[primary] && !r.Holds(primary) {
 		if err := r.recordFailover(ctx, primary, self, false); !final(err) {
-			return err
+			return err // the registry has neither accepted nor refused the request, so the next call repeats it
 		}
-		r.recorded[primary] = true
+		r.recorded[primary] = true // also after a refusal, which a repetition would not change
 	}
 
 	// The conversion turns the list into finishes in format 2. An upgraded primary drops the finished messages,
@@ -322,7 +323,8 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	// Adopt ends the primary's session, so it is skipped if the list has the same length as at its last conversion.
+	// Adopt ends the primary's session, so an unchanged list is not converted again. Comparing lengths is enough,
+	// because a missed change only causes duplicates. The length is 0 before the first conversion.
 	if r.adopted[primary] != len(list) {
 		err := r.node.Replica.Adopt(replication.Adoption{
 			Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter,
@@ -334,7 +336,7 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		r.adopted[primary] = len(list)
 	}
 
-	if f.record.State != replicaset.InSync {
+	if f.record.State != replicaset.InSync { // the primary may still request the list
 		return nil
 	}
 	delete(r.adopted, primary)

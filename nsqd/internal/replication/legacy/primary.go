@@ -65,11 +65,13 @@ func openPrimary(o *Options) (*Primary, error) {
 	hostRestarted := len(p.boot) > 0 && len(lastBoot) > 0 && string(lastBoot) != string(p.boot)
 	p.powerLost = hostRestarted && !o.SyncWrites // an nsqd that syncs each message has lost none
 
-	// An earlier version may have written no bootFile. Its data directory has an ID (Reused), but no files of format 2.
-	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
-	mayHaveCopy := hasBootFile || upgraded
+	// An earlier version may have written no bootFile. Its data directory has an ID (Reused), but was not last used by
+	// a primary of format 2.
+	mayFollowEarlierVersion := o.Reused && !replication.WasPrimary(o.Disk)
+	mayHaveCopy := hasBootFile || mayFollowEarlierVersion
 
-	// There is nothing to recall if replication is disabled, or if no copy in format 1 can have failed over.
+	// Primary.recall asks whether a copy in format 1 has failed over, and is needless if there can be no such copy.
+	// An nsqd with --copies=1 does not ask either. It keeps the messages that a replica has taken over, as duplicates.
 	p.recalled = o.Copies < 2 || !mayHaveCopy
 
 	// The current boot ID is written to bootFile only if there may be a copy to recall. After a power failure, the
