@@ -126,7 +126,7 @@ func (w *Workload) drain(ctx context.Context) error {
 		all.Go(func() {
 			// This host may be unable to reach the nsqd. Backlog reports that, and what remains there.
 			if _, err := w.backlog(ctx, n); err == nil {
-				w.awaitEmpty(ctx, n)
+				w.awaitEmpty(ctx, n) // Backlog also reports the messages that remain after a timeout
 			}
 		})
 	}
