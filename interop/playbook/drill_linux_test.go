@@ -43,7 +43,12 @@ func TestDrillsOnTheClusterOfThePlaybook(t *testing.T) {
 	s.step("keep odd names as text", s.keepOddNamesAsText)
 	s.step("set up firewalls", s.setUpFirewalls)
 	s.step("only observe without consent", s.onlyObserve)
+	s.step("interrupt", s.interrupt)
+	for i := 1; i <= 3; i++ {
+		s.step(fmt.Sprint("default profile ", i), s.defaultProfile)
+	}
 
+	// These steps cause so many elections that nsqctl status reports them for ten minutes.
 	s.startApplication()
 	s.step("hit only the named daemon", s.hitOnlyTheNamedDaemon)
 	s.step("block only the named links", s.blockOnlyTheNamedLinks)
@@ -51,12 +56,6 @@ func TestDrillsOnTheClusterOfThePlaybook(t *testing.T) {
 	s.step("reboot during faults", s.rebootDuringFaults)
 	s.wantAllMessages()
 
-	s.step("interrupt", s.interrupt)
-
-	// These steps have time bounds. They come late, so that a busy machine hides few other results.
-	for i := 1; i <= 3; i++ {
-		s.step(fmt.Sprint("default profile ", i), s.defaultProfile)
-	}
 	s.step("lose a backlog", s.loseABacklog)
 }
 
