@@ -517,25 +517,8 @@ func (q *Queue) advanceLocked() {
 		}
 
 		// The head is at the end of s.
-		isLast := i+1 == len(q.segments)
-		if s.left > 0 {
-			// Next has not found these messages, so they were lost to corruption.
-			q.countSkipped(s.left)
-			q.depth -= s.left
-			s.left = 0
-			q.moved = true
-		}
-		if s.left == unknown {
-			// Open has not counted the messages of s, because s starts before the tail that the meta file had recorded.
-			// The uncounted segments are therefore adjacent, and only their total is known. A loss shows when the head
-			// has passed the last of them.
-			s.left = 0
-			if isLast || q.segments[i+1].left != unknown {
-				q.settleDepthLocked(s, q.segments[i+1:])
-			}
-		}
-
-		if isLast {
+		q.correctDepthLocked(s, q.segments[i+1:])
+		if i+1 == len(q.segments) {
 			// The head stays at the tail, where the next Put may append. No message is unread, so a depth other
 			// than 0 is a miscount.
 			if q.depth != 0 {
@@ -546,6 +529,27 @@ func (q *Queue) advanceLocked() {
 		}
 		q.head = position{segment: q.segments[i+1].number}
 		q.moved = true
+	}
+}
+
+// correctDepthLocked removes the lost messages from the depth when the head is at the end of s. later has the segments
+// after s. s.left is the number of messages that s should still have, or the constant unknown.
+func (q *Queue) correctDepthLocked(s *segment, later []*segment) {
+	switch {
+	case s.left > 0:
+		// Next has not found these messages, so they were lost to corruption.
+		q.countSkipped(s.left)
+		q.depth -= s.left
+		s.left = 0
+		q.moved = true
+	case s.left == unknown:
+		// Open does not count the messages of the segments that start before the tail in the meta file. Those segments
+		// come first in the queue, and the meta file has only their total. A loss in them therefore shows only at the
+		// end of the last uncounted segment.
+		s.left = 0
+		if len(later) == 0 || later[0].left != unknown {
+			q.settleDepthLocked(s, later)
+		}
 	}
 }
 

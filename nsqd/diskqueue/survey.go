@@ -48,21 +48,21 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	w := window{format: q.format, file: reader, end: s.size}
 	// validEnd is the end of the last valid frame. damaged is true if any bytes belong to no valid frame.
 	n, validEnd, damaged, err := w.count(offset)
-	torn := false // the bytes after validEnd are a partial frame or zeros, whatever the cause
+	truncate := false // the bytes after validEnd are a partial frame or zeros
 	if err == nil && validEnd < s.size {
-		torn, err = w.torn(validEnd)
+		truncate, err = w.torn(validEnd)
 	}
 	if err != nil {
 		return 0, err
 	}
 
-	// A crash explains a torn end only if that end starts in the unrecorded part. The earlier data was synced, so its
-	// loss is corruption. With u.unsynced false, a crash explains nothing.
-	unsyncedEnd := u.unsynced && validEnd >= u.offsetIn(s)
-	// explainGaps examines the unrecorded part of s up to end. A torn end that a crash explains is left out, because it
-	// is truncated below and is no loss to count.
+	// The bytes after validEnd can be a torn write only if they start in the unrecorded part. The earlier data was
+	// synced, so its loss is corruption. If u.unsynced is false, the queue has no torn writes at all.
+	crashExplainsEnd := u.unsynced && validEnd >= u.offsetIn(s)
+	// explainGaps examines the unrecorded part of s up to end, and counts the lost messages. A torn write at the end
+	// of s is left out, because it is truncated below and is no loss to count.
 	end := s.size
-	if torn && unsyncedEnd {
+	if truncate && crashExplainsEnd {
 		end = validEnd
 	}
 
@@ -75,9 +75,9 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 		}
 	}
 
-	if torn {
+	if truncate {
 		q.report(&Damage{
-			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: unsyncedEnd,
+			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: crashExplainsEnd,
 			Reason: "removed an incomplete message from the end of the file",
 		})
 		if err := f.Truncate(validEnd); err != nil { // after a failure, s.size still hides the excess bytes
@@ -88,7 +88,7 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 
 	// A killed process may have left these messages only in the page cache. With Restored, the recovery of the log
 	// has already synced them, and only a truncation needs the fsync.
-	if torn || !q.o.Restored {
+	if truncate || !q.o.Restored {
 		q.syncInherited(s, f)
 	}
 	return n, nil

@@ -127,31 +127,25 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	moved := q.moved
 	full := q.full
 	hasOrphans := len(q.orphans) > 0
-	// q.full is a request to free space. Only a round that writes the positions can serve that request.
-	if positions {
+	if positions { // q.full is a request to free space, which only a round that writes the positions can serve
 		q.full = false
 	}
-
-	// The urgency matters only with a log. With Soon, the log waits briefly for a commit that the positions can share.
-	// It also updates the meta file only later.
-	urgency := datadir.Now
-	needsSpace := full || q.freeing
-	// Only a round of the timer can afford that delay, and only if it removes no segment, because the meta file must be
-	// current before a removal. A round that has to free space may remove segments.
-	if b.periodic && !needsSpace && !q.hasConsumedSegmentLocked() {
-		urgency = datadir.Soon
-	}
+	urgency := q.urgencyLocked(b, full)
 	q.mu.Unlock()
 
-	// A log can postpone the fsync of the last segment until its checkpoint. If the reader keeps up, the segment is
-	// probably removed by then, which saves that fsync. The reader keeps up if it has released all messages, or more
-	// than the previous round had found in the queue.
+	// A log can postpone the fsync of the last segment until its checkpoint. That saves the fsync if the segment is
+	// removed by then, which is likely while the reader keeps up with the writer.
 	drained := state.released == state.tail
-	// With shut, only a drained queue postpones the fsync. A new descriptor may miss a write error from the time when
-	// the file was closed, so the log would have to verify the remaining messages by reading them from the disk.
-	keepsUp := drained || (!shut && q.lastTail.before(state.released))
+	if shut {
+		// The file is about to be closed, and a new descriptor may miss a write error from the time in between. After
+		// a postponed fsync, the log would have to verify the unreleased messages by reading them from the disk.
+		files.early = !drained
+	} else {
+		// The reader also keeps up if it has released a message that was put after the previous round began.
+		keepsUp := drained || q.lastTail.before(state.released)
+		files.early = !keepsUp
+	}
 	q.lastTail = state.tail
-	files.early = !keepsUp
 
 	errSync := q.syncMessages(files)
 	if hasOrphans { // a failed Put could not remove its new segments, so each round tries again
@@ -159,9 +153,9 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		q.removeOrphans()
 		q.writing.Unlock()
 	}
-	// A rewrite puts held messages again, and the caller then releases their earlier frames. errRewrites is not nil
-	// while a failed fsync may have lost the new frames. The check runs in every round, because it records the result
-	// of each fsync.
+	// To rewrite held messages is to put them again and to release their earlier frames. While a failed fsync may have
+	// lost the new frames, errRewrites is not nil. checkRewrites needs the result of every fsync, so it runs even if
+	// this round writes no positions.
 	errRewrites := q.checkRewrites(state, errSync)
 
 	var errMeta error
@@ -169,10 +163,9 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		// The failed removals of earlier rounds are repeated. Only the first failure of each is reported.
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
 
-		// Saving the released position gives up the consumed messages, so it must wait until they are durable in their
-		// new place. For a rewrite, that place is this queue, and errRewrites is the answer. For messages that have
-		// moved elsewhere, q.letGo asks Options.LetGo and Options.MayLetGo. If the positions have not moved, nothing is
-		// given up.
+		// Saving the released position gives up the consumed messages, so their new copies must be durable first.
+		// errRewrites covers the copies in this queue, and q.letGo covers the copies elsewhere (Options.LetGo and
+		// Options.MayLetGo). Positions that have not moved give up no message.
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
@@ -189,15 +182,40 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 
 	q.mu.Lock()
 	q.removing = len(q.unremoved)+len(q.orphans) > 0
-	earlier := q.unsafeLocked() // the error of an earlier fsync, or nil if that no longer matters
-	if errSync != nil {
-		// The failure extends to the current tail, because puts may have reached the same file during the round. The
-		// new record replaces the earlier one. It inherits damaged, so that Durable keeps reporting a possible loss.
-		q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
-	}
+	q.recordSyncLocked(errSync)
 	q.endLocked(b, errSync)
 	q.mu.Unlock()
 	return errors.Join(errSync, errMeta)
+}
+
+// urgencyLocked returns how soon a log must commit the positions that the round of b writes. full means that a full
+// disk has made the queue request free space. Without a log, the result has no effect.
+//
+// With datadir.Soon, the log waits briefly for a commit that the positions can share, and updates the meta file later.
+func (q *Queue) urgencyLocked(b *batch, full bool) datadir.Urgency {
+	if !b.periodic { // only a round of the timer can afford the delay
+		return datadir.Now
+	}
+	// The meta file must be current before a segment is removed. A request for free space, because of a full disk or
+	// from Options.Budget, may remove segments too.
+	if full || q.freeing || q.hasConsumedSegmentLocked() {
+		return datadir.Now
+	}
+	return datadir.Soon
+}
+
+// recordSyncLocked updates q.unsafe, the failed fsync that Durable reports. errSync is the result of the current
+// round's fsync. A success does not clear an earlier failure, because it does not restore the lost pages.
+func (q *Queue) recordSyncLocked(errSync error) {
+	earlier := q.unsafeLocked() // the error of an earlier fsync, or nil if that error no longer matters
+	if errSync == nil {
+		return
+	}
+	// If a read has skipped data since the earlier failure, messages may be lost. Durable must keep reporting that
+	// loss, although the new record replaces the earlier one.
+	damaged := earlier != nil && q.unsafe.damaged
+	// The failure extends to the current tail, because puts may have reached the same file during the round.
+	q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: damaged}
 }
 
 // A syncSet describes what one round must sync.
@@ -503,35 +521,20 @@ func (q *Queue) tick() {
 		q.mu.Lock()
 	}
 
-	// A chance or a request to free space needs the positions early, because segments are removed only after the
-	// positions are written.
-	freeing := q.freeing // the budget's request from before the round
-	freesSpace := q.full || freeing || q.hasConsumedSegmentLocked()
-	// A new segment also needs them early. If upstream nsqd opens the queue after a crash, it does not search for newer
-	// segments, and appends at the recorded tail.
-	positions := due || q.created || freesSpace
-	// Only a round that writes the positions can find the queue idle. After any other round, the timer is rearmed for
-	// the rest of delay.
-	idle := false
+	// q.freeing means that the queue exceeds its share of Options.Budget, and has requested a round to remove segments.
+	freeing := q.freeing
+	positions := due || q.needsPositionsEarlyLocked()
+	idle := false // a round without the positions never counts as idle, so the timer is rearmed for the rest of delay
 	if positions {
 		delay = q.o.SyncTimeout
-		idle = q.activity == q.seen && q.unsynced == 0 // no change since the last such round, and no message to sync
-		q.settled = time.Now()
-		q.seen = q.activity
-		// The copies of recent puts use memory that all queues share. A stalled reader must not keep that memory.
-		q.forgetRecentLocked()
-	}
-	if idle {
-		// This lets the round remove a mostly released last segment once the queue is drained. Removing the last
-		// segment blocks Put, so a busy queue waits until that segment has a successor.
-		q.trimLocked(minTrim)
+		idle = q.startIntervalLocked()
 	}
 	q.again = false // this round serves the earlier requests for an immediate round
 	err := q.observedRoundAndUnlock(positions, idle)
 
 	q.mu.Lock()
-	// The round has served only a request that was made before it began. After a failure, q.freeing stays set. That
-	// keeps the budget from requesting another round at once, so the retry waits for the timer.
+	// A request for space that arrived during the round is not served yet, so q.freeing stays set. It also stays set
+	// after a failure. applyBudgetLocked then requests no immediate round, and the retry waits for the timer.
 	if freeing && err == nil {
 		q.freeing = false
 	}
@@ -547,4 +550,32 @@ func (q *Queue) tick() {
 		q.armLocked(delay)
 	}
 	q.mu.Unlock()
+}
+
+// needsPositionsEarlyLocked reports whether tick must write the positions even if they are not due.
+func (q *Queue) needsPositionsEarlyLocked() bool {
+	// The meta file must refer to a new segment. If upstream nsqd opens the queue after a crash, it does not search for
+	// newer segments, and appends at the recorded tail.
+	if q.created {
+		return true
+	}
+	// Segments are removed only after the positions are written. A full disk and Options.Budget request such a removal,
+	// and a consumed segment awaits one.
+	return q.full || q.freeing || q.hasConsumedSegmentLocked()
+}
+
+// startIntervalLocked starts the next interval of SyncTimeout, before a round in which tick writes the positions. It
+// reports whether the queue is idle, which means that it has no unsynced message and no change in the past interval.
+func (q *Queue) startIntervalLocked() (idle bool) {
+	idle = q.activity == q.seen && q.unsynced == 0
+	q.settled = time.Now()
+	q.seen = q.activity
+	// The copies of recent puts use memory that all queues share. A stalled reader must not keep that memory.
+	q.forgetRecentLocked()
+	if idle {
+		// trimLocked permits a round to remove a mostly released segment while it is still the last one, once the queue
+		// is drained. That removal blocks Put, so a busy queue only seals the segment and waits for its successor.
+		q.trimLocked(minTrim)
+	}
+	return idle
 }
