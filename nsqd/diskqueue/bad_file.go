@@ -15,8 +15,10 @@ import (
 func (q *Queue) badFile(number int64) string { return q.file(number) + ".bad" }
 
 // preserve links the file of s to its .bad name, so that the corrupt data outlives the segment. If the link fails,
-// preserve sets s.keep, and the file is later renamed instead of being removed. The caller has just added a
-// corrupt part to s.gaps, and first is true if s.gaps had no other one.
+// preserve sets s.keep, and the file is later renamed instead of being removed.
+//
+// The caller has just added a range to s.gaps.corrupt, and first is true if that list was empty before. The .bad file
+// is later reduced to the recorded ranges, so the list must cover all corrupt bytes that readers have skipped.
 func (q *Queue) preserve(s *segment, first bool) {
 	name, bad := q.file(s.number), q.badFile(s.number)
 	err := q.dir.Link(name, bad)
@@ -36,12 +38,12 @@ func (q *Queue) preserve(s *segment, first bool) {
 	defer q.mu.Unlock()
 	s.keep = err != nil && !alreadyLinked
 
-	// A link that precedes the first recorded part comes from an earlier process, which has skipped a part of s without
-	// saving its range. The .bad file is later reduced to the recorded parts, and must not lose that unknown part.
+	// If the link existed while the list was empty, an earlier process has skipped corrupt bytes of s, and has exited
+	// without saving their range.
 	hasUnrecordedGap := alreadyLinked && first
-	// Readers find the unknown part again only if it follows the released position. If that position is inside s, all
-	// bytes before it are therefore recorded as corrupt. If it is at or before the start of s, readers pass all of s,
-	// and nothing needs recording.
+	// Readers find that range again only if it follows the released position. If the released position is inside s, the
+	// range may be anywhere before it, so all those bytes are recorded as corrupt. If the released position is at or
+	// before the start of s, readers pass all of s and record the range themselves.
 	released := q.releasedLocked()
 	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {
 		s.gaps.corrupt.add(0, released.offset)

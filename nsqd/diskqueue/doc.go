@@ -91,9 +91,11 @@
 //
 // An unverified message may be intact: a program without checksums may have written it, or the
 // checksum file may be damaged. It may also be an incomplete write from before a power failure.
-// It is therefore skipped only if Distrust reports another copy, or by Options.SkipTorn. The messages of a
-// segment without a checksum file are returned unchecked, unless the segment is newer than the
-// meta file and Options.Unchecked is false.
+// It is therefore skipped only if Distrust reports another copy, or by Options.SkipTorn.
+//
+// The messages of a segment without a checksum file are returned unchecked. They count as unverified instead if a power
+// failure may have lost that file. Open assumes such a loss if Options.Checksums is true, Options.Unchecked is false,
+// and the segment is both newer than the meta file and among the last maxRolled+1 segments.
 //
 // Entries are written before their frames, so every frame has one after the process is killed.
 // They are synced with the positions and with a full segment, and with SkipTorn also by Sync.

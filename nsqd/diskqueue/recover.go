@@ -368,8 +368,8 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 	}
 
 	from, to := meta.released.segment, meta.tail.segment
-	// least returns the size that meta requires of segment n. If both positions are in n, the tail applies, because
-	// it is the later one.
+	// least returns the minimum size of segment n, which is the offset of the position that meta has in n, or else 0.
+	// If both positions are in n, the tail applies, because it is the later one.
 	least := func(n int64) int64 {
 		switch n {
 		case to:
@@ -379,8 +379,8 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 		return 0
 	}
-	// gone records that the segments from first to last do not exist. meta has a size only for the tail's segment, so
-	// the Damage has a byte range only if first is that segment. Otherwise From equals To.
+	// gone adds one Damage for the missing segments from first to last. Its byte range refers to the file of first. The
+	// range is empty unless first is the tail's segment, because meta does not record where any other segment ends.
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from { // the bytes before the released position were consumed, and are no loss

@@ -150,8 +150,7 @@ func (l *Log) runRoundUnlocking() *round {
 }
 
 // commitUnlocking takes the pending batch, sets r.upTo to the batch's last change, and writes the batch to the log as
-// one frame. The fsync of that frame is the commit. Recovery then relies on the frame, so prepare first makes
-// everything durable that the frame refers to or overwrites. It is called and returns with mu held.
+// one frame. The fsync of that frame is the commit. It is called and returns with mu held.
 //
 // The frame is completed under mu, so it describes all files at one moment. The I/O runs without mu, while writers
 // fill the next batch.
@@ -178,11 +177,14 @@ func (l *Log) commitUnlocking(r *round) error {
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}
-	// The table does not count towards Config.Size. A large table would otherwise fill each generation at once.
+	// The frame begins a new generation in two cases: the current generation would exceed Config.Size, or the round is
+	// full, so that recovery must not apply the earlier frames. The table does not count towards Config.Size, because
+	// a large table would fill each generation at once.
 	exceedsSize := l.writer.length+int64(len(b.frame)) > l.config.Size+table
-	begins := b.full || exceedsSize // after a full round, recovery must not apply the earlier frames
+	begins := b.full || exceedsSize
 	if begins {
-		// The first frame has the table, because the records of the previous generation will be overwritten.
+		// A generation starts with the table, so that it still describes all files after the earlier generations are
+		// overwritten.
 		for _, s := range l.small {
 			b.frame = s.appendRecordLocked(b.frame)
 		}
@@ -194,6 +196,8 @@ func (l *Log) commitUnlocking(r *round) error {
 	l.mu.Unlock()
 	defer l.mu.Lock()
 
+	// Recovery relies on the frame once it is durable. The files with direct writes and the directory are therefore
+	// synced first. A new generation also needs the checkpoint of the generation that it overwrites.
 	if err := l.prepare(b, begins); err != nil {
 		return err
 	}
