@@ -22,7 +22,8 @@
 // Both sides change the record with proposals, which fail if its epoch has changed since they read it. Epoch 0
 // means that there is no record. A holder is recorded if the record names it as the replica, or as the joining
 // replica that is still catching up. A copy is obsolete once the record permits its deletion. A primary that is
-// not in sync changes its record regularly to show that it works, which renews its lease.
+// not in sync changes its record regularly to show that it works, which renews its lease. Start is the first
+// proposal of each process of a primary: it makes the record name that process, and ends any failover.
 //
 // In a failover, a holder imports its copy: it moves the messages into its own queues, under new IDs. It has then
 // taken them over, and its copy lists them as finished. A leaving nsqd is one that exits permanently. A hand-over

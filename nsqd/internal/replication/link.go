@@ -158,8 +158,8 @@ func (l *Link) Receive(response []byte) {
 	l.position = max(l.position, req.position)
 	req.replicated = l.recorded() // a copy that the registry does not know may never fail over
 
-	// The replica takes nothing over during a session. Its response on the main link therefore shows that it has begun
-	// no failover since the greeting, which can end a fence.
+	// The replica begins no failover during a session, unless this nsqd requests a hand-over. A response on the main
+	// link therefore rules out an unexpected failover since the greeting, and can end a fence.
 	if l == p.streaming() {
 		p.confirmLink(l, req.sent)
 	}

@@ -176,8 +176,9 @@ func (o *outbox) seal() {
 	}
 }
 
-// next returns the bytes of the next command, or nil if there is none or too many are in flight.
-// They are valid until the request is answered and next is called again.
+// next returns the bytes of the next command. It returns nil if nothing is queued, if too many requests are in
+// flight, or if a group commit keeps the only request open. The bytes are valid until the request is answered and
+// next is called again.
 func (o *outbox) next(now time.Time) []byte {
 	// outbox.answered does not recycle the buffer of o.writing, because a response can arrive while the connection still
 	// uses that buffer. The write has returned by now. o.writing is the newest request that was sent, so an empty

@@ -426,9 +426,9 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 	s.State = cluster.ReplicationCatchingUp
 	s.SameDomain = l.sameDomain
 
-	// The state in the record counts only if this process is not about to replace it with its Start proposal. Either the
-	// record already names this process (started), or the registry fails and keeps the previous process's record. That
-	// record still permits the usual failover, unless it shows a graceful stop.
+	// Until the registry accepts this process's Start, the record describes the previous process. That old record
+	// counts only while the registry fails, because Start is otherwise about to replace it. An old record of a graceful
+	// stop never counts, because it can make the replica wait for --takeover-after-stop instead of --takeover-after.
 	recordStays := p.registry.started || (p.registryFails() && !p.registry.config.Stopped)
 	recordInSync := p.registry.config.State == replicaset.InSync && recordStays
 	handingOver := l.handOver != nil // the replica is in sync, although the record then shows a failover

@@ -202,16 +202,16 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.confirm(asked) // any answer shows contact with the registry, and so can end a fence
 	p.registry.seenEpoch = c.Epoch
 	p.registry.refreshed = p.o.Now()
-	// If a read returns an older record, the registry was restored or rebuilt. This nsqd keeps its own version, and
-	// proposes Start again. Start restores the epoch and the holders from that version, so its result is not older.
+	// A read returns an older epoch if the registry was restored or rebuilt. This nsqd then keeps its newer record,
+	// and proposes Start again, which restores the epoch and the holders in the registry.
 	if accepted == nil && c.Epoch < p.registry.config.Epoch {
 		p.registry.started = false
 		return
 	}
 
-	// A failover is unexpected if the previous record named this process (started), and no hand-over has requested it.
-	// The holders then have finishes that this nsqd lacks, so all merges are repeated, and a fence stops delivery.
-	// A failover from before this process's Start is handled by Primary.holdOver instead.
+	// A holder has taken over while this process was running (started), and no hand-over has requested that. The
+	// holder now has finishes that this nsqd lacks. All merges are therefore repeated, and a fence stops delivery.
+	// The function holdOver handles a failover that has occurred before this process's Start.
 	if c.FailedOver() && p.registry.started && !p.handingOver() {
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)

@@ -80,9 +80,9 @@ func (t linkTasks) needNodes() bool {
 func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTasks) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// After a start, links wait for two answers. The registry has a short time to report that this nsqd is a clone,
-	// that is, that another process has its ID. After an upgrade from version 0.4.0, the nsqd must also have
-	// learned whether its old replica has taken over (recalled).
+	// A clone is a process whose ID another process uses too, and must start no link. Links therefore wait briefly for
+	// the registry's first answer, which can reveal a clone. After an upgrade from version 0.4.0, links also wait
+	// until this nsqd knows whether its old replica has taken over (p.recalled).
 	mayBeClone := !p.registry.asked && now.Sub(p.opened) < greetingWait
 	due.tooEarly = mayBeClone || !p.recalled()
 	due.disabled = p.linksDisabled()
@@ -98,8 +98,9 @@ func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTa
 	if !now.Before(p.placement.returnAfter) {
 		due.unrecordable = unrecordable
 	}
-	// The check of toCheck asks the registry about the holder's ID. It is skipped if it would delay the replacement
-	// of the link, if the holder has no ID (relaying), or if it could end a hand-over.
+	// The function checkListed asks the registry about the holder's ID, and ends the link if the holder is not listed.
+	// The request would delay the replacement of a link. The holder of a relayed link has no ID to ask about. Ending
+	// the link of a hand-over would interrupt that hand-over.
 	beingReplaced := due.overdue != nil || unrecordable != nil
 	checkable := !beingReplaced && !due.relaying && !p.handingOver()
 	if checkable && !now.Before(p.placement.listedAfter) {
