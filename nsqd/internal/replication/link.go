@@ -180,20 +180,24 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 	pending := flags&flagPending != 0
 
 	// A refusal comes first, because a refused requestSync must not count as a verification.
-	switch h := l.handOver; { // HandOver sets l.handOver before it sends a requestHandOff
+	switch h := l.handOver; {
 	case flags&flagRefused != 0:
 		l.noteRefusals(req, payload)
 	case req == l.last: // the holder has trimmed or deleted its copy, so this read-only link ends
 		l.trimmed()
-	case req.kind == requestHandOff && !pending:
-		// The holder has nothing to import, or runs a version that does not report its import. There is no result
-		// to wait for, so the hand-over ends here, and any messages remain on this disk too.
+	case req.kind == requestHandOff: // h is not nil, because Primary.HandOver sets it before it sends this request
 		h.accepted = true
-		p.left, p.handedOver = true, true
-	case req.kind == requestHandOff, h != nil && h.accepted:
-		// The holder has begun its import, and each later response reports whether the import is still pending.
-		// Work then ends the hand-over, because dropping the messages from this disk needs I/O.
-		h.accepted, h.pending = true, pending
+		if pending { // the holder has begun its import
+			h.pending = true
+		} else {
+			// The holder has nothing to import, or runs a version that does not report its import. There is no result
+			// to wait for, so the hand-over ends here, and any messages remain on this disk too.
+			p.left, p.handedOver = true, true
+		}
+	case h != nil && h.accepted:
+		// During a hand-over, a response of any kind reports whether the holder's import is still pending. Work ends
+		// the hand-over after the import, because dropping the messages from this disk needs I/O.
+		h.pending = pending
 	case req.kind == requestHello, req.kind == requestFetch: // Work handles the payload
 		l.reply = payload
 		if l == p.move.next { // the target of a move has accepted the greeting, so StepConfig can have it recorded

@@ -123,9 +123,10 @@ func (l *Link) Translate(s Stream) error {
 // translate passes the records of one request to s, and then the meaning of the request itself. It omits
 // recordUnfinished, because the protocol of version 0.4.0 cannot verify a copy.
 func translate(s Stream, kind requestKind, payload []byte) error {
-	// A decoding error is returned at the end. Nothing reaches s before that: there are no records then, and the kinds
-	// in the last switch have no payload that could fail to decode.
 	records, err := decodeRecords(payload)
+	if err != nil {
+		return err
+	}
 	for _, r := range records {
 		switch queue := r.queues[0]; {
 		case r.kind == recordPut:
@@ -150,7 +151,7 @@ func translate(s Stream, kind requestKind, payload []byte) error {
 	case requestLeave, requestHandOff:
 		s.Leave(kind == requestHandOff)
 	}
-	return err
+	return nil
 }
 
 // describeRelay corrects the status if the link is relayed. p.mu is held.

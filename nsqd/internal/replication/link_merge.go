@@ -84,9 +84,6 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.restore(reply) }
 	}
 
-	// The first two cases run at most once each, in any phase. The next two are the scanning and repairing phases.
-	// Link.fetch then begins the verifying phase, in which Work only waits for the holder's response. The last three
-	// cases concern a main link that has received that response.
 	switch {
 	case l.merge.verifies && !l.merge.distrusted:
 		// After a crash or damage, a message without a checksum counts as damaged if the holder can replace it.
@@ -99,24 +96,36 @@ func (l *Link) nextStep() func() error {
 	case l.phase == scanning && l.out.admitsBacklog(): // the scan pauses while too many of its messages are unanswered
 		return l.scanSome
 	case l.phase == repairing && l.merge.fetching == nil: // one requestFetch is pending at a time
-		// If nothing more is wanted, Link.fetch ends the repair, and may let a holder without disk space delete its
-		// copy (mayRelease). This nsqd's disk would then have the only copy, and is therefore tested first.
+		// If no message remains to be fetched, Link.fetch ends the repair. A main link then begins the verifying phase.
+		// A read-only link may let a holder without disk space delete its copy (mayRelease). This nsqd's disk would
+		// then have the only copy, and is therefore tested first.
 		if l.mayRelease() && !l.merge.diskTested && l.merge.want.count() == 0 {
 			return l.testDisk
 		}
 		l.fetch()
-	case l.handOver != nil:
-		// A hand-over begins only on a synced link, so no scan or repair remains. This case precedes the next two,
-		// because a copy that is handed over is not verified again.
-		//
-		// The holder's import is complete when it is no longer pending. endHandOver sets p.left, and so runs once.
-		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
+	default:
+		return l.stepAfterVerification()
+	}
+	return nil
+}
+
+// stepAfterVerification returns the step that is due on a main link whose holder has answered a verification, or
+// nil. It requests another verification if one is needed. On any other link, it does nothing. p.mu is held.
+func (l *Link) stepAfterVerification() func() error {
+	if h := l.handOver; h != nil { // a copy that is handed over is not verified again
+		imported := h.accepted && !h.pending
+		if imported && !l.p.left { // endHandOver sets p.left, and so runs once
 			return l.endHandOver
 		}
+		return nil
+	}
+
+	// Link.mark requests a verification.
+	switch {
 	case l.phase == synced && l.covering == nil && !l.coversMerged():
 		// Another holder's copy was merged after the last verification, and no requestSync is pending (l.covering).
 		// That copy may be deleted only when the replica has confirmed its messages too (invariant 2).
-		l.mark() // requests another verification
+		l.mark()
 	case l.reverificationDue(): // the holder has refused a topic in the last verification, and may accept it by now
 		l.mark()
 	}
@@ -411,8 +420,7 @@ func (l *Link) discardAgain(queue string) {
 // examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of the queue is over.
 // keys[i] are the keys of batches[i], and atEnd means that the snapshot has no more batches.
 //
-// It also corrects the ledger. A verifying scan adds the messages that the ledger lacks. Any scan that reaches the
-// end of the snapshot records the unfinished messages that it has not seen as lost.
+// A scan that reaches the end of the snapshot also records the unfinished messages that it has not seen as lost.
 func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
 	p := l.p
 	s := l.merge.scan
@@ -426,22 +434,10 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	need := l.merge.need[queue] // nil on a read-only link, which sends no messages
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
-		found := own.unknown(keys[i]) // the ledger lacks messages that were queued between its last save and a crash
-		if extendsLedger := l.merge.verifies && !found.Empty(); extendsLedger {
-			p.dirty = true
-			if emptiedSinceSnapshot := s.empties != p.empties[queue]; emptiedSinceSnapshot {
-				// The whole batch is gone from the queue, so nothing is sent. Primary.Empty has already finished the
-				// messages that the ledger listed, and the others are finished here.
-				p.finish(queue, slices.Collect(found.All()))
+		if l.merge.verifies {
+			if emptied := l.addToLedger(queue, b, keys[i]); emptied {
 				continue
 			}
-			own.unfinished.AddAll(found)
-			if need != nil {
-				need.AddAll(l.merge.remote.ledger.account(queue).unknown(found))
-			}
-		}
-		if l.merge.verifies { // the saved ledger has no attempt counts
-			own.noteAttempts(b)
 		}
 
 		if need == nil {
@@ -459,21 +455,45 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		need.RemoveAll(keys[i]) // each was either sent or is no longer needed
 	}
 
-	// A message that the snapshot lacks is lost only if it was unfinished before the snapshot and still is.
 	if atEnd {
+		// A message that the snapshot lacks is lost only if it was unfinished before the snapshot and still is.
 		if lost := s.expected.Without(&s.seen).Intersect(&own.unfinished); !lost.Empty() {
 			p.lose(l, queue, lost)
 		}
+		over = true
+	} else if !l.merge.verifies {
+		// This scan only serves to send messages, and can stop after the last one that the holder needs. need is not
+		// nil, because planScan plans such a scan only for the main link.
+		over = need.Intersect(&own.unfinished).Empty()
 	}
-
-	// A verifying scan must read every message. A read-only link runs no other kind, so need is not nil below.
-	mayEndEarly := !atEnd && !l.merge.verifies
-	sentAllNeeded := mayEndEarly && need.Intersect(&own.unfinished).Empty()
-	over = atEnd || sentAllNeeded
 	if over {
 		delete(l.merge.need, queue)
 	}
 	return over
+}
+
+// addToLedger corrects the ledger with a batch b that a verifying scan has read from the queue. keys are the keys of b.
+// After a crash, the ledger lacks the messages that were queued since its last save, and all attempt counts.
+//
+// emptied reports that b has messages that the ledger lacked, and that the queue was emptied after the snapshot.
+// Nothing of b is to be sent then. p.mu is held.
+func (l *Link) addToLedger(queue string, b Batch, keys *idset.Set) (emptied bool) {
+	p := l.p
+	own := p.ledger.account(queue)
+	if found := own.unknown(keys); !found.Empty() {
+		p.dirty = true
+		if l.merge.scan.empties != p.empties[queue] {
+			// Primary.Empty could finish only the messages that the ledger listed, so the others are finished here.
+			p.finish(queue, slices.Collect(found.All()))
+			return true
+		}
+		own.unfinished.AddAll(found)
+		if need := l.merge.need[queue]; need != nil { // nil on a read-only link
+			need.AddAll(l.merge.remote.ledger.account(queue).unknown(found))
+		}
+	}
+	own.noteAttempts(b)
+	return false
 }
 
 // share returns the other channels that need all the messages in frames, whose keys are given, and

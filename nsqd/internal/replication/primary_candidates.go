@@ -87,21 +87,23 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		return p.candidatesWithReplica(self, all, i, replaceable)
 	}
 
-	// The replica is not among the eligible nodes. It is given up in the first two cases, even during the grace period,
-	// and if no case applies. The last two cases wait for it.
-	addressKnown := p.placement.lastReplica.ID == replica
-	switch {
-	case replaceable && p.lossRecorded():
-		// The record shows that the replica is not in sync, so a successor can be recorded at once.
-	case slices.ContainsFunc(nodes, isReplica):
+	if replaceable && p.lossRecorded() { // a successor can be recorded at once
+		return p.sample(self, all), false
+	}
+	if slices.ContainsFunc(nodes, isReplica) {
 		// The replica is registered but not eligible, for example because it drains. Waiting would not help.
-	case addressKnown && !replaceable && (registryDown || p.inGrace()):
-		// The replica can be reachable although the registry does not list it, so its last address is tried during the
-		// grace period. Afterwards it is no longer awaited, but remains the only known nsqd while the registry is down.
-		// A replaceable replica is not tried, because it is given up as soon as its loss is recorded.
+		return p.sample(self, all), false
+	}
+
+	// The registry does not list the replica, but the replica may still be reachable at its last address. That address
+	// is tried during the grace period, and also while the registry is down and so offers no other nsqd. A replaceable
+	// replica is not tried, because it is given up as soon as its loss is recorded.
+	addressKnown := p.placement.lastReplica.ID == replica
+	if addressKnown && !replaceable && (registryDown || p.inGrace()) {
 		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
-	case p.inGrace():
-		return nil, true // the replica may be restarting
+	}
+	if p.inGrace() { // the replica may be restarting
+		return nil, true
 	}
 	return p.sample(self, all), false
 }
@@ -118,15 +120,17 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 	// chose a second replica, both processes would acknowledge publishes, and their messages can have the same IDs.
 	// An occupied replica therefore stays the first candidate, even after the grace period. It can be replaced only
 	// if it fails the probe described below.
-	occupied := servesOtherProcess(f.err)
-	waitedEnough := !occupied && !p.inGrace()
-
-	// A replaceable replica loses its grace period if it has refused the last link or is still loading its copy. The
-	// registry must first have recorded that the replica is not in sync, which shows that the registry has a quorum.
-	declined := !occupied && (f.refused || f.loading)
-	replaceNow := declined && replaceable && p.lossRecorded()
-	if waitedEnough || replaceNow {
-		return p.sample(self, eligible), false
+	declined := false
+	if occupied := servesOtherProcess(f.err); !occupied {
+		if !p.inGrace() {
+			return p.sample(self, eligible), false
+		}
+		// A replaceable replica loses its grace period if it has refused the last link or is still loading its copy.
+		// The registry must first have recorded the loss of the replica, which shows that the registry has a quorum.
+		declined = f.refused || f.loading
+		if declined && replaceable && p.lossRecorded() {
+			return p.sample(self, eligible), false
+		}
 	}
 
 	best = []candidate{{Node: replica, holds: true}}

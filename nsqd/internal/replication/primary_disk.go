@@ -106,34 +106,46 @@ func (p *Primary) StepHealth() time.Duration {
 	p.noteStall(stall, now)
 	cause := p.diagnose(stall, now) // why the disk counts as failed; nil if it works
 	gaveWay := p.disk.failure != nil
-	stillFailed := gaveWay && cause != nil
-	// The primary has given way for a hang, and the disk now either works or returns errors.
-	hangEnded := errors.Is(p.disk.failure, datadir.ErrHung) && !errors.Is(cause, datadir.ErrHung)
+	wasHung := errors.Is(p.disk.failure, datadir.ErrHung)
 	// Giving way helps only if a holder can deliver the messages instead, and if this nsqd is not exiting anyway.
 	mayGiveWay := !p.left && p.o.Copies > 1 && len(p.registry.config.Holders()) > 0
-
-	// While the disk has failed, updateDelivery ends no hold, whether giveWay began it or it began earlier. If no
-	// failover follows in time, the hold ends here, because duplicates are better than no delivery. Without automatic
-	// failover, TakeoverAfter is 0, and only holdTimeout applies.
-	failoverOverdue := !p.registry.config.FailedOver() && now.Sub(p.disk.failedAt) > p.o.TakeoverAfter+holdTimeout
-	holdExpired := stillFailed && p.holding && failoverOverdue
-	if holdExpired {
-		p.holding = false
+	holdExpired := false
+	if gaveWay && cause != nil {
+		holdExpired = p.expireHoldOfFailedDisk(now)
 	}
 	p.mu.Unlock()
 
 	switch {
-	case gaveWay && cause == nil: // first, so that hangEnded below means that the hang has turned into an error
-		p.comeBack()
-	case holdExpired: // true in only one call, whereas hangEnded is still true in the next
+	case cause == nil:
+		if gaveWay {
+			p.comeBack()
+		}
+	case !gaveWay:
+		if mayGiveWay {
+			p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
+		}
+
+	// The primary has given way earlier, and the disk still fails.
+	case holdExpired: // true in only one call, whereas the case below can wait for the next call
 		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
 		p.updateDelivery()
-	case !gaveWay && cause != nil && mayGiveWay, hangEnded:
-		// After a hang, the primary has already given way, so mayGiveWay does not matter. giveWay is repeated
-		// because it reports an error in the nsqd's health, which it does not do for a hang.
+	case wasHung && !errors.Is(cause, datadir.ErrHung):
+		// The hang has turned into an error. giveWay reports only an error in the nsqd's health, so it is repeated.
 		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
 	}
 	return next
+}
+
+// expireHoldOfFailedDisk ends the hold of delivery if no failover has followed the disk failure in time, because
+// duplicates are better than no delivery. It reports whether it has ended the hold. The function updateDelivery ends
+// no hold while the disk has failed. mu is held.
+func (p *Primary) expireHoldOfFailedDisk(now time.Time) bool {
+	timeout := p.o.TakeoverAfter + holdTimeout // TakeoverAfter is 0 without automatic failover
+	if !p.holding || p.registry.config.FailedOver() || now.Sub(p.disk.failedAt) <= timeout {
+		return false
+	}
+	p.holding = false
+	return true
 }
 
 // untilHealthCheck returns the time until StepHealth is due again. It runs more often during a fence or a stall, and

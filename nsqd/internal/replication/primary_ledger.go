@@ -184,24 +184,23 @@ func (p *Primary) updateDelivery() {
 func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	c := p.registry.config
 	waited := now.Sub(p.opened)
-	// Resuming follows FailedOver until this nsqd is in sync again. In both states, awaitsFinishes below must wait for
-	// the holder that has taken over (p.heir).
+	// The state Resuming follows FailedOver, and lasts until this nsqd is in sync again. In both states, a holder has
+	// taken over messages. That holder is the heir.
 	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
 		p.heir = c.Failover.By.ID
 	}
 
-	// The replica's greeting reveals its failover, even one that the registry has missed. Such a failover is
-	// unlikely once the registry has given a final answer: it has recorded this process, it has no replication
-	// records, or it knows another process with this ID. The greeting is then awaited only briefly, and not at all
-	// if the record names no replica.
-	known = p.greeted[c.Replica.ID] // false if the record names no replica
-	if registryAnswered := p.registry.started || p.registry.unsupported || p.registry.cloned; registryAnswered {
-		known = known || c.Replica.ID == "" || waited >= greetingWait
-	}
+	// The replica's greeting reveals a failover even if the registry has missed it. A missed failover is unlikely once
+	// the registry has given a final answer. The greeting is then awaited only briefly, and not at all if the record
+	// names no replica.
+	greeted := p.greeted[c.Replica.ID] // false if the record names no replica
+	finalAnswer := p.registry.started || p.registry.unsupported || p.registry.cloned
+	greetingWaived := finalAnswer && (c.Replica.ID == "" || waited >= greetingWait)
 
-	// Any pending finishes must also be applied, and the outcome of a failover under version 0.4.0 must be known
-	// (p.recalled).
-	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
+	// awaitsFinishes is true until the finishes of the heir and of the linked replica are applied. recalled is true
+	// once the outcome of any failover under version 0.4.0 is known.
+	known = (greeted || greetingWaived) && !p.awaitsFinishes() && p.recalled()
+	return known, waited >= holdTimeout
 }
 
 // awaitsFinishes reports whether the finishes of the heir, of the linked replica or of a replaced link are not

@@ -208,23 +208,25 @@ func (p *Primary) copySize() int64 {
 // errNodes is the error of the request for nodes, which are empty after an error.
 func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, errNodes error) time.Duration {
 	p.mu.Lock()
-	// awaited means that the primary still waits for its previous replica, which needs less than a whole copy. best
-	// is then empty, or begins with that replica.
+	// awaited means that the primary still waits for an nsqd that already has a copy, normally its previous replica.
+	// best is then empty, or begins with that nsqd. Any further candidates are its possible successors.
 	best, awaited := p.candidates(self, nodes, errNodes != nil)
 	p.noteCandidates(best, awaited, errNodes)
 	urgent := p.switchover != nil // publishes are waiting
 
-	// If other candidates follow the awaited replica, a probe decides between the replica and these successors.
-	probesReplica := awaited && len(best) > 1
-	// A candidate whose link has just failed gets a retry delay. That delay must not hold up the probe of the
-	// awaited replica, which may select a successor instead.
-	tooSoon := len(best) > 0 && !probesReplica && p.failedRecently(best[0].Node)
+	hasSuccessors := awaited && len(best) > 1
+	// The first candidate gets a retry delay if its link has just failed. The delay does not apply to an awaited replica
+	// with successors, because the probe below may select a successor.
+	tooSoon := len(best) > 0 && !hasSuccessors && p.failedRecently(best[0].Node)
 	p.mu.Unlock()
 
-	switch {
-	case len(best) == 0 && !awaited: // only a new registration can help
-		return time.Second / 2
-	case len(best) == 0, tooSoon: // the awaited replica may register soon, or the retry delay will end soon
+	if len(best) == 0 {
+		if awaited { // the replica may register again at any moment
+			return retryInterval / 4
+		}
+		return time.Second / 2 // only a new nsqd can help
+	}
+	if tooSoon {
 		return retryInterval / 4
 	}
 
@@ -234,10 +236,10 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 		node, _ = p.probe(ctx, best, bytes, urgent) // if none is suitable, a link to the first finds out why
 	}
 
-	// Only a registry with a quorum can record a successor. The awaited replica is therefore given up only after
-	// the registry has recorded its loss.
+	// The probe may have selected a successor of the awaited replica. Only a registry with a quorum can record a
+	// successor, so the link waits until the registry has recorded the loss of the replica.
 	p.mu.Lock()
-	premature := probesReplica && node != best[0].Node && !p.lossRecorded()
+	premature := hasSuccessors && node != best[0].Node && !p.lossRecorded()
 	p.mu.Unlock()
 	if premature {
 		return retryInterval / 4
@@ -246,8 +248,8 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	return time.Second
 }
 
-// noteCandidates records whether there is any prospect of a replica. If there is none, the publishes of a switchover
-// fail at once, and do not wait for its timeout. mu is held.
+// noteCandidates records whether there is any prospect of a replica. If there is none, it may end a switchover
+// early. mu is held.
 //
 // best has the candidates, and awaited means that the primary still waits for its previous replica to return.
 // errNodes is the error of the request for the registered nsqds.
@@ -258,17 +260,24 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 		p.explain("cannot find a replica: " + cmp.Or(errNodes, errors.New("no other nsqd is eligible")).Error())
 	}
 
-	// Untried candidates come first in best, and then the one with the oldest failure. If even the first has refused,
-	// every candidate has therefore failed. The failure of a later one may be temporary, so p.placement.alone is only
-	// an estimate. Each attempt renews it, and the later candidate comes first when those before it have failed again.
+	// Untried candidates come first in best, so a refusal by the first one means that every candidate has failed. The
+	// failure of a later candidate may be temporary, so alone is only an estimate, which each call renews.
 	p.placement.alone = !awaited && (none || p.placement.failures[best[0].TCP].refused)
 
+	if p.placement.alone && errNodes == nil { // without the registry, there may be unknown candidates
+		p.endFutileSwitchover(best)
+	}
+}
+
+// endFutileSwitchover ends any switchover that cannot expect a replica, so that its publishes do not wait for the
+// timeout. failed has the candidates, all of which have failed, with the oldest failure first. mu is held.
+func (p *Primary) endFutileSwitchover(failed []candidate) {
 	s := p.switchover
-	if s == nil || !p.placement.alone || errNodes != nil { // without the registry, there may be unknown candidates
+	if s == nil {
 		return
 	}
 	// A refusal from before the switchover may be outdated, so each candidate gets one more attempt.
-	allTried := none || p.placement.failures[best[0].TCP].at.After(s.began)
+	allTried := len(failed) == 0 || p.placement.failures[failed[0].TCP].at.After(s.began)
 	// A holder has reported a hung disk shortly before the switchover or during it. That disk may recover while the
 	// publishes wait.
 	replicaHung := s.began.Sub(p.disk.holderHung) <= sharedStallGrace
@@ -341,14 +350,13 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 		return moving || !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
 	})
 
-	// The next search comes soon if a holder to visit is reachable or delivery is held back, and otherwise after a
-	// long delay. While the main link is in its greeting, the search stays due instead of taking the long delay,
-	// because the holder of that link may be about to refuse the stream, and then needs a visit.
-	mainGreets := p.main != nil && p.streaming() == nil
 	switch now := p.o.Now(); {
 	case len(reachable) > 0, p.holding: // a held delivery may be waiting for the finishes of an absent holder
 		p.placement.sideAfter = now.Add(trimInterval)
-	case !mainGreets:
+	case p.main != nil && p.streaming() == nil:
+		// The main link is in its greeting. Its holder may be about to refuse the stream, and then needs a visit.
+		// sideAfter therefore stays in the past, so that the next call of StepLinks searches again.
+	default:
 		p.placement.sideAfter = now.Add(refreshInterval)
 	}
 
