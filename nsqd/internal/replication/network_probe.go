@@ -90,17 +90,19 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 			}
 		}
 
-		// timeout counts from began, and only ever shrinks. It stays unchanged while no candidate is suitable.
-		switch {
-		case foundPreferred && preferredPending == 0: // no further answer can change the choice
-			return loads
-		case foundPreferred, found && preferredPending == 0:
-			// Either a preferred candidate is suitable and more are pending, or all preferred ones are unsuitable
-			// and another one is suitable. A later answer may have a lower load, which is worth a short wait.
-			timeout = min(timeout, time.Since(began)+slack)
-		case found: // only other candidates are suitable so far, and a pending preferred one is worth a longer wait
-			timeout = min(timeout, time.Since(began)+distantSlack)
+		if !found {
+			continue // every pending candidate keeps the whole timeout
 		}
+		if foundPreferred && preferredPending == 0 {
+			return loads // no further answer can change the choice
+		}
+		// A later answer may have a lower load, which is worth a short wait. The chance of a first suitable preferred
+		// candidate is worth a longer wait.
+		remaining := slack
+		if !foundPreferred && preferredPending > 0 {
+			remaining = distantSlack
+		}
+		timeout = min(timeout, time.Since(began)+remaining) // timeout counts from began
 	}
 	return loads
 }

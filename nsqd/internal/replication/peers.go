@@ -99,16 +99,18 @@ func (p Peers) negotiate(c *Conn, address string) error {
 		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
 
-	// TLS comes before AUTH, so that it protects the secret. If no case applies, the connection stays plain.
-	switch {
-	case offers.TLS && p.TLS != nil:
+	// TLS comes before AUTH, so that TLS protects the secret.
+	if offers.TLS && p.TLS != nil {
 		if err := p.upgrade(c, address); err != nil {
 			return err
 		}
-	case p.RequireTLS: // from here on, at least one side lacks TLS
-		return errors.New("that nsqd offers no TLS, which this nsqd requires; give it --tls-cert and --tls-key")
-	case offers.Auth && p.TLS != nil: // an nsqd that is configured for TLS does not expose its secret
-		return errors.New("that nsqd offers no TLS, so --copies-auth-secret is not sent; give it --tls-cert and --tls-key")
+	} else { // the connection stays plain
+		if p.RequireTLS {
+			return errors.New("that nsqd offers no TLS, which this nsqd requires; give it --tls-cert and --tls-key")
+		}
+		if offers.Auth && p.TLS != nil { // an nsqd that is configured for TLS does not expose its secret
+			return errors.New("that nsqd offers no TLS, so --copies-auth-secret is not sent; give it --tls-cert and --tls-key")
+		}
 	}
 
 	if !offers.Auth {

@@ -134,10 +134,15 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	// The primary's lease lapses when its record has stayed unchanged for long enough. c.observe measures that time
 	// even while a session exists, but no decision is made until the session has ended.
 	c.observe(status, o.Now())
-	if c.session != nil {
-		return
+	if c.session == nil {
+		c.actOnRecord(ctx, status, self)
 	}
+}
 
+// actOnRecord decides what to do about the copy of a disconnected primary, and does it. The parameter status is the
+// primary's record, which was just read, and self describes this nsqd. mu is held, but is released during a proposal.
+func (c *heldCopy) actOnRecord(ctx context.Context, status replicaset.Status, self replicaset.Member) {
+	o := c.r.o
 	c.supervision.primaryDown = !c.primaryWorks(status, o.Now())
 	if status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID {
 		c.supervision.recorded = true // this process may have restarted since its proposal, or missed the response
@@ -251,12 +256,9 @@ var (
 		"To deliver its messages, run nsqctl nsqd failover with the primary's address")
 )
 
-// decide returns the action for the copy of a disconnected primary whose record is s, and changes nothing. With
-// wait, the error explains why a failover is blocked. It returns discard only if the copy has no unfinished
-// message or the primary has declared it obsolete (invariant 2). mu is held.
-//
-// The first matching case applies. A copy that can be deleted needs nothing else, and an import that has begun
-// continues whatever the record says, so those cases come first.
+// decide returns the action for the copy of a disconnected primary whose record is s, and changes nothing. An error
+// accompanies only the action wait, and explains why a failover is blocked. The action is discard only if the copy has
+// no unfinished message or the primary has declared the copy obsolete (invariant 2). mu is held.
 func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f := &c.facts
 	self := c.r.o.ID
@@ -270,129 +272,155 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		}
 		return forget, nil // the record needs no change
 	}
-	if c.store == nil { // the store has failed while supervise had released mu, so the copy's content is unknown
+	if c.store == nil { // the store has failed during the read of the record, so the copy's content is unknown
 		return wait, nil
 	}
 
-	empty := c.store.ledger.count() == 0
-	noRecord := s.Epoch == 0
-	// The silence counts from this nsqd's start at the earliest. The two cases that delete an empty copy require a
-	// minimum of silence, so that a primary that starts at the same time can connect first.
-	silence := now.Sub(c.heard)
-	// Each session that can add messages changes the session number, so a superseded copy has gained none since.
+	// The primary lists a copy as obsolete after it has merged the copy, and has then synced all messages to a
+	// successor or disabled replication. An equal session number shows that the copy has gained no message since.
 	superseded := obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session
-	abandoned := !s.Running && now.Sub(f.Changed) > replicaset.Retention && silence > idlePollInterval
-	switch {
-	case superseded && !f.Importing:
-		// The primary has merged the copy. It has then synced all messages to a successor, or has disabled
-		// replication. An import that is in progress still reads the copy, and ends first.
+	if superseded && !f.Importing { // a running import still reads the copy, and ends first
 		return discard, nil
-	case empty && abandoned:
-		// The copy has only finishes, which spare a returning primary some duplicates. This primary has been away
-		// for so long that it is no longer expected.
-		return discard, nil
-	case f.Importing || (f.Imported && empty):
-		// An imported copy is empty unless damage has removed its finishes. A copy with such damage has messages to
-		// deliver again, and goes on to the cases below.
-		return c.decideAfterFailover(s), nil
-
-	case noRecord && empty && !s.Running && silence > time.Minute:
-		// No message is lost, and without a record no primary would visit the copy to merge its finishes.
-		return discard, nil
-	case noRecord && empty: // a running or recently heard primary may still create its record
-		return wait, nil
-	case noRecord:
-		// The primary may be working in another cluster, so only an operator can tell that it is lost.
-		return wait, errNoRecord
-
-	// From here on, the record exists and no import is running.
-	case c.supervision.stranger == s.Instance: // a record's Instance is never empty, so an unset stranger does not match
-		// The record names a process that can never merge this copy, so only this nsqd can deliver its messages.
-		// It does so without a proposal, because a failover in the record would disturb that working process.
-		return inherit, nil
-	case c.supervision.primaryDown && c.failoverDue(s, now):
-		// This is only a proposal. It fails if the primary has changed its record since s was read. It also adds
-		// this nsqd to the holders, and so precedes the next case.
-		return failOver, nil
-	case !s.Holds(self):
-		// A primary merges only listed copies, and only a merged copy becomes obsolete.
-		return report, nil
-	case s.State == replicaset.Single && now.Sub(s.Changed) > time.Minute:
-		// The primary has disabled replication, and has had enough time to merge the copy and make it obsolete.
-		return wait, errRetired
 	}
-	return wait, nil // the record lists the copy, and the primary works or its failover is not due
+
+	// An empty copy has only finishes, which spare a returning primary some duplicates. The copy is deleted once
+	// the primary is no longer expected. The silence counts from this nsqd's start at the earliest, so a minimum of
+	// silence lets a primary that starts at the same time connect first.
+	empty := c.store.ledger.count() == 0
+	silence := now.Sub(c.heard)
+	abandoned := !s.Running && now.Sub(f.Changed) > replicaset.Retention && silence > idlePollInterval
+	if empty && abandoned {
+		return discard, nil
+	}
+
+	// An import that has begun continues whatever the record says. An imported copy is empty unless damage has
+	// removed its finishes. A copy with such damage has messages to deliver again, and so needs a new failover.
+	if f.Importing || (f.Imported && empty) {
+		return c.decideAfterFailover(s), nil
+	}
+	if s.Epoch > 0 {
+		return c.decideBeforeFailover(s, now)
+	}
+
+	// There is no record.
+	if !empty { // the primary may be working in another cluster, so only an operator can tell that it is lost
+		return wait, errNoRecord
+	}
+	if s.Running || silence <= time.Minute { // the primary may still create its record
+		return wait, nil
+	}
+	return discard, nil // without a record, no primary would visit the empty copy to merge its finishes
+}
+
+// decideBeforeFailover chooses between a failover and waiting for the primary to merge the copy. The record s exists,
+// and no import is running. An error explains why a failover is blocked. mu is held.
+func (c *heldCopy) decideBeforeFailover(s replicaset.Status, now time.Time) (action, error) {
+	// Session.admit has refused the process that the record names, so that process can never merge this copy. This
+	// nsqd delivers the messages without a proposal, because a failover in the record would disturb a working process.
+	if c.supervision.stranger == s.Instance { // s.Instance is never empty, so an unset stranger does not match
+		return inherit, nil
+	}
+	// The proposal of a failover fails if the primary has changed its record since s was read. The proposal also adds
+	// this nsqd to the holders, so the copy need not be reported first.
+	if c.supervision.primaryDown && c.failoverDue(s, now) {
+		return failOver, nil
+	}
+
+	// The copy waits for a merge, which makes it obsolete. A primary merges only the copies that its record lists.
+	if !s.Holds(c.r.o.ID) {
+		return report, nil
+	}
+	if s.State == replicaset.Single && now.Sub(s.Changed) > time.Minute {
+		return wait, errRetired // the primary has disabled replication, and has had enough time for the merge
+	}
+	return wait, nil
 }
 
 // decideAfterFailover returns the action for a copy whose import has begun. The actions only bring the primary's
-// record s up to date: first with the failover itself, then with the copy, and then with the import's progress. The
-// copy stays, because its finishes tell a returning primary which messages were taken over. mu is held.
+// record s up to date, in three steps. The copy stays, because its finishes tell a returning primary which messages
+// were taken over. mu is held.
 func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	f := &c.facts
 	self := c.r.o.ID
-	// The record names the process that sent the copy. That is assumed if the copy names no process, because it was
-	// converted from format 1 or its facts were damaged.
-	sameProcess := f.Instance == s.Instance || f.Instance == ""
-	// A primary that has requested a hand-over may still be running, but no longer delivers.
-	primaryGone := c.supervision.primaryDown || f.HandedOver
-	// The record shows two steps of an import: that it has ended (Imported), and that its messages are replicated.
-	// A running import has no step to report.
-	inRecord := s.Failover
-	replicated := !f.Provisional
-	recordLags := f.Imported && (!inRecord.Imported || inRecord.Replicated != replicated)
-
-	switch {
-	case s.Epoch == 0:
+	if s.Epoch == 0 {
 		return wait // only a primary can create a record
-	case !c.supervision.recorded && sameProcess && primaryGone:
-		// The import has begun without the registry. It is not announced if the primary has restarted or still
-		// works, because a failover in the record would stop that primary's delivery. A merge informs it instead.
-		return announce
-	case !s.Holds(self) && s.Running:
-		return report // a running primary is to merge the finishes, but visits only the holders in its record
-	case inRecord.By.ID == self && recordLags: // the record describes the import of only one holder
-		return progress
+	}
+
+	// Step 1: record a failover that has begun without the registry. A failover in the record stops the primary's
+	// delivery, so this step is skipped if the primary has restarted or still works. A merge informs such a primary.
+	if !c.supervision.recorded {
+		// A copy names no process if it was converted from format 1 or its facts were damaged.
+		restarted := f.Instance != "" && f.Instance != s.Instance
+		// A primary that has requested a hand-over may still be running, but no longer delivers.
+		gone := c.supervision.primaryDown || f.HandedOver
+		if gone && !restarted {
+			return announce
+		}
+	}
+
+	// Step 2: have the copy listed. A running primary is to merge the finishes, but visits only listed holders.
+	if !s.Holds(self) && s.Running {
+		return report
+	}
+
+	// Step 3: record that the import has ended, and later that the imported messages are replicated. The record
+	// describes the import of only one holder.
+	if s.Failover.By.ID == self && f.Imported {
+		replicated := !f.Provisional
+		if !s.Failover.Imported || s.Failover.Replicated != replicated {
+			return progress
+		}
 	}
 	return wait
 }
 
-// failoverDue reports whether to propose the failover of a primary that does not work. The delay only avoids
-// the duplicates of a needless failover, so no choice of it can lose a message. mu is held.
+// failoverDue reports whether to propose the failover of a primary that does not work and whose record is s. The delay
+// only avoids the duplicates of a needless failover, so no choice of the delay can lose a message. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	// Waiting for the primary is pointless if the record already shows a failover, or if an nsqd with a new data
-	// directory has the primary's address (Replaced). It is impossible if this nsqd is leaving with what may be the
-	// last copy (orphaned).
+	// directory has the primary's address (s.Replaced). Waiting is impossible if this nsqd is leaving with what may
+	// be the last copy (c.orphaned).
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}
 
-	// The delay counts from the primary's last sign of life. For the in-sync replica, that is the last request that
-	// it has received. The primary may have continued without any other holder, so such a holder also counts the
-	// last sign of life in the record (watch.alive).
+	// The delay counts from the primary's last sign of life. For the in-sync replica, that sign is the last request
+	// that it has received. If this nsqd is not the in-sync replica, the primary may have kept working after its last
+	// request here, so a later sign of life in the record (watch.alive) counts too.
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
 	if !inSync && c.supervision.watch.alive.After(since) {
 		since = c.supervision.watch.alive
 	}
 
-	// The delay depends on the settings of the primary's latest process, and on whether that process stopped
-	// gracefully. The record and the copy each describe a process. The record is used, except in these two cases.
-	stopped, delay := s.Stopped, s.TakeoverAfter
-	switch f := &c.facts; {
+	delay := c.failoverDelay(s)
+	return delay > 0 && now.Sub(since) > delay
+}
+
+// failoverDelay returns how long the primary with the record s must be absent before a failover. A delay of 0
+// disables the automatic failover. mu is held.
+//
+// The delay depends on the settings of the primary's latest process, and on whether that process stopped gracefully.
+// The record and the copy each describe a process, so failoverDelay first finds out which process is the latest.
+func (c *heldCopy) failoverDelay(s replicaset.Status) time.Duration {
+	f := &c.facts
+	var stopped bool
+	var afterCrash time.Duration
+	switch {
 	case f.Instance == s.Instance: // one process, whose stop may have reached only the registry or only this nsqd
-		stopped, delay = stopped || f.Left, f.TakeoverAfter
+		stopped, afterCrash = s.Stopped || f.Left, f.TakeoverAfter
 	case f.Epoch >= s.Epoch:
-		// The processes differ, and the record is no newer than the one that the copy's process knew. A later process
-		// would have raised the epoch, so the copy's process is the latest. The record has missed its start, or was
-		// restored from a backup.
-		stopped, delay = f.Left, f.TakeoverAfter
+		// The copy's process is the latest, because a later process would have raised the record's epoch. The record
+		// has missed the start of the copy's process, or was restored from a backup.
+		stopped, afterCrash = f.Left, f.TakeoverAfter
+	default: // the record's process is the latest
+		stopped, afterCrash = s.Stopped, s.TakeoverAfter
 	}
+
 	if stopped {
-		delay = c.facts.TakeoverAfterStop // the record lacks this setting, so the copy's applies to any process
-	} else {
-		delay = c.unannouncedDelay(delay) // longer if the primary may have stopped together with the whole cluster
+		return f.TakeoverAfterStop // the record lacks this setting, so the copy's value applies to any process
 	}
-	return delay > 0 && now.Sub(since) > delay // a delay of 0 disables the automatic failover
+	return c.unannouncedDelay(afterCrash) // longer if the primary may have stopped together with the whole cluster
 }
 
 // unannouncedDelay returns the failover delay for a primary whose stop is not recorded. That is afterCrash,

@@ -443,22 +443,32 @@ func (s *Session) commit(kind requestKind) error {
 	defer c.publish()
 	switch kind {
 	case requestSync:
-		if s.gap { // the copy lacks refused messages; the response says so, and the next requestSync starts afresh
-			s.gap = false
-			return nil
-		}
-		c.completeness = replicaset.Complete
-		// An informed primary has applied the finishes of a failover before this request, which ends Taken.
-		stillTaken := c.facts.Taken && !s.informed
-		// Partial always ends, because the copy is now in sync. The facts are written only if they change.
-		if stillTaken != c.facts.Taken || c.facts.Partial {
-			return c.update(func(f *copyFacts) { f.Taken, f.Partial = stillTaken, false })
-		}
+		return s.recordInSync()
 	case requestLeave:
 		whole := c.completeness == replicaset.Complete
 		return c.update(func(f *copyFacts) { f.Left, f.Whole = true, whole })
 	}
 	return nil
+}
+
+// recordInSync records that the copy is in sync after a requestSync, unless the copy lacks refused messages. copy.mu
+// is held.
+func (s *Session) recordInSync() error {
+	c := s.copy
+	if s.gap { // the response reports the refusals, so the next requestSync counts only later ones
+		s.gap = false
+		return nil
+	}
+	c.completeness = replicaset.Complete
+
+	// The fact Taken means that the primary may still have messages that were removed here. If the finishes in this
+	// session's greeting were final (s.informed), the primary has dropped those messages before this request.
+	stillTaken := c.facts.Taken && !s.informed
+	// The fact Partial means that the copy was never in sync, which is no longer true.
+	if stillTaken == c.facts.Taken && !c.facts.Partial {
+		return nil // no fact changes, so the file need not be written
+	}
+	return c.update(func(f *copyFacts) { f.Taken, f.Partial = stillTaken, false })
 }
 
 // fewQueues is the number of queues up to which the status is updated with every request. Beyond

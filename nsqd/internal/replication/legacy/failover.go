@@ -58,49 +58,69 @@ type facts struct {
 	older    bool              // the nsqlookupds have no replication records
 }
 
-// decide applies the three rules in the package comment to the copy k, in their order, and changes nothing. due
-// means that a failover should be attempted. With wait, the error explains why the failover is blocked. Only discard
-// drops messages, so the other verdicts can at worst cause duplicates.
+// decide applies the three rules in the package comment to the copy k, in their order, and changes nothing. The
+// parameter due is true if the time for a failover has come. An error accompanies only the verdict wait, and explains
+// why a due failover is blocked. Only the verdict discard drops messages; the others can at worst cause duplicates.
 func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
-	a := f.assigned // its NSQD is the primary's address, and its Keeper the replica's
+	a := f.assigned // a.NSQD is the primary's address, and a.Keeper is the replica's
 	assigned := a.Keeper != ""
-	upgraded := f.record.Epoch > 0
-	// The assignment and the record each tell whether the primary runs.
-	runsAnyVersion := a.Owner == cluster.OwnerThere // false without an assignment
-	runsNewVersion := f.record.Running
+	registered := a.Owner == cluster.OwnerThere // the primary runs, in any version; false without an assignment
 
-	superseded := runsAnyVersion && f.other // the primary has its messages, and another nsqd has a complete copy
-	disabled := a.Keeper == a.NSQD          // a primary with --copies=1 assigns itself
-	switch {
-	case assigned && !a.Taken && (superseded || disabled):
-		// Rule 1. The primary has its messages, and either has another replica or wants none. A recorded failover
-		// (Taken) suspends the rule, because the assigned replica has then given up its copy by delivering it.
-		return discard, nil
+	// Rule 1. A recorded failover (a.Taken) suspends the rule, because the assigned replica has then given up its
+	// copy by delivering the messages.
+	if assigned && !a.Taken {
+		superseded := registered && f.other // the primary has its messages, and another nsqd has a complete copy
+		disabled := a.Keeper == a.NSQD      // a primary with --copies=1 assigns itself
+		if superseded || disabled {
+			return discard, nil
+		}
+	}
 
-	case upgraded && k.HandedOver && !runsAnyVersion && !assigned:
-		// An exception to rule 2: the primary has asked this nsqd to deliver the copy, and there is no assignment in
-		// which to record the failover first. The record is not consulted, because it shows a primary as running
-		// while that primary is still leaving.
-		return deliver, nil
-	case upgraded && runsNewVersion:
-		// Rule 2. The primary merges only copies in format 2.
-		return convert, nil
-	case upgraded && !runsAnyVersion && !k.HandedOver:
-		// Rule 2 for a primary that is down. Its record then decides about a failover.
-		return convert, nil
+	// Rule 2 applies only to an upgraded primary.
+	if upgraded := f.record.Epoch > 0; !upgraded {
+		return decideFailover(f, due)
+	}
+	if k.HandedOver && !registered {
+		// The primary has asked this nsqd to deliver the copy. A conversion would lose that request, because a
+		// replication.Adoption does not carry it.
+		if !assigned {
+			// There is no assignment in which to record the failover first. f.record.Running is ignored, because
+			// it is still true while the primary is leaving.
+			return deliver, nil
+		}
+		if !f.record.Running {
+			return decideFailover(f, due)
+		}
+	}
+	if registered && !f.record.Running { // the primary was rolled back, and uses format 1 again
+		return decideFailover(f, due)
+	}
+	// A running primary merges only copies in format 2. If the primary is down, its record decides about the
+	// failover of the converted copy.
+	return convert, nil
+}
 
-	// Rule 3 begins here. It also covers two kinds of upgraded primary: one that was rolled back and so runs with
-	// format 1 again, and one that is down after a hand-over and has an assignment.
-	case !due && a.Owner != cluster.OwnerReplaced:
-		// If an nsqd with a new data directory has replaced the primary, the failover does not wait until it is due.
+// decideFailover applies rule 3 in the package comment. Its parameters and results are described at the function decide.
+func decideFailover(f facts, due bool) (verdict, error) {
+	a := f.assigned
+	// A primary is not expected to return once an nsqd with a new data directory has its address.
+	if replaced := a.Owner == cluster.OwnerReplaced; !due && !replaced {
 		return wait, nil
-	case !assigned && f.older: // as in the next case, but the error also says that the nsqlookupds are outdated
-		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
-	case !assigned: // the primary may be working in another cluster, so only an operator can tell that it is lost
+	}
+
+	// Without an assignment, the primary may be working in another cluster. Only an operator can tell that it is lost.
+	if a.Keeper == "" {
+		if f.older {
+			return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
+		}
 		return wait, errNoAssignment
-	case runsAnyVersion && !a.Taken: // the primary delivers its own messages, unless a failover is already recorded
+	}
+	// A running primary delivers its own messages, unless a failover is already recorded.
+	if a.Owner == cluster.OwnerThere && !a.Taken {
 		return wait, errRegistered
-	case f.other:
+	}
+
+	if f.other {
 		// Only the assigned replica records the failover. This nsqd delivers too, because it may have messages
 		// that the assigned replica lacks.
 		return deliver, nil
@@ -184,27 +204,34 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	due := copies.Due(k, r.o.Now()) || orphaned
 
 	f, err := r.ask(ctx, k.ID)
-	v := wait // stays if the registry is unavailable, and err then explains why a due failover is blocked
-	if err == nil {
-		v, err = decide(k, f, due)
-	} else if !due { // the registry is unavailable, but no failover is waiting for it yet
+	if err != nil && !due { // the registry is unavailable, but no failover is waiting for it yet
 		return nil
 	}
-	if v == failOver { // the registry can still refuse, for example if the primary has returned
-		err = r.recordFailover(ctx, k.ID, f.assigned.Keeper, false)
+	v := wait
+	if err == nil {
+		v, err = decide(k, f, due)
 	}
 
-	permitted := v == deliver || (v == failOver && err == nil)
-	switch {
-	case v == discard:
+	permitted := false // the registry's answers allow the delivery
+	switch v {
+	case discard:
 		if err = r.keeper.ForgetListed(k); err == nil { // it fails if the primary has connected since k was listed
 			r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "primary", k.Owner)
 		}
-	case v == convert:
-		err = r.convert(ctx, k)
-	case permitted, orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout:
-		// After inheritTimeout, an orphaned copy is delivered whatever has blocked its failover. The copy would
-		// otherwise leave with this nsqd, and duplicates are better than a loss.
+		return err
+	case convert:
+		return r.convert(ctx, k)
+	case failOver: // the registry can still refuse, for example if the primary has returned
+		err = r.recordFailover(ctx, k.ID, f.assigned.Keeper, false)
+		permitted = err == nil
+	case deliver:
+		permitted = true
+	case wait: // err has the reason, if there is one
+	}
+
+	// After inheritTimeout, an orphaned copy is delivered without permission. The copy would otherwise leave with
+	// this nsqd, and duplicates are better than a loss.
+	if permitted || (orphaned && r.o.Now().Sub(leavingSince) > inheritTimeout) {
 		_, err = r.deliver(k.ID)
 	}
 	return err
@@ -295,23 +322,32 @@ func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 	return nil
 }
 
-// superviseTaken handles the list of messages that this nsqd took over from a primary. It records a
-// manual failover that the registry has missed, and converts the list once the primary is upgraded.
-// The list is kept until the primary is in sync, because the primary may request it until then (command TAKEN).
+// recordMissedFailover records this nsqd's finished failover of a primary if the assignment a does not show it. The
+// registry can miss a failover that needs no permission, such as a manual one. An error means that the registry has
+// neither accepted nor refused the request, so the next call repeats the request.
+func (r *Replica) recordMissedFailover(ctx context.Context, primary string, a cluster.Copy) error {
+	self := r.o.Self().HTTP
+	reliedOn := a.Keeper == self && !a.Taken // the registry assumes that this nsqd has an undelivered copy
+	if !reliedOn || r.recorded[primary] || r.Holds(primary) {
+		return nil
+	}
+	if err := r.recordFailover(ctx, primary, self, false); !final(err) {
+		return err
+	}
+	r.recorded[primary] = true // also after a refusal, which a repetition would not change
+	return nil
+}
+
+// superviseTaken handles the list of messages that this nsqd took over from a primary. It converts the list once the
+// primary is upgraded. It deletes the list once the primary is in sync, because the primary may request the list
+// until then (command TAKEN).
 func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 	f, err := r.ask(ctx, primary)
 	if err != nil {
 		return err
 	}
-
-	// The registry has missed the failover if it still relies on a copy that this nsqd no longer holds.
-	self := r.o.Self().HTTP
-	reliedOn := f.assigned.Keeper == self && !f.assigned.Taken
-	if reliedOn && !r.recorded[primary] && !r.Holds(primary) {
-		if err := r.recordFailover(ctx, primary, self, false); !final(err) {
-			return err // the registry has neither accepted nor refused the request, so the next call repeats it
-		}
-		r.recorded[primary] = true // also after a refusal, which a repetition would not change
+	if err := r.recordMissedFailover(ctx, primary, f.assigned); err != nil {
+		return err
 	}
 
 	// The conversion turns the list into finishes in format 2. An upgraded primary drops the finished messages,
