@@ -64,14 +64,14 @@ func (c *heldCopy) beginImport() error {
 // importSome takes over one batch if an import is in progress, and reports whether the import can continue at
 // once. The error is the reason why some messages wait. mu is held.
 //
-// It also maintains importDue. A primary in a hand-over keeps waiting only while that deadline is set, so the
-// deadline is renewed for each batch, and is cleared when the import stops advancing.
+// importSome also maintains c.importDue. Until that deadline, the polls of a primary in a hand-over are answered with
+// "pending" without waiting for mu (Session.awaitsImport). The deadline is renewed for each batch, and is cleared when
+// the import stops advancing.
 func (c *heldCopy) importSome() (more bool, err error) {
 	// A store that is not loaded cannot be read. A session means that the primary is back, and delivers the rest.
 	if !c.facts.Importing || c.store == nil || c.session != nil {
-		// Session.acceptHandOver sets the first deadline before the import begins. That deadline stays, unless the
-		// store has failed, or the primary has returned, which clears HandedOver. After a completed import, there is
-		// no deadline left to keep.
+		// The import of an accepted hand-over may be about to begin, so the deadline from Session.acceptHandOver must
+		// stay. No import will begin if the store has failed, or if a returning primary has cleared HandedOver.
 		keepDeadline := c.facts.HandedOver && c.store != nil
 		if !keepDeadline {
 			c.importDue.Store(nil)

@@ -259,10 +259,10 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 		response[8] |= flagPending | flagProvisional
 		return response, nil
 	}
-	// While a request waits for the disk, the primary gets progress reports for up to syncTime, so that it does not
-	// time out. Only a requestRecords that writes records without a sync gets no reports.
-	mayWaitForDisk := kind != requestRecords || // it reads, syncs or deletes the copy
-		s.r.o.SyncWrites || // its records may be synced
+	// A request that waits for the disk must not time out. s.pulse.beat therefore has progress reports sent to the
+	// primary for up to syncTime.
+	mayWaitForDisk := kind != requestRecords || // the other kinds read, sync or delete the copy
+		s.r.o.SyncWrites || // the records may be synced before the response
 		len(payload) == 0 // a heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk
 	if mayWaitForDisk {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
@@ -285,7 +285,8 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	c := s.copy
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.flag(response)
+	c.flag(response) // tells the primary whether the finishes of a failover are still provisional
+
 	// An accepted hand-over has cleared c.session, but the primary still polls for the result. A poll is therefore
 	// answered before c.session is checked. A primary with revision 0 of the protocol (version 0.5.0) does not poll.
 	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
@@ -297,7 +298,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 
 	c.heard, c.contact = now, now
 	switch {
-	case kind == requestFetch && c.store != nil: // only a read-only session can lack a store; the next case refuses it
+	case kind == requestFetch && c.store != nil: // only a read-only session can lack a store, and s.trim refuses its fetch
 		return s.fetch(response, records)
 	case s.hello.ReadOnly:
 		return response, s.trim(kind, records)
@@ -305,8 +306,10 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	return s.serveStream(response, kind, payload, records, refused)
 }
 
-// serveStream is serve for a request that changes the copy. records and payload omit the messages of the refused
-// topics. A copy that has missed any message counts as incomplete until it is verified again. copy.mu is held.
+// serveStream handles a request of a main link, and completes response. The parameter refused lists the topics that
+// the client may not publish to, and is nil if there are none. The caller has removed the messages of those topics from
+// records and from payload, which is the encoding of records. A copy that has missed any message counts as incomplete
+// until it is verified again. copy.mu is held.
 func (s *Session) serveStream(response []byte, kind requestKind, payload []byte, records []record, refused refusals) ([]byte, error) {
 	c := s.copy
 	if refused != nil {
@@ -318,8 +321,10 @@ func (s *Session) serveStream(response []byte, kind requestKind, payload []byte,
 		response[8] |= flagRefused
 	}
 
-	err := s.r.accepting()                // a failed or draining replica acknowledges nothing (invariant 3)
-	if err == nil && c.yields(&s.hello) { // this nsqd is short of disk space, and asks for that of the copy
+	err := s.r.accepting() // a failed or draining replica acknowledges nothing (invariant 3)
+	// If this nsqd's own publishes are running out of disk space, errCrowded asks the primary to give up a large copy.
+	// A primary whose greeting says that it requires a second copy is not asked.
+	if err == nil && c.yields(&s.hello) {
 		err = errCrowded
 	}
 	if err == nil {

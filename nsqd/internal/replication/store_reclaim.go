@@ -15,10 +15,12 @@ import (
 // that part of the ledger again. Waste is the space of finished messages in segments that also have unfinished ones.
 // A compaction frees it by appending the unfinished messages of such a segment again.
 
-// prepareReclaim returns segments that can be dropped after the next sync. These are the segments without
-// unfinished messages. If the waste clearly exceeds a tolerance, it also compacts the segment with the most waste.
-// The tolerance is the space of the unfinished messages, or an eighth of that space with tight, which means that the
-// copy is short of space. With all, it returns the segments without unfinished messages however little they free.
+// prepareReclaim returns the segments that can be dropped after the next sync: those without unfinished messages. If
+// the waste clearly exceeds a tolerance, it also compacts the segment with the most waste, and returns that segment too.
+//
+// The tolerance is normally the space of the unfinished messages. The parameter tight means that the copy is short of
+// space, and reduces the tolerance to an eighth. Segments are normally returned only if they free more space than the
+// checkpoint needs. The parameter all lifts that condition.
 //
 // Without an error, every unfinished message is also in a segment that is not returned (invariant 2).
 func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
@@ -26,7 +28,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 		return nil, nil
 	}
 	s.finishes = false
-	if all { // only sealed segments are reclaimed, so this includes the open one
+	if all { // only sealed segments are reclaimed, so the open segment is sealed first
 		s.seal()
 	}
 
