@@ -98,11 +98,16 @@ func recoveredFrom(st *peerpb.StatusResponse, cluster string) bool {
 func (m *membership) spreadLineage(ctx context.Context) {
 	lineage := m.lineage.current.Load()
 	own := m.store.ClusterID()
-	// A recovery adds this cluster's own ID to the lineage before it takes effect. A non-empty lineage therefore does
-	// not show that a cluster was replaced.
-	if own == "" || !slices.ContainsFunc(lineage.Clusters, m.lineage.replaced) {
-		return // this member has no cluster, or one that no recovery has created
+	if own == "" {
+		return // this member has not joined a cluster yet
 	}
+	// Only a cluster that a recovery has created can be split. A non-empty lineage does not prove a recovery, because
+	// the method recover stores the current cluster's ID before the recovery takes effect. The method replaced is true
+	// for every ID in the lineage except the current one.
+	if !slices.ContainsFunc(lineage.Clusters, m.lineage.replaced) {
+		return
+	}
+
 	req := &peerpb.StatusRequest{Cluster: own, Address: m.opts.address(), Lineage: lineage}
 	for _, st := range m.survey(ctx, append(m.knownAddresses(), lineage.Addresses...), req) {
 		// A node serves no registry if it is empty, or if Out gives a reason for its removal. Neither such a node
@@ -112,10 +117,10 @@ func (m *membership) spreadLineage(ctx context.Context) {
 			continue
 		}
 		if m.leftBehind(st) {
-			continue // a later recovery has replaced this cluster with that of st, so this member is the outdated one
+			continue // the responder's cluster has replaced this one, so this member is the outdated side
 		}
-		// The member of st is related if it runs in a cluster of the lineage, or in a cluster that was recovered from
-		// one of those. Otherwise, an unrelated cluster now uses the address, which is no split.
+		// The responder is related if it runs in a cluster of the lineage, or in a cluster that was recovered from a
+		// cluster of the lineage. Otherwise, an unrelated cluster now uses the address, which is not a split.
 		related := slices.ContainsFunc(lineage.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) })
 		if related {
 			m.splitMembers.record(st.Node)
