@@ -247,7 +247,8 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 		}
 		graceExpired := waited > d.opts.SessionGrace
 
-		// The cases exclude each other, so their order does not matter. If none applies, no decision is due yet.
+		// The first case is for sessions that are not orphaned. The other two are for orphaned sessions, and differ in
+		// whether the incarnation may be running with an unexpired lease. If no case applies, no decision is due yet.
 		switch {
 		case !l.Orphaned && leaseExpired:
 			t.leases.setDecision(id, decidedOrphan)
@@ -272,9 +273,14 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 
 	t.leases.forget(known)
 	d.graceTimers.retain(inGrace)
+	return d.appendTombstoneClears(decisions, view, now), more
+}
 
-	// Every member already ignores a tombstone after its lifetime, which it measures with a local timer. The tombstone
-	// must also leave the registry, because a restarted member could otherwise give it a new lifetime.
+// appendTombstoneClears appends a mutation for each expired tombstone in view, until decisions has maxClears elements.
+//
+// Every member already ignores a tombstone after its lifetime, which the member measures with a local timer. The
+// tombstone must also leave the registry, because a restarted member could otherwise give it a new lifetime.
+func (d *duties) appendTombstoneClears(decisions []*fsmpb.Mutation, view *fsm.View, now time.Time) []*fsmpb.Mutation {
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
 			break // a later call clears the rest
@@ -283,7 +289,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 			decisions = append(decisions, fsm.ClearTombstone(stone))
 		}
 	}
-	return decisions, more
+	return decisions
 }
 
 // logDecisions logs the decisions that were committed since the previous call.

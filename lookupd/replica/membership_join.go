@@ -147,15 +147,40 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 // checkCluster stops a member whose data belongs to one cluster while its flags point to another. The member would
 // otherwise stay in its old cluster, while the operator expects it in the other one.
 //
-// A foreign member is one that belongs to an unrelated cluster. checkCluster polls the other members in --join or
-// --initial-cluster until each has responded once, or the foreign ones are a majority. With --initial-cluster, that is
-// a majority of all entries, including this member's. With --join, it is a majority of the other addresses.
-//
-// A foreign minority is probably misconfigured itself, and is only logged. A foreign majority is fatal, unless this
-// member has performed a forced recovery, is shutting down, or belongs to a working cluster with other members.
-//
 // movedFrom is this member's previous address, or "". It is used only in the error message.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
+	if !m.seedsAreForeign(ctx) {
+		return
+	}
+	if forcedRecovery := m.store.Identity().Former != ""; forcedRecovery {
+		// This member has the surviving data and keeps running. The mistake is the cluster that the other members have
+		// formed without it.
+		return
+	}
+	if ctx.Err() != nil {
+		return // this member is already shutting down
+	}
+	// If this member's own cluster elects a leader within --serve-stale-after, that cluster works, and the member keeps
+	// serving it despite the flags. A single member always elects itself, so awaitLeader does not count that election.
+	if m.awaitLeader(ctx) {
+		return
+	}
+
+	owner := "cluster " + m.store.ClusterID()
+	if movedFrom != "" {
+		owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
+	}
+	m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; "+
+		"use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
+}
+
+// seedsAreForeign reports whether a majority of the members in --join or --initial-cluster are foreign, which means
+// that they belong to an unrelated cluster. With --initial-cluster, the majority is counted among all entries,
+// including this member's. With --join, it is counted among the other addresses.
+//
+// It polls until that majority is found, every member has responded once, or ctx is done. A foreign minority is
+// probably misconfigured itself, and is only logged.
+func (m *membership) seedsAreForeign(ctx context.Context) bool {
 	unanswered, majority := m.seedAddresses()
 	foreign := 0
 	for len(unanswered) > 0 && foreign < majority && ctx.Err() == nil {
@@ -188,29 +213,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			sleep(ctx, clusterCheckInterval)
 		}
 	}
-
-	if foreign < majority {
-		return
-	}
-	if m.store.Identity().Former != "" {
-		// Former is set if this member has performed a forced recovery. It has the surviving data and keeps
-		// running, because the mistake is the cluster that the others have formed without it.
-		return
-	}
-	// A member that is shutting down needs no error.
-	//
-	// If a leader appears within --serve-stale-after, this member's own cluster works, and the member keeps serving
-	// that cluster despite its flags. awaitLeader is always false for a single-member cluster, in which a leader proves
-	// nothing.
-	if ctx.Err() != nil || m.awaitLeader(ctx) {
-		return
-	}
-	owner := "cluster " + m.store.ClusterID()
-	if movedFrom != "" {
-		owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
-	}
-	m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; "+
-		"use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
+	return foreign >= majority
 }
 
 // seedAddresses returns the addresses of the other members in --join or --initial-cluster, and how

@@ -330,30 +330,34 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 		begun := time.Now()
 		outcome, err := w.attempt(ctx, data)
 		took := time.Since(begun)
-		// An outcome or a rejection is final, so its case precedes the check of ctx. Every other error leads to another
-		// attempt, here or in the caller, which requires that ctx has not ended.
-		switch {
-		case err == nil:
+		if err == nil {
 			// The timeout follows the last commit: it stays long on slow disks, and shrinks when they recover.
 			w.attemptLimit = min(max(attemptTimeout, 2*took), maxAttempt)
 			return outcome, nil
-		case errors.Is(err, ErrRejected) && mayBeInLog:
+		}
+		if errors.Is(err, ErrRejected) {
+			if !mayBeInLog {
+				return fsm.Outcome{}, err
+			}
 			// An earlier leader may have appended the batch, but the current leader runs an older version and
 			// rejects it. The next valid sequence number is then unknown. StatusGap makes the caller start a new
 			// epoch, whose numbers begin again.
 			return fsm.Outcome{Status: fsm.StatusGap, Epoch: batch.Epoch, Sequence: batch.Sequence}, nil
-		case errors.Is(err, ErrRejected):
-			return fsm.Outcome{}, err
-		case ctx.Err() != nil:
+		}
+
+		// The remaining errors require another attempt, here or in the caller, so ctx matters only from here on.
+		if ctx.Err() != nil {
 			return fsm.Outcome{}, ctx.Err()
-		case errors.Is(err, ErrNotLeader) && !mayBeInLog:
-			// The caller builds the batch again. Without the pause, it would spin until this member learns of
-			// the new leader.
-			sleep(ctx, retryPause)
-			return fsm.Outcome{}, err
-		case errors.Is(err, ErrNotLeader):
-			// An earlier attempt may be in a log, and only a leader can report its outcome. The batch is sent again.
-		default: // any other error leaves the outcome unknown
+		}
+		if errors.Is(err, ErrNotLeader) {
+			if !mayBeInLog {
+				// The caller builds the batch again. Without the pause, the caller would spin until this member learns
+				// of the new leader.
+				sleep(ctx, retryPause)
+				return fsm.Outcome{}, err
+			}
+			// Only a leader can report the outcome of the earlier attempt, so the batch is sent again.
+		} else { // the outcome of this attempt is unknown
 			mayBeInLog = true
 			if took >= w.attemptLimit { // the attempt timed out, perhaps because the disks are slow
 				w.attemptLimit = min(2*w.attemptLimit, maxAttempt)

@@ -52,8 +52,7 @@ func (l *raftLog) advanceBase(p logPosition) {
 //
 // A changed request never makes this member commit an entry that has not been compared with the leader's log.
 func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
-	base := l.base.Load()
-	// The base is an entry that a snapshot covers, and after which this log lacks no entry.
+	base := l.base.Load() // the last entry that a snapshot has replaced
 	if base == nil || req.PrevLogEntry > base.index {
 		return // the request refers to no entry that a snapshot has replaced
 	}
@@ -74,35 +73,37 @@ func (l *raftLog) skipCovered(req *raft.AppendEntriesRequest) {
 		last = logPosition{req.Entries[covered-1].Index, req.Entries[covered-1].Term}
 	}
 
-	// A successful response helps the leader to commit only if the request has an entry (covered > 0) that is from the
-	// leader's own term and is not committed yet. That matters only in the last two cases, in which last is before the
-	// base and can be neither confirmed nor refuted.
-	responseCouldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
-	switch {
-	case last == *base:
-		// Both logs are equal up to the base, so the remaining entries continue this member's log. After the
-		// request's last entry, this log may still differ from the leader's. The commit index is therefore limited
-		// to that entry.
-		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	case base.excludes(last):
-		// The sender's entry at last conflicts with the snapshot, and Raft rejects the unchanged request. That is
-		// harmless if the entry is uncommitted, because the sender may be a deposed leader. If the sender has
-		// committed the entry, two committed histories differ, and this member must stop.
+	if base.excludes(last) {
+		// The sender's log conflicts with the snapshot, and Raft rejects the unchanged request. The conflict is
+		// harmless if the entry at last is uncommitted, because the sender may be a deposed leader. If the sender has
+		// committed that entry, two committed histories differ, and this member must stop.
 		if last.index <= req.LeaderCommitIndex {
 			l.contradicted(last.index, l.applied()) // it reports the error as fatal
 		}
 		return
-	case !responseCouldCommit:
-		// The request cannot be verified, but a success commits nothing on the leader. It only lets the leader
-		// send the next entries, until a request reaches the base. Nothing has been compared, so the request must
-		// commit nothing on this member either. Raft ignores a commit index of 0.
-		req.LeaderCommitIndex = 0
-	default:
-		// The request cannot be verified, and the leader may commit entries because of a success. A leader that
-		// was restored from an old copy of its data reuses the snapshot's indexes for new entries. This member must
-		// not acknowledge entries that it lacks, so the request stays unchanged and Raft rejects it.
-		return
 	}
+
+	if last == *base {
+		// Both logs are equal up to the base, so the remaining entries continue this member's log. After the
+		// request's last entry, this log may still differ from the leader's. The commit index is therefore limited
+		// to that entry.
+		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	} else {
+		// The request ends before the base, so this member cannot tell whether the snapshot has the same entries. They
+		// can differ: a leader that was restored from an old copy of its data reuses the indexes for new entries.
+		//
+		// A leader uses a successful response to commit an uncommitted entry of its own term. This member must not help
+		// to commit an entry that it may lack, so such a request stays unchanged, and Raft rejects it.
+		responseCouldCommit := covered > 0 && last.term == req.Term && last.index > req.LeaderCommitIndex
+		if responseCouldCommit {
+			return
+		}
+		// A success only lets the leader send the next entries, until a request reaches the base. No entry has been
+		// verified, so the request must commit nothing on this member. Raft ignores a commit index of 0.
+		req.LeaderCommitIndex = 0
+	}
+
+	// Raft now accepts the request without looking for a previous entry.
 	req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	req.Entries = req.Entries[covered:]
 }

@@ -36,9 +36,9 @@ type tuner struct {
 
 // run adapts the timeouts until ctx is done.
 //
-// It also drives the backoff, which is a minimum for all timeouts. The backoff rises if leadership is unstable while
-// this process is repeatedly delayed, as on a throttled CPU. run supplies both inputs: whether the leader is the same
-// as in the last iteration, and how late its own timer fires.
+// run also asks t.backoff for the floor, which is a minimum for all timeouts. The floor rises if leadership is unstable
+// while this process is repeatedly delayed, as on a throttled CPU. t.backoff learns both facts from run: whether the
+// leader is the same as in the last iteration, and how late the timer of run fires.
 func (t *tuner) run(ctx context.Context) {
 	tick := time.NewTimer(tuneInterval)
 	defer tick.Stop()
@@ -49,9 +49,9 @@ func (t *tuner) run(ctx context.Context) {
 		leaderChanges = t.quorum.leaderChanges.Load()
 		stable := known && leaderChanges == previous
 
-		// update computes the minimum for all timeouts, and the method backOff stores it in t.floor. That precedes
-		// t.tune, which applies t.floor.
-		if err := t.backOff(t.backoff.update(stable)); err != nil {
+		// The floor is set first, because the method tune keeps the timeouts at or above it.
+		floor := t.backoff.update(stable)
+		if err := t.setFloor(floor); err != nil {
 			t.log.Error("cannot extend the Raft timeouts", "err", err)
 		}
 		if err := t.tune(); err != nil {
@@ -77,8 +77,9 @@ func (t *tuner) run(ctx context.Context) {
 	}
 }
 
-// backOff makes floor the minimum of all timeouts. It changes the lease, and leaves the others to tune.
-func (t *tuner) backOff(floor time.Duration) error {
+// setFloor makes floor the minimum of all timeouts. It changes Raft's leader lease itself. The method tune changes the
+// other timeouts.
+func (t *tuner) setFloor(floor time.Duration) error {
 	if floor == t.floor {
 		return nil
 	}

@@ -73,7 +73,7 @@ func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration
 // A member that has never been ready does not serve its stored state, which may be an arbitrary part of the registry.
 // It keeps waiting, and its reads fail with ErrNeverReady.
 func (r *reads) becomeReady(ctx context.Context) {
-	staleTimer := time.NewTimer(r.serveStaleAfter)
+	staleTimer := time.NewTimer(r.serveStaleAfter) // fires after that long without a sign of a working leader
 	defer staleTimer.Stop()
 	tick := time.NewTicker(renewEvery) // for changes that notify no channel, such as the end of maxSettleWait
 	defer tick.Stop()
@@ -86,24 +86,18 @@ func (r *reads) becomeReady(ctx context.Context) {
 		leading := r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
-			// f.Stale is negative until this member has applied an index that a leader reported after the member's
-			// start. A node outside Raft's configuration does not count as caught up, because it may have been removed
-			// and would then receive no more entries.
+			// This member has caught up once it has applied an index that a leader reported after the member's start.
+			// Until then, the staleness is unknown, and f.Stale is negative. A node outside Raft's configuration never
+			// counts as caught up, because it may have been removed and would then receive no more entries.
 			caughtUp := f.Stale >= 0 && r.quorum.isMember()
 			if caughtUp && caughtUpAt.IsZero() {
 				caughtUpAt = time.Now()
 			}
-			// The other members may still be committing the registrations that they accepted without a quorum. settled
-			// reports that the local registry has those too. The wait is limited, so that the other members cannot keep
-			// this one from serving.
+			// The other members may still be committing the registrations that they accepted without a quorum. The
+			// method settled reports whether the local registry has those registrations. The wait for them is limited,
+			// so that the other members cannot keep this member from serving.
 			if caughtUp && (r.settled() || time.Since(caughtUpAt) >= maxSettleWait) {
-				// WasReady lets a later start serve the stored state without a leader. A failed write only makes that
-				// start wait for a leader, so this member becomes ready anyway.
-				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
-					r.log.Error("cannot record on disk that this member has been ready", "err", err)
-				}
-				r.log.Info("ready", "index", r.local.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
-				r.open()
+				r.declareReady()
 				return
 			}
 			// Having caught up, or a newly answered renewal, shows that the leader works. Readiness is then only a
@@ -129,6 +123,17 @@ func (r *reads) becomeReady(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// declareReady enables reads on a member that has caught up, and records on disk that the member has been ready.
+func (r *reads) declareReady() {
+	// WasReady lets a later start serve the stored state without a leader. A failed write only makes that
+	// start wait for a leader, so this member becomes ready anyway.
+	if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
+		r.log.Error("cannot record on disk that this member has been ready", "err", err)
+	}
+	r.log.Info("ready", "index", r.local.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
+	r.open()
 }
 
 // serveStoredState handles the expiry of --serve-stale-after. It enables reads and returns true if the stored

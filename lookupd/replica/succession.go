@@ -81,35 +81,37 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 		next.Address, next.ID = s.quorum.raft.LeaderWithID()
 		term := s.quorum.raft.CurrentTerm()
 
-		switch {
-		case s.quorum.leads() && term != attemptedTerm:
-			// This is the first attempt, or this member has won the election that the last attempt caused.
+		if s.quorum.leads() && term != attemptedTerm {
+			// No transfer has been attempted yet, or this member has won the election that the last attempt caused.
 			err = s.transferLocally(ctx, to)
-			noSuccessor := errors.As(err, new(Conflict)) // no target responds, so no transfer was started
-			switch {
-			case errors.Is(err, ErrRejected), noSuccessor && attemptedTerm == 0:
-				// A retry cannot help: the target is no voter (ErrRejected), or was unreachable from the start.
-				return next, err
-			case noSuccessor:
-				// A target responded for an earlier attempt, and is probably still busy with that election.
-				// attemptedTerm stays unchanged, so the next iteration tries again in this term.
+			if errors.Is(err, ErrRejected) {
+				return next, err // the target is not a voter, so a retry cannot help
+			}
+			if noTargetResponds := errors.As(err, new(Conflict)); noTargetResponds {
+				if attemptedTerm == 0 {
+					return next, err // no earlier attempt explains the silence
+				}
+				// A target responded before the earlier attempt, and is probably still busy with that election. No
+				// transfer has started in this term, so attemptedTerm stays unchanged and allows a retry.
 				sleep(ctx, retryPause)
-			default:
+			} else {
 				attemptedTerm = term // also after an error, because the target may still win
 			}
 			if ctx.Err() == nil {
 				continue // the leader and the term were read before the attempt, and may be outdated
 			}
-		case attemptedTerm == 0:
-			// This member lost its leadership before the first attempt. This case precedes the next, so that a leader
-			// that no transfer has produced is not reported as a success.
-			return next, ErrNotLeader
-		case next.ID != "" && next.ID != s.quorum.self:
-			// Another member leads after an attempt. It need not be the target, because any voter can win the election.
-			return next, nil
+		} else {
+			if attemptedTerm == 0 {
+				// This member lost its leadership before any attempt. A new leader is then not the result of a
+				// transfer, and must not be reported as a success.
+				return next, ErrNotLeader
+			}
+			if next.ID != "" && next.ID != s.quorum.self {
+				return next, nil // the new leader need not be the target, because any voter can win the election
+			}
 		}
 
-		// The election after the transfer has no result yet, or ctx is done.
+		// Wait for the result of the election. This select also produces the error if ctx ended during an attempt.
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -107,19 +107,27 @@ func (p *movePacer) allow(now, reported time.Time, overload time.Duration) bool 
 // withdraw records that no move is wanted.
 func (p *movePacer) withdraw() { p.wanted = time.Time{} }
 
+// A linkSurvey is this member's knowledge of the voters' connectivity at one tick of watchLinks.
+type linkSurvey struct {
+	time   time.Time
+	voters int          // the number of voters
+	own    connectivity // the number of voters to which this member is connected
+	rivals []rival      // the other voters
+	unfit  bool         // this member is not connected to a quorum, but another voter is
+}
+
 // watchLinks keeps leadership with the best-connected voter until ctx is done. It is not part of the leader's duties,
 // because those never start on a leader that cannot commit.
 //
-// Raft itself ignores connectivity, so a member that is not connected to a quorum can win an election and stay the
-// leader. watchLinks therefore does two things at each tick. If this member is not connected to a quorum but another
-// voter is, this member abstains, which means that it starts no election. If this member is the leader, it moves
-// leadership to a better-connected voter, if there is one. See "Broken links" in ../DESIGN.md.
+// Raft ignores connectivity, so a member that is not connected to a quorum can win an election and stay the leader. At
+// each tick, watchLinks therefore decides whether this member may start an election. On the leader, it also looks for a
+// better-connected successor. See "Broken links" in ../DESIGN.md.
 func (s *succession) watchLinks(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var pacer movePacer
-	// The other voters are called rivals. A rival has caught up if its log reaches committed, the commit index of the
-	// previous tick. The current index would be too strict, because a healthy follower can lack the newest entries.
+	// Another voter has caught up if its log reaches committed, the commit index of the previous tick. The current
+	// index would be too strict, because a healthy follower can lack the newest entries.
 	var committed uint64
 	hadLeader := time.Now() // when this member last knew a leader
 	for {
@@ -134,49 +142,55 @@ func (s *succession) watchLinks(ctx context.Context) {
 		if known, _ := s.quorum.knownLeader(); known {
 			hadLeader = now
 		}
-		voters := len(s.quorum.voterIDs())
-		own := s.quorum.links.own()
-		rivals := s.rivals(committed)
+		survey := linkSurvey{time: now}
+		survey.voters = len(s.quorum.voterIDs())
+		survey.own = s.quorum.links.own()
+		survey.rivals = s.rivals(committed)
 		committed = s.quorum.raft.CommitIndex()
+		survey.unfit = outmatched(survey.voters, survey.own, survey.rivals)
 
-		// This member is unfit if it is not connected to a quorum, but a rival is. An unfit member stops abstaining
-		// after some time without a leader, because it may be the only member whose log can win an election.
-		unfit := outmatched(voters, own, rivals)
-		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
+		// An unfit member abstains, which means that it starts no election. It stops abstaining after some time without
+		// a leader, because it may be the only member whose log can win an election.
+		s.abstains.Store(survey.unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
 		s.quorum.transport.Abstain(s.abstains.Load())
-		// A former leader may also be delaying its candidacy. That delay ends if the others cannot elect a leader
-		// without it.
-		s.reviewHoldBack(voters)
+		// A leader that has lost its quorum also starts no election for a while. reviewHoldBack ends that delay if the
+		// other voters cannot elect a leader without this member.
+		s.reviewHoldBack(survey.voters)
 
-		// Only a leader can move leadership, and a stopping leader is already transferring it. withdraw tells the pacer
-		// that no move is wanted, which restarts the wait before the next move.
-		if !s.quorum.leads() || s.quorum.stopping.Load() {
+		// Only a leader can move leadership, and a stopping leader is already transferring it.
+		if s.quorum.leads() && !s.quorum.stopping.Load() {
+			s.yieldIfWorseConnected(ctx, survey, &pacer)
+		} else {
 			pacer.withdraw()
-			continue
 		}
-		if unfit {
-			// The others may have elected a new leader. On stalled links, only heartbeats get a response, and Raft
-			// ignores a later term in the response to an ordinary heartbeat. VerifyLeader makes Raft step down if the
-			// heartbeats are refused. Only that effect is needed, so the result is not awaited.
-			s.quorum.raft.VerifyLeader()
-		}
+	}
+}
 
-		// own.possible counts the voters to which no link is broken. A link that only seems broken because a snapshot
-		// saturates it is counted too, because the next leader would have to send that snapshot again.
-		own.possible += s.congestedLinks(rivals)
-		move, wanted := chooseMove(voters, own, rivals)
-		if !wanted {
-			pacer.withdraw()
-			continue
-		}
-		// overload is the time by which slow disks or links have extended the probe timeout. It makes the pacer wait
-		// longer, because a slow link can be mistaken for a broken one.
-		overload := s.quorum.probeTimeout() - max(minProbeTimeout, s.quorum.heartbeat)
-		// A move interrupts writes, so the pacer allows it only if it has been wanted for a while, and the target has
-		// sent a new report in that time.
-		if pacer.allow(now, move.to.reported, overload) {
-			s.moveLeadership(ctx, move, own, unfit)
-		}
+// yieldIfWorseConnected moves this member's leadership to a better-connected voter, if survey shows one. A move
+// interrupts writes, so it must have been wanted at every tick for a while. pacer measures that time across the calls.
+func (s *succession) yieldIfWorseConnected(ctx context.Context, survey linkSurvey, pacer *movePacer) {
+	if survey.unfit {
+		// The other voters may already have elected a new leader. On stalled links, only heartbeats get a response, and
+		// Raft ignores a later term in the response to an ordinary heartbeat. VerifyLeader makes Raft step down if the
+		// heartbeats are refused. Only that effect is needed, so the result is not awaited.
+		s.quorum.raft.VerifyLeader()
+	}
+
+	// A link that a snapshot saturates seems broken, but is no reason for a move: the next leader would have to send
+	// the snapshot again. Such links are added to own.possible, the count of voters without a broken link.
+	own := survey.own
+	own.possible += s.congestedLinks(survey.rivals)
+	move, wanted := chooseMove(survey.voters, own, survey.rivals)
+	if !wanted {
+		pacer.withdraw()
+		return
+	}
+
+	// overload is the time by which slow disks or links have extended the probe timeout. It delays the move further,
+	// because a slow link can be mistaken for a broken one.
+	overload := s.quorum.probeTimeout() - max(minProbeTimeout, s.quorum.heartbeat)
+	if pacer.allow(survey.time, move.to.reported, overload) {
+		s.moveLeadership(ctx, move, own, survey.unfit)
 	}
 }
 
