@@ -30,9 +30,10 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster
 		return
 	}
 
-	// PoliciesChanged is the time of the last policy change. If that time is no earlier in the backup's own cluster
-	// than in the backup, the cluster has had the backup's policies, so an operator has deleted the missing ones.
-	// A cluster without any policy gets them back regardless, even if an operator has deleted them all.
+	// A restore must not undo an operator's deletion of a policy. PoliciesChanged is the time of the last policy change.
+	// If the backup's own cluster has reached the backup's PoliciesChanged, the cluster once had the missing policies, so
+	// an operator has deleted them. The rule has one exception: a cluster that has no policy at all gets the backup's
+	// policies, even if an operator has deleted them all.
 	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
 	unsupported := commandSet < policies.CommandSet(missing...) // an older member could not apply them
 	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.

@@ -210,9 +210,9 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		view := state.Committed
 
 		changedIndex, nextExpiry := watch(s, view, q.topic)
-		// q.topic is empty if the request is not about one topic. An unknown topic has no index of its own, so
-		// changedIndex is then that of the last change of the list of topics. When the topic is first found unknown,
-		// that change may be its deletion. Later changes of the list concern other topics, and must not end the wait.
+		// For an unknown topic, watch returns the index at which the list of topics last changed. The first time that
+		// the topic is found unknown, that change may be the topic's deletion, so the index counts. Later changes of the
+		// list concern other topics, and must not end the wait. q.topic is empty if the request is not about one topic.
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if wasUnknown {
 				changedIndex = 0
@@ -239,8 +239,9 @@ func (s *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		case <-s.reg.Changed(view):
 		case <-overlayChanged:
 		case <-uncommitted.expired:
-			// uncommitted.changed starts this timer, for maxUncommittedWait, when it first finds changes in the overlay.
-			// q.index cannot show whether the client has missed such a change between two queries, so the wait is short.
+			// The overlay is in use, and the query has waited for maxUncommittedWait since finding it so. The client may
+			// have missed a change of the overlay before this query began. q.index cannot reveal such a change, so the
+			// client gets the current state.
 			stop = true
 		case <-tombstoneExpired:
 			stop = true

@@ -220,17 +220,21 @@ func (s *Server) commitFailover(r *http.Request) (any, error) {
 		return nil, errPrimaryListed
 	}
 
-	// The failover is written twice: as the assignment c, and as the audit log entry decided. c keeps its original
-	// time, by which the function replaced orders assignments. decided has the time of the failover, for GET /cluster.
+	// The failover is written twice:
+	//
+	//   - decided goes to the audit log. It has the time of the failover, which GET /cluster reports.
+	//   - c is the new assignment. It keeps its original time, by which the function replaced orders assignments.
 	c.Taken = true
-	// The entry's ID derives from the assignment's index, so concurrent requests add only one entry.
+	// The ID of the audit log entry derives from the assignment's index, so concurrent requests add only one entry.
 	entry := strconv.FormatUint(index, 10) + "/taken"
 	decided := c
 	decided.Since = time.Now().UTC()
 
-	// With older members, setCopy also writes to the audit log, under the same ID. The log keeps the first entry,
-	// decided, which then serves as the assignment too. Otherwise, if setCopy fails, GET /cluster finds the
-	// assignment without Taken, and reports no current failover.
+	// decided is written first. If a member lacks SetCopy, setCopy writes c to the audit log under the same ID. The log
+	// keeps only the first entry with that ID, so decided then serves as the assignment too.
+	//
+	// If all members support SetCopy, a failure between the two writes leaves the assignment without Taken. GET /cluster
+	// then reports no current failover.
 	if err := s.recordCopy(r, decided, entry); err != nil {
 		return nil, err
 	}

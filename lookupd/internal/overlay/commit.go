@@ -60,10 +60,13 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	// A probe unregisters an empty name, and its result tells whether the registry has the session. The probes queue
-	// behind all earlier proposals with an unknown result. They also delay the pass until a quorum exists, so that the
-	// pass commits the latest net effect. The first probe belongs to no session. It makes a pass without sessions wait
-	// too.
+	// A probe unregisters an empty name. The probes have three purposes:
+	//
+	//   - The result of a probe tells whether the registry has the session.
+	//   - The probes queue behind all earlier proposals, so the results include the proposals that have timed out.
+	//   - The probes block until a quorum exists, so the pass also includes the changes that are deferred until then.
+	//
+	// The first probe belongs to no session. It makes a pass without sessions wait too.
 	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
 	for _, s := range sessions {
 		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
@@ -92,9 +95,9 @@ func (o *Overlay) commit(ctx context.Context) bool {
 		return false
 	}
 
-	// finishPass returns each session with a registration that its fence has rejected. A fence comes from the local
-	// registry, which may lag, so it can also reject a registration that arrived after the deletion. Only the nsqd
-	// knows whether it still has the name, so it must reconnect and register again.
+	// finishPass returns the sessions for which the registry has rejected a registration because of its fence. The
+	// rejection may be wrong: if the local registry lagged, the fence precedes a deletion that the registration in fact
+	// followed. Only the nsqd knows whether it still has the name, so the nsqd must reconnect and register again.
 	for _, s := range o.finishPass(p, results) {
 		s.hangUp()
 	}

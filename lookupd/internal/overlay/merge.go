@@ -103,12 +103,15 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 		mutations: o.increments,
 	}
 	o.increments, o.rebuild = nil, false
-	if p.changes == 0 && view.Index() >= o.replayUntil { // nothing is deferred, and no batch needs a replay
+	// Unapplied batches alone need no merge, because the local registry normally applies them in a moment. Overlay.replay
+	// requests a merge by raising o.replayUntil. It is called when a batch is overdue, and when a pass removes committed
+	// mutations from the backlogs.
+	if p.changes == 0 && view.Index() >= o.replayUntil {
 		return p
 	}
 
 	// A follower that loses its leader may be unable to apply a batch that it has already acknowledged to an nsqd.
-	// The merged view therefore replays the batches that view lacks.
+	// Every merge therefore replays all batches that view lacks, including those after o.replayUntil.
 	for _, b := range batches {
 		if b.Index > view.Index() {
 			p.replayed = append(p.replayed, b.Batch.Mutations...)
@@ -119,8 +122,9 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 	// Two more cases need a rebuild:
 	//
 	//   - Replayed mutations precede the deferred ones, so they cannot be added to a fork that has the deferred ones.
-	//   - An incremental merge drops an unregistered name from the view. retainsRemoved reports that this may be
-	//     wrong, because a registration of the name is still going to be committed.
+	//   - An incremental merge drops an unregistered name from the view. That is wrong if the earlier registration of
+	//     the name can no longer be cancelled, for example because it was already submitted. The registry then keeps
+	//     the name. retainsRemoved detects this case.
 	p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations)
 	if !p.rebuild {
 		return p

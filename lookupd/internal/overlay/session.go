@@ -92,8 +92,9 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 	n, registers := registration(m) // n is zero unless m registers or unregisters a name
 	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
 
-	// The limit applies only to new sessions and registrations. The removal of a name needs no limit, because it gets
-	// an entry only if the name may be registered. Of each other kind of mutation, s.unsent keeps only the latest.
+	// The limit applies only to new sessions and registrations, because other mutations cannot grow the backlog without
+	// bound. The removal of a name is stored only if that name may be registered. For every other kind of mutation,
+	// s.unsent stores only the latest one.
 	if (opens || registers) && o.size() >= o.config.Limit {
 		if opens && !submitted {
 			s.local = true // the registry never gets this session, so End has nothing to commit
@@ -101,8 +102,9 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 		return ErrFull
 	}
 
-	// s.attempts[i] is the proposal of s.sent[i], so m and its attempt can be appended only while the two slices have
-	// the same length. m must also not overtake a name in s.unsent.
+	// A submitted mutation joins s.sent only under two conditions. First, s.unsent must have no names, because s.sent is
+	// committed before s.unsent and m must not overtake them. Second, every mutation in s.sent must have an attempt,
+	// because s.attempts[i] is the proposal of s.sent[i]. A pass appends mutations to s.sent without attempts.
 	onlyAttemptsPrecede := s.unsent.names == 0 && len(s.attempts) == len(s.sent)
 	switch {
 	case opens: // m is not stored, because a pass and a merge build it from s.info

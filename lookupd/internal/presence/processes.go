@@ -25,9 +25,11 @@ type Pings interface {
 // Processes holds one description of each responsive nsqd process, by the ID of its data directory.
 type Processes map[string][]*fsmpb.Producer
 
-// Responsive returns the nsqd processes in v that have a data directory ID and count as running; see
-// liveness.Connected. It examines sessions instead of producers, because several processes can share
-// an address.
+// Responsive returns the nsqd processes in v that have a data directory ID and count as running. A process counts as
+// running if it has a session that is neither inactive nor orphaned, and that has not missed its PINGs. An orphaned
+// session belongs to a member that has failed.
+//
+// Responsive examines sessions instead of producers, because several processes can share an address.
 func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	type process struct{ id, instance string }
 	// A process may have several connections to this member, and the latest PING on any of them counts.
@@ -48,9 +50,10 @@ func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 		if slices.Contains(all.Instances(key.id), key.instance) {
 			continue // another session has shown that the process is running
 		}
-		// The PINGs that other members receive count too. Otherwise one failed link to this member would let a clone
-		// of the data directory take over the replication record of a running process.
-		usable := !s.Inactive && !s.Orphaned // as in running, any other session is no sign of life
+		// The function running judges by the PINGs that this member has received. The PINGs that other members receive
+		// count too. Otherwise one failed link to this member would let a clone of the data directory take over the
+		// replication record of a running process.
+		usable := !s.Inactive && !s.Orphaned // an inactive or orphaned session is no sign of life on any member
 		if running(s.Inactive, s.Orphaned, lastPing[key], now) || (usable && pings.HeardElsewhere(s.ID)) {
 			all[key.id] = append(all[key.id], s.Info)
 		}

@@ -25,10 +25,15 @@ type departure struct {
 }
 
 // unrecovered returns the unregistered data directories whose messages may be lost, oldest first. The result is
-// st.Unrecovered. The fields Absent and NSQDIDs of st must be set.
+// st.Unrecovered. missing has the absences of all unregistered nsqds, including the absences that Fill omits from
+// st.Absent. The fields Absent and NSQDIDs of st must be set.
 //
-// st.Absent is read by address, and so misses two kinds of loss, which this function reports. Either a new data
-// directory has taken the address of the lost one, or st.Absent has no entry for the lost one.
+// unrecovered reports only the two kinds of loss that st.Absent does not show:
+//
+//   - A new data directory has taken the address of the lost directory. A client that searches st.Absent by address
+//     cannot tell the two directories apart.
+//   - st.Absent has no entry for the lost directory. For example, the same fault may have ended the quorum, so that
+//     no absence was committed.
 func unrecovered(st *cluster.Status, v *fsm.View, roster Roster, missing []cluster.Absence, now time.Time) (all []cluster.Unrecovered) {
 	for _, d := range departures(v, roster, missing) {
 		// latest is the ID of the latest nsqd at the address of d, whether that nsqd is registered or not. It is
