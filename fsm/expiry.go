@@ -87,11 +87,11 @@ func (r *Registry) enableAbandonment() Result {
 	return ResultOK
 }
 
-// reviewAbandonment updates the expiry of channels after the producer has unregistered n, a channel or a
-// whole topic. before has the producer's holdings of the topic before that command.
+// reviewAbandonment updates the expiry of channels after the producer has unregistered n, which is a channel or a whole
+// topic. before has the producer's holdings of the topic, one for each session, as they were before that command.
 //
-// Deleting a channel on the last nsqd that has it abandons the channel. Deleting a topic abandons none of
-// its channels, because an nsqd that creates the topic again must start with them.
+// Deleting a channel on the last nsqd that has the channel abandons it. Deleting a durable topic abandons no channel,
+// because an nsqd that creates the topic again must start with the topic's channels.
 func (r *Registry) reviewAbandonment(producer string, n queue, before []holding) {
 	if !r.abandonment {
 		return // the legacy expiry rule applies, which abandons no channel
@@ -104,8 +104,8 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return // an ephemeral topic has disappeared with its last registration
 	}
 
-	// The command has unregistered one channel. That channel is abandoned if it can expire and no session still registers
-	// it. Only a channel that registrations alone have created can expire. Any other stays until it is deleted.
+	// The command has unregistered one channel. The channel is abandoned if it can expire and no session still registers
+	// it. A channel can expire only if registrations alone have created it, and only such a channel has a usage.
 	if n.channel != "" {
 		canExpire := r.usageOf(n.topic, n.channel) != nil
 		if canExpire && !t.registers(n.channel) {
@@ -122,9 +122,10 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return
 	}
 
-	// The UNREGISTERs of a deleted topic's channels can precede that of the topic. The channels that this producer has
-	// abandoned within TopicDeletionTime were part of this deletion, so their abandonment is undone. The two times may
-	// come from the clocks of different members, so either can be the later one.
+	// An nsqd that deletes a topic may unregister the channels first, which abandons them above. An abandonment by this
+	// producer within TopicDeletionTime counts as part of the topic's deletion, and is therefore undone.
+	//
+	// usage.released and r.now may come from the clocks of different members, so either time can be the later one.
 	for _, c := range t.abandonedChannels() {
 		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(TopicDeletionTime) {
 			r.cancelExpiry(queue{n.topic, c.name})

@@ -132,7 +132,8 @@ func (f *policyFeed) choose() *wire.Policies {
 //   - The policies with the most recent change win, in whichever cluster that change was made. This order is the
 //     same on all nsqds and does not depend on which nsqlookupds are reachable.
 //   - If all nsqlookupds have answered and none belongs to the cluster of current, the nsqd has moved to another
-//     cluster. It then follows a cluster that has a quorum, even if that cluster's last change is older.
+//     cluster. Once some offer has a quorum, current no longer competes. The offer with the most recent change then
+//     wins, even if current is more recent.
 //   - After a forced recovery, two clusters have the same last change. The one with a quorum wins.
 func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 	// An nsqlookupd that has not answered may belong to the cluster of current, so it rules out a move. An offer with
@@ -141,9 +142,8 @@ func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
 	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
 
-	// Find the most recent change. If the nsqd has moved and some cluster has a quorum, the search begins with that
-	// cluster's offer instead of current. The policies of the previous cluster then cannot win. In either case, an
-	// offer with a later change wins even without a quorum.
+	// Find the most recent change. After a move, an offer with a quorum replaces current as the first candidate. The
+	// quorum is needed only to discard current, so the loop compares all offers.
 	chosen := current
 	if i := slices.IndexFunc(offers, func(o offer) bool { return o.confirmed }); moved && i >= 0 {
 		chosen = offers[i].policies

@@ -89,18 +89,20 @@ func (r *reconciler) followPauses(a answer, last *clusterState, u *Update) *clus
 	return c
 }
 
-// ignorePauses handles the pauses of the untrusted answer a, which must not be applied. last is the previous state of
-// the answer's cluster, or nil. Both results are sorted names, in which "" is the topic.
+// ignorePauses records the pauses of the untrusted answer a without applying them. last is the previous state of the
+// answer's cluster, or nil. Both results are sorted names, in which "" is the topic.
 //
-// accepted is the next clusterState.Paused. It has the pauses of the last trusted answer, so that the next trusted
-// answer is compared with that one.
+// accepted replaces last.Paused. It has the pauses of the last trusted answer, so that the next trusted answer reveals
+// the changes since then.
 //
-// ignored is the next clusterState.Ignored. It has the names whose pause has changed since the last trusted answer. A
-// name stays in it even if its pause changes back, so that a pause that was withdrawn and set again is applied once the
-// cluster is trusted.
+// ignored replaces last.Ignored. It has the names whose pause has changed since the last trusted answer. A name stays
+// in ignored even if its pause changes back. A pause that was withdrawn and set again is thus applied once the cluster
+// is trusted.
 //
-// Both results drop a name that a omits, as applyPauses does: the registry has deleted the name together with its pause,
-// so there is nothing left to apply or to compare. The exception is accepted for a polled nsqlookupd.
+// The registry deletes a pause together with its name, so both results normally drop a name that a omits.
+//
+// All polled nsqlookupds share one clusterState, whose cluster ID is empty. A pause in last may then come from another
+// registry than a. A polled answer therefore shows no unpause, and drops no name from accepted.
 func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 	for name, paused := range pausesOf(a.Topic) {
 		had := last.hasPause(name) // in the last trusted answer
@@ -108,17 +110,14 @@ func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 			accepted = append(accepted, name)
 		}
 		newPause := paused && !had
-		// An empty cluster ID means a polled nsqlookupd. All of those share one clusterState, so the earlier pause may
-		// have come from another registry, and its absence here is no unpause.
 		newUnpause := !paused && had && a.Cluster != ""
 		if last.hasIgnored(name) || newPause || newUnpause {
 			ignored = append(ignored, name)
 		}
 	}
 	if a.Cluster == "" && last != nil {
-		// A name that this answer omits may have been paused by another polled nsqlookupd, so all accepted pauses stay.
-		// ignored has no such exception, so an ignored pause of that name is forgotten until an untrusted answer reports it
-		// again.
+		// Only accepted keeps the omitted names. An ignored pause of such a name is forgotten until an untrusted answer
+		// reports the pause again.
 		accepted = last.Paused
 	}
 	slices.Sort(ignored)

@@ -320,9 +320,10 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		return
 	}
 
-	// A topic can be deleted and created again, and then has a new Subscription. Until src has answered a question of
-	// s, which s.heard records, its other events may be meant for the deleted topic and are dropped. The events of a
-	// starting member are kept, because its answers never set s.heard, and all its pushed changes would be lost.
+	// A topic that is deleted and created again has a new Subscription, but events for the deleted topic may still be in
+	// transit. The events of src are therefore dropped until src answers a question of s. That answer sets s.heard[src].
+	//
+	// A starting member is exempt. Its answers never set s.heard[src], so all its pushed changes would be dropped.
 	answersQuestion := s == q.sub
 	if !answersQuestion && !s.heard[src] && !src.starting {
 		return
@@ -360,11 +361,11 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		s.reconciler.answered(q.mark)
 	}
 	if e.Consistent {
-		// Only the answer to a question is marked as consistent, so its index follows the local deletions in q.mark. The
+		// Only the answer to a question is marked as consistent, so e.Index follows the local deletions in q.mark. The
 		// reconciler stores the index, to recognize a channel that is declared again later. The index can also reveal that
 		// the cluster was rolled back.
 		s.reconciler.confirmed(e.Cluster, e.Index, q.mark)
-		s.topic.StateChanged()
+		s.topic.StateChanged() // the stored index is part of Subscription.State
 	}
 
 	// A pushed change can replace a consistent answer that has not been applied yet. The change is newer than
