@@ -144,27 +144,35 @@ func (c *Client) survey(known membership) membership {
 	return known.updated(reports)
 }
 
+// droppableClusters returns the IDs of the clusters whose members the reports may drop from m. The result is empty
+// unless some report is current, which means that it comes from a ready member with a leader.
+//
+// A current report speaks for its sender's cluster. It also speaks for the sender's previous cluster, which a forced
+// recovery may have replaced. Any current report may drop a member that an older version stored without a cluster ID.
+func (m membership) droppableClusters(reports []report) map[string]bool {
+	droppable := make(map[string]bool)
+	for _, r := range reports {
+		if r.current() {
+			droppable[r.ClusterID] = true
+			droppable[m.Clusters[r.addr]] = true // the previous cluster
+			droppable[""] = true
+		}
+	}
+	return droppable
+}
+
 // updated returns the membership that follows from m and the reports. It does not modify m. It ignores the reports of
 // nsqlookupds that are standalone, were removed, or know that a forced recovery has left them behind.
 //
-// A report is current if it comes from a ready member with a leader. Only a current report can drop a member. That
-// report must come from the member's own cluster, or from the cluster that replaced it in a forced recovery. If a
-// recovery has left two clusters that both send current reports, the members of both are kept. A member without a known
-// cluster ID can be dropped by a current report from any cluster.
+// Only a current report, as droppableClusters defines it, can drop a member. If a forced recovery has left two clusters
+// that both send current reports, the members of both are kept.
 //
 // The steps below set the cluster ID of an address from increasingly reliable sources, so the last write wins: first m,
 // then the lists of members in the reports, and then the current report from that address itself.
 func (m membership) updated(reports []report) membership {
 	reports = slices.DeleteFunc(slices.Clone(reports), func(r report) bool { return !r.member() })
-	decided := make(map[string]bool) // the IDs of the clusters whose members a current report may drop
-	for _, r := range reports {
-		if r.current() {
-			decided[r.ClusterID] = true
-			decided[m.Clusters[r.addr]] = true // the sender's previous cluster, which its present one may have replaced
-			decided[""] = true                 // the members that an older version stored without a cluster ID
-		}
-	}
-	anyCurrent := len(decided) > 0
+	droppable := m.droppableClusters(reports)
+	anyCurrent := len(droppable) > 0
 
 	// The nsqd stays connected to a configured address even if that is no member, so the address always keeps an entry
 	// in Clusters. The later steps may update that entry.
@@ -179,7 +187,7 @@ func (m membership) updated(reports []report) membership {
 	// may lag. That does not keep a removed member forever: once it learns of its removal, its report is ignored above.
 	for instance, addr := range m.Members {
 		answered := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
-		if answered || !decided[m.Clusters[addr]] {
+		if answered || !droppable[m.Clusters[addr]] {
 			next.Members[instance] = addr
 			next.Clusters[addr] = m.Clusters[addr]
 		}

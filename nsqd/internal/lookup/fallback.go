@@ -129,28 +129,34 @@ func (f *fallback) learn(l *link) {
 		m = *c.reported
 	}
 
-	// Only a configured link records its member. It does so immediately if it has no cluster yet, or if the cluster is
-	// unchanged. Another cluster, or an empty m, is accepted only once the nsqlookupd is working. Until then, the
-	// nsqlookupd may be a member of the previous cluster that has lost its data and will rejoin.
-	configured := l.target == nil
-	changesCluster := c.member.cluster != "" && c.member.cluster != m.Cluster
-	if configured && (c.working || !changesCluster) {
-		if changesCluster {
-			// The previous cluster still lists this nsqlookupd as a member. c.former prevents a fallback link to that
-			// entry, which would lead to the same nsqlookupd as l.
-			c.former = c.member
-		}
-		c.member = memberID{m.Cluster, m.Node}
+	if configured := l.target == nil; configured {
+		c.noteMember(memberID{m.Cluster, m.Node})
 	}
 
-	// Any link may update a known cluster, so that the nsqd learns of changed members during a fallback too. A new
-	// cluster is added only if it is that of c.member, which is empty for a fallback link. The report of a working
-	// member replaces the known members, and any other report only fills gaps.
+	// Any link may update a known cluster, so that the nsqd learns of changed members during a fallback too. Only a
+	// configured link can add a cluster, because c.member is empty for a fallback link.
 	members, known := f.clusters[m.Cluster]
 	ownCluster := m.Cluster != "" && m.Cluster == c.member.cluster
 	if known || ownCluster {
+		// The report of a working member replaces the known members. Any other report only fills gaps.
 		f.clusters[m.Cluster] = members.updated(m.Members, c.working)
 	}
+}
+
+// noteMember records which member a configured link leads to. reported is the identity that the nsqlookupd has stated,
+// or zero if it has stated none.
+func (c *contact) noteMember(reported memberID) {
+	if leavesCluster := c.member.cluster != "" && c.member.cluster != reported.cluster; leavesCluster {
+		// The nsqlookupd may be a member that has lost its data and will rejoin the previous cluster. The link therefore
+		// stays in that cluster until the nsqlookupd is working, which means that it has committed the registrations.
+		if !c.working {
+			return
+		}
+		// The previous cluster still lists this nsqlookupd as a member. c.former prevents a fallback link to that
+		// entry, which would lead to the same nsqlookupd as the configured link.
+		c.former = c.member
+	}
+	c.member = reported
 }
 
 // forget is called after the configured addresses have changed. It keeps only the facts that the open

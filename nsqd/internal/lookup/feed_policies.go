@@ -60,24 +60,29 @@ func (f *policyFeed) received(l *link, p *wire.Policies, consistent bool) {
 		return
 	}
 
-	// Warn if the offer is older than the policies in use. Only a consistent answer shows that the whole registry is
-	// behind, and not just this member. An offer without a cluster ID is from an nsqlookupd that does not support
-	// policies, and needs no warning.
-	olderOffer := consistent && p.Cluster != "" && compareChanges(p, current) < 0
-	// Do not warn about an offer that this connection has already delivered while it was confirmed. Otherwise, every poll
-	// would repeat the warning.
+	// Only a consistent answer shows that the whole registry is behind, and not just this member. An offer that this
+	// connection has already delivered while it was confirmed is skipped, or every poll would repeat the warning.
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
-	if !olderOffer || repeated {
-		return
+	if consistent && !repeated {
+		f.warnIfBehind(l, p, current)
 	}
-	// Despite the older offer, the registry is not behind if the policies in use come from the same cluster and a link
-	// has offered them. Another member has then delivered a later change while this offer was in transit.
-	overtaken := p.Cluster == current.Cluster && f.offeredByAny(current)
-	if !overtaken {
-		f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
-			"to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
-			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
+}
+
+// warnIfBehind logs a warning if the registry of l has older policies than current, which the nsqd follows. p is the
+// registry's policies, from a consistent answer. mu is held.
+func (f *policyFeed) warnIfBehind(l *link, p, current *wire.Policies) {
+	if p.Cluster == "" {
+		return // the nsqlookupd does not support policies
 	}
+	if compareChanges(p, current) >= 0 {
+		return // p is not older
+	}
+	if p.Cluster == current.Cluster && f.offeredByAny(current) {
+		return // the registry does have current: another member has delivered that change while p was in transit
+	}
+	f.log.Warn("LOOKUPD("+l.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; "+
+		"to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
+		"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
 }
 
 func (l *link) trustedWithSettings() bool {

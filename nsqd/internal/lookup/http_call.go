@@ -52,28 +52,7 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 		c.trust.await(ctx)
 	}
 
-	// Rotate the list to begin at c.answered, so that a failed nsqlookupd does not delay every call. c.answered is the
-	// link that answered last or, after a failure, the link that follows the failed one. If it is nil or was removed,
-	// the order is unchanged.
-	links := slices.Clone(c.list())
-	if i := slices.Index(links, c.answered.Load()); i > 0 {
-		links = slices.Concat(links[i:], links[:i])
-	}
-
-	// Omit the nsqlookupds that have no known HTTP address or are not trusted. result is the error to return
-	// if no attempt succeeds: ErrUnreachable until there is a more specific one.
-	result := ErrUnreachable
-	links = slices.DeleteFunc(links, func(l *link) bool {
-		if l.httpAddress() == "" {
-			return true
-		}
-		err := c.trust.check(l, wire.Protection.CoversReplication)
-		if err != nil && errors.Is(result, ErrUnreachable) {
-			result = err
-		}
-		return err != nil
-	})
-
+	links, result := c.callOrder() // result is the error to return if no attempt succeeds
 	for a := range attempts(ctx, links, r) {
 		err := a.decode(v)
 		status, hasStatus := errors.AsType[*StatusError](err)
@@ -86,18 +65,48 @@ func (c *Client) Call(ctx context.Context, r Request, v any) error {
 			return err
 		}
 
-		// Make the next call begin at the link after the failed one. That is needed if c.answered is the failed link,
-		// is nil, or is a link that this call has omitted. Any other link may have been stored by a concurrent call,
-		// and stays.
-		if first := c.answered.Load(); first == a.link || !slices.Contains(links, first) {
-			c.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
-		}
+		c.rotatePast(a.link, links)
 		// The latest error becomes the result. An unknown path says the least, so it replaces only ErrUnreachable.
 		if !unknownPath || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
 	}
 	return result
+}
+
+// callOrder returns the links that Call tries, in order. It omits the nsqlookupds that have no known HTTP address or are
+// not trusted. failure is never nil: it is the first *UntrustedError of an omitted link, or else ErrUnreachable.
+func (c *Client) callOrder() (links []*link, failure error) {
+	// The list begins at c.answered, so that a failed nsqlookupd does not delay every call. c.answered is the link that
+	// answered last, or the link that rotatePast has chosen. If that link is nil or was removed, the order is unchanged.
+	links = slices.Clone(c.list())
+	if i := slices.Index(links, c.answered.Load()); i > 0 {
+		links = slices.Concat(links[i:], links[:i])
+	}
+
+	failure = ErrUnreachable
+	links = slices.DeleteFunc(links, func(l *link) bool {
+		if l.httpAddress() == "" {
+			return true
+		}
+		err := c.trust.check(l, wire.Protection.CoversReplication)
+		if err != nil && errors.Is(failure, ErrUnreachable) {
+			failure = err
+		}
+		return err != nil
+	})
+	return links, failure
+}
+
+// rotatePast makes the next Call begin at the link that follows failed. links is the result of callOrder, and contains
+// failed.
+//
+// If c.answered is another of these links, it stays, because a concurrent Call may have stored it. If c.answered is nil
+// or not among these links, a Call cannot begin there and might begin at failed again, so c.answered is replaced.
+func (c *Client) rotatePast(failed *link, links []*link) {
+	if first := c.answered.Load(); first == failed || !slices.Contains(links, first) {
+		c.answered.Store(links[(slices.Index(links, failed)+1)%len(links)])
+	}
 }
 
 // An attempt is the outcome of a request to one nsqlookupd.

@@ -393,25 +393,26 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 			continue
 		}
 
-		deleted := r.deleted[c.Name] > 0 // on this nsqd
-		// Fence is a log index that is known to follow all local deletions of this topic's channels, or 0 if none is known. A
-		// declaration after that index shows that an operator wants the channel back.
-		declaredAgain := known.Fence != 0 && c.Declared > known.Fence
-		// The first three cases are independent reasons not to create the channel. The adopting case precedes the
-		// abandoned one, so that an adopting topic records an abandoned channel as deleted too.
-		switch {
-		case deleted && !declaredAgain:
-			// The registry keeps a name after its deletion on this nsqd, so being listed does not restore it.
-		case r.phase == phaseAdopting && !deleted:
-			// The topic has no record of its earlier deletions, so a channel that it lacks is recorded as deleted.
-			// A channel that is already recorded gets here only if it was declared again, and is not skipped.
+		if deletedHere := r.deleted[c.Name] > 0; deletedHere {
+			// The registry keeps a name after its deletion on this nsqd, so being listed does not restore the channel.
+			// Only an operator's later declaration does. Fence is a log index that is known to follow all local
+			// deletions of this topic's channels, or 0 if none is known.
+			declaredAgain := known.Fence != 0 && c.Declared > known.Fence
+			if !declaredAgain {
+				continue
+			}
+		} else if r.phase == phaseAdopting {
+			// The topic has no record of its earlier deletions. Each channel that it lacks is therefore recorded as
+			// deleted, including an abandoned one.
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)
-		case c.Abandoned && !ordinary:
-			// The channel was deleted elsewhere, so a copy would only collect messages. That includes a provisional abandonment:
-			// if the registry cancels it, a later answer creates the copy. An ordinary channel is created nevertheless, because
-			// upstream nsqd would start a new topic with it.
-		default:
+			continue
+		}
+
+		// An abandoned channel was deleted elsewhere, so a copy would only collect messages. If the registry cancels a
+		// provisional abandonment, a later answer creates the copy. An ordinary channel is created even if it is
+		// abandoned, because upstream nsqd would start a new topic with it.
+		if ordinary || !c.Abandoned {
 			r.want(c, ordinary)
 		}
 	}

@@ -84,23 +84,21 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		delete(r.doubted, a.address) // doubt and noteOmitted add the address again if necessary
 		for name := range r.copies {
 			c, listed := channels[name] // c is zero if the channel is not listed
-			// A lagging member's committed channels may have been deleted since. Its pending ones are its own
-			// registrations, which the other members may not know.
-			currentlyListed := listed && (c.Pending || !lagging)
-			switch {
-			case c.Provisional:
-				// The abandonment may still be cancelled, so the copy and its listings stay unchanged, whether or not the answer is
-				// lagging.
-				//
-				// The next case would raise the listing to this answer's index, which must not happen. The abandonment can become
-				// permanent at the same index, and only an answer with a higher index than the listing's proves a deletion.
-			case currentlyListed:
-				r.noteListed(name, a, c.Pending)
-			case lagging:
-				// The answer decides nothing. An omitted channel may be too new for this member, and a committed
-				// channel that it lists may have been deleted.
+			if c.Provisional {
+				// The abandonment may still be cancelled, so the copy and its listings stay unchanged. In particular, no
+				// listing may take this answer's index. The abandonment can become permanent at the same index, and only
+				// an answer with a higher index than the listing's proves a deletion.
+				continue
+			}
+			if lagging && !c.Pending {
+				// The answer decides nothing. An omitted channel may be too new for this member, and a committed channel
+				// may have been deleted since. A pending channel does count, because the other members may not know it.
 				r.doubt(a.address)
-			case r.noteOmitted(name, a, addresses): // true if the answer is final
+				continue
+			}
+			if listed {
+				r.noteListed(name, a, c.Pending)
+			} else if final := r.noteOmitted(name, a, addresses); final {
 				omitted[name] = true
 			}
 		}

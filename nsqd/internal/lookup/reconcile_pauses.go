@@ -137,52 +137,30 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 // its cluster. last is nil if there is none. Because only changes count, a local pause or unpause stays in effect. The
 // result is the sorted names that count as paused, with which the next answer is compared. The name "" is the topic.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
+	// An override keeps the cluster's previous value, so it needs a previous answer. A cluster's first answer can thus
+	// pause a name despite a local request. If that pause is outdated, a later answer undoes it as a change. Polled
+	// answers, which have no cluster ID, are never overridden.
+	canOverride := last != nil && a.Cluster != ""
+
 	for name, paused := range pausesOf(a.Topic) {
-		// If the name was recently paused or unpaused on this nsqd, the answer may be older than that request. The value in
-		// last then replaces the answer's, so that this answer changes nothing and a later one still reveals a real change.
-		//
-		// A cluster's first answer is not overridden, because there is no last. It can pause a name despite the local
-		// request. If that pause is outdated, a later answer undoes it as a change.
-		//
-		// A polled answer, which has no cluster ID, needs no override, because it is never compared with the pauses in last.
-		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
-		if overridden {
+		var changed bool
+		if canOverride && r.overridden[name] > 0 {
+			// The name was recently paused or unpaused on this nsqd, and a may be older than that request. The previous
+			// value stays, so that a later answer still reveals a real change.
 			paused = last.hasPause(name)
+			changed = paused && r.phase == phaseNew // a new topic starts with all of the registry's pauses
+		} else {
+			changed = r.pauseChanged(a.Cluster, last, name, paused)
 		}
 		if paused {
 			all = append(all, name)
 		}
-
-		// The first matching case decides. The first two need no comparison with an earlier answer, so they also apply
-		// to polled answers. The second also applies to an adopting topic.
-		changed := false
-		switch {
-		case r.phase == phaseNew:
-			// A new topic starts with all of the registry's pauses.
-			changed = paused
-		case paused && !overridden && last.hasIgnored(name):
-			// The pause was made while the cluster was not trusted, and has not been applied yet. An ignored unpause
-			// needs no such case: last still has the pause, so the comparison below finds the change.
-			changed = true
-		case a.Cluster == "":
-			// Polled answers have no order, so a difference between two of them is no evidence of a change.
-		case r.phase == phaseAdopting:
-			// The topic has no record of earlier answers. The registry's pause may be an old one that a local request
-			// has undone since, so it is only recorded.
-		case last != nil:
-			changed = paused != last.hasPause(name)
-		default:
-			// This is the first answer of a cluster, which may be an empty replacement for a cluster that lost its
-			// data. The answer must therefore unpause nothing. A pause that another known cluster has too is not
-			// new, and a local request may have undone it, so only the other pauses are applied.
-			changed = paused && !slices.ContainsFunc(r.clusters, func(c clusterState) bool { return c.hasPause(name) })
-		}
-
 		if !changed {
 			continue
 		}
-		// A channel that the topic neither has nor wants needs no change. If the topic wants it later, reconciler.want takes
-		// the pause from the answer that lists it.
+
+		// A channel that the topic neither has nor wants needs no change. If the topic wants the channel later,
+		// reconciler.want takes the pause from the answer that lists it.
 		if exists := name == "" || r.local[name]; exists {
 			u.Paused[name] = paused
 		} else if _, wanted := r.missing[name]; wanted {
@@ -192,4 +170,36 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 
 	slices.Sort(all)
 	return all
+}
+
+// pauseChanged reports whether paused, the value of name in a trusted answer, is a change that the topic must apply.
+// cluster is the answer's cluster ID, which is empty for a polled nsqlookupd. last is the previous answer of that
+// cluster, or nil; its methods accept nil.
+func (r *reconciler) pauseChanged(cluster string, last *clusterState, name string, paused bool) bool {
+	if r.phase == phaseNew {
+		return paused // a new topic starts with all of the registry's pauses
+	}
+	// A pause that was made while the cluster was not trusted has not been applied yet. An ignored unpause needs no such
+	// rule: last still has the pause, so the comparison below finds the change.
+	if paused && last.hasIgnored(name) {
+		return true
+	}
+
+	// Any other change must follow from a comparison with earlier answers.
+	if cluster == "" {
+		return false // polled answers have no order, so a difference between two of them is no evidence of a change
+	}
+	if r.phase == phaseAdopting {
+		// The topic has no record of earlier answers. The registry's pause may be an old one that a local request has
+		// undone since.
+		return false
+	}
+	if last != nil {
+		return paused != last.hasPause(name)
+	}
+
+	// This is the first answer of a cluster, which may be an empty replacement for a cluster that lost its data. The
+	// answer must therefore unpause nothing. A pause that another known cluster has too is not new, and a local request
+	// may have undone it.
+	return paused && !slices.ContainsFunc(r.clusters, func(c clusterState) bool { return c.hasPause(name) })
 }

@@ -480,42 +480,62 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 	}
 
 	for _, src := range t.sources {
-		clusterAnswered := false  // a member of the cluster of src has answered
-		clusterConfirmed := false // and that answer was consistent
-		for _, a := range s.answers {
-			if src.cluster != "" && a.Cluster == src.cluster {
-				clusterAnswered = true
-				clusterConfirmed = clusterConfirmed || a.Consistent
-			}
-		}
-		// The answer of a starting member ends the wait for that source. It does not end the wait for retries above,
-		// because the member may know more channels once it is ready.
-		_, stored := s.stored[src]
-		answered := s.heard[src] || stored
-		// src is failing, but has not failed again since this topic was created.
-		failedBeforeTopic := src.failing && s.number > src.missed
-
-		switch {
-		case unanswered && failedBeforeTopic:
-			// The nsqlookupd may have recovered, and the creation of the topic has started another attempt. This is
-			// an exception to the next case, which waits for no failing source.
+		switch s.waitForSource(src, unanswered) {
+		case noWait:
+		case shortWait:
 			limit = max(limit, shortHold)
 			querying = true
-		case answered || src.failing || clusterConfirmed:
-			// There is nothing to wait for: src has answered, cannot answer, or would only repeat the consistent
-			// answer of another member.
-		case clusterAnswered || !src.identified || s.reconciler.phase == phaseFollowing:
-			// The answer is unlikely to add a channel: another member has answered, the nsqlookupd has never
-			// responded, or the topic was loaded from disk with the channels of its earlier answers.
-			limit = max(limit, shortHold)
-			querying = true
-		default:
-			// A request is in flight, and its answer may have a channel that no other has. t.hold is at least
-			// minHold, so no other source can justify a longer wait.
-			return t.hold, true
+		case fullWait:
+			return t.hold, true // t.hold is at least minHold, so no other source can justify a longer wait
 		}
 	}
 	return limit, querying
+}
+
+// A sourceWait is how long a topic waits for the first answer of one source.
+type sourceWait int
+
+const (
+	noWait    sourceWait = iota
+	shortWait            // up to shortHold
+	fullWait             // up to topics.hold
+)
+
+// waitForSource returns how long s waits for the first answer of src. unanswered reports that the topic is new and has
+// no answer from a ready nsqlookupd. topics.mu is held.
+func (s *Subscription) waitForSource(src *source, unanswered bool) sourceWait {
+	if src.failing {
+		// The creation of a topic starts another attempt, and the nsqlookupd may have recovered. A topic without any
+		// answer waits for that one attempt. Both numbers are values of topics.created, which counts the new topics.
+		failedSinceCreation := src.missed >= s.number
+		if unanswered && !failedSinceCreation {
+			return shortWait
+		}
+		return noWait
+	}
+
+	// The stored answer of a starting member counts as an answer of src. It does not end the wait for retries in
+	// topics.waitLimit, because the member may know more channels once it is ready.
+	if _, stored := s.stored[src]; stored || s.heard[src] {
+		return noWait
+	}
+
+	clusterAnswered := false // another member of the same cluster has answered
+	for _, a := range s.answers {
+		if src.cluster != "" && a.Cluster == src.cluster {
+			if a.Consistent {
+				return noWait // src would only repeat this answer
+			}
+			clusterAnswered = true
+		}
+	}
+
+	// The answer of src is unlikely to add a channel if another member has answered, if the nsqlookupd has never
+	// responded, or if the topic was loaded from disk with the channels of its earlier answers.
+	if clusterAnswered || !src.identified || s.reconciler.phase == phaseFollowing {
+		return shortWait
+	}
+	return fullWait // a request is in flight, and its answer may have a channel that no other answer has
 }
 
 // outageAt returns for how long all sources had been failing at the given time. It is 0 if any of them
