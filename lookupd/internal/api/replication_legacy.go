@@ -163,25 +163,26 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 	last, index := currentCopy(view, id)                             // index is 0 if the primary has no assignment
 	registeredID, registered := presence.RosterOf(view).IDAt(c.NSQD) // an older nsqd registers without an ID
 
-	// After a failover, the messages belong to the replica, so the earlier address no longer conflicts with a new
-	// one.
-	assignedAtOtherAddress := index > 0 && !last.Taken && last.NSQD != c.NSQD
-	unchanged := last == cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}
-	switch {
-	case !registered || (registeredID != "" && registeredID != id):
-		// The primary is not registered at the address that the request names. Without this check, any client could
-		// make the replica of a lost primary delete the only copy. If the nsqd there has no ID, only the address can be
-		// checked.
+	// The primary must be registered at the address that the request names. Otherwise any client could make the replica
+	// of a lost primary delete the only copy. If the nsqd at that address has no ID, only the address can be checked.
+	if !registered || (registeredID != "" && registeredID != id) {
 		return nil, errPrimaryUnlisted
-	case assignedAtOtherAddress && s.runsAtAddress(view, last, index):
-		// The nsqd at the earlier address is still running, so two nsqds have this ID. A new assignment would make
-		// the earlier nsqd's replica consider its copy outdated.
+	}
+
+	// If the last assignment has another address at which an nsqd is still running, two nsqds have this ID. A new
+	// assignment would make the other nsqd's replica consider its copy outdated. After a failover there is no such
+	// conflict, because the messages already belong to that replica.
+	assignedAtOtherAddress := index > 0 && !last.Taken && last.NSQD != c.NSQD
+	if assignedAtOtherAddress && s.runsAtAddress(view, last, index) {
 		return nil, httpapi.NewError(http.StatusConflict,
 			"SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
-	case unchanged && view.Copy(id).Index > 0:
-		// Primaries repeat this request, and the registry already has the assignment. view.Copy does not find an
-		// assignment that is only in the audit log. Such an assignment is written again below, because that log evicts
-		// old entries.
+	}
+
+	// Primaries repeat this request. An unchanged assignment needs no commit if SetCopy has stored it, in which case
+	// view.Copy finds it. An assignment that is only in the audit log is written again, because the audit log evicts
+	// old entries.
+	unchanged := last == cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}
+	if unchanged && view.Copy(id).Index > 0 {
 		return last, nil
 	}
 

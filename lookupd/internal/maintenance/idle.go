@@ -351,25 +351,27 @@ func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
 	}
 	age := now.Sub(t.proposed)
 	var expiries []*fsmpb.FinishIdleCheck_Expiry
-	// The first three cases keep the channel whatever the remaining answers are, so they precede the cases that
-	// examine or await the answers. A channel that matches no case is kept too: an nsqd has not answered in time.
 	for i, ch := range c.Channels {
-		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
-		case p == nil || t.proposed.Sub(p.since) < p.maxIdle:
-			// The period was complete when the check was proposed. It has since ended (nil) or restarted, which
-			// moves p.since forward.
-		case ch.Wait > 0: // on some nsqd, the channel has not been idle for its max-idle
-		case age > 2*idleCheckTimeout:
-			// The answers are too old to show that there is still no consumer. At this age, start also treats the
-			// check as given up.
-		case t.view.IdleCheckAnswered(ch.Topic): // every nsqd that may have the channel has answered
-			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
-				Channel: uint32(i),
-				Audit:   expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now),
-			})
-		case age < idleCheckTimeout: // a missing answer may still arrive
-			return nil
+		// The period was complete when the check was proposed. It may since have ended (nil) or restarted, which moves
+		// p.since forward.
+		p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]
+		periodBroken := p == nil || t.proposed.Sub(p.since) < p.maxIdle
+		recentlyUsed := ch.Wait > 0               // on some nsqd, the channel has not been idle for its max-idle
+		answersTooOld := age > 2*idleCheckTimeout // a consumer may have connected since the answers
+		if periodBroken || recentlyUsed || answersTooOld {
+			continue // the channel is kept, whatever the remaining answers are
 		}
+
+		if !t.view.IdleCheckAnswered(ch.Topic) { // an nsqd that may have the channel has not answered
+			if age < idleCheckTimeout {
+				return nil // the answer may still arrive
+			}
+			continue // the channel is kept, because that nsqd may have a consumer
+		}
+		expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{
+			Channel: uint32(i),
+			Audit:   expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now),
+		})
 	}
 	return fsm.FinishIdleCheck(c.Index, expiries)
 }

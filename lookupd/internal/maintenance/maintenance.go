@@ -58,27 +58,8 @@ func NewWorker(reg replica.Registry, logger hclog.Logger) *Worker {
 func (w *Worker) Step(ctx context.Context) {
 	view, now := w.reg.View(), time.Now()
 
-	// Some audit log entries hold state, such as the absence of an nsqd, which must survive their eviction. They need
-	// attention whenever the audit log or typed has changed.
-	typed := w.reg.CommandSet() >= commandset.Replication // all members can store such state as incidents
-	if view.JournalChanged() != w.journal || typed != w.typed {
-		var mutations []*fsmpb.Mutation
-		// If possible, the entries are imported as incidents. Otherwise, or once nothing is left to import, the entries
-		// that are about to be evicted are renewed, which appends them to the audit log again.
-		if u := presence.Import(view, now); typed && u != nil {
-			mutations = append(mutations, fsm.UpdateIncidents(u))
-		} else {
-			mutations = presence.Renewals(view, now)
-		}
-		// An import does not change the audit log, but renewals may still be due after the import. With typed
-		// incidents, the work therefore counts as done only when a step finds nothing to commit. Without them, there is
-		// no import, and one successful commit completes the work.
-		needsAnotherStep := typed && len(mutations) > 0
-		if w.commit(ctx, mutations) && !needsAnotherStep {
-			w.journal = view.JournalChanged()
-			w.typed = typed
-		}
-	}
+	typed := w.reg.CommandSet() >= commandset.Replication // all members can store incidents
+	w.preserveAuditState(ctx, view, now, typed)
 
 	// The life cycle of names is the set of rules by which unused channels expire. The registry enables it at its
 	// first use. Abandonment is a later revision of those rules. A cluster that enabled the life cycle under an older
@@ -96,6 +77,32 @@ func (w *Worker) Step(ctx context.Context) {
 		w.expireChannels(ctx, view, now)
 	}
 	w.checkIdleChannels(ctx)
+}
+
+// preserveAuditState protects the state in the audit log, such as the absence of an nsqd, from eviction. It either
+// imports entries as incidents, or renews the entries that are about to be evicted. typed is true if all members can
+// store incidents, which an import requires.
+func (w *Worker) preserveAuditState(ctx context.Context, view *fsm.View, now time.Time, typed bool) {
+	if view.JournalChanged() == w.journal && typed == w.typed {
+		return // nothing has changed since the work was last completed
+	}
+
+	var mutations []*fsmpb.Mutation
+	if u := presence.Import(view, now); typed && u != nil {
+		mutations = append(mutations, fsm.UpdateIncidents(u))
+	} else {
+		mutations = presence.Renewals(view, now)
+	}
+	if !w.commit(ctx, mutations) {
+		return // the next step tries again
+	}
+	if typed && len(mutations) > 0 {
+		// The commit may have been an import, after which renewals may still be due. An import does not change the audit
+		// log, so the next step would skip those renewals if the work were marked as complete.
+		return
+	}
+	w.journal = view.JournalChanged()
+	w.typed = typed
 }
 
 // commit commits the mutations. It returns false if they should be tried again.

@@ -145,9 +145,9 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 	return results, nil
 }
 
-// planPass selects the next mutations to commit. They are the backlogs of the sessions and then, if no backlog is
-// left out, the effects of the closed sessions. found holds the probe result of each session. commandSet is the
-// newest command set that all members support.
+// planPass selects the next mutations to commit. It selects the backlogs of sessions first, and then the effects of
+// the closed sessions. found[i] is the probe result of sessions[i]. commandSet is the newest command set that all
+// members support.
 func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,47 +157,10 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	view := o.member.View()
 	o.restoreLost(view)
 
-	// Decide which sessions need a sign of life before they are opened.
-	for i, s := range sessions {
-		// If the other members have recorded the nsqd as absent, the nsqd may be dead, and opening the session would
-		// erase that record. The session is doubted only once, because the record remains after Confirm.
-		needsOpening := found[i] == fsm.ResultNoSession && s.unopened
-		if needsOpening && !s.doubted && s.absent(view) {
-			s.doubt()
-		}
-		// A session on another member is a sign of life only in a current view. An outdated view could show the
-		// session of an nsqd that has died since.
-		if current && s.Unconfirmed() && s.connectedElsewhere(view) {
-			s.Confirm()
-		}
-	}
+	reviewDoubts(sessions, found, view, current)
 
 	p := new(pass)
-	planned := make(map[*Session]bool)
-	for i, s := range sessions {
-		exists := found[i] != fsm.ResultNoSession
-		// The cases that skip a session come first, because they apply whatever its probe has found.
-		switch {
-		case !o.backlogged[s]: // the connection has closed during the probes
-			continue
-		case s.Unconfirmed(), len(p.mutations) >= maxPassMutations: // it awaits a sign of life, or the pass is full
-			continue
-		case s.attemptInFlight(): // the result of a direct proposal decides whether its mutation is repeated
-			continue
-		case exists || s.unopened: // addSession opens a session that does not exist yet
-			p.addSession(s, exists, commandSet)
-		case view.Session(s.id) != nil:
-			// The session is lost, but the local registry lags and still has its registrations. This view becomes the
-			// checkpoint, from which restoreLost takes them once the local registry shows the end.
-			o.checkpoint = view
-		default: // the session is lost, and only the nsqd still knows its registrations
-			p.lost = append(p.lost, s)
-		}
-		// A lost session counts as planned too, because this pass has no registrations of it to commit. The removals
-		// need not wait for it. A leader ends all sessions of a partitioned member, so the closed sessions of its nsqd
-		// were due to end with it.
-		planned[s] = true
-	}
+	planned := p.addBacklogs(o, sessions, found, view, commandSet)
 
 	// Removals wait for the registrations, so that an nsqd that has reconnected is never missing.
 	if o.allPlanned(planned) {
@@ -213,6 +176,62 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	// still show those mutations until the local registry has applied them.
 	o.replay(o.member.Unapplied())
 	return p
+}
+
+// reviewDoubts decides which sessions must wait for a sign of life before they are opened. found[i] is the probe result
+// of sessions[i]. current is true if view includes the probes. The caller holds Overlay.mu.
+func reviewDoubts(sessions []*Session, found []fsm.Result, view *fsm.View, current bool) {
+	for i, s := range sessions {
+		// If the other members have recorded the nsqd as absent, the nsqd may be dead, and opening the session would
+		// erase that record. The session is doubted only once, because the record remains after a sign of life.
+		needsOpening := found[i] == fsm.ResultNoSession && s.unopened
+		if needsOpening && !s.doubted && s.absent(view) {
+			s.doubt()
+		}
+		// A session on another member is a sign of life only in a current view. An outdated view could show the
+		// session of an nsqd that has died since.
+		if current && s.Unconfirmed() && s.connectedElsewhere(view) {
+			s.Confirm()
+		}
+	}
+}
+
+// addBacklogs appends the backlogs of the sessions that can be committed now, and adds the sessions that cannot be
+// restored to p.lost. found[i] is the probe result of sessions[i]. The result has the sessions that need not delay the
+// removals. The caller holds o.mu.
+func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, view *fsm.View, commandSet uint32) map[*Session]bool {
+	planned := make(map[*Session]bool)
+	for i, s := range sessions {
+		if !o.backlogged[s] { // the connection has closed during the probes
+			continue
+		}
+		if s.Unconfirmed() || len(p.mutations) >= maxPassMutations { // s awaits a sign of life, or the pass is full
+			continue
+		}
+		if s.attemptInFlight() { // the result of a direct proposal decides whether its mutation is repeated
+			continue
+		}
+
+		exists := found[i] != fsm.ResultNoSession
+		if exists || s.unopened { // addSession opens a session that does not exist yet
+			p.addSession(s, exists, commandSet)
+			planned[s] = true
+			continue
+		}
+
+		// The session is lost: it was open, and a leader has ended it.
+		if view.Session(s.id) != nil {
+			// The local registry lags and still has the session's registrations. restoreLost takes them from the
+			// checkpoint once the local registry shows the end of the session.
+			o.checkpoint = view
+		} else {
+			p.lost = append(p.lost, s) // only the nsqd still knows its registrations
+		}
+		// Delaying the removals would not keep this nsqd listed. A leader ends all sessions of a partitioned member,
+		// including the closed sessions that the removals would end.
+		planned[s] = true
+	}
+	return planned
 }
 
 // allPlanned reports whether planned has every session whose changes can be committed.
@@ -293,9 +312,10 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 			return
 		}
 		switch {
-		case enabled != supported:
-			// The name waits for a later pass. If the life cycle is only supported, this pass enables it. If it is
-			// only enabled, this member has not yet learned the command sets of the others.
+		case supported && !enabled:
+			// This pass enables the life cycle. The name waits for a later pass.
+		case enabled && !supported:
+			// This member has not yet learned the command sets of the others. The name waits for a later pass.
 		case enabled && view.MayKeepName(n.topic, n.channel, fence): // the name exists, or the fence covers every deletion
 			p.names[n] = fence
 			p.mutations = append(p.mutations, fsm.KeepName(n.topic, n.channel, n.nsqd, fence))

@@ -98,28 +98,34 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	for _, a := range decoded(absences) {
 		known := latestAbsenceAt(v, a.NSQD)    // the registry's incident for this address, or nil
 		registeredID, _ := roster.IDAt(a.NSQD) // empty unless an nsqd with an ID is registered there
-		// The order matters: the last two cases must not see an entry that ends an absence or is about an earlier
-		// one.
-		switch {
-		case a.Over:
-			// The entry ends an absence. It cannot end an incident with an ID, because another data directory may
-			// have the address now.
+
+		if a.Over {
+			// The entry ends an absence. It cannot end an incident with an ID, because another data directory may have
+			// the address now.
 			if known != nil && known.DataId == "" {
 				u.Remove = append(u.Remove, known)
 			}
-		case known != nil && a.Since.Before(since(known).Add(-observationSkew)):
-			// The entry is about an earlier absence than the incident, and must not change the incident.
-		case known != nil && a.Messages > 0: // nsqadmin adds the nsqd's last message count; 0 means unknown
-			counted := proto.CloneOf(known)
-			counted.Messages = a.Messages
-			set(counted)
-		case registeredID == "":
-			// The entry becomes an incident without an ID. If known exists, the entry has no message count. The new
-			// incident then replaces known if that has no ID either, and is otherwise stored beside it.
-			//
-			// If an nsqd with an ID is registered at the address, the entry is outdated, and no case applies.
-			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
+			continue
 		}
+
+		if known != nil {
+			if a.Since.Before(since(known).Add(-observationSkew)) {
+				continue // the entry is about an earlier absence, and must not change the incident
+			}
+			if a.Messages > 0 { // nsqadmin adds the nsqd's last message count; 0 means unknown
+				counted := proto.CloneOf(known)
+				counted.Messages = a.Messages
+				set(counted)
+				continue
+			}
+		}
+
+		if registeredID != "" {
+			continue // an nsqd is registered at the address, so the entry is outdated
+		}
+		// The entry becomes an incident without an ID. The registry replaces an incident without an ID at the same
+		// address, and keeps an incident with an ID.
+		set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 	}
 
 	for _, l := range decoded(losses) {

@@ -28,28 +28,39 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	roster := RosterOf(v)
 	st.Disconnected = disconnected(v, roster, missing)
 
-	// A failover is reported for one day, which is lossRetention. It is in Taken while its primary is away, and in
-	// Returned afterwards.
 	all := failovers(v, roster, missing, now)
+	fillFailovers(st, all, roster, now)
+	fillAbsences(st, v, roster, missing, all, now)
+
+	// These calls come last and in this order, because each reads the fields of st that were set before it.
+	st.NSQDIDs = latestIDs(st, v, roster)
+	st.Unrecovered = unrecovered(st, v, roster, missing, now)
+}
+
+// fillFailovers appends each failover in all to at most one of st.Taken, st.Returned and st.Earlier.
+func fillFailovers(st *cluster.Status, all []failover, roster Roster, now time.Time) {
 	for _, f := range all {
-		switch {
-		case now.Sub(f.Since) >= lossRetention:
-			// After that day, a failover is listed in Earlier only if its replica is registered and may have taken over
-			// messages. f.Messages is their number, which is known only once f.Imported is set. The failover
-			// of an older nsqd has no KeeperID. It reports no such progress, and is omitted.
-			mayHaveMovedMessages := f.Messages > 0 || !f.Imported
-			if f.KeeperID != "" && mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
-				st.Earlier = append(st.Earlier, f.Copy)
+		if now.Sub(f.Since) < lossRetention { // a recent failover is always reported
+			if f.returned {
+				st.Returned = append(st.Returned, f.Copy)
+			} else {
+				st.Taken = append(st.Taken, f.Copy)
 			}
-		case f.returned:
-			st.Returned = append(st.Returned, f.Copy)
-		default:
-			st.Taken = append(st.Taken, f.Copy)
+			continue
+		}
+		// An older failover is reported only if its replica is registered and may have taken over messages. f.Messages
+		// is the number of those messages, and is known only once f.Imported is set. An nsqd of an older version reports
+		// neither field. Its failover has no KeeperID, and is omitted.
+		mayHaveMovedMessages := f.Messages > 0 || !f.Imported
+		if f.KeeperID != "" && mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
+			st.Earlier = append(st.Earlier, f.Copy)
 		}
 	}
+}
 
-	// Absent lists the missing nsqds. Kept also lists those whose messages are on a replica that does not deliver
-	// them.
+// fillAbsences appends the absences in missing that must be reported to st.Absent. If a replica has the messages of an
+// absent nsqd but does not deliver them, fillAbsences also appends that copy to st.Kept. all has the failovers.
+func fillAbsences(st *cluster.Status, v *fsm.View, roster Roster, missing []cluster.Absence, all []failover, now time.Time) {
 	for _, a := range missing {
 		switch f := failoverOf(a, all); {
 		case f == nil: // no failover has resolved the absence
@@ -57,20 +68,18 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 				st.Kept = append(st.Kept, c)
 			}
 		case f.interrupted:
-			// The replica is missing too, so the messages are unavailable again. This case precedes the next one,
-			// because the report must remain however old or planned the failover is.
+			// The replica is missing too, so the messages are unavailable again, however old or planned the failover is.
 			st.Kept = append(st.Kept, f.Copy)
-		case f.HandedOver, now.Sub(f.Since) >= lossRetention:
-			// The nsqd is omitted from Absent. It has left on purpose, or its failover has been reported for a day.
-			continue
+		default:
+			// A failover has resolved the absence. The absence is still reported for lossRetention, unless the nsqd has
+			// left on purpose.
+			if f.HandedOver || now.Sub(f.Since) >= lossRetention {
+				continue
+			}
 		}
 		a.WrittenOff = silencedAsLost(v, a) // an operator has accepted the nsqd as permanently lost
 		st.Absent = append(st.Absent, a)
 	}
-
-	// These calls come last and in this order, because each reads the fields of st that were set before it.
-	st.NSQDIDs = latestIDs(st, v, roster)
-	st.Unrecovered = unrecovered(st, v, roster, missing, now)
 }
 
 // Awaited returns the absent nsqds that may return; see cluster.MayReturn.

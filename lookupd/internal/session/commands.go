@@ -229,19 +229,8 @@ func (s *session) handlePing(now time.Time, state string) error {
 		return errSessionEnded // the nsqd sends its registrations again only on a new connection
 	}
 
-	// A PING shows that the replay is complete. This session therefore replaces the nsqd's orphaned sessions, and
-	// FinishReplay ends them. It is proposed at the first PING, and again after a failure.
 	v := s.reg.View()
-	replayUnrecorded := s.replayed == nil || s.replayed.Failed()
-	// FinishReplay is also repeated if a session that was orphaned later lists a topic that the nsqd has deleted
-	// (Outdated). The previous proposal must have settled, because it may end that same session.
-	if replayUnrecorded || (s.replayed.Settled() && v.Outdated(s.id)) {
-		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
-		// If this member closed an earlier connection of the nsqd, it has kept that session listed until now.
-		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
-			replaced.commitEnd()
-		}
-	}
+	s.endReplacedSessions(v)
 
 	// SetActive lists a session again that was hidden for its silence. A proposed deactivation counts too, because v
 	// may not show it yet.
@@ -270,6 +259,23 @@ func (s *session) handlePing(now time.Time, state string) error {
 		s.proposeState(state)
 	}
 	return nil
+}
+
+// endReplacedSessions ends the nsqd's earlier sessions, which this session replaces. The caller has received a PING, so
+// the replay is complete and this session has all registrations of the nsqd. v is the current view.
+func (s *session) endReplacedSessions(v *fsm.View) {
+	// FinishReplay ends the nsqd's orphaned sessions. It is proposed at the first PING, and again after a failure.
+	replayUnrecorded := s.replayed == nil || s.replayed.Failed()
+	// A session can also become orphaned after FinishReplay. v.Outdated reports that an orphaned session lists a topic
+	// that the nsqd has deleted. FinishReplay is then repeated, unless the previous FinishReplay is still in flight and
+	// may yet end the orphaned session.
+	if replayUnrecorded || (s.replayed.Settled() && v.Outdated(s.id)) {
+		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
+		// If this member closed an earlier connection of the nsqd, it has kept that session listed until now.
+		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
+			replaced.commitEnd()
+		}
+	}
 }
 
 // proposeState records the state that the nsqd has reported, such as "draining". It does not wait.

@@ -73,20 +73,24 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 		return false, nil
 	}
 	v, err := s.reg.Consistent(s.round.ctx)
-	switch {
-	case err != nil && s.tracked == nil: // the read has failed, and there is no overlay to accept the command
-		return false, fmt.Errorf("%w: check a repeated command: %w", errNotCommitted, err)
-	case err != nil: // without a quorum, a proposal would fail too, so the command goes to the overlay
-		s.round.deferred = true
-	case v.Session(s.id) == nil && !s.restorable():
-		// The registry has dropped the session for good, so the nsqd must reconnect and register again.
-		return false, errSessionEnded
-	case v.Session(s.id) != nil && !changes(v):
-		// The session must exist. If the overlay has yet to reopen it, v lacks its registrations and proves nothing.
-		s.resetRound() // no mutation is in flight, so the next command may be checked in the same way
-		return true, nil
+	if err != nil {
+		if s.tracked == nil { // there is no overlay to accept the command
+			return false, fmt.Errorf("%w: check a repeated command: %w", errNotCommitted, err)
+		}
+		s.round.deferred = true // without a quorum, a proposal would fail too, so the command goes to the overlay
+		return false, nil
 	}
-	return false, nil
+	if v.Session(s.id) == nil { // the registry has dropped the session
+		if !s.restorable() {
+			return false, errSessionEnded // the nsqd must reconnect and register again
+		}
+		return false, nil // until the overlay reopens the session, v lacks its registrations and proves nothing
+	}
+	if changes(v) {
+		return false, nil
+	}
+	s.resetRound() // no mutation is in flight, so the next command may be checked in the same way
+	return true, nil
 }
 
 // awaitCommit waits for the commit that resp depends on, and reports whether the command may be answered with OK. If
@@ -108,31 +112,37 @@ func (s *session) awaitCommit(resp response) (committed bool, err error) {
 		s.metrics.CountRegistration(result, err)
 	}
 
-	applied := err == nil && result != fsm.ResultNoSession // ResultNoSession: the registry has dropped the session
-	// In a deferred round, the overlay has an earlier mutation that it commits later. The overlay must then have this
-	// mutation too, even if it was applied, so that the two take effect in order.
-	followsDeferred := s.round.deferred && resp.mutation != nil
-	// Without an overlay, s.tracked is nil. A response without a mutation, such as that to BYE, has nothing to defer.
-	deferrable := s.tracked != nil && resp.mutation != nil
-	// A mutation that matches no case goes to the overlay below. That includes one that has timed out or was rejected,
-	// and one whose session the registry has dropped but the overlay can reopen.
-	switch {
-	case result == fsm.ResultNoSession && !s.restorable(): // the nsqd must reconnect and register again
-		return false, errSessionEnded
-	case applied && !followsDeferred:
-		return true, nil
-	case !deferrable || s.sessions.left():
-		// left means that the member is stopping. Its overlay is in memory, and is about to be lost.
-		if err == nil { // the proposal has a result, so there is no cause to wrap
-			return false, errNotCommitted
+	dropped := result == fsm.ResultNoSession // the registry has dropped the session
+	if dropped && !s.restorable() {
+		return false, errSessionEnded // the nsqd must reconnect and register again
+	}
+	if err != nil || dropped { // the mutation is not known to have taken effect
+		return false, s.deferToOverlay(resp, err)
+	}
+	if s.round.deferred && resp.mutation != nil {
+		// The mutation was applied, but the overlay has yet to commit an earlier mutation of the session. The overlay
+		// must repeat this mutation afterwards, so that the two take effect in order.
+		return false, s.deferToOverlay(resp, nil)
+	}
+	return true, nil
+}
+
+// deferToOverlay passes the mutation of resp to the overlay, and marks the round as deferred. cause is the error that
+// has prevented the commit, if any. If the mutation cannot be deferred, the result matches errNotCommitted.
+func (s *session) deferToOverlay(resp response, cause error) error {
+	// Without an overlay, s.tracked is nil. Some responses, such as the response to BYE, have no mutation to defer. A
+	// member that is stopping (s.sessions.left) is about to lose its overlay, which is only in memory.
+	if s.tracked == nil || resp.mutation == nil || s.sessions.left() {
+		if cause == nil {
+			return errNotCommitted
 		}
-		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
+		return fmt.Errorf("%w: %w", errNotCommitted, cause)
 	}
 	s.round.deferred = true
 	if err := s.tracked.Defer(resp.mutation, resp.proposal); err != nil {
-		return false, fmt.Errorf("%w: %w", errNotCommitted, err)
+		return fmt.Errorf("%w: %w", errNotCommitted, err)
 	}
-	return false, nil
+	return nil
 }
 
 // pendingResponse returns the text for a response whose mutation is in the overlay.
