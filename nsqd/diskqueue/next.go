@@ -268,8 +268,8 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		return "", err
 	}
 	if !ok {
-		// peek is the size of a frame's header, and no frame is smaller. If a header fits, the frame was read and
-		// rejected, either for its header or because its length would swallow another frame.
+		// peek is the size of a frame's header: the length field and the start of the message. If a header fits, the
+		// frame was rejected because that header is invalid, or because another valid frame starts within its length.
 		if peek := q.window.peek(); offset+peek <= q.window.end {
 			return fmt.Sprintf("invalid message header: the length field is %d (allowed: %d to %d), and %d bytes remain in the file",
 				n, q.format.min, q.format.max, q.window.end-offset-prefix), nil

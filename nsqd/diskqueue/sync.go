@@ -130,15 +130,15 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	if positions { // q.full is a request to free space, which only a round that writes the positions can serve
 		q.full = false
 	}
-	urgency := q.urgencyLocked(b, full)
+	urgency := q.urgencyLocked(b, full) // how soon a log must commit the positions
 	q.mu.Unlock()
 
-	// A log can postpone the fsync of the last segment until its checkpoint. That saves the fsync if the segment is
-	// removed by then, which is likely while the reader keeps up with the writer.
+	// files.early makes a log sync the last segment before its checkpoint. It is set unless the reader keeps up with
+	// the writer. In that case, the segment is probably removed before the checkpoint, and needs no fsync.
 	drained := state.released == state.tail
 	if shut {
-		// The file is about to be closed, and a new descriptor may miss a write error from the time in between. After
-		// a postponed fsync, the log would have to verify the unreleased messages by reading them from the disk.
+		// The file is about to be closed. A postponed fsync would use a new descriptor, which may miss a write error,
+		// so the log would have to read the unreleased messages back from the disk. A drained queue has none.
 		files.early = !drained
 	} else {
 		// The reader also keeps up if it has released a message that was put after the previous round began.

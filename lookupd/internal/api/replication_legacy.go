@@ -191,7 +191,8 @@ func (s *Server) recordReplica(r *http.Request) (any, error) {
 }
 
 // commitFailover serves POST /copies/take, by which a replica asks for the failover of its primary. It commits the
-// failover and returns the assignment. It fails if the primary is still running, unless the primary has requested the
+// failover and returns the assignment with the time of the failover. A repeated request gets the stored assignment,
+// which may have its original time. It fails if the primary is still running, unless the primary has requested the
 // failover (?asked=true).
 func (s *Server) commitFailover(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
@@ -224,15 +225,17 @@ func (s *Server) commitFailover(r *http.Request) (any, error) {
 	// The failover is written twice:
 	//
 	//   - decided goes to the audit log. It has the time of the failover, which GET /cluster reports.
-	//   - c is the new assignment. It keeps its original time, by which the function replaced orders assignments.
+	//   - c is the new assignment. It keeps its original time, because a later one would make this primary look
+	//     like the successor of a newer nsqd at its address; see replaced().
 	c.Taken = true
 	// The ID of the audit log entry derives from the assignment's index, so concurrent requests add only one entry.
 	entry := strconv.FormatUint(index, 10) + "/taken"
 	decided := c
 	decided.Since = time.Now().UTC()
 
-	// decided is written first. If a member lacks SetCopy, setCopy writes c to the audit log under the same ID. The log
-	// keeps only the first entry with that ID, so decided then serves as the assignment too.
+	// If a member lacks SetCopy, setCopy writes c to the audit log under the same ID, and the log keeps only the first
+	// entry. decided is therefore written first, so that GET /cluster has the time of the failover. It then serves as
+	// the assignment too. Its new time does not mislead replaced(), which skips the failovers in the audit log.
 	//
 	// If all members support SetCopy, a failure between the two writes leaves the assignment without Taken. GET /cluster
 	// then reports no current failover.

@@ -30,8 +30,8 @@ const (
 	// MissedPings is the idle time that means two missed PINGs; nsqd sends one at least every 15 s.
 	MissedPings = 31 * time.Second
 
-	// MissedFrequentPings is the same for an nsqd that sends one every 3 s. It affects only the stage
-	// Listed, where a false suspicion is harmless.
+	// MissedFrequentPings is the same for an nsqd that sends one every 3 s. It can mark a connection as
+	// silent sooner, but the stage Predecessor then needs further evidence.
 	MissedFrequentPings = 7 * time.Second
 
 	// NsqraftReconnectTime covers the longest reconnect backoff of an nsqraft nsqd, 5 s.
@@ -78,7 +78,7 @@ const (
 	// ActiveAgain is a superseded connection that has sent a command. Elapsed is the age of its rival.
 	ActiveAgain
 	// Predecessor is a connection that has missed two PINGs, while another process with its data directory ID
-	// counts as running. Elapsed is the time since its last PING.
+	// counts as running. Elapsed is the time since its last PING, and may be as short as MissedFrequentPings.
 	Predecessor
 	// Closed is a session whose connection has just closed.
 	Closed
@@ -265,7 +265,7 @@ func Decide(f Facts) (d Decision) {
 		// silent process remains. It may also run on a copy of the data directory, and must then be refused.
 		//
 		// A lost session shows that the silent process has exited, because a frozen or partitioned process closes no
-		// connection. Without that evidence, the connection gets the same time as in the stage Connected.
+		// connection. Without that evidence, even an nsqd with frequent PINGs gets the whole of MissedPings.
 		if f.LostSession || f.Elapsed > MissedPings {
 			d.Action = CloseReplaced
 		}

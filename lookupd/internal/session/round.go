@@ -96,6 +96,9 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 // awaitCommit waits for the commit that resp depends on, and reports whether the command may be answered with OK. If
 // the result is false without an error, the overlay has the mutation, and the command is answered with PENDING. After
 // an error, the connection must close.
+//
+// resp must have a proposal, a mutation or both. The response to BYE has only a proposal. It cannot be deferred, so
+// deferToOverlay returns an error if that proposal fails.
 func (s *session) awaitCommit(resp response) (committed bool, err error) {
 	var result fsm.Result
 	err = replica.ErrUnavailable // the outcome of a mutation that a deferred round has not submitted

@@ -126,7 +126,7 @@ type session struct {
 type response struct {
 	text     []byte
 	mutation *fsmpb.Mutation   // that the overlay may defer, or nil
-	proposal *replica.Proposal // nil: nothing to wait for
+	proposal *replica.Proposal // nil if there is nothing to commit, or if a deferred round has not submitted mutation
 	ping     bool              // a PING of an identified nsqd
 	state    string            // the state that the nsqd sent with the PING
 	identify bool              // the answer to IDENTIFY

@@ -164,8 +164,8 @@ func (m membership) droppableClusters(reports []report) map[string]bool {
 // updated returns the membership that follows from m and the reports. It does not modify m. It ignores the reports of
 // nsqlookupds that are standalone, were removed, or know that a forced recovery has left them behind.
 //
-// Only a current report, as droppableClusters defines it, can drop a member. If a forced recovery has left two clusters
-// that both send current reports, the members of both are kept.
+// Only a current report, which comes from a ready member with a leader, can drop a member. If a forced recovery has
+// left two clusters that both send current reports, the members of both are kept.
 //
 // The steps below set the cluster ID of an address from increasingly reliable sources, so the last write wins: first m,
 // then the lists of members in the reports, and then the current report from that address itself.

@@ -53,7 +53,7 @@ func (l *link) subscribe() {
 		}
 
 		l.client.topics.failed(l.source)  // new topics stop waiting for this nsqlookupd's answer
-		l.standing.decide()               // the trust in other links stops waiting for it to state its protection
+		l.standing.decide()               // other links stop waiting to learn whether this nsqlookupd makes their cluster untrusted
 		l.client.policies.disconnected(l) // the policies that it has offered no longer count as confirmed by a quorum
 
 		// Brief failures are normal while an nsqlookupd restarts. A warning is therefore logged only after the backoff

@@ -96,7 +96,8 @@ func (r *reconciler) noteInUse(a answer) {
 }
 
 // reviewWithheld applies the answer a to the withheld channels. a must not be lagging. A channel is released for
-// registration if its registration cannot undo a deletion. Otherwise, the reason for withholding it is updated.
+// registration if a current answer lists it, or if it is not listed and unaware is true. An abandoned channel is never
+// released. For a channel that stays withheld, the reason is updated.
 //
 // unaware reports that a missing name in a is no evidence of a deletion, because the nsqlookupd is polled or its
 // registry may have lost its data.

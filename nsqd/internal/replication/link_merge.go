@@ -103,7 +103,7 @@ func (l *Link) nextStep() func() error {
 			return l.testDisk
 		}
 		l.fetch()
-	default:
+	default: // this includes a paused scan and a pending fetch, in which no step is due
 		return l.stepAfterVerification()
 	}
 	return nil
@@ -435,6 +435,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
 		if l.merge.verifies {
+			// Only a verifying scan looks for messages that the ledger lacks. If the queue was emptied, all of b is
+			// now finished. Its keys may stay in need, because only unfinished messages are sent.
 			if emptied := l.addToLedger(queue, b, keys[i]); emptied {
 				continue
 			}

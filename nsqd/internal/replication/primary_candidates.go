@@ -118,15 +118,15 @@ func (p *Primary) candidatesWithReplica(self replicaset.Node, eligible []replica
 
 	// The replica is occupied if it has a session with another process that has this nsqd's ID. If this process
 	// chose a second replica, both processes would acknowledge publishes, and their messages can have the same IDs.
-	// An occupied replica therefore stays the first candidate, even after the grace period. It can be replaced only
-	// if it fails the probe described below.
+	// An occupied replica therefore stays the first candidate, even after the grace period. The probe below does not
+	// ask about sessions, so an occupied replica passes it like any other, and is replaced only if it fails.
 	declined := false
 	if occupied := servesOtherProcess(f.err); !occupied {
 		if !p.inGrace() {
 			return p.sample(self, eligible), false
 		}
-		// A replaceable replica loses its grace period if it has refused the last link or is still loading its copy.
-		// The registry must first have recorded the loss of the replica, which shows that the registry has a quorum.
+		// A replaceable replica loses its grace period if it has declined: it has refused the last link or is still
+		// loading its copy. Only a registry with a quorum can record a successor, and lossRecorded shows that quorum.
 		declined = f.refused || f.loading
 		if declined && replaceable && p.lossRecorded() {
 			return p.sample(self, eligible), false

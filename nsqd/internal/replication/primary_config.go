@@ -43,11 +43,11 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	// After an upgrade from version 0.4.0, this nsqd must first learn whether its old replica has taken over. A new
 	// record would hide the registry's entry about that replica.
 	if !p.recalled() {
-		return retryInterval / 4
+		return retryInterval / 4 // this poll sends no request
 	}
 
-	// If the target of a move has closed its link, the target's own record shows whether it crashed or stopped
-	// gracefully. The target's next start erases a stop, so this check precedes the work on this nsqd's record.
+	// A move's target that has stopped gracefully is retried sooner than one that has crashed. Its record shows the
+	// stop only until it starts again, so verifyCrash must not wait for the requests of reconcile.
 	p.verifyCrash(ctx)
 
 	self := p.o.member()

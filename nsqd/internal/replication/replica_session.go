@@ -253,14 +253,15 @@ func (c *heldCopy) flag(response []byte) {
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
 	now := s.r.o.Now()
 	// During a hand-over, the primary polls with heartbeats, which are empty requestRecords. While the import
-	// advances, they are answered without copy.mu, because the import holds that mutex for a long time. The payload
-	// is not examined, because a session stores nothing after its hand-over.
+	// advances, they are answered without copy.mu, because the import holds that mutex for a long time. The copy's
+	// facts need that mutex too, so flagProvisional is always set here. The payload is not examined, because a
+	// session stores nothing after its hand-over.
 	if kind == requestRecords && s.awaitsImport(now) {
 		response[8] |= flagPending | flagProvisional
 		return response, nil
 	}
 	// A request that waits for the disk must not time out. s.pulse.beat therefore has progress reports sent to the
-	// primary for up to syncTime.
+	// primary for up to syncTime. Without SyncWrites, records get no reports, even if they wait for copy.mu.
 	mayWaitForDisk := kind != requestRecords || // the other kinds read, sync or delete the copy
 		s.r.o.SyncWrites || // the records may be synced before the response
 		len(payload) == 0 // a heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk
@@ -287,8 +288,8 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	defer c.mu.Unlock()
 	c.flag(response) // tells the primary whether the finishes of a failover are still provisional
 
-	// An accepted hand-over has cleared c.session, but the primary still polls for the result. A poll is therefore
-	// answered before c.session is checked. A primary with revision 0 of the protocol (version 0.5.0) does not poll.
+	// This answers the polls for which awaitsImport was false. It precedes the check of c.session, which an accepted
+	// hand-over has cleared. Both places exclude revision 0 of the protocol (version 0.5.0), which does not poll.
 	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
 		return response, s.reportHandOver(response)
 	}
