@@ -14,6 +14,10 @@ import (
 // its write outage to be meaningful.
 const minWrites = 5
 
+// maxEndCommand limits how much of an end command's duration is added to a bound on recovery. It fits one
+// SSH command for each member. Without a limit, a command that waits for the cluster would hide a slow recovery.
+const maxEndCommand = 3 * time.Second
+
 // A measuredEpisode is an episode with its measurements.
 type measuredEpisode struct {
 	*episode
@@ -113,8 +117,9 @@ func (e *evidence) checkRecoveries(f *finding, limit time.Duration, episodes []m
 			recoveries.add(took)
 		}
 		// "Fault commands" in docs/operations/fault-injection.md: the time of an end command is not the cluster's.
-		allowed := limit + ep.endCommand()
-		longestCommand = max(longestCommand, ep.endCommand())
+		command := min(ep.endCommand(), maxEndCommand)
+		allowed := limit + command
+		longestCommand = max(longestCommand, command)
 		if limit > 0 && took > allowed {
 			f.exceedBound(e.starvedPast(ep.recovery, allowed), took, allowed,
 				"slow: %s: writes resumed only %s after the fault ended", ep, seconds(took))
@@ -126,7 +131,7 @@ func (e *evidence) checkRecoveries(f *finding, limit time.Duration, episodes []m
 	f.seen = len(episodes)
 	f.Observed = recoveries.String()
 	if longestCommand > 0 && len(recoveries.values) > 0 {
-		f.Observed += fmt.Sprintf("; the bound excludes the end command, which took up to %s", seconds(longestCommand))
+		f.Observed += fmt.Sprintf("; the bound excludes up to %s of the end command", seconds(longestCommand))
 	}
 }
 
