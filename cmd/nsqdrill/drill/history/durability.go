@@ -80,7 +80,7 @@ func (e *evidence) diskLoss(f *Fault, op *Op, held Held) string {
 		return ""
 	case f.Kind == "wipe" || slices.Contains(f.LostData, op.Node):
 		return lostDisk
-	case mayCutPower && !d.Synced:
+	case mayCutPower && !d.Synced, !d.Known: // upstream nsqd buffers its writes until it syncs them
 		return lostUnsynced
 	}
 	return ""

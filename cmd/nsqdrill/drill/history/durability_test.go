@@ -45,6 +45,8 @@ func TestLossIsJudgedByTheGuaranteeOfItsNSQD(t *testing.T) {
 		{"default, wiped with the message in memory", inMemory, custom, "nsqd1", memory, true, LostMemory},
 		{"default, wiped with the message on disk", inMemory, custom, "nsqd1", disk, true, lostDisk},
 		{"unknown, killed", Durability{}, "kill", "nsqd1", memory, false, LostMemory},
+		{"unknown, killed with the message on disk", Durability{}, "kill", "nsqd1", disk, false, lostUnsynced},
+		{"unknown, killed without the message", Durability{}, "kill", "nsqd1", Held{}, false, violation},
 		{"unknown, custom fault with the message on disk", Durability{}, custom, "nsqd1", disk, false, lostUnsynced},
 		{"written, killed", written, "kill", "nsqd1", memory, false, violation},
 		{"written, custom fault", written, custom, "nsqd1", disk, false, lostUnsynced},
