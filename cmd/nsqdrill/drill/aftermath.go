@@ -47,7 +47,7 @@ func (inj *injector) clearAftermath(ctx context.Context, before map[string]workl
 		}
 	}
 
-	if inj.health.reportsElections(ctx) {
+	if inj.health.recentElections(ctx) >= manyElections {
 		inj.screen.say("nsqctl status will report the elections of this run as a problem for up to %.0f minutes", cluster.ElectionSpan.Minutes())
 	}
 	return nil
@@ -71,12 +71,12 @@ func (inj *injector) resetCrashCount(ctx context.Context, nsqd string) error {
 // manyElections is the number of recent elections from which nsqctl status reports the problem elections.
 const manyElections = 5
 
-// reportsElections reports whether a member has counted manyElections.
-func (h *health) reportsElections(ctx context.Context) bool {
+// recentElections returns the highest number of recent elections that a member has counted.
+func (h *health) recentElections(ctx context.Context) (most int) {
 	for _, c := range h.ask(ctx) {
-		if c != nil && c.UnplannedElections >= manyElections {
-			return true
+		if c != nil {
+			most = max(most, c.UnplannedElections)
 		}
 	}
-	return false
+	return most
 }

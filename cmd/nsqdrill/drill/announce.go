@@ -10,6 +10,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
 )
 
 // announce prints the skipped drills and a warning about the custom fault. For a cluster in use, it also
@@ -28,6 +29,10 @@ func announce(ctx context.Context, o Options, p *plan, planned []*Drill, h *heal
 		for _, line := range dangers(o, planned, names(h.env.NSQDs())) {
 			scr.say("%s", line)
 		}
+		if mayReachManyElections(o, planned, h.recentElections(ctx)) {
+			scr.say("the elections of these drills may make nsqctl status report a degraded cluster for up to %.0f minutes",
+				cluster.ElectionSpan.Minutes())
+		}
 		if left := h.leftTopics(ctx); len(left) > 0 {
 			scr.say("found %d topics left by a killed nsqdrill run, such as %s; they will not be deleted", len(left), left[0])
 		}
@@ -45,6 +50,7 @@ const (
 	killsQuorum     damage = "kill a quorum of the members"
 	killsAllMembers damage = "kill all members at once"
 	killsNSQD       damage = "kill an nsqd"
+	stopsNSQD       damage = "stop an nsqd"
 	destroysData    damage = "destroy data on the members' disks"
 )
 
@@ -82,17 +88,23 @@ func dangers(o Options, drills []*Drill, nsqds []string) (lines []string) {
 			}
 		}
 	}
-	for _, what := range []damage{killsMember, killsQuorum, killsAllMembers, killsNSQD, destroysData} {
+	for _, what := range []damage{killsMember, killsQuorum, killsAllMembers, killsNSQD, stopsNSQD, destroysData} {
 		if len(by[what]) > 0 {
 			lines = append(lines, fmt.Sprintf("%s %s: %s", subject, what, strings.Join(by[what], ", ")))
 		}
 	}
 
+	if len(by[stopsNSQD]) > 0 {
+		lines = append(lines, "the applications' messages in ephemeral topics and channels are at risk, because a stop destroys them")
+	}
+
 	switch {
 	case o.Custom != nil:
 		lines = append(lines, fmt.Sprintf("%s run your commands on: %s", subject, strings.Join(o.Custom.Targets, ", ")))
+	case len(by[killsNSQD]) == 0 && len(by[stopsNSQD]) == 0:
+		return append(lines, "no drill of this run kills or stops an nsqd, so no application's messages are at risk")
 	case len(by[killsNSQD]) == 0:
-		return append(lines, "no drill of this run kills an nsqd, so no application's messages are at risk")
+		return lines
 	}
 
 	byRisk := make(map[string][]string)
@@ -118,4 +130,28 @@ func riskOf(d history.Durability) string {
 		return "messages are synced and replicated" + ephemeral
 	}
 	return "messages are written to disk" + ephemeral
+}
+
+// mayReachManyElections reports whether drills can raise the number of recent elections to manyElections.
+func mayReachManyElections(o Options, drills []*Drill, recent int) bool {
+	each := 0
+	for _, d := range drills {
+		each += d.elections()
+	}
+	repeatsAtRandom := len(o.Drills) == 0 && o.Profile == "long"
+	return each > 0 && (repeatsAtRandom || recent+each*max(1, o.Times) >= manyElections)
+}
+
+// elections estimates the number of elections that d causes, apart from leadership transfers.
+func (d *Drill) elections() int {
+	b, bounded := history.BoundOf(d.Name)
+	switch {
+	case slices.Equal(d.Needs, kinds(env.Stop)): // a leader transfers its leadership before it stops
+		return 0
+	case bounded && b.LeaderChanges >= 0:
+		return b.LeaderChanges
+	case slices.Contains(d.kills, killsAllMembers):
+		return 1
+	}
+	return 2 // one when the fault begins, and one when it ends
 }

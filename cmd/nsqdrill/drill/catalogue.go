@@ -28,7 +28,7 @@ type Drill struct {
 	backsOff bool // may make the members extend their Raft timeouts
 	script   func(inj *injector)
 
-	// kills has what the drill kills. The default is one member if Needs has env.Kill.
+	// kills has what the drill kills, and whether it stops an nsqd. The default is one member if Needs has env.Kill.
 	kills []damage
 }
 
@@ -215,7 +215,7 @@ var Catalogue = []*Drill{
 	{Name: "deleted-topics", Needs: kinds(env.Kill, env.Stop), NSQD: true,
 		Explain: "kill a follower, then delete topics on an nsqd and stop the nsqd before the follower restarts; " +
 			"no lookup lists the nsqd for those topics again",
-		script: deletedTopics},
+		script: deletedTopics, kills: []damage{killsMember, stopsNSQD}},
 	{Name: "deleted-pending", Needs: kinds(env.Isolate),
 		Explain: "delete topics and channels that are pending on a partitioned follower; " +
 			"they stay deleted, and a registration that followed a deletion is not lost",
@@ -236,7 +236,7 @@ var Catalogue = []*Drill{
 		script:  nsqdCrash, kills: []damage{killsNSQD}},
 	{Name: "nsqd-stop", Needs: kinds(env.Stop), Stock: true, NSQD: true,
 		Explain: "stop an nsqd with SIGTERM; it loses no message",
-		script:  onNSQD(env.Fault{Kind: env.Stop}, brief)},
+		script:  onNSQD(env.Fault{Kind: env.Stop}, brief), kills: []damage{stopsNSQD}},
 	{Name: "nsqd-pause", Needs: kinds(env.Pause), NSQD: true, twoNSQDs: true,
 		Explain: "SIGSTOP the nsqd that lookups list first; within 10 s every member lists it last, so that it delays no new consumer",
 		script:  frozenNSQD},
@@ -269,7 +269,7 @@ var Catalogue = []*Drill{
 		script:  onOwner(takeoverElection)},
 	{Name: "nsqd-rolling-restart", Needs: kinds(env.Stop), Copies: true,
 		Explain: "restart all nsqds with --copies=2 one at a time, as in an upgrade; no failover occurs",
-		script:  rollingNSQDs},
+		script:  rollingNSQDs, kills: []damage{stopsNSQD}},
 	{Name: "soup", Needs: soupFaults,
 		Explain: "inject random faults into two members at once; the cluster recovers after both faults end",
 		script:  soup, kills: []damage{killsQuorum}},

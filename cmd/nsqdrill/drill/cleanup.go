@@ -22,10 +22,19 @@ const (
 type exemption interface {
 	Set(context.Context) error
 	Remove(context.Context) error
+	RemoveCommand() string
 }
 
-// removeExemption deletes the workload's policy, even if ctx is canceled.
-func removeExemption(ctx context.Context, x exemption) error {
+// errTopicsLeft reports that the cleanup could not delete the workload's topics.
+var errTopicsLeft = errors.New("the workload's topics remain")
+
+// removeExemption deletes the workload's policy, even if ctx is canceled. If runErr reports that topics
+// remain, it keeps the policy, because their messages could otherwise become the applications' dead letters.
+func removeExemption(ctx context.Context, x exemption, runErr error) error {
+	if command := x.RemoveCommand(); command != "" && errors.Is(runErr, errTopicsLeft) {
+		return fmt.Errorf("the policy that exempts those topics was kept; after you have deleted them, run: %s", command)
+	}
+
 	ctx, cancel := timelimit.Context(context.WithoutCancel(ctx), removeWithin)
 	defer cancel()
 	if err := x.Remove(ctx); err != nil {
@@ -55,7 +64,7 @@ func (inj *injector) cleanUp(ctx context.Context, before map[string]workload.Pro
 	limited, cancel := timelimit.Context(ctx, removeWithin)
 	defer cancel()
 	if err := inj.load.Remove(limited); err != nil {
-		errs = append(errs, fmt.Errorf("delete the workload's topics: %w", err))
+		errs = append(errs, fmt.Errorf("%w: %w", errTopicsLeft, err))
 	}
 	errs = append(errs, inj.clearAftermath(ctx, before))
 	if err := errors.Join(errs...); err != nil {

@@ -48,6 +48,50 @@ func TestLiveRunCleansUpHoweverItEnds(t *testing.T) {
 	}
 }
 
+func TestLiveRunKeepsItsPolicyWhileItsTopicsRemain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		m.removeErr = errors.New("nsqd1 is down")
+		_, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
+		if m.exemption.removed || !errors.Is(err, ErrLeft) || !strings.Contains(err.Error(), m.exemption.RemoveCommand()) {
+			t.Errorf("the policy is %+v, and the run returned %v; want the policy kept, and its command", m.exemption, err)
+		}
+	})
+}
+
+func TestStoppedNSQDPutsEphemeralMessagesAtRisk(t *testing.T) {
+	for _, name := range []string{"deleted-topics", "nsqd-stop"} {
+		got := strings.Join(dangers(Options{}, []*Drill{Named(name)}, []string{"nsqd1"}), "\n")
+		announced := strings.Contains(got, "stop an nsqd: "+name) && strings.Contains(got, "ephemeral topics and channels are at risk")
+		if !announced || strings.Contains(got, "no application's") {
+			t.Errorf("%s is announced as:\n%s", name, got)
+		}
+	}
+}
+
+func TestMayReachManyElections(t *testing.T) {
+	tests := []struct {
+		drill  string
+		o      Options
+		recent int
+		want   bool
+	}{
+		{"leader-kill", Options{Times: 4}, 0, false},
+		{"leader-kill", Options{Times: 5}, 0, true},
+		{"leader-kill", Options{}, 4, true},
+		{"leader-kill", Options{Profile: "long"}, 0, true},
+		{"kill-all", Options{Times: 4}, 0, false},
+		{"soup", Options{Times: 3}, 0, true},
+		{"rolling-restart", Options{Times: 9}, 4, false},
+		{"follower-kill", Options{Times: 9}, 4, false},
+	}
+	for _, tt := range tests {
+		if got := mayReachManyElections(tt.o, []*Drill{Named(tt.drill)}, tt.recent); got != tt.want {
+			t.Errorf("%s %d times, profile %q, after %d elections: got %v", tt.drill, tt.o.Times, tt.o.Profile, tt.recent, got)
+		}
+	}
+}
+
 func TestLiveRunEndsTheProblemsThatItsFaultsCaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeCluster()
@@ -83,6 +127,8 @@ func TestLiveRunAnnouncesWhatItDestroys(t *testing.T) {
 			"this run will kill one member: leader-kill, deleted-topics\n",
 			"this run will kill all members at once: kill-all\n",
 			"this run will kill an nsqd: nsqd-crash\n",
+			"this run will stop an nsqd: deleted-topics\n",
+			"may make nsqctl status report a degraded cluster for up to 10 minutes",
 			"nsqd1: the applications' messages in memory are at risk",
 			"nsqd2: messages are synced and replicated",
 		}},

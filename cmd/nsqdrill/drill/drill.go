@@ -210,7 +210,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return nil, fmt.Errorf("%w; no fault was injected", err)
 	}
 	if o.GoesOn && !o.Watch {
-		defer func() { err = errors.Join(err, removeExemption(ctx, o.exemption)) }()
+		defer func() { err = errors.Join(err, removeExemption(ctx, o.exemption, err)) }()
 		if err := o.exemption.Set(ctx); err != nil {
 			return nil, fmt.Errorf("exempt the workload from the cluster's policies: %w; no fault was injected", err)
 		}

@@ -35,6 +35,7 @@ type fakeCluster struct {
 	leaderlessFrom time.Time           // start of a period of 2*recoveryTimeout without a leader
 	lastErr        error               // returned by the final reads
 	nsqdErr        error               // returned by the preflight check of the nsqds
+	removeErr      error               // returned by the deletion of the workload's topics
 	noNSQDs        bool
 	older          string // a member that does not report simulated nsqds
 	simulated      int    // number of nsqds that another drill simulates
@@ -236,7 +237,7 @@ func (m *fakeCluster) Backlog(context.Context) []history.Backlog {
 
 func (m *fakeCluster) Remove(context.Context) error {
 	m.removed = true
-	return nil
+	return m.removeErr
 }
 
 func (m *fakeCluster) Progress() workload.Progress {
@@ -258,6 +259,8 @@ func (x *fakeExemption) Remove(ctx context.Context) error {
 	x.removed = ctx.Err() == nil
 	return ctx.Err()
 }
+
+func (x *fakeExemption) RemoveCommand() string { return "nsqctl policy rm 'tag*'" }
 
 // wired returns o with the fields that Run sets.
 func (m *fakeCluster) wired(o Options) Options {

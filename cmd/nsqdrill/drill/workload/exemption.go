@@ -5,17 +5,24 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
+	"strconv"
+	"sync"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/internal/timelimit"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 )
 
 // enforcedWithin is the timeout for the nsqds to receive a policy. An nsqd that polls needs up to 15 s.
 const enforcedWithin = 20 * time.Second
+
+// maxPolicyReads limits the number of nsqds whose policies are read concurrently.
+const maxPolicyReads = 32
 
 // An Exemption is a policy that excludes the topics of a workload from the policies of the applications.
 // Those would expire, drop or reject the workload's messages, or move them to the applications'
@@ -44,15 +51,8 @@ func (x *Exemption) Set(ctx context.Context) error {
 	if err != nil || !x.affectedBy(stored) {
 		return err
 	}
-	for _, n := range x.nsqds {
-		enforced, err := policiesOf(ctx, n, "")
-		if err != nil {
-			return err
-		}
-		// Any change in the registry would replace the policies that only this nsqd still has.
-		if enforced.Changed > stored.Changed {
-			return fmt.Errorf("%s has newer policies than the registry; fix the problem that nsqctl status reports", n.Name)
-		}
+	if err := x.checkNoNewerPolicies(ctx, stored); err != nil {
+		return err
 	}
 
 	body, err := json.Marshal(policy.Policy{Selector: policy.Selector{Topic: x.Pattern()}, Exempt: true})
@@ -64,6 +64,57 @@ func (x *Exemption) Set(ctx context.Context) error {
 		return fmt.Errorf("set the policy %s at %s: %w", x.Pattern(), x.members[0].Name, err)
 	}
 	return x.awaitEnforced(ctx)
+}
+
+// checkNoNewerPolicies returns an error if a named or registered nsqd has newer policies than stored. Any
+// change in the registry would replace them.
+func (x *Exemption) checkNoNewerPolicies(ctx context.Context, stored policy.Document) error {
+	newer := func(nsqd string) error {
+		return fmt.Errorf("%s has newer policies than the registry; fix the problem that nsqctl status reports", nsqd)
+	}
+	for _, n := range x.nsqds {
+		enforced, err := policiesOf(ctx, n, "")
+		if err != nil {
+			return err
+		}
+		if enforced.Changed > stored.Changed {
+			return newer(n.Name)
+		}
+	}
+
+	var registered cluster.Nodes
+	if err := x.members[0].api.getJSON(ctx, "/nodes", maxListing, &registered); err != nil {
+		return fmt.Errorf("list the nsqds at %s: %w", x.members[0].Name, err)
+	}
+	errs := make([]error, len(registered.Producers))
+	slots := make(chan struct{}, maxPolicyReads)
+	var wg sync.WaitGroup
+	for i, p := range registered.Producers {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			addr := net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.HTTPPort))
+			// A run requires access only to the named nsqds, so another that does not respond is no error.
+			if enforced, err := x.policiesAt(ctx, addr); err == nil && enforced.Changed > stored.Changed {
+				errs[i] = newer(addr)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// policiesAt returns the policies of the nsqd that advertises the HTTP address addr.
+func (x *Exemption) policiesAt(ctx context.Context, addr string) (policy.Document, error) {
+	n := env.Node{Name: addr, HTTP: addr}
+	n.Shown.TLS = x.members[0].Shown.TLS
+	if len(x.nsqds) > 0 {
+		n.Shown = x.nsqds[0].Shown
+	}
+	n = env.LocateNSQD(ctx, n)
+	d := &daemon{n, newAPI(n)}
+	defer d.api.close()
+	return policiesOf(ctx, d, "")
 }
 
 func (x *Exemption) awaitEnforced(ctx context.Context) error {
@@ -101,9 +152,17 @@ func (x *Exemption) Remove(ctx context.Context) error {
 		return postDeletion(ctx, x.members, "/policy/delete?user=nsqdrill&topic="+url.QueryEscape(x.Pattern()))
 	})
 	if err != nil {
-		return fmt.Errorf("%w; to delete the policy, run: nsqctl policy rm '%s'", err, x.Pattern())
+		return fmt.Errorf("%w; to delete the policy, run: %s", err, x.RemoveCommand())
 	}
 	return nil
+}
+
+// RemoveCommand returns the command that deletes the policy, or "" if Set has not stored it.
+func (x *Exemption) RemoveCommand() string {
+	if !x.sent {
+		return ""
+	}
+	return fmt.Sprintf("nsqctl policy rm '%s'", x.Pattern())
 }
 
 // policiesOf returns the policies of a member or an nsqd. A daemon without the feature has none.
