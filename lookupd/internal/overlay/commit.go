@@ -77,9 +77,8 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	}
 
 	// planPass needs to know which nsqds the other members have recorded as absent. Readable waits briefly until the
-	// local registry has applied the entries before the probes. Its result is ignored, because planPass itself checks
-	// whether the view is current.
-	o.member.Readable(ctx)
+	// local registry has applied the entries before the probes.
+	o.member.Readable(ctx) // planPass itself checks whether the view is current
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost { // these cannot be restored, so their nsqds must reconnect and register again
 		s.hangUp()
