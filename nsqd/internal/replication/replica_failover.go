@@ -27,7 +27,7 @@ const (
 	inheritTimeout = 15 * time.Second
 )
 
-// supervision is what a holder remembers about a copy between two calls of StepFailover.
+// supervision is the state that a holder keeps for a copy between two calls of StepFailover.
 type supervision struct {
 	pollAt      time.Time // earliest time of the next read of the record
 	watch       watch
@@ -39,7 +39,7 @@ type supervision struct {
 	problem     string // why a failover is or would be blocked
 }
 
-// An action is what a holder does about the copy of a disconnected primary.
+// An action is a holder's next step for the copy of a disconnected primary.
 type action int
 
 const (
@@ -90,7 +90,7 @@ func (c *heldCopy) orphaned() bool {
 	return primaryGone || c.facts.Importing
 }
 
-// supervise reads the record of a disconnected or silent primary, decides what to do about its copy, and does it.
+// supervise reads the record of a disconnected or silent primary, and takes the next action for its copy.
 // It releases mu during each request to the registry, so that the primary can return meanwhile.
 func (c *heldCopy) supervise(ctx context.Context) {
 	o := c.r.o
@@ -103,7 +103,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		c.mu.Unlock()
 		return
 	}
-	// After a hand-over, or if this nsqd is leaving with what may be the last copy, the import needs no permission.
+	// After a hand-over, or if this nsqd is leaving and may hold the last copy, the import needs no permission.
 	// It begins before the read of the record, which may fail or take long.
 	if c.importsWithoutRegistry(now) {
 		c.explain(c.beginImport()) // shows an error in the copy's status; nil clears the previous one
@@ -139,7 +139,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	}
 }
 
-// actOnRecord decides what to do about the copy of a disconnected primary, and does it. The parameter status is the
+// actOnRecord selects and executes the action for the copy of a disconnected primary. The parameter status is the
 // primary's record, which was just read, and self describes this nsqd. mu is held, but is released during a proposal.
 func (c *heldCopy) actOnRecord(ctx context.Context, status replicaset.Status, self replicaset.Member) {
 	o := c.r.o
@@ -378,8 +378,8 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 // only avoids the duplicates of a needless failover, so no choice of the delay can lose a message. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	// Waiting for the primary is pointless if the record already shows a failover, or if an nsqd with a new data
-	// directory has the primary's address (s.Replaced). Waiting is impossible if this nsqd is leaving with what may
-	// be the last copy (c.orphaned).
+	// directory has the primary's address (s.Replaced). Waiting is impossible if this nsqd is leaving and may
+	// hold the last copy (c.orphaned).
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}

@@ -59,7 +59,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	}
 
 	if err := c.store.write(records...); err != nil {
-		return err // the ledger lists only what was written, so the store stays usable
+		return err // the ledger lists only the written messages, so the store stays usable
 	}
 	// The part must be durable, because the caller deletes the copy in format 1 after a success.
 	if err = c.sync(); err != nil {

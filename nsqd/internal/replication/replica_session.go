@@ -203,8 +203,8 @@ func (s *Session) admit(c *heldCopy) error {
 	known := c.facts.KeyHash
 	guarded := known != "" && (c.store.ledger.count() > 0 || c.session != nil)
 	if guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
-		// This process can never merge the copy. If the registry names it as the primary, nobody else will either, so
-		// this nsqd then delivers the messages itself (heldCopy.decideBeforeFailover).
+		// This process can never merge the copy. If the registry names it as the primary, no other process will either,
+		// so this nsqd then delivers the messages itself (heldCopy.decideBeforeFailover).
 		c.supervision.stranger = s.hello.Instance
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
