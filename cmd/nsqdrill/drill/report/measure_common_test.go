@@ -53,9 +53,6 @@ func TestComparisonCoversOnlyTheDrillsOfBothRuns(t *testing.T) {
 
 // The script of make drill-figures runs on a copy of the manual, with a stand-in for the browser.
 func TestFiguresOfTheManualCompareTheSameDrills(t *testing.T) {
-	if _, err := exec.LookPath("sh"); err != nil {
-		t.Skip("requires a shell")
-	}
 	script, err := os.ReadFile("../../../../docs/drill-figures.sh")
 	if err != nil {
 		t.Fatal(err)
