@@ -177,20 +177,21 @@ func joinFlag(own *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 	return "--join=" + survivor.Address
 }
 
-// awaitRecovery waits until survivor is the leader of a single-member cluster, and returns the
-// status of that cluster.
+// awaitRecovery waits until survivor is the leader of a single-member cluster and serves lookups, and
+// returns the status of that cluster. A new leader serves only after its first commit, which waits for the disk.
 func (cc *clusterCommands) awaitRecovery(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
 	for {
 		c, err := cc.daemons.client.Cluster(waiting, survivor.HTTPAddress)
-		if err == nil && c.Leader == survivor.ID && c.Voters == 1 {
+		leadsAlone := err == nil && c.Leader == survivor.ID && c.Voters == 1
+		if leadsAlone && c.Ready {
 			cc.console.note("%s is the leader and accepts registrations again", survivor.ID)
 			return c, nil
 		}
 		select {
 		case <-waiting.Done():
-			problem := fmt.Errorf("%s started the recovery but is not the leader after %v", survivor.ID, recoverWait)
+			problem := fmt.Errorf("%s started the recovery but does not serve as the leader after %v", survivor.ID, recoverWait)
 			if err != nil {
 				problem = fmt.Errorf("%w: %w", problem, err)
 			}
