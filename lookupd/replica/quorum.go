@@ -50,6 +50,7 @@ type quorum struct {
 	quarantine    peernet.Quarantine
 	links         links
 	neededTimeout atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
+	backsOff      atomic.Bool  // a backoff extends Raft's timeouts; set by the tuner
 	stopping      atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
 
 	leading       broadcast                     // notified when the known leader or the local Raft state changes

@@ -84,6 +84,7 @@ func (t *tuner) setFloor(floor time.Duration) error {
 		return nil
 	}
 	t.floor = floor
+	t.quorum.backsOff.Store(floor > 0)
 	if floor > 0 {
 		t.log.Warn("leadership is unstable and this process is delayed repeatedly; extending the Raft timeouts; "+
 			"check its CPU limit and the load of its host", "timeout", floor.Round(time.Millisecond))

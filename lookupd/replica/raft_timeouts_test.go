@@ -243,11 +243,17 @@ func TestLeadershipSettlesWhileMembersAreThrottled(t *testing.T) {
 				if terms := c.leader().raft.CurrentTerm() - before; terms > 3 {
 					t.Errorf("there were %d new terms, want at most 3", terms)
 				}
+				if n := c.leader(); !n.ClusterStatus(n.ctx).TimeoutBackoff {
+					t.Errorf("%s reports no backoff", n.id)
+				}
 
 				time.Sleep(15 * time.Second)
 				for _, n := range c.nodes {
 					if got := n.raft.ReloadableConfig(); got.HeartbeatTimeout != n.opts.HeartbeatTimeout || got.ElectionTimeout != n.opts.ElectionTimeout {
 						t.Errorf("after the throttling, %s has %+v, want the configured timeouts", n.id, got)
+					}
+					if n.ClusterStatus(n.ctx).TimeoutBackoff {
+						t.Errorf("after the throttling, %s still reports a backoff", n.id)
 					}
 				}
 				leader := c.leader()

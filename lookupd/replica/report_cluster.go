@@ -48,6 +48,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		Orphans:            orphans(v),
 		Strays:             strays(v, now),
 		UnplannedElections: len(r.duties.elections.ages()),
+		TimeoutBackoff:     r.quorum.backsOff.Load(),
 	}
 
 	presence.Fill(st, v, presence.Missing(v, now), now) // the absent nsqds and their failovers

@@ -30,6 +30,8 @@ const (
 	// backoffEnds is how long members keep extended Raft timeouts after repeated delays. The bounds
 	// of the next drill assume the normal timeouts.
 	backoffEnds = 12 * time.Second
+	// backoffInterval is the time between two checks for the end of a backoff.
+	backoffInterval = 250 * time.Millisecond
 	// watchFor is the duration of an observe-only run (Options.Watch).
 	watchFor = 20 * time.Second
 	// quietPeriod is the fault-free period before the workload ends. All recovery guarantees must be
@@ -365,6 +367,10 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 func runDrills(ctx context.Context, p *plan, rng *rand.Rand, inj *injector, after func()) error {
 	inj.hold(warmUp)
 	for d := p.next(); d != nil && !inj.stopped(); d = p.next() {
+		inj.awaitNormalTimeouts()
+		if inj.stopped() {
+			break
+		}
 		inj.drill = d.Name
 		inj.rng = rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		inj.screen.drill(d)

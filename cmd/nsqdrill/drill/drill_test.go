@@ -45,6 +45,7 @@ type fakeCluster struct {
 	problems       func(nsqd string) workload.Problems
 
 	reconnected time.Time // when all nsqds are listed again
+	backoffEnd  time.Time // until when n2 reports a backoff; guarded by mu
 
 	mu        sync.Mutex
 	broken    []env.Fault
@@ -137,6 +138,7 @@ func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clus
 		return nil, errors.New("member is down")
 	}
 	c := &clusterinfo.Cluster{NodeID: node, Ready: !m.unhealthy, Role: "follower", Term: m.term, Voters: 3, FailureTolerance: 1}
+	c.TimeoutBackoff = node == "n2" && time.Now().Before(m.backoffEnd)
 	if node != m.older {
 		c.SimulatedNSQDs = new(m.simulated)
 	}
@@ -589,6 +591,35 @@ func TestInterruptedRunWritesCompleteFile(t *testing.T) {
 			t.Errorf("ReadDir = %v, %v; want the whole interrupted run; the directory contains %v", again, err, entries)
 		}
 	})
+}
+
+func TestNextDrillWaitsForAReportedBackoff(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		backoff         time.Duration // from the start of the first fault
+		earliest, limit time.Duration // of the second fault, from the same moment
+	}{
+		{name: "none", limit: 8 * time.Second},
+		{name: "ends", backoff: 15 * time.Second, earliest: 15 * time.Second, limit: 16 * time.Second},
+		{name: "never ends", backoff: time.Hour, earliest: 5*time.Second + backoffEnds, limit: 8*time.Second + backoffEnds},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newFakeCluster()
+				m.onBegin = func(f env.Fault) {
+					m.mu.Lock()
+					defer m.mu.Unlock()
+					if f.Kind == env.Pause {
+						m.backoffEnd = time.Now().Add(tt.backoff)
+					}
+				}
+				faults := m.must(t, Options{Drills: []string{"leader-pause", "leader-isolated"}}).Faults
+				if got := faults[1].Begin - faults[0].Begin; got < tt.earliest || got > tt.limit {
+					t.Errorf("the second fault began after %s, want %s to %s", got, tt.earliest, tt.limit)
+				}
+			})
+		})
+	}
 }
 
 func TestNextDrillWaitsForTheEndOfARaftBackoff(t *testing.T) {

@@ -104,6 +104,16 @@ func (h *health) promoted(ctx context.Context, node string) bool {
 	return votes && c.Voters >= all && h.voters(ctx) >= all
 }
 
+// backingOff reports whether a member that responds has extended its Raft timeouts after repeated delays.
+func (h *health) backingOff(ctx context.Context) bool {
+	for _, c := range h.ask(ctx) {
+		if c != nil && c.TimeoutBackoff {
+			return true
+		}
+	}
+	return false
+}
+
 // await polls ok until it returns true, ctx is done or limit has passed. It reports whether ok
 // returned true.
 func await(ctx context.Context, limit time.Duration, ok func(context.Context) bool) bool {

@@ -290,6 +290,20 @@ func (inj *injector) awaitStableLeader(d time.Duration) {
 	}
 }
 
+// awaitNormalTimeouts waits while a member reports a backoff of its Raft timeouts, because the bounds of a
+// drill assume the configured timeouts. Any fault can cause a backoff: a member that resumes or restarts is
+// delayed by the clients that have waited for it. A backoff that outlasts backoffEnds has another cause, such
+// as a lack of CPU time, and the next drill measures its effect.
+func (inj *injector) awaitNormalTimeouts() {
+	if inj.health.stock || !inj.health.backingOff(inj.ctx) {
+		return
+	}
+	inj.screen.say("waiting until the members have restored their Raft timeouts")
+	for begun := time.Now(); time.Since(begun) < backoffEnds && !inj.stopped() && inj.health.backingOff(inj.ctx); {
+		inj.hold(backoffInterval)
+	}
+}
+
 // end undoes a fault.
 func (inj *injector) end(x *injectedFault) {
 	if inj.stopped() {

@@ -84,6 +84,9 @@ type Status struct {
 	ClientAccess *ClientAccess `json:"client_access,omitempty"`
 	// UnplannedElections counts the leaders of the last ElectionSpan that no leadership transfer appointed.
 	UnplannedElections int `json:"unplanned_elections,omitempty"`
+	// TimeoutBackoff is true while the queried member extends its Raft timeouts because its process was delayed
+	// repeatedly. A failover can then take longer. Versions up to 0.11.0 omit it.
+	TimeoutBackoff bool `json:"timeout_backoff,omitempty"`
 }
 
 // ElectionSpan is how long an election counts towards Status.UnplannedElections.
