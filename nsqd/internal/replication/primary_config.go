@@ -57,9 +57,11 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	p.mu.Lock()
 	p.noteOutcome(err, began)
 	retryFutile := p.left || p.registry.unsupported || p.registry.cloned // these states outlast a quick retry
-	upToDate := err == nil && !proposed
+
+	// After an exit has begun or the primary has retired, reconcile succeeds without reading the record.
+	upToDate := err == nil && !proposed && !p.left
 	// With --copies=1, the primary retires, once, when an up-to-date record lists no copy.
-	done := p.o.Copies < 2 && !p.retired && upToDate && len(p.registry.config.Holders()) == 0
+	done := p.o.Copies < 2 && upToDate && len(p.registry.config.Holders()) == 0
 	p.mu.Unlock()
 
 	// The links and a held delivery may be waiting for this outcome.

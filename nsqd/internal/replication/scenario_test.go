@@ -435,6 +435,30 @@ func TestDisablingReplicationMergesAndReleasesTheCopy(t *testing.T) {
 	}
 }
 
+// Without its ledger, only the registry can tell a primary that it has a copy.
+func TestExitWithReplicationDisabledKeepsTheKeyOfAnUnmergedCopy(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.shutDown(s.a)
+	s.a.disk.RemoveFiles(func(path string) bool { return path == ledgerFile })
+	s.a.storage["t:x"].current = nil
+	s.a.storage.sync()
+	s.a.offline = true
+	s.bootWith(s.a, 1)
+	s.advance(time.Second)
+
+	s.a.process.primary.Leave()
+	s.advance(time.Second) // the steps run until the nsqd stops them
+	s.close(s.a.process, func() {})
+	if !WasPrimary(openDisk(s.a.disk)) {
+		t.Fatalf("the files are %v, want the key of the remaining copy", fileNames(s.a.disk))
+	}
+
+	s.a.offline = false
+	s.bootWith(s.a, 1)
+	s.until("the copy is merged and deleted", func() bool { return depth(s.a, "t:x") == 10 && s.copies(s.a) == 0 })
+}
+
 func TestFailoverIsForgottenAfterItsRetention(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
