@@ -281,7 +281,9 @@ func (l *Link) applyFinishes() error {
 		// finishes are therefore normally ignored, which can only cause duplicates.
 		//
 		// With Taken, the holder may have imported messages of the topic, or an operator has deleted them there.
-		// Its ledger does not distinguish those finishes from the ordinary ones, so all of them apply.
+		// Its ledger does not distinguish those finishes from the ordinary ones, so all of them apply. That is
+		// safe, because a power failure cannot leave a copy with such a finish but without the channels' record
+		// (store_passed.go). The holder has then delivered the message, or still has it.
 		if isTopic(queue) && !l.merge.remote.Taken {
 			continue
 		}

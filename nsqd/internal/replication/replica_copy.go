@@ -199,7 +199,7 @@ func (c *heldCopy) shrink(records []record) error {
 func (c *heldCopy) sync() error {
 	c.syncing.Lock()
 	defer c.syncing.Unlock()
-	return c.store.beginSync()()
+	return c.store.sync()
 }
 
 // invalidate closes a store whose files may not match its ledger. StepDisk loads it again, and the
@@ -320,6 +320,7 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 	// The dead segments go only after the sync, which makes the records that replace them durable.
 	if err == nil {
 		c.syncing.Lock()
+		passed, next := s.passed.cloneSets(), s.next
 		sync := s.beginSync()
 		c.mu.Unlock()
 		err = sync()
@@ -327,6 +328,9 @@ func (c *heldCopy) syncAndReclaim() (more bool) {
 		c.mu.Lock()
 		if c.store != s {
 			return false
+		}
+		if err == nil {
+			s.writePassed(passed, next)
 		}
 	}
 	if err == nil {

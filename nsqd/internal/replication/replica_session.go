@@ -391,9 +391,14 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		}
 		defer c.consume(int64(len(payload)))
 	}
+	var passed []record
+	if !s.r.o.SyncWrites { // otherwise the messages of all earlier requests are synced
+		passed, records, payload = c.store.splitPassed(records, payload)
+	}
 	if err := c.store.append(payload, records); err != nil {
 		return err
 	}
+	c.store.notePassed(passed)
 	if len(payload) > 0 { // a heartbeat writes no entry
 		c.size.Add(int64(entryHeader + len(payload)))
 	}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -42,6 +43,10 @@ type store struct {
 	dropped     int64          // bytes of the removed segments that a power failure may restore
 	buffer      []byte
 
+	// See store_passed.go.
+	passed     ledger // the topics' finishes that no completed sync has followed
+	nextAtSync int    // next at the start of the last completed sync
+
 	failed   atomic.Bool // a sync has failed, so no later one can be trusted
 	volatile bool        // openStore could not sync the files
 
@@ -58,7 +63,7 @@ type store struct {
 // openStore syncs the files, which a killed process may have left in the page cache only. If that fails, the
 // store is volatile: it can still be read, but every sync after an append fails.
 func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool, err error) {
-	s = &store{disk: disk, dir: dir, segmentSize: segmentSize, ledger: make(ledger), finishes: true}
+	s = &store{disk: disk, dir: dir, segmentSize: segmentSize, ledger: make(ledger), passed: make(ledger), finishes: true}
 	files, err := disk.List(dir)
 	if err != nil {
 		return nil, false, err
@@ -265,9 +270,22 @@ func (s *store) beginSync() func() error {
 	}
 }
 
+// sync makes all earlier appends durable. After an error, the store must be opened again.
+func (s *store) sync() error {
+	err := s.beginSync()()
+	if err == nil {
+		s.writePassed(s.passed, s.next)
+	}
+	return err
+}
+
 func (s *store) close() error {
+	var err error
+	if len(s.passed) > 0 {
+		err = s.sync()
+	}
 	s.seal()
-	return s.beginSync()()
+	return cmp.Or(err, s.beginSync()())
 }
 
 // check returns errDamaged if a segment was removed or truncated. Writes do not notice that.

@@ -213,7 +213,7 @@ func (s *store) checkpoint(dead []*segment) error {
 			a.finished.AddAll(e.keys.Without(&a.unfinished))
 		}
 	}
-	encoded := s.ledger.appendTo(nil, recordQueue, recordFinish, recordRequeue)
+	encoded := s.withoutPassed().appendTo(nil, recordQueue, recordFinish, recordRequeue)
 	s.checkpointSize = int64(len(encoded))
 	return s.appendEntry(encoded, nil)
 }
