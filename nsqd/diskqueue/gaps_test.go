@@ -223,3 +223,42 @@ func TestLoggedQueueTrustsIntactMessagesWithoutChecksums(t *testing.T) {
 		})
 	}
 }
+
+// The corrupt length makes a complete frame look like a torn write.
+func TestOpenKeepsACorruptLastFrameThatNoCrashExplains(t *testing.T) {
+	const last = 4 * largeFrameSize
+	for _, scenario := range []string{"restored by a redo log", "corrupt meta file", "negative depth"} {
+		t.Run(scenario, func(t *testing.T) {
+			var r reports
+			dir, o, all := t.TempDir(), checksumOptions(&r), largeMessages(0, 5)
+			q := mustOpen(t, dir, o)
+			mustPut(t, q, all...)
+			switch scenario {
+			case "restored by a redo log":
+				dir, o.Restored = crash(t, dir), true
+			case "corrupt meta file":
+				must(t, q.Close())
+				edit(t, dir, q.meta(), func([]byte) []byte { return []byte("garbage") })
+			case "negative depth":
+				must(t, q.Close())
+				edit(t, dir, q.meta(), func(b []byte) []byte { return append([]byte("-"), b...) })
+			}
+			edit(t, dir, segmentName(0), flip(last+1))
+			content, err := os.ReadFile(filepath.Join(dir, segmentName(0)))
+			must(t, err)
+
+			q = mustOpen(t, dir, o)
+			if !slices.ContainsFunc(damages(&r), func(d *Damage) bool { return d.From == last && !d.Unsynced }) {
+				t.Errorf("Open reported %v, want corruption from byte %d", r.all(), last)
+			}
+			mustPut(t, q, largeMessages(5, 6)...)
+			want(t, drain(t, q), without(largeMessages(0, 6), 4))
+			q.Release(5)
+			q.GiveBack()
+			got, err := os.ReadFile(filepath.Join(dir, segmentName(0)+".bad"))
+			if err != nil || !bytes.Equal(got, content[last:]) {
+				t.Errorf("the .bad file has %d bytes, error %v; want the last frame", len(got), err)
+			}
+		})
+	}
+}

@@ -19,7 +19,7 @@ import (
 //
 //   - It relies on the meta file only as far as the sizes of the segments confirm it, and scans everything else.
 //   - Without a valid read position, it reads every segment that it finds. That repeats messages, but loses none.
-//   - It removes only the segments before a valid read position, and an incomplete frame at the end of a segment.
+//   - It removes only the segments before a valid read position, and a torn write at the end of a segment.
 
 // maxMeta bounds the meta file: five numbers of at most 20 digits.
 const maxMeta = 256

@@ -265,8 +265,8 @@ func (w *window) resume(offset int64) (int64, error) {
 }
 
 // torn reports whether the bytes from offset to the end of the segment look like a torn write, which is either a
-// partial frame or zeros. Open truncates a torn write. Any other bytes must count as corruption, so that they are
-// preserved.
+// partial frame or zeros. Open truncates them if a crash explains them. Any other bytes must count as corruption, so
+// that they are preserved.
 func (w *window) torn(offset int64) (bool, error) {
 	rest := w.end - offset
 	if rest < prefix { // the write ended within the length

@@ -27,9 +27,9 @@ func (u unrecorded) offsetIn(s *segment) int64 {
 // survey scans s from offset on for Open, and returns the number of messages there. u describes the unrecorded part
 // of the queue, which is the data after the tail in the meta file.
 //
-// survey truncates a partial frame or zeros at the end of s, whether a crash or corruption has left them. It also
-// records the causes of the gaps in the unrecorded part, and syncs the file. Any other damage stays in the file. Next
-// later skips that damage and preserves it.
+// survey truncates a partial frame or zeros at the end of s, if a crash can have left them. It also records the
+// causes of the gaps in the unrecorded part, and syncs the file. Any other damage stays in the file. Next later skips
+// that damage and preserves it.
 func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
@@ -48,9 +48,9 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	w := window{format: q.format, file: reader, end: s.size}
 	// validEnd is the end of the last valid frame. damaged is true if any bytes belong to no valid frame.
 	n, validEnd, damaged, err := w.count(offset)
-	truncate := false // the bytes after validEnd are a partial frame or zeros
+	looksTorn := false // the bytes after validEnd are a partial frame or zeros
 	if err == nil && validEnd < s.size {
-		truncate, err = w.torn(validEnd)
+		looksTorn, err = w.torn(validEnd)
 	}
 	if err != nil {
 		return 0, err
@@ -58,11 +58,13 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 
 	// The bytes after validEnd can be a torn write only if they start in the unrecorded part. The earlier data was
 	// synced, so its loss is corruption. If u.unsynced is false, the queue has no torn writes at all.
+	// A complete frame with a corrupt length also looks torn, so only a torn write is truncated.
 	crashExplainsEnd := u.unsynced && validEnd >= u.offsetIn(s)
+	truncate := looksTorn && crashExplainsEnd
 	// explainGaps examines the unrecorded part of s up to end, and counts the lost messages. A torn write at the end
 	// of s is left out, because it is truncated below and is no loss to count.
 	end := s.size
-	if truncate && crashExplainsEnd {
+	if truncate {
 		end = validEnd
 	}
 
@@ -77,13 +79,15 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 
 	if truncate {
 		q.report(&Damage{
-			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: crashExplainsEnd,
+			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: true,
 			Reason: "removed an incomplete message from the end of the file",
 		})
 		if err := f.Truncate(validEnd); err != nil { // after a failure, s.size still hides the excess bytes
 			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 		}
 		s.size = validEnd
+	} else if looksTorn { // the depth omits these bytes, so Next may not reach them before the next Put
+		q.report(&Damage{File: q.file(s.number), From: validEnd, To: s.size, Reason: "the file ends with an incomplete message"})
 	}
 
 	// A killed process may have left these messages only in the page cache. With Restored, the recovery of the log
