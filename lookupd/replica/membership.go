@@ -128,6 +128,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	// A placeholder of the same member matches no case. It already has no usable address, and stays until
 	// membership.promote removes it.
 	id := serverID(req.Node, req.Instance)
+	var replaced []raft.Server
 	for _, s := range m.quorum.servers() {
 		sameInstance := s.ID == id
 		sameMember := nodeOf(s.ID) == req.Node
@@ -142,17 +143,22 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 				return err
 			}
 		case sameMember && !isVacated(s):
-			// s is the member's old instance, which may be replaced only if it no longer runs. m.vacate turns a voter
-			// into a placeholder, and removes a non-voter. Both free the address, which is necessary because the new
-			// instance usually has the same address, and Raft rejects duplicates.
+			// s is the member's old instance, which may be replaced only if it no longer runs.
 			if err := m.checkReplaceable(ctx, s, req.Address); err != nil {
 				return err
 			}
-			if err := m.vacate(ctx, s); err != nil {
-				return err
-			}
+			replaced = append(replaced, s)
 		case sameAddress && !sameMember:
 			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is the address of member %s", req.Address, nodeOf(s.ID)))
+		}
+	}
+
+	// The configuration changes only now, because any server can cause a refusal. m.vacate turns a voter into a
+	// placeholder, and removes a non-voter. Both free the address, which is necessary because the new instance usually
+	// has the same address, and Raft rejects duplicates.
+	for _, s := range replaced {
+		if err := m.vacate(ctx, s); err != nil {
+			return err
 		}
 	}
 

@@ -59,6 +59,17 @@ func TestAcceptJoinAddsNewAndReplacedMembers(t *testing.T) {
 	})
 }
 
+func TestJoinAtAnotherMembersAddressKeepsTheOldInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeRaft()
+		delete(f.heard, "n2/b")
+		err := f.membership().acceptJoin(t.Context(), &peerpb.JoinRequest{Node: "n2", Instance: "0123456789abcdef", Address: "n3:4162"})
+		if !errors.As(err, new(Conflict)) || len(f.changes) > 0 {
+			t.Errorf("got %q, %v, want a Conflict and no change", f.changes, err)
+		}
+	})
+}
+
 func TestAddRefusalNamesTheReason(t *testing.T) {
 	for _, tt := range []struct {
 		status *peerpb.StatusResponse
