@@ -118,14 +118,16 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 				set(counted)
 				continue
 			}
+			if known.DataId != "" {
+				continue // the entry adds nothing, and would be stored beside the incident
+			}
 		}
 
 		if registeredID != "" {
 			continue // an nsqd with an ID is registered at the address, so the entry is outdated
 		}
-		// The entry becomes an incident without an ID, also if there is a known incident and the entry has no count.
-		// It replaces a known incident without an ID, and is stored beside one with an ID. If an nsqd without an ID
-		// is registered at the address, Missing hides the new incident.
+		// The entry becomes an incident without an ID, and replaces a known one. If an nsqd without an ID is
+		// registered at the address, Missing hides the new incident.
 		set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 	}
 

@@ -89,6 +89,7 @@ func TestStatusReportsAbsencesLossesAndFailovers(t *testing.T) {
 		{"an expired absence", log{absence("A", "a", now.Add(-AbsenceRetention))}, ""},
 		{"an audit log entry", log{observed(now)}, "absent( a:4151 40)"},
 		{"nsqadmin adds the count", log{gone, observed(now.Add(-time.Second))}, "absent(A a:4151 40)"},
+		{"nsqadmin has no count", log{gone, entry(cluster.AbsencePrefix+"a:4151/1", cluster.Absence{NSQD: "a:4151", Since: now})}, "absent(A a:4151 0)"},
 		{"the count of an earlier absence", log{gone, observed(old)}, "absent(A a:4151 0)"},
 		{"a loss", log{entry(cluster.LossPrefix+"1", cluster.Loss{NSQD: "a:4151", Since: now, Messages: 7})}, "lost(a:4151 7)"},
 		{"an invalid entry", log{entry(cluster.LossPrefix+"1", cluster.Loss{NSQD: strings.Repeat("x", 2000), Since: now})}, ""},
