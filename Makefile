@@ -143,7 +143,7 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
 define interop-tests
 status=0; \
-$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
+$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness ./internal/releases $(1) || status=1; \
 $(INTEROP) -p 1 ./outage ./timing $(1) || status=1; \
 exit $$status
 endef

@@ -9,7 +9,10 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
+
+var lastWithoutPipelining = releases.Commit("0.8.0")
 
 // durableFlags are the production settings for durability.
 var durableFlags = []string{"--copies=2", "--copies-required=2", "--sync-every=1", "--takeover-after-stop=10m"}

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
 
-// lastWithRevision0 is the commit of version 0.5.0. Its nsqds use revision 0 of the replication
-// protocol, and write no checksum files.
-const lastWithRevision0 = "715d582"
+// lastWithRevision0 is the last release whose nsqds use revision 0 of the replication protocol, and
+// write no checksum files.
+var lastWithRevision0 = releases.Commit("0.5.0")
 
 // startLoad gives each nsqd a backlog. It then publishes to all nsqds until stop is called, and
 // consumes the channel "live" until the test ends.

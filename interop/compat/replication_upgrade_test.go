@@ -17,10 +17,11 @@ import (
 	"time"
 
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
 
 // lastWithKEEP is the released commit whose nsqds replicate with the KEEP command.
-const lastWithKEEP = "99b70b3"
+var lastWithKEEP = releases.Commit("0.4.0")
 
 // A mixedCluster has nsqlookupds and nsqds that start with a released version. The topic "orders"
 // has the channels "live" and "backlog".

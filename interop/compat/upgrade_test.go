@@ -12,20 +12,18 @@ import (
 
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
 
-const (
-	// released is the commit of the first release, whose members must work with those of the
-	// current version.
-	released = "a3be41f"
+var (
+	// firstRelease has the oldest members that must work with those of the current version.
+	firstRelease = releases.Commit("0.1.0")
 	// lastInOneFile is the last commit whose members store their whole log in one file.
-	lastInOneFile = "7de2b35"
-	// lastWithAbsentHolders is the commit of 0.6.0, which has an earlier rule for the expiry of channels.
-	lastWithAbsentHolders = "27bbbce9"
-	// lastWithRedoFormat1 is the commit of 0.7.0.
-	lastWithRedoFormat1 = "772f3dad"
-	// lastWithoutPipelining is the commit of 0.8.0.
-	lastWithoutPipelining = "dee2c1e1"
+	lastInOneFile = releases.Commit("0.3.0")
+	// lastWithAbsentHolders has an earlier rule for the expiry of channels.
+	lastWithAbsentHolders = releases.Commit("0.6.0")
+	// lastWithRedoFormat1 cannot read the current redo log.
+	lastWithRedoFormat1 = releases.Commit("0.7.0")
 )
 
 // TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from three older versions.
@@ -35,9 +33,9 @@ func TestUpgradeDrill(t *testing.T) {
 		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
-	t.Run("0.1.0", func(t *testing.T) { runUpgradeDrill(t, released, "0.1.0") })
-	t.Run("0.6.0", func(t *testing.T) { runUpgradeDrill(t, lastWithAbsentHolders, "0.6.0") })
-	t.Run("0.7.0", func(t *testing.T) { runUpgradeDrill(t, lastWithRedoFormat1, "0.7.0") })
+	for _, version := range []string{"0.1.0", "0.6.0", "0.7.0"} {
+		t.Run(version, func(t *testing.T) { runUpgradeDrill(t, releases.Commit(version), version) })
+	}
 }
 
 // runUpgradeDrill runs the drill twice. Each run must start from the version of that commit.
@@ -80,7 +78,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
-	old := harness.ReleasedBin(t, released, "nsqlookupd")
+	old := harness.ReleasedBin(t, firstRelease, "nsqlookupd")
 	c := harness.NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) })
 	for _, n := range c.Nodes {
 		n.Bin = old
@@ -139,11 +137,11 @@ func TestOlderVersionsRefuseNewerData(t *testing.T) {
 		}
 	}
 	refuses(lastInOneFile, 1, "was written by a later version of nsqlookupd")
-	refuses(released, 1, "move the data path away and start this node with an empty one")
+	refuses(firstRelease, 1, "move the data path away and start this node with an empty one")
 	if out, code := harness.RunToExit(t, current, "--revert-data-path="+n.Data); code != 0 {
 		t.Fatalf("%s", out)
 	}
-	refuses(released, 2, "mutation of a kind unknown to this version")
+	refuses(firstRelease, 2, "mutation of a kind unknown to this version")
 	n.Bin = current
 	n.MustStart()
 	harness.Eventually(t, harness.ReadyTimeout, "the current version serves the topic", func() error {

@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
 
 // lastWithoutPending is the last release whose nsqd disconnects when it reads PENDING.
-const lastWithoutPending = "99b70b3"
+var lastWithoutPending = releases.Commit("0.4.0")
 
 // TestDiscoveryWorksWithOneOfThreeMembers starts each kind of nsqd while two of three members are down.
 func TestDiscoveryWorksWithOneOfThreeMembers(t *testing.T) {

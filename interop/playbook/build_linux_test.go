@@ -9,12 +9,16 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"nsqraft/interop/internal/releases"
+)
+
+var (
+	lastWithoutPlaybook = releases.Commit("0.7.0")
+	firstWithPlaybook   = releases.Commit("0.8.0")
 )
 
 const (
-	lastWithoutPlaybook = "772f3dad" // version 0.7.0
-	firstWithPlaybook   = "dee2c1e1" // version 0.8.0
-
 	debian12 = "bookworm" // has ansible-core 2.14
 	debian13 = "trixie"   // has ansible-core 2.19
 )

@@ -14,12 +14,13 @@ import (
 
 	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
+
+var lastWithoutStoredMembers = releases.Commit("0.11.0")
 
 const (
 	membersFile = "nsqd.members.json"
-	// lastWithoutStoredMembers is the commit of version 0.11.0.
-	lastWithoutStoredMembers = "ba49ae63"
 	// returnLimit is the time after an nsqd's start within which a new consumer must receive its messages.
 	returnLimit = 10 * time.Second
 )

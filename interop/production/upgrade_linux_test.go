@@ -10,12 +10,7 @@ import (
 
 	"nsqraft/internal/version"
 	"nsqraft/interop/internal/harness"
-)
-
-// The previous release.
-const (
-	previousCommit  = "26459d00"
-	previousVersion = "1.3.0+raft.0.10.0"
+	"nsqraft/interop/internal/releases"
 )
 
 // A release is a version of the programs.
@@ -24,7 +19,7 @@ type release struct{ version, dir string }
 func currentRelease() release { return release{version.Version, harness.NSQRaftBin("")} }
 
 func previousRelease(t *testing.T) release {
-	return release{previousVersion, buildCommit(t, previousCommit)}
+	return release{releases.Previous().Reported(), buildCommit(t, releases.Previous().Commit)}
 }
 
 // buildCommit builds the programs that the recipe needs, unless an earlier call has built them.
@@ -113,7 +108,7 @@ type upgrade struct {
 // The first two nsqds share a zone and start first, so that their replicas must move.
 func (s *site) startRelease(previous release) *upgrade {
 	s.install(previous)
-	s.shell(`git -C .. archive ` + previousCommit + ` deploy | tar -x -C "$SITE"
+	s.shell(`git -C .. archive ` + releases.Previous().Commit + ` deploy | tar -x -C "$SITE"
 		cd "$SITE/deploy" && install -t "$SITE/share/nsqraft/production" ` + recipeFiles)
 	admin := s.machines["admin"]
 	admin.run("touch " + packageFile)
