@@ -16,6 +16,10 @@ type storedReplica struct {
 	Primary    string       // its ID
 	Unfinished int          // messages in the copy, counted per channel
 	Queues     storedQueues // of the replica after a failover
+
+	// Copied is set if the directory "copied" has a copy of the primary's data path, which has run
+	// beside the primary without reaching the replica.
+	Copied bool
 }
 
 // storedRegistry is the stored Raft configuration. A sole member does not dial its own address.
@@ -24,11 +28,15 @@ const storedRegistry = "n1=127.0.0.1:29462"
 // open fails over to the stored replica in several ways. The replica must then deliver exactly the
 // unfinished messages of each channel.
 func (want *storedReplica) open(t *testing.T, name string) {
-	for scenario, failOver := range map[string]func(t *testing.T, dir string){
+	scenarios := map[string]func(t *testing.T, dir string){
 		"the primary is lost":                   want.failOverAutomatically,
 		"the primary and the registry are lost": want.failOverManually,
 		"the primary returns before it is lost": want.mergeAndFailOver,
-	} {
+	}
+	if want.Copied {
+		scenarios["the copied data path replaces the primary"] = want.refuseCopiedDataPath
+	}
+	for scenario, failOver := range scenarios {
 		t.Run(scenario, func(t *testing.T) {
 			t.Parallel()
 			want.Queues.open(t, func(t *testing.T) string {
@@ -62,6 +70,20 @@ func (want *storedReplica) mergeAndFailOver(t *testing.T, dir string) {
 	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Own:{Complete:true"))
 	primary.Kill()
 	want.awaitFailover(t, registry)
+	replica.MustStop()
+}
+
+// refuseCopiedDataPath needs the lineage in both copies.ledger and state.json. Without either, the
+// new primary would merge the replica's messages, and the replica would deliver none.
+func (want *storedReplica) refuseCopiedDataPath(t *testing.T, dir string) {
+	registry := startStoredRegistry(t, dir)
+	copied := want.start(t, filepath.Join(dir, "copied"), []string{"--copies=2"}, registry.TCP)
+	want.awaitRecord(t, registry, "the new primary is registered", func(r storedRecord) bool { return r.Running })
+	replica := want.start(t, filepath.Join(dir, "replica"), nil, registry.TCP)
+	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", copied.ReportsReplication("Own:{Complete:true"))
+	if err := copied.Logs("the copy has messages of another process", 0)(); err != nil {
+		t.Error(err)
+	}
 	replica.MustStop()
 }
 

@@ -35,6 +35,7 @@ type stored struct {
 	Cluster *storedCluster
 	Queues  *storedQueues
 	Replica *storedReplica
+	Members *storedMembers
 	Lines   []string // of nsq_to_file
 	Drill   *storedDrill
 	Backup  []string // of the registry: its channels, as TOPIC/CHANNEL
@@ -117,6 +118,8 @@ func TestStoredDataOpensWithoutLoss(t *testing.T) {
 				want.Queues.open(t, func(t *testing.T) string { return harness.Unpack(t, name) }, want.Policies)
 			case want.Replica != nil:
 				want.Replica.open(t, name)
+			case want.Members != nil:
+				want.Members.open(t, name)
 			case want.Lines != nil:
 				openArchive(t, name, want.Lines)
 			case want.Backup != nil:
@@ -169,29 +172,37 @@ var storedPeers = map[string]string{"n1": "127.0.0.1:29162", "n2": "127.0.0.1:29
 // storedPort serves as a lock on storedPeers. The process that uses those addresses listens on it.
 const storedPort = 29160
 
-// open first starts each member alone, so that it serves its own stored data. It then starts all
-// members together, and checks that they accept writes.
-func (want *storedCluster) open(t *testing.T, name string, records storedReplication, policies storedPolicies) {
+// reserveStoredPeers waits until no other test uses the stored addresses, and keeps them until the
+// test ends.
+func reserveStoredPeers(t *testing.T) {
 	var turn net.Listener
 	harness.Eventually(t, 3*time.Minute, "no other test uses the stored Raft addresses", func() (err error) {
 		turn, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", storedPort))
 		return err
 	})
-	defer turn.Close()
-	const forever = "87600h" // the stored sessions and tombstones would otherwise expire at once
-	flags := []string{"--session-grace=" + forever, "--tombstone-lifetime=" + forever, "--serve-stale-after=200ms"}
+	t.Cleanup(func() { turn.Close() })
+}
+
+// newStoredCluster prepares the members whose data is in dir, without starting them.
+func newStoredCluster(t *testing.T, dir string, flags ...string) *harness.Cluster {
 	var members []string
 	for id, addr := range storedPeers {
 		members = append(members, id+"="+addr)
 	}
-	prepare := func(t *testing.T) *harness.Cluster {
-		dir := harness.Unpack(t, name)
-		c := harness.NewCluster(t, func(id string) string { return filepath.Join(dir, id) }, flags...)
-		for _, n := range c.Nodes {
-			n.Args = n.With("--initial-cluster=" + strings.Join(members, ","))
-		}
-		return c
+	c := harness.NewCluster(t, func(id string) string { return filepath.Join(dir, id) }, flags...)
+	for _, n := range c.Nodes {
+		n.Args = n.With("--initial-cluster=" + strings.Join(members, ","))
 	}
+	return c
+}
+
+// open first starts each member alone, so that it serves its own stored data. It then starts all
+// members together, and checks that they accept writes.
+func (want *storedCluster) open(t *testing.T, name string, records storedReplication, policies storedPolicies) {
+	reserveStoredPeers(t)
+	const forever = "87600h" // the stored sessions and tombstones would otherwise expire at once
+	flags := []string{"--session-grace=" + forever, "--tombstone-lifetime=" + forever, "--serve-stale-after=200ms"}
+	prepare := func(t *testing.T) *harness.Cluster { return newStoredCluster(t, harness.Unpack(t, name), flags...) }
 	t.Run("alone", func(t *testing.T) {
 		// The members listen on other ports than the stored ones, so they cannot reach each other.
 		c := prepare(t)
