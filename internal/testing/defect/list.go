@@ -49,6 +49,9 @@ const (
 	NoStartHold       Defect = "no-start-hold"
 	EarlyConfirmation Defect = "early-confirmation"
 
+	// nsqd: copied data paths.
+	IgnoreLineage Defect = "ignore-lineage"
+
 	// nsqd: the placement of replicas.
 	StayInZone Defect = "stay-in-zone"
 	AbruptMove Defect = "abrupt-move"
@@ -111,6 +114,7 @@ var Simulated = []Description{
 	{IgnoreFailover, "a returning primary keeps the messages that its replica has taken over"},
 	{NoStartHold, "a starting primary delivers before it knows whether its messages have failed over"},
 	{EarlyConfirmation, "a replica confirms imported messages before they are replicated again"},
+	{IgnoreLineage, "a primary merges a copy in which another process has given its message IDs to other messages"},
 	{StayInZone, "a replica moves only out of its primary's failure domain, and not out of its zone or region"},
 	{AbruptMove, "a move of a replica fails the publishes that the old replica has not acknowledged"},
 	{EarlyAcknowledgement, "a publish that is stored during an fsync is acknowledged together with the earlier ones"},

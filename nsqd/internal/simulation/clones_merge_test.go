@@ -34,7 +34,8 @@ var separations = []separation{
 	}},
 }
 
-// With one node ID, both processes give different messages the same IDs.
+// With one node ID, both processes can give different messages the same IDs. That is rare here, because IDs follow
+// the clock only up to the last save of each ledger. replication.TestCopiedDataDirectoryLosesNoMessage forces it.
 func TestCopyWithTheSameNodeIDLosesNoMessage(t *testing.T) {
 	for _, s := range separations {
 		t.Run(s.name, func(t *testing.T) { s.run(t, true, (*world).runInTurn) })
@@ -94,7 +95,7 @@ func (s separation) run(t *testing.T, sameNodeID bool, end func(w *world, origin
 	})
 }
 
-// publishInStep publishes to all hosts at the same instants, so that their topics reserve the same sequence numbers.
+// publishInStep publishes to all hosts at the same instants, so that their topics reserve similar sequence numbers.
 // It defers half of the messages, and returns an error unless all are acknowledged.
 func (w *world) publishInStep(rng *rand.Rand, hosts ...*host) error {
 	var conns []*clientConn

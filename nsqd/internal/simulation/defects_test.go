@@ -17,7 +17,10 @@ import (
 
 var defects = flag.Bool("defects", false, "compile the simulation with seeded defects, and check that it finds each")
 
-var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
+var (
+	failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
+	failedCase = regexp.MustCompile(`--- FAIL: \w+/(\S+)`)
+)
 
 // checksOf returns the pattern of the violations that the defect can cause.
 func checksOf(d defect.Defect) *regexp.Regexp {
@@ -108,6 +111,20 @@ func (c config) mayShowDefect() bool {
 	return true
 }
 
+// A search is the test that must find a defect.
+type search struct {
+	pkg, test string
+	failure   *regexp.Regexp // its submatch names the failed case
+	violation *regexp.Regexp
+}
+
+func searchFor(d defect.Defect) search {
+	if d == defect.IgnoreLineage { // only the simulation of the protocol can make two processes assign the same IDs
+		return search{"replication", "TestCopiedDataDirectoryLosesNoMessage", failedCase, regexp.MustCompile(`message \d+ is lost in .*`)}
+	}
+	return search{"simulation", "TestSimulation", failedSeed, checksOf(d)}
+}
+
 func TestSimulationFindsDefects(t *testing.T) {
 	if !*defects {
 		t.Skip("compiles nsqd again: make simulate")
@@ -116,20 +133,23 @@ func TestSimulationFindsDefects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(root, "bin", "test", "defects", "simulation.test")
-	if err := patch.BuildTest(root, "./nsqd/internal/simulation", program); err != nil {
-		t.Fatal(err)
+	program := func(pkg string) string { return filepath.Join(root, "bin", "test", "defects", pkg+".test") }
+	for _, pkg := range []string{"simulation", "replication"} {
+		if err := patch.BuildTest(root, "./nsqd/internal/"+pkg, program(pkg)); err != nil {
+			t.Fatal(err)
+		}
 	}
 	for _, d := range defect.Simulated {
 		t.Run(string(d.Name), func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSimulation$", "-test.failfast", "-seeds=5000")
+			s := searchFor(d.Name)
+			cmd := exec.CommandContext(t.Context(), program(s.pkg), "-test.run=^"+s.test+"$", "-test.failfast", "-seeds=5000")
 			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name), seeded.Variable+"=0")
 			out, _ := cmd.CombinedOutput()
-			seed, violation := failedSeed.FindSubmatch(out), checksOf(d.Name).Find(out)
-			if seed == nil || violation == nil {
-				t.Fatalf("no seed failed the expected check, although %s:\n%s", d.Explain, out)
+			failure, violation := s.failure.FindSubmatch(out), s.violation.Find(out)
+			if failure == nil || violation == nil {
+				t.Fatalf("no case failed the expected check, although %s:\n%s", d.Explain, out)
 			}
-			t.Logf("%s: %s", seed[1], violation)
+			t.Logf("%s: %s", failure[1], violation)
 		})
 	}
 }

@@ -16,6 +16,8 @@ var replicationPatches = []patch{
 		`empty = empty || defect.On(defect.NoStartHold)`),
 	after("nsqd/internal/replication", `replicated, lost = c.r.own.replicated(c.facts.Moved)`,
 		`replicated = replicated || defect.On(defect.EarlyConfirmation)`),
+	before("nsqd/internal/replication", `return s.checkLineage(c)`,
+		`if defect.On(defect.IgnoreLineage) { return nil }`),
 
 	before("nsqd/internal/replication", `current := self.Preference(l.node, p.o.OwnRegion)`,
 		`if !l.sameDomain && defect.On(defect.StayInZone) { return nil }`),
