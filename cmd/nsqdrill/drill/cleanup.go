@@ -25,27 +25,27 @@ type exemption interface {
 	RemoveCommand() string
 }
 
-// errTopicsLeft reports that the cleanup could not delete the workload's topics.
-var errTopicsLeft = errors.New("the workload's topics remain")
-
-// removeExemption deletes the workload's policy, even if ctx is canceled. If runErr reports that topics
-// remain, it keeps the policy, because their messages could otherwise become the applications' dead letters.
-func removeExemption(ctx context.Context, x exemption, runErr error) error {
-	if command := x.RemoveCommand(); command != "" && errors.Is(runErr, errTopicsLeft) {
-		return fmt.Errorf("the policy that exempts those topics was kept; after you have deleted them, run: %s", command)
-	}
-
+// removeExemption deletes the workload's policy, even if ctx is canceled. The workload must have no topics.
+func removeExemption(ctx context.Context, x exemption) error {
 	ctx, cancel := timelimit.Context(context.WithoutCancel(ctx), removeWithin)
 	defer cancel()
 	if err := x.Remove(ctx); err != nil {
-		return fmt.Errorf("%w: delete the workload's policy: %w", ErrLeft, err)
+		return fmt.Errorf("delete the workload's policy: %w", err)
 	}
 	return nil
 }
 
-// cleanUp deletes the topics of a stopped workload from a cluster that stays running, even if ctx is
-// canceled. before has the problems that the nsqds had before the first fault.
-func (inj *injector) cleanUp(ctx context.Context, before map[string]workload.Problems) error {
+// leftBy returns ErrLeft with the errors of a cleanup's steps, or nil if all of them are nil.
+func leftBy(errs ...error) error {
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w: %w", ErrLeft, err)
+	}
+	return nil
+}
+
+// cleanUp deletes the topics and the policy of a stopped workload from a cluster that stays running, even
+// if ctx is canceled. before has the problems that the nsqds had before the first fault.
+func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string]workload.Problems) error {
 	ctx = context.WithoutCancel(ctx)
 	inj.screen.say("deleting the workload's topics")
 
@@ -60,15 +60,26 @@ func (inj *injector) cleanUp(ctx context.Context, before map[string]workload.Pro
 	await(ctx, settleWithin, func(ctx context.Context) bool {
 		return inj.health.healthy(ctx) && inj.health.noSimulatedNSQDs(ctx)
 	})
+	errs = append(errs, inj.removeWorkload(ctx, x))
 
+	// This step can take a minute. It is the last one, because a supervisor may kill the process meanwhile.
+	errs = append(errs, inj.clearAftermath(ctx, before))
+	return leftBy(errs...)
+}
+
+// removeWorkload deletes the workload's topics, and then its policy. If a topic remains, it keeps the
+// policy, because the topic's messages could otherwise become the applications' dead letters.
+func (inj *injector) removeWorkload(ctx context.Context, x exemption) error {
 	limited, cancel := timelimit.Context(ctx, removeWithin)
 	defer cancel()
-	if err := inj.load.Remove(limited); err != nil {
-		errs = append(errs, fmt.Errorf("%w: %w", errTopicsLeft, err))
+	err := inj.load.Remove(limited)
+	if err == nil {
+		return removeExemption(ctx, x)
 	}
-	errs = append(errs, inj.clearAftermath(ctx, before))
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%w: %w", ErrLeft, err)
+
+	err = fmt.Errorf("the workload's topics remain: %w", err)
+	if command := x.RemoveCommand(); command != "" {
+		return fmt.Errorf("%w\nthe policy that exempts those topics was kept; after you have deleted them, run: %s", err, command)
 	}
-	return nil
+	return err
 }

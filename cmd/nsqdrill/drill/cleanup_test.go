@@ -59,6 +59,29 @@ func TestLiveRunKeepsItsPolicyWhileItsTopicsRemain(t *testing.T) {
 	})
 }
 
+// A supervisor sends SIGKILL some seconds after SIGTERM, and the wait can take a minute.
+func TestLiveRunDeletesItsPolicyBeforeItWaitsForTheNSQDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		var waitBegan time.Time
+		var policyDuringWait bool
+		m.problems = func(string) workload.Problems {
+			if !m.removed {
+				return workload.Problems{}
+			}
+			if waitBegan.IsZero() {
+				waitBegan = time.Now()
+				policyDuringWait = !m.exemption.removed
+			}
+			return workload.Problems{RefusedPublishes: time.Since(waitBegan) < time.Minute}
+		}
+		m.must(t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
+		if waitBegan.IsZero() || policyDuringWait {
+			t.Errorf("the wait began at %v; the cluster still had the policy: %v", waitBegan, policyDuringWait)
+		}
+	})
+}
+
 func TestStoppedNSQDPutsEphemeralMessagesAtRisk(t *testing.T) {
 	for _, name := range []string{"deleted-topics", "nsqd-stop"} {
 		got := strings.Join(dangers(Options{}, []*Drill{Named(name)}, []string{"nsqd1"}), "\n")

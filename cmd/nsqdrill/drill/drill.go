@@ -212,15 +212,15 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return nil, fmt.Errorf("%w; no fault was injected", err)
 	}
 	if o.GoesOn && !o.Watch {
-		defer func() { err = errors.Join(err, removeExemption(ctx, o.exemption, err)) }()
 		if err := o.exemption.Set(ctx); err != nil {
-			return nil, fmt.Errorf("exempt the workload from the cluster's policies: %w; no fault was injected", err)
+			err = fmt.Errorf("exempt the workload from the cluster's policies: %w; no fault was injected", err)
+			return nil, errors.Join(err, leftBy(removeExemption(ctx, o.exemption)))
 		}
 	}
 
 	rec, err := history.NewRecorder(o.Dir)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, leftBy(removeExemption(ctx, o.exemption)))
 	}
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
@@ -258,7 +258,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	head.Starts = inj.starts
 
 	if o.GoesOn && !o.Watch {
-		runErr = errors.Join(runErr, inj.cleanUp(ctx, problems))
+		runErr = errors.Join(runErr, inj.cleanUp(ctx, o.exemption, problems))
 	}
 
 	if runErr != nil {
