@@ -13,7 +13,7 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// announce prints the skipped drills and a warning about the custom fault. For a cluster in use, it also
+// announce prints the skipped drills, and warnings about the custom fault and policies. For a cluster in use, it also
 // prints what the drills destroy, and any topics left by earlier runs. planned are the drills that run,
 // or that would run with consent.
 func announce(ctx context.Context, o Options, p *plan, planned []*Drill, h *health, scr *screen) {
@@ -24,6 +24,10 @@ func announce(ctx context.Context, o Options, p *plan, planned []*Drill, h *heal
 		if warning := o.Custom.NetworkWarning(h.env); warning != "" {
 			scr.say("warning: %s", warning)
 		}
+	}
+	if o.notExempt != nil {
+		scr.say("warning: a policy may discard the workload's messages or make them dead letters, "+
+			"because the workload is not exempt: %v", o.notExempt)
 	}
 	if o.GoesOn {
 		for _, line := range dangers(o, planned, names(h.env.NSQDs())) {

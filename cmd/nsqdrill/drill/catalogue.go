@@ -26,6 +26,7 @@ type Drill struct {
 	twoNSQDs bool // requires at least two real nsqds
 	local    bool // requires a localCluster
 	backsOff bool // may make the members extend their Raft timeouts
+	requeues bool // lets a message fail more often than a policy may allow
 	script   func(inj *injector)
 
 	// kills has what the drill kills, and whether it stops an nsqd. The default is one member if Needs has env.Kill.
@@ -243,7 +244,7 @@ var Catalogue = []*Drill{
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
 		script:  interruptedDrain, kills: []damage{killsNSQD}},
-	{Name: "poison-message", Stock: true, NSQD: true,
+	{Name: "poison-message", Stock: true, NSQD: true, requeues: true,
 		Explain: "a consumer with RDY 1 always requeues one message; the backlog in memory and on disk is still delivered",
 		script:  poisonMessage},
 	{Name: "host-lost", Needs: kinds(env.Wipe), Copies: true,

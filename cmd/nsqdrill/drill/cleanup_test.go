@@ -29,7 +29,7 @@ func TestLiveRunCleansUpHoweverItEnds(t *testing.T) {
 		{"failed undo", func(m *fakeCluster, _ func()) { m.fails, m.healErr = env.Kill, failure }, true, true},
 		{"no recovery", func(m *fakeCluster, _ func()) { m.unhealthyAfter = env.Kill }, true, true},
 		{"failed workload", func(m *fakeCluster, _ func()) { m.loadErr = failure }, true, true},
-		{"failed exemption", func(m *fakeCluster, _ func()) { m.exemption.err = failure }, true, false},
+		{"failed exemption", func(m *fakeCluster, _ func()) { m.exemption.err = failure }, true, true},
 		{"failed preflight", func(m *fakeCluster, _ func()) { m.nsqdErr = failure }, false, false},
 	}
 	for _, tt := range tests {
@@ -78,6 +78,30 @@ func TestLiveRunDeletesItsPolicyBeforeItWaitsForTheNSQDs(t *testing.T) {
 		m.must(t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
 		if waitBegan.IsZero() || policyDuringWait {
 			t.Errorf("the wait began at %v; the cluster still had the policy: %v", waitBegan, policyDuringWait)
+		}
+	})
+}
+
+func TestLiveRunWithoutAnExemptionSkipsOnlyThePoisonMessage(t *testing.T) {
+	const cause = "nsqd1 has newer policies"
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		m.exemption.err = errors.New(cause)
+		var out bytes.Buffer
+		h := m.must(t, Options{Drills: []string{"leader-kill", "poison-message"}, GoesOn: true, Screen: &out}).Header
+		if h.Ran["leader-kill"] != 1 || h.Ran["poison-message"] != 0 || !strings.Contains(h.Skipped["poison-message"], cause) {
+			t.Errorf("the run made %v and skipped %v", h.Ran, h.Skipped)
+		}
+		if !strings.Contains(out.String(), "warning: a policy may discard") {
+			t.Errorf("the output has no warning:\n%s", &out)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeCluster()
+		m.exemption.err = errors.New(cause)
+		got, err := m.drill(t.Context(), t, Options{Drills: []string{"poison-message"}, GoesOn: true})
+		if got != nil || err == nil || !strings.Contains(err.Error(), cause) || !m.exemption.removed {
+			t.Errorf("a run without another drill returned %v, and the policy is %+v", err, m.exemption)
 		}
 	})
 }

@@ -69,6 +69,7 @@ type Options struct {
 	checkNSQDs     func(context.Context, env.Env) error // the preflight check of the workload's clients
 	readDurability func(context.Context, env.Env) (map[string]history.Durability, error)
 	exemption      exemption
+	notExempt      error // why the policies of the applications may apply to the workload
 }
 
 // ErrLeft reports that the run could not undo a fault or remove something that it created.
@@ -212,8 +213,11 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return nil, fmt.Errorf("%w; no fault was injected", err)
 	}
 	if o.GoesOn && !o.Watch {
-		if err := o.exemption.Set(ctx); err != nil {
-			err = fmt.Errorf("exempt the workload from the cluster's policies: %w; no fault was injected", err)
+		o.notExempt = o.exemption.Set(ctx)
+	}
+	if o.notExempt != nil { // most drills do not depend on the exemption, so only the others are skipped
+		p, err = newPlan(o, rng, func(d *Drill) string { return missing(breakable, d, o) })
+		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return nil, errors.Join(err, leftBy(removeExemption(ctx, o.exemption)))
 		}
 	}
@@ -325,6 +329,9 @@ func missing(e env.Env, d *Drill, o Options) string {
 	}
 	if _, ok := e.(localCluster); d.local && !ok {
 		return "the drill requires a cluster that nsqdrill starts as local processes"
+	}
+	if d.requeues && o.notExempt != nil {
+		return "a policy could make its message a dead letter, because the workload is not exempt: " + o.notExempt.Error()
 	}
 	if o.Watch {
 		return "injecting faults into a running cluster requires --yes-break-it"
