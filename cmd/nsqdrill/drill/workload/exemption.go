@@ -51,7 +51,7 @@ func (x *Exemption) Set(ctx context.Context) error {
 	if err != nil || !x.affectedBy(stored) {
 		return err
 	}
-	if err := x.checkNoNewerPolicies(ctx, stored); err != nil {
+	if err := x.checkNSQDsFollow(ctx, stored); err != nil {
 		return err
 	}
 
@@ -66,19 +66,33 @@ func (x *Exemption) Set(ctx context.Context) error {
 	return x.awaitEnforced(ctx)
 }
 
-// checkNoNewerPolicies returns an error if a named or registered nsqd has newer policies than stored. Any
-// change in the registry would replace them.
-func (x *Exemption) checkNoNewerPolicies(ctx context.Context, stored policy.Document) error {
-	newer := func(nsqd string) error {
+// A policyState is what an nsqd reports about its policies.
+type policyState struct {
+	enforced       policy.Document
+	ignoresChanges bool // it has policies, and does not trust the registry
+}
+
+// checkFollows returns an error if a change of the registry's policies, stored, would have a lasting effect on
+// the named nsqd. It would replace newer policies, and an nsqd that ignores it would stay outdated.
+func (s policyState) checkFollows(nsqd string, stored policy.Document) error {
+	switch {
+	case s.enforced.Changed > stored.Changed:
 		return fmt.Errorf("%s has newer policies than the registry; fix the problem that nsqctl status reports", nsqd)
+	case s.ignoresChanges:
+		return fmt.Errorf("%s ignores policy changes; %s", nsqd, cluster.TrustAdvice)
 	}
+	return nil
+}
+
+// checkNSQDsFollow applies checkFollows to the named and the registered nsqds.
+func (x *Exemption) checkNSQDsFollow(ctx context.Context, stored policy.Document) error {
 	for _, n := range x.nsqds {
-		enforced, err := policiesOf(ctx, n, "")
+		state, err := x.policyStateOf(ctx, n)
 		if err != nil {
 			return err
 		}
-		if enforced.Changed > stored.Changed {
-			return newer(n.Name)
+		if err := state.checkFollows(n.Name, stored); err != nil {
+			return err
 		}
 	}
 
@@ -95,8 +109,8 @@ func (x *Exemption) checkNoNewerPolicies(ctx context.Context, stored policy.Docu
 			defer func() { <-slots }()
 			addr := net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.HTTPPort))
 			// A run requires access only to the named nsqds, so another that does not respond is no error.
-			if enforced, err := x.policiesAt(ctx, addr); err == nil && enforced.Changed > stored.Changed {
-				errs[i] = newer(addr)
+			if state, err := x.policyStateAt(ctx, addr); err == nil {
+				errs[i] = state.checkFollows(addr, stored)
 			}
 		})
 	}
@@ -104,8 +118,8 @@ func (x *Exemption) checkNoNewerPolicies(ctx context.Context, stored policy.Docu
 	return errors.Join(errs...)
 }
 
-// policiesAt returns the policies of the nsqd that advertises the HTTP address addr.
-func (x *Exemption) policiesAt(ctx context.Context, addr string) (policy.Document, error) {
+// policyStateAt returns the state of the nsqd that advertises the HTTP address addr.
+func (x *Exemption) policyStateAt(ctx context.Context, addr string) (policyState, error) {
 	n := env.Node{Name: addr, HTTP: addr}
 	n.Shown.TLS = x.members[0].Shown.TLS
 	if len(x.nsqds) > 0 {
@@ -114,7 +128,20 @@ func (x *Exemption) policiesAt(ctx context.Context, addr string) (policy.Documen
 	n = env.LocateNSQD(ctx, n)
 	d := &daemon{n, newAPI(n)}
 	defer d.api.close()
-	return policiesOf(ctx, d, "")
+	return x.policyStateOf(ctx, d)
+}
+
+func (x *Exemption) policyStateOf(ctx context.Context, n *daemon) (policyState, error) {
+	enforced, err := policiesOf(ctx, n, "")
+	if err != nil || enforced.Revision == 0 {
+		return policyState{}, err
+	}
+	stats, err := queueStatsOf(ctx, n, x.tag+messageTopic)
+	if err != nil {
+		return policyState{}, fmt.Errorf("read the statistics of %s: %w", n.Name, err)
+	}
+	coversPolicies := func(u cluster.UntrustedLookupd) bool { return !u.ReplicationOnly }
+	return policyState{enforced: enforced, ignoresChanges: slices.ContainsFunc(stats.Untrusted, coversPolicies)}, nil
 }
 
 func (x *Exemption) awaitEnforced(ctx context.Context) error {

@@ -275,6 +275,8 @@ type queueStats struct {
 
 	Refusals measured.Refusals `json:"refusals"`
 	Crashes  measured.Crashes  `json:"crashes"`
+
+	Untrusted []cluster.UntrustedLookupd `json:"untrusted_lookupds"`
 }
 
 // statsOf returns an nsqd's statistics of topic, or none if it does not have the topic.

@@ -117,29 +117,37 @@ func TestExemptionKeepsThePoisonMessageOutOfDeadLetters(t *testing.T) {
 	}
 }
 
-func TestExemptionKeepsTheNewerPoliciesOfAnUnnamedNSQD(t *testing.T) {
+func TestExemptionLeavesTheRegistryAloneIfAnUnnamedNSQDDoesNotFollowIt(t *testing.T) {
 	t.Parallel()
-	nsqd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, `{"revision":1,"changed_ns":2}`)
-	}))
-	defer nsqd.Close()
-	addr := nsqd.Listener.Addr().String()
-	host, port, _ := strings.Cut(addr, ":")
-	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/policies":
-			fmt.Fprint(w, `{"revision":1,"changed_ns":1,"policies":[{"topic":"*","max_depth":1,"overflow":"reject"}]}`)
-		case "/nodes":
-			fmt.Fprintf(w, `{"producers":[{"broadcast_address":%q,"http_port":%s}]}`, host, port)
-		default:
-			t.Errorf("the registry received %s %s", r.Method, r.URL)
-		}
-	}))
-	defer member.Close()
+	for want, response := range map[string]string{ // to both /policies and /stats
+		"has newer policies":     `{"revision":1,"changed_ns":2}`,
+		"ignores policy changes": `{"revision":1,"changed_ns":1,"untrusted_lookupds":[{"address":"n1:4160"}]}`,
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			nsqd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprint(w, response)
+			}))
+			defer nsqd.Close()
+			addr := nsqd.Listener.Addr().String()
+			host, port, _ := strings.Cut(addr, ":")
+			member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch r.URL.Path {
+				case "/policies":
+					fmt.Fprint(w, `{"revision":1,"changed_ns":1,"policies":[{"topic":"*","max_depth":1,"overflow":"reject"}]}`)
+				case "/nodes":
+					fmt.Fprintf(w, `{"producers":[{"broadcast_address":%q,"http_port":%s}]}`, host, port)
+				default:
+					t.Errorf("the registry received %s %s", r.Method, r.URL)
+				}
+			}))
+			defer member.Close()
 
-	x := NewExemption(&faultFreeEnv{nodes: []env.Node{{Name: "n1", HTTP: member.URL}}}, NewTag())
-	if err := x.Set(withoutTimeouts(t)); err == nil || !strings.Contains(err.Error(), addr+" has newer policies") {
-		t.Errorf("got %v, want an error that names %s", err, addr)
+			x := NewExemption(&faultFreeEnv{nodes: []env.Node{{Name: "n1", HTTP: member.URL}}}, NewTag())
+			if err := x.Set(withoutTimeouts(t)); err == nil || !strings.Contains(err.Error(), addr+" "+want) {
+				t.Errorf("got %v, want the error that %s %s", err, addr, want)
+			}
+		})
 	}
 }
 
