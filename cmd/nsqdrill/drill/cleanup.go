@@ -11,7 +11,9 @@ import (
 )
 
 const (
-	// settleWithin is how long the cleanup waits for the cluster to recover before it deletes anything.
+	// removeEarlyWithin is the timeout of the first attempt of an interrupted run to delete its topics.
+	removeEarlyWithin = 10 * time.Second
+	// settleWithin is how long the cleanup waits for the cluster to recover before its final deletions.
 	settleWithin = 30 * time.Second
 	// removeWithin is the timeout for deleting the workload's topics. A one-hour run creates
 	// several thousand.
@@ -46,6 +48,7 @@ func leftBy(errs ...error) error {
 // cleanUp deletes the topics and the policy of a stopped workload from a cluster that stays running, even
 // if ctx is canceled. before has the problems that the nsqds had before the first fault.
 func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string]workload.Problems) error {
+	interrupted := ctx.Err() != nil
 	ctx = context.WithoutCancel(ctx)
 	inj.screen.say("deleting the workload's topics")
 
@@ -53,6 +56,12 @@ func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string
 	if inj.undoFailed { // a daemon that is still down would keep its topics
 		limited, cancel := timelimit.Context(ctx, cleanWithin)
 		errs = append(errs, inj.env.Heal(limited))
+		cancel()
+	}
+
+	if interrupted { // a supervisor may kill the process before the cluster has recovered
+		limited, cancel := timelimit.Context(ctx, removeEarlyWithin)
+		_ = inj.load.Remove(limited) // removeWorkload repeats the deletions, and reports their errors
 		cancel()
 	}
 

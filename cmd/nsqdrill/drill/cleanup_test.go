@@ -82,6 +82,26 @@ func TestLiveRunDeletesItsPolicyBeforeItWaitsForTheNSQDs(t *testing.T) {
 	})
 }
 
+func TestInterruptedRunDeletesItsTopicsBeforeAndAfterItWaitsForTheRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		m := newFakeCluster()
+		m.unhealthyAfter = env.Kill
+		var interrupted time.Time
+		m.onBegin = func(env.Fault) {
+			interrupted = time.Now()
+			interrupt()
+		}
+		var removals []time.Duration
+		m.onRemove = func() { removals = append(removals, time.Since(interrupted)) }
+		_, err := m.drill(ctx, t, Options{Drills: []string{"leader-kill"}, GoesOn: true})
+		if len(removals) != 2 || removals[0] > time.Second || removals[1] < settleWithin {
+			t.Errorf("the topics were deleted %v after the interrupt; the run returned %v", removals, err)
+		}
+	})
+}
+
 func TestLiveRunWithoutAnExemptionSkipsOnlyThePoisonMessage(t *testing.T) {
 	const cause = "nsqd1 has newer policies"
 	synctest.Test(t, func(t *testing.T) {

@@ -40,6 +40,7 @@ type fakeCluster struct {
 	older          string // a member that does not report simulated nsqds
 	simulated      int    // number of nsqds that another drill simulates
 	onBegin        func(env.Fault)
+	onRemove       func()
 	durability     map[string]history.Durability
 	exemption      fakeExemption
 	problems       func(nsqd string) workload.Problems
@@ -239,6 +240,9 @@ func (m *fakeCluster) Backlog(context.Context) []history.Backlog {
 
 func (m *fakeCluster) Remove(context.Context) error {
 	m.removed = true
+	if m.onRemove != nil {
+		m.onRemove()
+	}
 	return m.removeErr
 }
 
