@@ -124,7 +124,8 @@ type Facts struct {
 	RivalIsDeferred bool // the rival's session goes to the overlay
 
 	// Predecessor.
-	LostSession bool // another session of the process has ended since that PING
+	LostSession    bool // another session of the process has ended since that PING
+	RanBesideOther bool // the other process had connected before that PING
 
 	// Closed.
 	Grace        time.Duration // --session-grace
@@ -264,9 +265,11 @@ func Decide(f Facts) (d Decision) {
 		// The other process may be the restarted nsqd, which cannot resume message replication while a session of the
 		// silent process remains. It may also run on a copy of the data directory, and must then be refused.
 		//
-		// A lost session shows that the silent process has exited, because a frozen or partitioned process closes no
-		// connection. Without that evidence, even an nsqd with frequent PINGs gets the whole of MissedPings.
-		if f.LostSession || f.Elapsed > MissedPings {
+		// A lost session suggests that the silent process has exited, because a frozen or partitioned process closes no
+		// connection. But a restart cannot precede the last PING, because nsqd locks its data directory. Without evidence
+		// of a restart, even an nsqd with frequent PINGs gets the whole of MissedPings.
+		restarted := f.LostSession && !f.RanBesideOther
+		if restarted || f.Elapsed > MissedPings {
 			d.Action = CloseReplaced
 		}
 

@@ -52,6 +52,7 @@ func TestDecide(t *testing.T) {
 			{"it may be frozen", Facts{Elapsed: 31 * s}, keep},
 			{"silent for too long", Facts{Elapsed: 31*s + 1}, Decision{Action: CloseReplaced}},
 			{"it has closed another connection", Facts{Elapsed: 7 * s, LostSession: true}, Decision{Action: CloseReplaced}},
+			{"the other process is a copy", Facts{Elapsed: 31 * s, LostSession: true, RanBesideOther: true}, keep},
 		}},
 		{"Superseded", Superseded, []rule{
 			{"reconnect", Facts{SameNSQD: true}, Decision{Action: SetAside}},

@@ -99,6 +99,21 @@ func (s *session) sinceLastPing(now time.Time) time.Duration {
 	return now.Sub(time.Unix(0, s.lastUpdate.Load()))
 }
 
+// ranBesideOther reports whether another process with the data directory ID of s had connected to this member before
+// the last PING of s, and has sent a PING since then.
+func (t *Table) ranBesideOther(s *session) bool {
+	lastPing := s.lastUpdate.Load()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, other := range t.live {
+		overlaps := other.opened.UnixNano() < lastPing && lastPing < other.lastUpdate.Load()
+		if overlaps && other.info.DataId == s.info.DataId && other.info.Instance != s.info.Instance {
+			return true
+		}
+	}
+	return false
+}
+
 // closePredecessors closes the silent connections of the processes that another one has replaced; see
 // liveness.Predecessor.
 func (srv *Server) closePredecessors() {
@@ -106,13 +121,15 @@ func (srv *Server) closePredecessors() {
 	running := sync.OnceValue(func() presence.Processes { return presence.Responsive(view, srv.sessions, now) })
 	for _, s := range srv.sessions.overdue(now) {
 		s.siblings.add(view, s.info) // the nsqd may have opened fallback connections
-		if !srv.sessions.silences.has(s.id) {
+		if !srv.sessions.silences.has(s.id) || !running().HasOther(s.info) {
 			continue
 		}
 
-		// The search for another process is expensive, and so comes last.
-		facts := liveness.Facts{Stage: liveness.Predecessor, Elapsed: s.sinceLastPing(now), LostSession: s.siblings.lost(view)}
-		if liveness.Decide(facts).Action == liveness.CloseReplaced && running().HasOther(s.info) {
+		facts := liveness.Facts{
+			Stage: liveness.Predecessor, Elapsed: s.sinceLastPing(now),
+			LostSession: s.siblings.lost(view), RanBesideOther: srv.sessions.ranBesideOther(s),
+		}
+		if liveness.Decide(facts).Action == liveness.CloseReplaced {
 			srv.logger.Warn("closing the silent connection of an nsqd, because another process now uses its data directory ID",
 				"nsqd", presence.Address(s.info), "remote", s.remote)
 			s.conn.Close()

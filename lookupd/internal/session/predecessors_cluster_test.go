@@ -89,6 +89,33 @@ func TestProcessThatClosesNoConnectionCountsAsRunningForHalfAMinute(t *testing.T
 	}
 }
 
+// A firewall can reset one connection of a frozen original. A copy that already ran is no restart of that original.
+func TestLostSessionDoesNotShortenTheWaitOfARunningCopy(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		original := process{}.connect(c, "a", "original", c.IDs...)
+		clone := process{}.connect(c, "b", "clone", c.IDs...)
+		run(2*time.Second, original, clone)
+		original["n1"].Close()
+		run(28*time.Second, clone)
+		wantClones(t, c, true)
+		run(4*time.Second, clone)
+		wantClones(t, c, false)
+	})
+}
+
+func TestSecondRestartBehindASilentLinkIsNotTakenForACopy(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		for _, instance := range []string{"first", "second"} {
+			old := process{}.connect(c, "a", instance, c.IDs...)
+			run(2*time.Second, old)
+			delete(old, "n1")
+			old.exit()
+		}
+		run(8*time.Second, process{}.connect(c, "a", "third", c.IDs...))
+		wantClones(t, c, false)
+	})
+}
+
 func TestSilentConnectionStaysOpenWithoutAnotherProcess(t *testing.T) {
 	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 		p := process{}.connect(c, "a", "old", c.IDs...)
