@@ -37,8 +37,9 @@ func announce(ctx context.Context, o Options, p *plan, planned []*Drill, h *heal
 			scr.say("the elections of these drills may make nsqctl status report a degraded cluster for up to %.0f minutes",
 				cluster.ElectionSpan.Minutes())
 		}
-		if left := h.leftTopics(ctx); len(left) > 0 {
-			scr.say("found %d topics left by a killed nsqdrill run, such as %s; they will not be deleted", len(left), left[0])
+		for _, tag := range h.earlierRuns(ctx) {
+			scr.say("an earlier run has left topics, which this run keeps; to delete them and any policy of that run, use: "+
+				"nsqctl topic delete --match '%s.*'; nsqctl policy rm '%s*'", tag, tag)
 		}
 	}
 	if o.Watch {

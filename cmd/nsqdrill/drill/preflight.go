@@ -94,8 +94,8 @@ func (h *health) checkNoOtherDrill(ctx context.Context, addrs []string) error {
 	return nil
 }
 
-// leftTopics returns the topics left by killed nsqdrill runs.
-func (h *health) leftTopics(ctx context.Context) (left []string) {
+// earlierRuns returns the tags of the runs that have left topics, or nil if the topics cannot be listed.
+func (h *health) earlierRuns(ctx context.Context) (tags []string) {
 	var addrs []string
 	for _, n := range h.env.Nodes() {
 		addrs = append(addrs, n.HTTP)
@@ -104,10 +104,5 @@ func (h *health) leftTopics(ctx context.Context) (left []string) {
 	if err != nil {
 		return nil
 	}
-	for _, t := range topics {
-		if strings.HasPrefix(t, workload.Prefix) {
-			left = append(left, t)
-		}
-	}
-	return left
+	return workload.TagsIn(topics)
 }

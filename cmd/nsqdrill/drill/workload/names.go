@@ -3,6 +3,7 @@ package workload
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,6 +45,21 @@ type names struct {
 
 // NewTag returns a random value for Options.Tag.
 func NewTag() string { return Prefix + strconv.FormatUint(rand.Uint64N(1<<25), 36) + "-" }
+
+// generatedTopic matches the topics of uniqueIn and mutableIn, which every workload creates in its first seconds.
+var generatedTopic = regexp.MustCompile(`^(` + Prefix + `[0-9a-z]{1,5}-)[ux][0-9]+\.[0-9]+$`)
+
+// TagsIn returns the sorted tags of the workloads that have created any of topics. An application's topic
+// that only starts with Prefix belongs to no workload.
+func TagsIn(topics []string) (tags []string) {
+	for _, topic := range topics {
+		if match := generatedTopic.FindStringSubmatch(topic); match != nil {
+			tags = append(tags, match[1])
+		}
+	}
+	slices.Sort(tags)
+	return slices.Compact(tags)
+}
 
 func newNames(now func() time.Duration, tag string) *names {
 	return &names{now: now, tag: tag, used: make(map[string]bool)}
