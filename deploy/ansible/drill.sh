@@ -200,6 +200,7 @@ run_nsqdrill() {
 }
 
 usage="usage: drill.sh INVENTORY run|list [ARGUMENT...]; for the arguments, see: nsqdrill run --help"
+[[ ${1:-} != @(-h|--help) ]] || { echo "$usage" && exit; }
 (($# >= 2)) || fail "$usage"
 inventory=$1
 [[ $inventory == /* ]] || inventory=$PWD/$inventory
