@@ -288,6 +288,9 @@ func checkRun(ctx context.Context, run *history.Run, dir string, limits history.
 	switch {
 	case run.Header.Interrupted:
 		r.Broken = fmt.Sprintf("nsqdrill was interrupted after %s", run.Header.Length.Round(100*time.Millisecond))
+		if errors.Is(err, drill.ErrLeft) {
+			r.Broken += ", and " + err.Error()
+		}
 	case err != nil:
 		r.Broken = err.Error()
 	}

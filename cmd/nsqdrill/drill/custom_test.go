@@ -25,6 +25,7 @@ func TestCustomFaultAlwaysRunsItsEndCommand(t *testing.T) {
 		{name: "begin fails on one target", targets: "members", begin: "[ {node} != n2 ]", calls: "+n1 +n2 +n3 -n1 -n2 -n3", fails: "exit status 1"},
 		{name: "end fails once", targets: "n2", end: "! mkdir once", calls: "+n2 -n2 -n2", fails: "exit status 1"},
 		{name: "end always fails on one target", targets: "n2 n3", end: "[ {node} != n2 ]", calls: "+n2 +n3 -n2 -n2 -n2 -n3", fails: "cleanup failed"},
+		{name: "end always fails", targets: "n2", end: "false", calls: "+n2 -n2 -n2 -n2", fails: "/nodes/custom/heal.sh'"},
 		{name: "interrupt", targets: "n3", interrupt: true, calls: "+n3 -n3", fails: "canceled"},
 		{name: "unknown target", targets: "n4", fails: "--fault-target=n4: must be"},
 	}

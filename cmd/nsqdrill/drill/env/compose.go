@@ -513,7 +513,7 @@ func (c *Compose) Close() error {
 			err = c.guard.forget(c.down)
 		}
 	}
-	err = errors.Join(err, c.net.close(), c.guard.close())
+	err = errors.Join(c.guard.explain(err), c.net.close(), c.guard.close())
 	c.closed = err == nil
 	return err
 }

@@ -153,5 +153,5 @@ func (c *CustomEnv) Heal(ctx context.Context) error {
 
 // Close ends an active fault. It leaves the underlying Env open.
 func (c *CustomEnv) Close() error {
-	return errors.Join(c.active.endKinds(context.Background(), Custom), c.guard.close())
+	return errors.Join(c.guard.explain(c.active.endKinds(context.Background(), Custom)), c.guard.close())
 }

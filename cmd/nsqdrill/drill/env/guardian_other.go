@@ -10,5 +10,6 @@ type guardian struct{}
 func newGuardian(string) (*guardian, error) { return &guardian{}, nil }
 func (*guardian) expect(string) error       { return nil }
 func (*guardian) forget(string) error       { return nil }
+func (*guardian) explain(err error) error   { return err }
 func (*guardian) close() error              { return nil }
 func (*guardian) held(*exec.Cmd)            {}

@@ -104,6 +104,17 @@ func (g *guardian) write() error {
 	return os.Rename(next, g.script)
 }
 
+// explain adds the command that runs the script to err, which is a failure to undo the faults. It returns err
+// unchanged if that is nil, or if the script has no commands.
+func (g *guardian) explain(err error) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err == nil || len(g.lines) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\na fault may still be active; fix the cause, and then run: sh %s", err, quote(g.script))
+}
+
 // close stops the guardian without running the script. Commands that are still registered stay
 // in the script for the operator. It may be called twice.
 func (g *guardian) close() error {

@@ -234,5 +234,5 @@ func (e *Hooks) Heal(ctx context.Context) error { return e.breakages.endAll(ctx)
 
 // Close undoes all faults and leaves the cluster running.
 func (e *Hooks) Close() error {
-	return errors.Join(e.Heal(context.Background()), e.guard.close())
+	return errors.Join(e.guard.explain(e.Heal(context.Background())), e.guard.close())
 }

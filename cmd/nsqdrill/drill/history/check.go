@@ -250,10 +250,10 @@ func checkRecord(e *evidence) []*finding {
 		case f.End == 0:
 			healed.markInconclusive("fault %d, %s of %s, was never undone: %s", f.ID, f.Kind, f.Target, f.Note)
 		case e.run.Header.Interrupted:
-			healed.markInconclusive("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked",
+			healed.markInconclusive("fault %d, %s of %s: the recovery was not checked when the run was interrupted",
 				f.ID, f.Kind, f.Target)
 		case e.run.Header.Ended != "" && !strings.HasPrefix(f.Note, NotWell):
-			healed.markInconclusive("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked",
+			healed.markInconclusive("fault %d, %s of %s: the recovery was not checked, because the run ended early",
 				f.ID, f.Kind, f.Target)
 		default:
 			busy := e.starvedRecovery(f)
