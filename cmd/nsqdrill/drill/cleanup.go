@@ -15,6 +15,8 @@ const (
 	removeEarlyWithin = 10 * time.Second
 	// settleWithin is how long the cleanup waits for the cluster to recover before its final deletions.
 	settleWithin = 30 * time.Second
+	// graceMargin is how long after its grace period a session may still be registered.
+	graceMargin = 10 * time.Second
 	// removeWithin is the timeout for deleting the workload's topics. A one-hour run creates
 	// several thousand.
 	removeWithin = 2 * time.Minute
@@ -46,8 +48,10 @@ func leftBy(errs ...error) error {
 }
 
 // cleanUp deletes the topics and the policy of a stopped workload from a cluster that stays running, even
-// if ctx is canceled. before has the problems that the nsqds had before the first fault.
-func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string]workload.Problems) error {
+// if ctx is canceled. before has the problems that the nsqds had before the first fault. grace is the
+// members' --session-grace.
+func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string]workload.Problems, grace time.Duration) error {
+	begun := time.Now()
 	interrupted := ctx.Err() != nil
 	ctx = context.WithoutCancel(ctx)
 	inj.screen.say("deleting the workload's topics")
@@ -71,8 +75,12 @@ func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string
 	})
 	errs = append(errs, inj.removeWorkload(ctx, x))
 
-	// This step can take a minute. It is the last one, because a supervisor may kill the process meanwhile.
+	// These steps can take a minute. They are the last ones, because a supervisor may kill the process meanwhile.
 	errs = append(errs, inj.clearAftermath(ctx, before))
+
+	// A member that was paused keeps the sessions that timed out on it for the grace period. The next run would
+	// take them for another nsqdrill, and refuse to start.
+	await(ctx, time.Until(begun.Add(grace+graceMargin)), inj.health.noSimulatedNSQDs)
 	return leftBy(errs...)
 }
 

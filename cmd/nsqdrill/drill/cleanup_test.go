@@ -48,6 +48,29 @@ func TestLiveRunCleansUpHoweverItEnds(t *testing.T) {
 	}
 }
 
+func TestNextLiveRunCanStartDirectlyAfterAnInterruptedPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		o := Options{Drills: []string{"leader-pause"}, GoesOn: true, Load: workload.Options{Grace: 45 * time.Second}}
+		m := newFakeCluster()
+		m.onBegin = func(env.Fault) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.graceEnd = time.Now().Add(o.Load.Grace)
+			interrupt()
+		}
+		if _, err := m.drill(ctx, t, o); !errors.Is(err, context.Canceled) {
+			t.Fatalf("the first run returned %v, want the interrupt", err)
+		}
+
+		m.onBegin = nil
+		if _, err := m.drill(t.Context(), t, o); err != nil {
+			t.Errorf("the second run returned %v", err)
+		}
+	})
+}
+
 func TestLiveRunKeepsItsPolicyWhileItsTopicsRemain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeCluster()

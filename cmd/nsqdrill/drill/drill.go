@@ -262,7 +262,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	head.Starts = inj.starts
 
 	if o.GoesOn && !o.Watch {
-		runErr = errors.Join(runErr, inj.cleanUp(ctx, o.exemption, problems))
+		runErr = errors.Join(runErr, inj.cleanUp(ctx, o.exemption, problems, o.Load.Grace))
 	}
 
 	if runErr != nil {

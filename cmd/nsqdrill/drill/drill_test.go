@@ -46,6 +46,7 @@ type fakeCluster struct {
 	problems       func(nsqd string) workload.Problems
 
 	reconnected time.Time // when all nsqds are listed again
+	graceEnd    time.Time // until when a closed session stays registered; guarded by mu
 	backoffEnd  time.Time // until when n2 reports a backoff; guarded by mu
 
 	mu        sync.Mutex
@@ -142,6 +143,9 @@ func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clus
 	c.TimeoutBackoff = node == "n2" && time.Now().Before(m.backoffEnd)
 	if node != m.older {
 		c.SimulatedNSQDs = new(m.simulated)
+		if time.Now().Before(m.graceEnd) {
+			*c.SimulatedNSQDs++
+		}
 	}
 	for _, n := range m.Nodes() {
 		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.isTarget(n.Name), SnapshotIndex: m.snapshot})
