@@ -92,29 +92,35 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	}
 }
 
+// A placement says where a durable queue puts a batch. An ephemeral queue ignores it.
+type placement int
+
+const (
+	memoryFirst placement = iota // in memory as far as the batch fits, and the rest on disk
+	newOnDisk                    // on disk, because the disk reserve does not cover these new messages
+	movedOnDisk                  // on disk; the messages come from another queue, which then releases them
+)
+
 // claimDeferred reserves memory for the deferred messages of a batch, which --mem-queue-size does not count. If it
 // returns false, the whole batch must go to disk, or be dropped if there is no store. Otherwise the caller releases
 // the claim. mu is not held.
-func (b *backlog) claimDeferred(later []chunk, stored bool) bool {
+func (b *backlog) claimDeferred(later []chunk, place placement) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.store == nil {
 		return !b.dropsLocked()
 	}
-	return !stored && b.limit > 0 && b.claimLocked(later)
+	return place == memoryFirst && b.limit > 0 && b.claimLocked(later)
 }
 
 // put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
 // must pass them to b.commitPut with mu held. The remaining messages are written to disk, or dropped
-// if there is no store. After an error, none of the batch is queued.
-//
-// stored means that the messages come from a disk queue; they then all go to the store, if there is
-// one. mu is not held.
-func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) {
+// if there is no store. After an error, none of the batch is queued. mu is not held.
+func (b *backlog) put(batch []chunk, place placement) (inMemory []chunk, err error) {
 	n := countOf(batch)
 	b.mu.Lock()
 	room := min(n, b.freeSlotsLocked())
-	if stored && b.store != nil {
+	if place != memoryFirst && b.store != nil {
 		room = 0
 	}
 	inMemory, rest := split(batch, room)
@@ -127,7 +133,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 		return inMemory, nil
 	}
 
-	if err := b.putOnDisk(rest, stored); err != nil {
+	if err := b.putOnDisk(rest, place); err != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.endPutLocked(inMemory)
@@ -137,10 +143,11 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 }
 
 // putOnDisk is put for a batch of which nothing stays in memory. The backlog has a store.
-func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
+func (b *backlog) putOnDisk(batch []chunk, place placement) error {
 	if len(batch) == 0 {
 		return nil
 	}
+	stored := place == movedOnDisk
 	storing := &b.store.health.Storing
 	defer storing.Forget(storing.Begin())
 

@@ -85,7 +85,7 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 
 	// nsqd.dat goes first, because a start opens only the queues that it lists.
 	if err = tt.env.metadata.Persist(); err == nil {
-		if _, err = enqueue(batchOfRescued(q), true); err == nil {
+		if _, err = enqueue(batchOfRescued(q), movedOnDisk); err == nil {
 			return false, b.store.queue.Sync()
 		}
 	}
@@ -112,6 +112,6 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 	for i, p := range batch {
 		p.single.ID = tt.env.ids.ID(first + uint64(i))
 	}
-	_, err = enqueue(batch, false)
+	_, err = enqueue(batch, memoryFirst)
 	return true, err
 }

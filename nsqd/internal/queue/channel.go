@@ -110,19 +110,23 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	return c, nil
 }
 
-// put is enqueue for messages from another queue, which the channel cannot refuse; see putFitting.
-func (c *Channel) put(batch []chunk, stored bool) error {
+// put is enqueue for messages from another queue, which the channel cannot refuse; see putFitting. toDisk
+// means that a durable channel must write them all to disk.
+func (c *Channel) put(batch []chunk, toDisk bool) error {
+	place := memoryFirst
+	if toDisk {
+		place = movedOnDisk
+	}
 	return c.Ref().putFitting(batch, func(fitting []chunk) error {
-		_, err := c.enqueue(fitting, stored)
+		_, err := c.enqueue(fitting, place)
 		return err
 	})
 }
 
-// enqueue queues a batch, and reports whether the channel keeps a reference to any of the messages. stored means
-// that they come from a disk queue; a durable channel then writes them all to disk. After an error, none of the
-// batch is queued.
-func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
-	if !stored && c.putInMemory(batch) {
+// enqueue queues a batch, and reports whether the channel keeps a reference to any of the messages. After an error,
+// none of the batch is queued.
+func (c *Channel) enqueue(batch []chunk, place placement) (kept bool, err error) {
+	if place == memoryFirst && c.putInMemory(batch) {
 		return true, nil
 	}
 
@@ -131,13 +135,13 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	batch, later := splitDeferred(all, wall)
 	var inMemory []chunk
 	switch {
-	case c.backlog.claimDeferred(later, stored):
-		inMemory, err = c.backlog.put(batch, stored)
+	case c.backlog.claimDeferred(later, place):
+		inMemory, err = c.backlog.put(batch, place)
 	case c.ephemeral:
 		batch, later = all, nil
 	default: // they are deferred when they are read
 		batch, later = all, nil
-		err = c.backlog.putOnDisk(batch, stored)
+		err = c.backlog.putOnDisk(batch, place)
 	}
 
 	c.mu.Lock()
@@ -172,8 +176,8 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 }
 
 // putNew is enqueue for newly published messages.
-func (c *Channel) putNew(batch []chunk) (kept bool, err error) {
-	if kept, err = c.enqueue(batch, false); err != nil {
+func (c *Channel) putNew(batch []chunk, place placement) (kept bool, err error) {
+	if kept, err = c.enqueue(batch, place); err != nil {
 		c.backlog.replication.withdraw(batch)
 	}
 	return kept, err

@@ -141,6 +141,28 @@ func TestPublishDuringAShutdownIsCoveredByTheReserve(t *testing.T) {
 	})
 }
 
+// The reserve does not grow for a publish that finds the memory queues full. A consumer empties the second queue while
+// nsqd writes the publish to the first.
+func TestPublishThatWasAdmittedForTheDiskStaysOutOfMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slots = 30
+		r := newStopRig(t, seeded.Pinned(1, 1), 2, slots)
+		c := r.channels[1]
+		c.check(r.publish(slots, 8, 0))
+
+		var publisher sync.WaitGroup
+		publisher.Go(func() { c.check(r.publish(slots, 20_000, 0)) })
+		synctest.Wait()
+		if n := len(r.receive(1)); n != slots {
+			t.Errorf("the consumer received %d messages during the publish, want the first %d", n, slots)
+		}
+		publisher.Wait()
+
+		r.disk.KeepFull()
+		r.checkRestart(r.closeOnAFullDisk())
+	})
+}
+
 func TestFinishDuringADrainReleasesItsReserveOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStopRig(t, seeded.Pinned(1, 1), 1, 1000)

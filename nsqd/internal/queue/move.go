@@ -344,7 +344,7 @@ func (t *Topic) putMoved(channels []*Channel, batch []chunk, reserve *diskspace.
 	if channels == nil {
 		err = t.Ref().putFitting(batch, func(fitting []chunk) error {
 			return reserve.Spend(func() error {
-				_, err := t.enqueue(fitting, true)
+				_, err := t.enqueue(fitting, movedOnDisk)
 				return err
 			})
 		})

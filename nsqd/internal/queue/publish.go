@@ -173,7 +173,11 @@ func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel
 	if len(queues) > 0 {
 		receipt = new(t.replicate(queues, batch, nil))
 	}
-	kept, err := t.fanOut(channels, batch)
+	place := memoryFirst
+	if claim.DiskOnly {
+		place = newOnDisk
+	}
+	kept, err := t.fanOut(channels, batch, place)
 	if err != nil {
 		return receipt, err
 	}
@@ -189,20 +193,20 @@ func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel
 
 // fanOut queues newly published messages in each of the channels, or in the topic if channels is
 // nil. It reports whether any queue keeps a reference to them.
-func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error) {
+func (t *Topic) fanOut(channels []*Channel, batch []chunk, place placement) (kept bool, err error) {
 	switch len(channels) {
 	case 0:
-		if kept, err = t.enqueue(batch, false); err != nil {
+		if kept, err = t.enqueue(batch, place); err != nil {
 			t.backlog.replication.withdraw(batch)
 		}
 		return kept, err
 	case 1:
-		return channels[0].putNew(batch)
+		return channels[0].putNew(batch, place)
 	}
 
 	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
 	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
-		keeps[i], errs[i] = c.putNew(cloneForChannel(batch))
+		keeps[i], errs[i] = c.putNew(cloneForChannel(batch), place)
 	})
 	return slices.Contains(keeps, true), errors.Join(errs...)
 }

@@ -196,7 +196,7 @@ func TestPublishToADeletedChannelIsNoHealthProblem(t *testing.T) {
 	if err := topic.DeleteChannel("c"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := topic.fanOut([]*Channel{c}, packed("m")); err != nil {
+	if _, err := topic.fanOut([]*Channel{c}, packed("m"), memoryFirst); err != nil {
 		t.Errorf("publish to a deleted channel: %v", err)
 	}
 	if err := s.Health(); err != nil {

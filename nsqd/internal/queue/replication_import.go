@@ -186,7 +186,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	}
 	err = t.withOrigins(batch, origins, 1, func() error {
 		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
-		_, err := enqueue(batch, true)
+		_, err := enqueue(batch, movedOnDisk)
 		if err != nil && p.foreign {
 			p.ref().replication.withdraw(batch)
 		}

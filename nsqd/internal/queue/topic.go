@@ -123,8 +123,8 @@ const startingCapacity = 10_000
 func (t *Topic) Name() string { return t.name }
 
 // enqueue queues messages in the topic itself. It is like Channel.enqueue.
-func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
-	inMemory, err := t.backlog.put(batch, stored)
+func (t *Topic) enqueue(batch []chunk, place placement) (kept bool, err error) {
+	inMemory, err := t.backlog.put(batch, place)
 	if err != nil {
 		return false, err
 	}

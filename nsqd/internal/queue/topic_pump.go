@@ -137,10 +137,10 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 
 	// A message that was on disk must stay on disk, or a crash would lose it.
 	given := slices.Clone(batch)
-	stored := false
+	toDisk := claim.DiskOnly
 	for i := range given {
 		if m := given[i].single; m != nil {
-			stored = stored || m.ticket != 0
+			toDisk = toDisk || m.ticket != 0
 			given[i].single = m.forChannel()
 		}
 	}
@@ -165,9 +165,9 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
 		case len(channels) == 1:
-			errs[i] = c.put(given, stored)
+			errs[i] = c.put(given, toDisk)
 		default:
-			errs[i] = c.put(cloneForChannel(given), stored)
+			errs[i] = c.put(cloneForChannel(given), toDisk)
 		}
 	})
 

@@ -57,7 +57,11 @@ const StraightToDisk = math.MaxInt
 
 // An Admission is the space that Admit has claimed for a batch. The zero value claims none.
 type Admission struct {
-	Bytes   int64
+	Bytes int64
+	// DiskOnly means that the reserve's file does not cover the batch, because its destinations had no memory for it.
+	// The batch must then go to disk even if memory has become available since.
+	DiskOnly bool
+
 	counter *atomic.Int64 // Reserve.claimed or Reserve.arriving
 }
 
@@ -94,8 +98,12 @@ func Admit[D Destinations](r *Reserve, to D, request Request) (_ Admission, err 
 			}
 		}
 		pending := claim.counter.Add(claim.Bytes) + queues*QueueOverhead
-		covered := request.Slots == StraightToDisk || preallocate(r, to, pending, request)
-		if err = checkSpace(r, to, margin, request); err == nil && !covered {
+		result := covered // a batch that goes straight to disk needs nothing of the file
+		if request.Slots != StraightToDisk {
+			result = preallocate(r, to, pending, request)
+		}
+		claim.DiskOnly = result == notAttempted
+		if err = checkSpace(r, to, margin, request); err == nil && result == lacksSpace {
 			err = ErrReserved
 		}
 		if err != nil {
@@ -142,9 +150,19 @@ func checkSpace[D Destinations](r *Reserve, to D, n int64, request Request) erro
 	return nil
 }
 
-// preallocate makes the file cover pending more bytes, if the destinations may keep the batch in memory. It returns
-// false if the file lacked the free space for that. The file normally grows in the background, ahead of the messages.
-func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) bool {
+// A coverage says whether a batch may stay in memory.
+type coverage int
+
+const (
+	covered      coverage = iota // it may: the file covers it, or the free space counts instead
+	lacksSpace                   // the file could not grow for it, because the disk is full
+	notAttempted                 // the file has not grown for it, because it did not fit in memory
+)
+
+// preallocate makes the file cover pending more bytes, if the destinations may keep the batch in memory. The file
+// normally grows in the background, ahead of the messages.
+func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) coverage {
+	result := covered
 	f := &r.file
 	needed := r.needed()
 	unused := f.usable() - needed
@@ -159,14 +177,19 @@ func preallocate[Q Queues](r *Reserve, to Q, pending int64, request Request) boo
 		if mayGrow && (mayStay || unused < 0) {
 			r.awaitGrowth(needed + pending)
 		}
-		if mayStay {
-			return f.growth() != starved || f.usable() >= r.committed()
+		switch {
+		case !mayStay:
+			result = notAttempted
+		case f.growth() == starved && f.usable() < r.committed():
+			return lacksSpace
+		default:
+			return covered
 		}
 	}
 	if growth == growing && unused < f.headroom.Load()/2 {
 		f.requestGrowth()
 	}
-	return true
+	return result
 }
 
 // Serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.
