@@ -29,6 +29,7 @@ type refusal struct {
 //
 // It returns an error if the renewal loses an nsqlookupd and gains none. An nsqlookupd is lost if it denies the renewed
 // certificate but not the previous one. It is gained if it accepts the renewed certificate and denies the previous one.
+// A refused certificate stays refused while no nsqlookupd responds.
 func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
 	if c.config.TLS == nil { // the nsqd presents no certificate to its nsqlookupds
 		return nil
@@ -48,19 +49,26 @@ func (c *Client) CheckRenewal(before, after *tlsconfig.Configs) error {
 	// refusal of the same certificate is therefore reused. It is not reused if the number of committed links has
 	// changed, because that suggests that the nsqlookupds now grant access to other certificates.
 	last := c.secured.refusal.Load()
-	recent := last != nil && time.Since(last.at) < deniedBackoff
-	if recent && last.committed == committed && tlsconfig.SameCertificate(last.config, after.Client) {
+	refused := last != nil && tlsconfig.SameCertificate(last.config, after.Client)
+	if refused && time.Since(last.at) < deniedBackoff && last.committed == committed {
 		return last.err
 	}
-	err := c.compareCertificates(links, before, after)
-	if err != nil {
+
+	answered, err := c.compareCertificates(links, before, after)
+	switch {
+	case refused && !answered: // a restart of the nsqlookupds does not give the certificate its role
+		return last.err
+	case err != nil:
 		c.secured.refusal.Store(&refusal{after.Client, committed, time.Now(), err})
+	default:
+		c.secured.refusal.Store(nil)
 	}
 	return err
 }
 
-// compareCertificates is CheckRenewal for the given links, without the reuse of a result.
-func (c *Client) compareCertificates(links []*link, before, after *tlsconfig.Configs) error {
+// compareCertificates is CheckRenewal for the given links, without the reuse of a result. answered is true if any
+// nsqlookupd has accepted or denied the renewed certificate.
+func (c *Client) compareCertificates(links []*link, before, after *tlsconfig.Configs) (answered bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 	defer cancel()
 	previous, renewed := make([]error, len(links)), make([]error, len(links))
@@ -75,15 +83,16 @@ func (c *Client) compareCertificates(links []*link, before, after *tlsconfig.Con
 
 	var first error
 	for i, l := range links {
+		answered = answered || renewed[i] == nil || deniesCertificate(renewed[i])
 		lost := deniesCertificate(renewed[i]) && !deniesCertificate(previous[i])
 		switch {
 		case renewed[i] == nil && deniesCertificate(previous[i]): // the renewal gains this nsqlookupd
-			return nil
+			return true, nil
 		case lost && first == nil:
 			first = explainDenial(l.addr, renewed[i])
 		}
 	}
-	return first
+	return answered, first
 }
 
 // probe returns nil if the nsqlookupd gives the role nsqd to a client with config. The request requires

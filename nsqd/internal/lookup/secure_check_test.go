@@ -25,6 +25,8 @@ type renewalSite struct {
 	t        *testing.T
 	ca       *nsqtest.Authority
 	requests atomic.Int32
+	stopping atomic.Bool // the members respond with 503
+	renamed  atomic.Bool // the members accept every certificate
 }
 
 // newRenewalSite starts a member for each element of roles, which lists the certificates with the role
@@ -51,7 +53,9 @@ func newRenewalSite(t *testing.T, ca *nsqtest.Authority, roles ...string) *renew
 			switch {
 			case names == "frozen":
 				<-r.Context().Done()
-			case names == "open" || slices.Contains(strings.Fields(names), r.TLS.PeerCertificates[0].Subject.CommonName):
+			case s.stopping.Load():
+				w.WriteHeader(http.StatusServiceUnavailable)
+			case s.renamed.Load(), names == "open" || slices.Contains(strings.Fields(names), r.TLS.PeerCertificates[0].Subject.CommonName):
 				w.WriteHeader(http.StatusBadRequest)
 			default:
 				http.Error(w, `{"message":"FORBIDDEN: no user matches"}`, http.StatusForbidden)
@@ -132,5 +136,28 @@ func TestRefusedRenewalIsCheckedAgainAfterADelayOrAChange(t *testing.T) {
 		wantRequests("after the delay", 2)
 		s.links[0].live = true
 		wantRequests("after a link has changed", 2)
+	})
+}
+
+func TestRefusedRenewalStaysRefusedWhileNoMemberAnswers(t *testing.T) {
+	ca := newRenewalAuthority(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newRenewalSite(t, ca, "old")
+		want := func(when string, refused bool) {
+			t.Helper()
+			time.Sleep(deniedBackoff)
+			if err := s.CheckRenewal(s.load("old"), s.load("new")); (err != nil) != refused {
+				t.Errorf("%s: got %v, want a refusal: %v", when, err, refused)
+			}
+		}
+		want("at first", true)
+		s.stopping.Store(true)
+		want("while the member is down", true)
+
+		s.stopping.Store(false)
+		s.renamed.Store(true)
+		want("after the role has arrived", false)
+		s.stopping.Store(true)
+		want("while the member is down again", false)
 	})
 }
