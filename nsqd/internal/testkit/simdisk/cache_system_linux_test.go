@@ -9,12 +9,16 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// This confirms the model. It describes Linux 6.18; a kernel that loses less fails it too.
+// rewrittenBlocksSurvive is the result on Linux 6.18.44, which loses only the blocks that are not written again. The
+// model keeps the greater loss of other builds of Linux 6.18, because nsqd must survive both.
+var rewrittenBlocksSurvive = map[string]string{"overwrite": "xxxxx", "truncate nothing": "xxxxx", "append": "xx00xxx"}
+
+// This confirms the model. A kernel fails it unless its result is exactly the model's or rewrittenBlocksSurvive.
 func TestFailedFsyncLosesNewBlocksOnExt4(t *testing.T) {
 	for name, dropCache := range map[string]func(*thinpool.Volume){"eviction": (*thinpool.Volume).Evict, "remount": (*thinpool.Volume).Remount} {
 		t.Run(name, func(t *testing.T) {
 			v := thinpool.NewExt4(t)
-			faultyVolume{fs: datadir.OS, dir: v.Dir, fail: v.Exhaust, heal: v.Extend, dropCache: func() { dropCache(v) }}.checkFailedFsync(t)
+			faultyVolume{fs: datadir.OS, dir: v.Dir, fail: v.Exhaust, heal: v.Extend, dropCache: func() { dropCache(v) }, alternative: rewrittenBlocksSurvive}.checkFailedFsync(t)
 		})
 	}
 }

@@ -18,6 +18,8 @@ type faultyVolume struct {
 	dir        string
 	fail, heal func()
 	dropCache  func() // no file is open
+	// alternative, if not nil, is the other permitted result. It has the blocks of the cases that differ from the model.
+	alternative map[string]string
 }
 
 // Each file is synced up to syncedEnd, in its second block. The fsync up to failedEnd, in its fifth block, fails.
@@ -51,7 +53,8 @@ func (v faultyVolume) use(t *testing.T, name string, use func(datadir.File) erro
 	return use(f)
 }
 
-func (v faultyVolume) wantBlocks(t *testing.T, name, want string) {
+// blocks returns the first byte of each block of a file.
+func (v faultyVolume) blocks(t *testing.T, name string) string {
 	t.Helper()
 	content, err := datadir.ReadFile(v.fs, path.Join(v.dir, name))
 	must(t, err)
@@ -59,7 +62,12 @@ func (v faultyVolume) wantBlocks(t *testing.T, name, want string) {
 	for block := range slices.Chunk(content, 4096) {
 		got = append(got, max(block[0], '0'))
 	}
-	if string(got) != want {
+	return string(got)
+}
+
+func (v faultyVolume) wantBlocks(t *testing.T, name, want string) {
+	t.Helper()
+	if got := v.blocks(t, name); got != want {
 		t.Errorf("%s: the blocks are %s, want %s", name, got, want)
 	}
 }
@@ -83,8 +91,15 @@ func (v faultyVolume) checkFailedFsync(t *testing.T) {
 		must(t, v.use(t, name, tt.retry))
 	}
 	v.dropCache()
+
+	// One case selects the result that all cases must match.
+	isAlternative := v.blocks(t, "overwrite") == v.alternative["overwrite"]
 	for name, tt := range afterFailedFsync {
-		v.wantBlocks(t, name, tt.want)
+		want := tt.want
+		if other, differs := v.alternative[name]; differs && isAlternative {
+			want = other
+		}
+		v.wantBlocks(t, name, want)
 	}
 }
 
