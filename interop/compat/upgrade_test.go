@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	// firstRelease has the oldest members that must work with those of the current version.
+	// firstRelease is the oldest release whose members must work with members of the current version.
 	firstRelease = releases.Commit("0.1.0")
 	// lastInOneFile is the last commit whose members store their whole log in one file.
 	lastInOneFile = releases.Commit("0.3.0")

@@ -61,7 +61,7 @@ func TestTopicBacklogSurvivesAPowerFailureOfBothHostsAndAFailover(t *testing.T) 
 	}
 }
 
-func TestRestartedReplicaRemembersWhatATopicHasPassedOn(t *testing.T) {
+func TestRestartedReplicaKeepsTheFinishesOfATopic(t *testing.T) {
 	const messages = 30
 	for name, c := range map[string]struct {
 		segmentSize int64 // 0 for tiny segments

@@ -66,7 +66,7 @@ func (x *Exemption) Set(ctx context.Context) error {
 	return x.awaitEnforced(ctx)
 }
 
-// A policyState is what an nsqd reports about its policies.
+// A policyState is the status of the policies that an nsqd reports.
 type policyState struct {
 	enforced       policy.Document
 	ignoresChanges bool // it has policies, and does not trust the registry
