@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/tidwall/btree"
@@ -96,6 +97,25 @@ func (a *aside) restore(records []*fsmpb.SnapshotAside) error {
 		a.set(rec.GetTopic(), rec.GetChannels())
 	}
 	return nil
+}
+
+// SetAside yields the topic and channel of each set-aside registration of a session, in order. An empty channel
+// stands for the topic. An unknown session has no such registrations.
+func (v *View) SetAside(id SessionID) iter.Seq2[string, string] {
+	return func(yield func(topic, channel string) bool) {
+		s := v.session(id)
+		if s == nil || s.aside.names == nil {
+			return
+		}
+		s.aside.names.Scan(func(topic string, channels []string) bool {
+			for _, channel := range channels {
+				if !yield(topic, channel) {
+					return false
+				}
+			}
+			return true
+		})
+	}
 }
 
 // withdraw unregisters a topic or channel and sets it aside in the other sessions of the same

@@ -134,6 +134,7 @@ func (w *writer) submit(p *Proposal) {
 type settlement struct {
 	proposals []*Proposal
 	results   []fsm.Result // nil if err is not
+	index     uint64       // of the batch's log entry
 	err       error
 }
 
@@ -144,6 +145,7 @@ func (s settlement) resolve() {
 		if s.err != nil {
 			p.Resolve(0, s.err)
 		} else {
+			p.index = s.index
 			p.Resolve(s.results[i], nil)
 		}
 		if i%resolvedAtOnce == resolvedAtOnce-1 {
@@ -399,7 +401,7 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	if outcome.Status == fsm.StatusApplied && len(outcome.Results) == len(w.held) {
 		// The index is published before the results, so that a client that has its result reads its own write.
 		w.acknowledge(outcome.Index)
-		w.settled <- settlement{proposals: w.held, results: outcome.Results}
+		w.settled <- settlement{proposals: w.held, results: outcome.Results, index: outcome.Index}
 		w.held = nil
 		return
 	}

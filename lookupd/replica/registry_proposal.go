@@ -50,8 +50,9 @@ type Proposal struct {
 
 	state atomic.Int32 // proposalQueued, Sent or Abandoned
 
-	done   chan struct{} // closed once result and err are set
+	done   chan struct{} // closed once result, index and err are set
 	result fsm.Result
+	index  uint64
 	err    error
 }
 
@@ -101,6 +102,14 @@ func (p *Proposal) Wait() (fsm.Result, error) {
 // Failed reports whether p was resolved with an error, so that it is either not committed or its
 // outcome is unknown. Submitting the mutation again is harmless.
 func (p *Proposal) Failed() bool { return p.Settled() && p.err != nil }
+
+// Index returns the log index at which p was committed. It is 0 while p has no outcome, and if p has failed.
+func (p *Proposal) Index() uint64 {
+	if !p.Settled() {
+		return 0
+	}
+	return p.index
+}
 
 // Settled reports whether p has an outcome. It does not block.
 func (p *Proposal) Settled() bool {

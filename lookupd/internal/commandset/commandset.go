@@ -48,11 +48,16 @@ func EnableLifeCycle(set uint32) *fsmpb.Mutation {
 	return fsm.EnableLifeCycle()
 }
 
-// Submit is reg.Submit for the mutation of a command or request. It first enables the life cycle of
-// names, if m needs that and all members support it.
-func Submit(ctx context.Context, reg replica.Registry, m *fsmpb.Mutation) *replica.Proposal {
+// Prepare enables the life cycle of names, if m needs that and all members support it. The caller
+// submits m next.
+func Prepare(ctx context.Context, reg replica.Registry, m *fsmpb.Mutation) {
 	if reg.View().NeedsLifeCycle(m) && reg.CommandSet() >= LifeCycle {
 		reg.Submit(ctx, EnableLifeCycle(reg.CommandSet()))
 	}
+}
+
+// Submit calls Prepare and then reg.Submit.
+func Submit(ctx context.Context, reg replica.Registry, m *fsmpb.Mutation) *replica.Proposal {
+	Prepare(ctx, reg, m)
 	return reg.Submit(ctx, m)
 }

@@ -132,7 +132,7 @@ type Facts struct {
 	NotCommitted bool          // this member closed the connection because it could not commit a command
 	ResponseTime time.Duration // of the last commands; 0 if the nsqd caused the close by an error or a stall
 	GotPending   bool          // a command after IDENTIFY was answered with PENDING
-	Fenced       bool          // a deletion has rejected a registration that was answered with PENDING
+	Fenced       bool          // the overlay cannot commit a registration, for example because of a deletion
 
 	// Interrupted and Exited.
 	KeepFor     time.Duration // of the Decision for Closed

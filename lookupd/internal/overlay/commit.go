@@ -125,7 +125,7 @@ func (o *Overlay) candidates() (sessions []*Session, due bool) {
 func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fsm.Result, error) {
 	var proposals []*replica.Proposal
 	for _, m := range mutations {
-		p := o.member.Submit(ctx, m)
+		p := o.Submit(ctx, m)
 		proposals = append(proposals, p)
 		if p.Failed() {
 			break

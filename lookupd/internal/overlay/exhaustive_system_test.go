@@ -14,3 +14,7 @@ func TestOverlayInvariantsExhaustive(t *testing.T) {
 func TestDeletedEphemeralNamesStayDeletedExhaustive(t *testing.T) {
 	testDeletedEphemeralNames(t, *overlaySeeds, exhaustiveSeeds)
 }
+
+func TestRegistryConvergesToAConnectedNSQDExhaustive(t *testing.T) {
+	testRegistryConverges(t, *overlaySeeds, exhaustiveSeeds)
+}

@@ -26,7 +26,8 @@
 //     member enables it.
 //   - A command set is a numbered version of the mutations. A mutation needs a set that all members support.
 //   - A session is lost if a leader has ended it during a partition, although its connection is still open. The
-//     checkpoint is a view from before that end. restoreLost defers the session's registrations again from that view.
+//     checkpoint is a view from before that end. restoreLost defers the session's registrations again, from that view
+//     and from the session's later proposals (submissions.go).
 //
 // The invariants are:
 //
@@ -38,6 +39,7 @@
 //     that has reconnected is never missing in between.
 //   - A change keeps the fence with which it arrived, so it never undoes a later deletion.
 //   - A session that the registry has ended is opened again only after its nsqd has shown a sign of life.
+//   - A restored session has all registrations that its nsqd has sent. Otherwise the nsqd must reconnect.
 //   - The size follows the net effect and not the number of commands, and it is bounded.
 package overlay
 
@@ -113,6 +115,8 @@ type Overlay struct {
 	commits     uint64              // completed commit passes
 	replayUntil uint64              // merged views replay the member's batches until the registry has this index
 	checkpoint  *fsm.View           // see the package comment; nil while the member is in contact with a leader
+	submissions []submission        // those that a checkpoint may lack, in order
+	discarded   uint64              // the highest log index of a submission that was dropped beyond maxSubmissions
 	expected    []expected          // see expireExpected
 	missing     []string            // the expected producers that are overdue
 	version     uint64              // counts changes of the merged view
@@ -180,8 +184,8 @@ func (o *Overlay) Run(ctx context.Context) {
 
 // maintain updates the state that depends on time or on the progress of the registry: whether the
 // member is leaderless, the replay of overdue batches, lost sessions, postponed states, the
-// checkpoint, disconnects and the nsqds expected after a restart. It then records whether reads must
-// merge the overlay.
+// checkpoint, submissions, disconnects and the nsqds expected after a restart. It then records whether
+// reads must merge the overlay.
 func (o *Overlay) maintain() {
 	fresh := o.member.Freshness()
 	o.leaderless.Store(o.leaderlessAt(fresh))
@@ -198,6 +202,7 @@ func (o *Overlay) maintain() {
 	o.restoreLost(view)
 	o.resumeStates()
 	o.updateCheckpoint(view, fresh)
+	o.pruneSubmissions(view)
 	o.reviewDisconnects(view)
 	o.expireExpected(fresh)
 	o.inUse.Store(o.visible() > 0 || o.replayUntil > 0 || o.checkpoint != nil)

@@ -2,6 +2,7 @@ package overlay
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"time"
 
@@ -36,23 +37,47 @@ func (o *Overlay) restoreLost(view *fsm.View) {
 	if o.checkpoint == nil || o.checkpoint == view {
 		return
 	}
+	var later map[uint64][]submission
 	for s := range o.sessions {
-		if view.Session(s.id) == nil && o.checkpoint.Session(s.id) != nil {
-			s.restore(o.checkpoint, view)
+		if view.Session(s.id) != nil || o.checkpoint.Session(s.id) == nil {
+			continue
+		}
+		if later == nil {
+			later = o.submissionsAfter(o.checkpoint)
+		}
+		s.restore(o.checkpoint, view, later[s.id.Serial])
+		if o.discarded > o.checkpoint.Index() { // only the nsqd knows whether a registration is missing
+			s.rejected.Store(true)
 		}
 	}
 	o.checkpoint = view
 }
 
-// restore puts the session's state in before ahead of its backlog. Names that were deleted
-// between before and now stay deleted.
-func (s *Session) restore(before, now *fsm.View) {
-	var net changes
-	for topic, channel := range before.Registered(s.id) {
-		if !lacksDurable(now, name{topic, channel}) {
-			net.add(fsm.Fenced(fsm.Register(s.id.Serial, topic, channel), before.Fence()), nil)
+// lostNames returns the registrations that the session had when it ended between the views before and now. later holds
+// the submissions of the session that before lacks. Names that were deleted meanwhile stay deleted.
+func (s *Session) lostNames(before, now *fsm.View, later []submission) (net changes) {
+	// A name that is set aside still belongs to the session, because the nsqd has not unregistered it on this
+	// connection and does not send it again.
+	for _, names := range []iter.Seq2[string, string]{before.Registered(s.id), before.SetAside(s.id)} {
+		for topic, channel := range names {
+			if !lacksDurable(now, name{topic, channel}) {
+				net.add(fsm.Fenced(fsm.Register(s.id.Serial, topic, channel), before.Fence()), nil)
+			}
 		}
 	}
+	for _, sub := range later {
+		n, registers := registration(sub.mutation)
+		if deleted := registers && sub.includedIn(now) && lacksDurable(now, n); !deleted {
+			// A removal needs no entry of its own. It is either committed already, or its session defers it.
+			net.add(sub.mutation, func(name) bool { return false })
+		}
+	}
+	return net
+}
+
+// restore puts the last state of the session ahead of its backlog; see lostNames for the parameters.
+func (s *Session) restore(before, now *fsm.View, later []submission) {
+	net := s.lostNames(before, now, later)
 	old := before.Session(s.id)
 	if old.Replayed {
 		net.finishReplay = fsm.FinishReplay(s.id.Serial) // without a fence, because the nsqd has not replayed anything since

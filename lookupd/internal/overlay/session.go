@@ -38,7 +38,7 @@ type Session struct {
 }
 
 // Track starts the record of a connection. hangUp closes the connection. It is called if the
-// registry has dropped the session and the Overlay cannot restore it, and after Rejected becomes true.
+// registry has dropped the session and the Overlay cannot restore it, and after a fence has rejected a registration.
 func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *Session {
 	s := &Session{overlay: o, id: id, info: info, producer: fsm.ProducerID(info), hangUp: hangUp}
 	o.mu.Lock()
@@ -50,8 +50,9 @@ func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *
 // Backlogged reports whether the session has deferred changes.
 func (s *Session) Backlogged() bool { return s.backlogged.Load() }
 
-// Rejected reports whether the fence of a deferred registration has rejected it. The deletion may have
-// been earlier than the command, so the nsqd must reconnect and register the names that it has now.
+// Rejected reports whether the nsqd must reconnect and register the names that it has now. That is necessary if the
+// fence of a deferred registration has rejected it, because the deletion may have been earlier than the command. It is
+// also necessary if the session was restored from incomplete records.
 func (s *Session) Rejected() bool { return s.rejected.Load() }
 
 // Deferring reports whether the next mutation of the session must go to Defer.
@@ -149,7 +150,10 @@ func (s *Session) mayHold(n name) bool {
 		}
 	}
 	view := s.overlay.member.View()
-	if checkpoint := s.overlay.checkpoint; checkpoint != nil && checkpoint.Holds(s.id, n.topic, n.channel) {
+	checkpoint := s.overlay.checkpoint
+	checkpointed := checkpoint != nil && (checkpoint.Holds(s.id, n.topic, n.channel) || checkpoint.HasSetAside(s.id, n.topic, n.channel))
+	submitsIt := func(sub submission) bool { return sub.serial == s.id.Serial && registersIt(sub.mutation) }
+	if checkpointed || slices.ContainsFunc(s.overlay.submissions, submitsIt) {
 		return true // if the session is lost, restoreLost registers the name again
 	}
 	if view.HasSetAside(s.id, n.topic, n.channel) {

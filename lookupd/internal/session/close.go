@@ -62,7 +62,7 @@ func (s *session) end() {
 	facts := s.closeFacts(liveness.Closed)
 	if facts.Fenced {
 		s.logger.Warn("closed the connection of an nsqd so that it registers again; "+
-			"a topic or channel may have been deleted while its registration was pending", "remote", s.remote)
+			"its pending registrations may conflict with a deletion, or may be incomplete", "remote", s.remote)
 	}
 	d := liveness.Decide(facts)
 	var ending []*session

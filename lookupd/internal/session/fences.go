@@ -23,7 +23,7 @@ func (s *session) fenced(m *fsmpb.Mutation) *fsmpb.Mutation {
 	return fsm.Fenced(m, s.reg.View().Fence())
 }
 
-// mustReconnect reports whether a fence has rejected a registration that was answered with PENDING.
+// mustReconnect reports whether the registry may lack a registration that the overlay cannot commit.
 func (s *session) mustReconnect() bool { return s.tracked != nil && s.tracked.Rejected() }
 
 // rejected reports whether the fence has rejected the registration of resp. It waits for the proposal.
@@ -53,7 +53,7 @@ func (s *session) repeatRejected(unanswered []response) error {
 				return fmt.Errorf("%w: %w", errNotCommitted, errOvertaken)
 			}
 			resp.mutation = fsm.Fenced(fsm.Register(r.Session, r.Topic, r.Channel), view.Fence())
-			resp.proposal = s.reg.Submit(s.round.ctx, resp.mutation)
+			resp.proposal = s.submit(s.round.ctx, resp.mutation)
 		}
 	}
 	return nil

@@ -52,7 +52,16 @@ func (s *session) propose(m *fsmpb.Mutation) response {
 	if s.round.deferred {
 		return response{mutation: m}
 	}
-	return response{mutation: m, proposal: commandset.Submit(s.round.ctx, s.reg, m)}
+	return response{mutation: m, proposal: s.submit(s.round.ctx, m)}
+}
+
+// submit proposes m directly. The overlay records the proposal, so that it can restore a lost session.
+func (s *session) submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
+	commandset.Prepare(ctx, s.reg, m)
+	if s.tracked == nil {
+		return s.reg.Submit(ctx, m)
+	}
+	return s.sessions.Overlay().Submit(ctx, m)
 }
 
 // unchanged reports whether a command certainly changes nothing, so that it needs no log entry. changes reports
@@ -169,7 +178,7 @@ func (s *session) announceBeforeClose() {
 // resolved at once.
 func (s *session) background(m *fsmpb.Mutation) *replica.Proposal {
 	if !s.deferring() {
-		return s.reg.Submit(s.ctx, m)
+		return s.submit(s.ctx, m)
 	}
 	p := replica.NewProposal(s.ctx, m)
 	p.Resolve(fsm.ResultOK, s.tracked.Defer(m, nil))

@@ -352,8 +352,8 @@ func (s *session) writeResponse(unanswered []response) error {
 	}
 
 	if s.mustReconnect() {
-		// A fence has rejected a registration that was answered with PENDING. An OK would now acknowledge that
-		// registration, so the connection closes and the nsqd registers again.
+		// The overlay cannot commit a registration, for example because a fence has rejected it after PENDING. An OK
+		// would now acknowledge that registration, so the connection closes and the nsqd registers again.
 		return errBrokenConn
 	}
 	return wire.WriteFrame(s.w, resp.text)
