@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -75,7 +76,10 @@ func TestSlowTransferIsNotFatal(t *testing.T) {
 		if err := leader.raft.LeadershipTransferToServer(away.quorum.self, raft.ServerAddress(away.opts.address())).Error(); err == nil {
 			t.Fatal("transferred leadership to an unreachable server")
 		}
-		if _, err := leader.do(t.Context(), fsm.CreateTopic("too early")); err == nil {
+		// The usual timeout of a write would expire at the instant at which the transfer ends.
+		early, cancel := context.WithTimeout(t.Context(), RegisterTimeout/2)
+		defer cancel()
+		if _, err := leader.do(early, fsm.CreateTopic("too early")); err == nil {
 			t.Fatal("test setup: writes succeed during the transfer")
 		}
 		c.writable(leader)
