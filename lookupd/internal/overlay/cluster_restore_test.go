@@ -131,6 +131,43 @@ func TestLostSessionKeepsItsRegistrationsBeyondTheSubmissionLimit(t *testing.T) 
 	})
 }
 
+// One member commits the deletion and the recreation of a topic at once. Another member commits them later, when the
+// first one is partitioned.
+func TestLateRecreationOfATopicKeepsItInAnOrphanedSession(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		configured, late := c.Followers()[0], c.Followers()[1]
+		for _, id := range []string{"n4", "n5"} { // the leader needs a quorum without those two members
+			c.Start(id)
+			if _, refusal, err := c.Leader().Add(t.Context(), id+":4162"); refusal != "" || err != nil {
+				t.Fatalf("add %s: %s, %v", id, refusal, err)
+			}
+			time.Sleep(15 * time.Second)
+		}
+		conn, fallback := configured.NSQD("a", oneProcess, "t c"), late.NSQD("a", oneProcess, "t c")
+		time.Sleep(time.Second)
+		c.Net.Isolate(late.ID)
+		time.Sleep(2 * time.Second)
+		for _, command := range []string{"UNREGISTER t\n", "REGISTER t d\n"} {
+			conn.Command(command)
+			fallback.Command(command)
+		}
+
+		time.Sleep(time.Second)
+		c.Net.Isolate(configured.ID)
+		time.Sleep(5 * time.Second)
+		c.Net.Heal()
+		c.Net.Isolate(configured.ID)
+		time.Sleep(5 * time.Second)
+		c.Net.Heal()
+		keepAlive(conn)
+		fallback.Close()
+		keepAlive(conn)
+		if got, want := registrations(c), "t,t d"; got != want {
+			t.Errorf("the registrations are %q, want %q", got, want)
+		}
+	})
+}
+
 // A modelNSQD is an nsqd with one configured member. It reconnects if that member closes the connection.
 type modelNSQD struct {
 	member   *simcluster.Member

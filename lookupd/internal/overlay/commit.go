@@ -39,6 +39,7 @@ type pass struct {
 	disconnects []*disconnect       // those that the pass completes
 	lost        []*Session          // the registry has ended them, and the Overlay cannot restore them
 	enable      bool                // EnableLifeCycle must precede the mutations
+	current     bool                // the view of the plan includes the probes
 }
 
 // A share is the part of a pass that belongs to one session.
@@ -158,7 +159,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 
 	reviewDoubts(sessions, found, view, current)
 
-	p := new(pass)
+	p := &pass{current: current}
 	planned := p.addBacklogs(o, sessions, found, view, commandSet)
 
 	// Removals wait for the registrations, so that an nsqd that has reconnected is never missing.
@@ -213,7 +214,7 @@ func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, 
 
 		exists := found[i] != fsm.ResultNoSession
 		if exists || s.unopened { // addSession opens a session that does not exist yet
-			p.addSession(s, exists, commandSet)
+			p.addSession(s, exists, view, commandSet)
 			planned[s] = true
 			continue
 		}
@@ -245,7 +246,7 @@ func (o *Overlay) allPlanned(planned map[*Session]bool) bool {
 
 // addSession appends as much of the session's backlog as fits. It first opens the session, unless that exists in
 // the registry.
-func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
+func (p *pass) addSession(s *Session, exists bool, view *fsm.View, commandSet uint32) {
 	from := len(p.mutations)
 	if !exists {
 		p.add(fsm.OpenBeside(s.id.Serial, s.info), commandSet)
@@ -257,7 +258,13 @@ func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
 	s.local = false
 	s.account()
 	sent := min(len(s.sent), maxPassMutations-len(p.mutations))
+	mayHaveOrphans := !p.current || s.hasOrphans(view)
 	for _, m := range s.sent[:sent] {
+		// Unregister removes the name from the nsqd's orphaned sessions for good. Such a session may still be connected,
+		// and may have registered the name again. Withdraw only sets the name aside there.
+		if u := m.GetUnregister(); u != nil && mayHaveOrphans {
+			m = fsm.Withdraw(u.Session, u.Topic, u.Channel)
+		}
 		if m.GetSetState() != nil && fsm.CommandSetOf(m) > commandSet {
 			s.state = cmp.Or(s.state, m)
 			s.overlay.postponed[s] = true
@@ -265,6 +272,12 @@ func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
 		p.add(m, commandSet)
 	}
 	p.shares = append(p.shares, share{s, s.restores, sent, from, len(p.mutations)})
+}
+
+// hasOrphans reports whether view has another session of the nsqd that is orphaned.
+func (s *Session) hasOrphans(view *fsm.View) bool {
+	p := view.Producer(s.producer)
+	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool { return id != s.id && view.Session(id).Orphaned })
 }
 
 func (s *Session) attemptInFlight() bool {
