@@ -256,14 +256,27 @@ func testRegistryConverges(t *testing.T, first, end int) {
 					c.Net.Isolate(d.member.ID)
 					act()
 					time.Sleep(7 * time.Second) // the majority has a leader, which has orphaned the sessions
-					if rng.IntN(3) > 0 {
+					switch rng.IntN(5) {
+					case 0: // the leader ends the sessions after --session-grace
+						for range 8 {
+							time.Sleep(5 * time.Second)
+							d.send("PING")
+						}
+					case 1: // the sessions survive the partition
+					default:
 						d.fallback = d.connect(c.Members[c.IDs[1]])
 					}
 					act()
 					c.Net.Heal()
-					for range 3 {
+					act()
+					if rng.IntN(2) == 0 { // another partition interrupts the recovery
+						c.Net.Isolate(c.IDs[rng.IntN(3)])
 						act()
+						time.Sleep(time.Duration(rng.IntN(6000)) * time.Millisecond)
+						act()
+						c.Net.Heal()
 					}
+					act()
 					d.endFallback()
 					for range 5 {
 						time.Sleep(3 * time.Second)
