@@ -50,8 +50,11 @@ func (g *Generator) FollowClockUntil(limit time.Time) {
 	g.limit.Store(numberAt(limit))
 }
 
-// numberAt returns the first sequence number with the timestamp of t.
-func numberAt(t time.Time) uint64 { return uint64(t.UnixNano()>>20-idEpoch) << idCountBits }
+// numberAt returns the first sequence number with the timestamp of t. Before idEpoch, the timestamp is negative and
+// wraps around. The result then has only the bits that an ID stores, so that it equals the Number of that ID.
+func numberAt(t time.Time) uint64 {
+	return idset.Number(uint64(t.UnixNano()>>20-idEpoch) << idCountBits)
+}
 
 // Take reserves n consecutive sequence numbers and returns the first; ID converts them to IDs. If
 // the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run

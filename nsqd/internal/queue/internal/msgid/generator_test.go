@@ -35,3 +35,14 @@ func TestNumbersFollowTheClockOnlyUpToTheLimit(t *testing.T) {
 		t.Errorf("the numbers are %v, want %v", got, want)
 	}
 }
+
+// Message replication compares the numbers that a process has reserved with those of its messages.
+func TestIDKeepsItsNumberWithAnyClock(t *testing.T) {
+	for _, year := range []int{1970, 2000, 2027, 2100} {
+		g := NewGenerator(maxNodeID - 1)
+		number := g.Take(time.Date(year, time.June, 1, 0, 0, 0, 0, time.UTC), 1)
+		if got := Number(g.ID(number)); got != number {
+			t.Errorf("in %d, the ID of number %d has the number %d", year, number, got)
+		}
+	}
+}
