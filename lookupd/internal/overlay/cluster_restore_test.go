@@ -15,7 +15,7 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-// oneProcess identifies all connections of an nsqd as those of the same process.
+// oneProcess gives all connections of an nsqd the same instance ID.
 const oneProcess = simcluster.CurrentNSQD + `,"instance":"1"`
 
 // registrations lists the registrations of all sessions in the leader's registry.

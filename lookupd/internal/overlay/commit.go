@@ -260,8 +260,8 @@ func (p *pass) addSession(s *Session, exists bool, view *fsm.View, commandSet ui
 	sent := min(len(s.sent), maxPassMutations-len(p.mutations))
 	mayHaveOrphans := !p.current || s.hasOrphans(view)
 	for _, m := range s.sent[:sent] {
-		// Unregister removes the name from the nsqd's orphaned sessions for good. Such a session may still be connected,
-		// and may have registered the name again. Withdraw only sets the name aside there.
+		// Unregister permanently removes the name from the nsqd's orphaned sessions. Such a session may still be
+		// connected, and may have registered the name again. Withdraw only sets the name aside there.
 		if u := m.GetUnregister(); u != nil && mayHaveOrphans {
 			m = fsm.Withdraw(u.Session, u.Topic, u.Channel)
 		}

@@ -115,7 +115,7 @@ type Overlay struct {
 	commits     uint64              // completed commit passes
 	replayUntil uint64              // merged views replay the member's batches until the registry has this index
 	checkpoint  *fsm.View           // see the package comment; nil while the member is in contact with a leader
-	submissions []submission        // those that a checkpoint may lack, in order
+	submissions []submission        // the proposals that a checkpoint may lack, in order
 	discarded   uint64              // the highest log index of a submission that was dropped beyond maxSubmissions
 	expected    []expected          // see expireExpected
 	missing     []string            // the expected producers that are overdue

@@ -36,7 +36,7 @@ func TestNumbersFollowTheClockOnlyUpToTheLimit(t *testing.T) {
 	}
 }
 
-// Message replication compares the numbers that a process has reserved with those of its messages.
+// Message replication compares the numbers that a process has reserved with the numbers in its message IDs.
 func TestIDKeepsItsNumberWithAnyClock(t *testing.T) {
 	for _, year := range []int{1970, 2000, 2027, 2100} {
 		g := NewGenerator(maxNodeID - 1)
