@@ -48,6 +48,8 @@ func (r *replicationRig) wantSettled(restored int) {
 	r.awaitSync()
 	r.awaitHeld(0)
 	r.wantUnfinished(r.primary, 0)
+	// A message is counted after its fsync. By then it can be finished, and a later link can be in sync.
+	r.await(fmt.Sprintf("%d messages are restored", restored), func() bool { return int(r.restored.Load()) >= restored })
 	if got := int(r.restored.Load()); got != restored {
 		r.t.Errorf("%d messages were restored, want %d", got, restored)
 	}
