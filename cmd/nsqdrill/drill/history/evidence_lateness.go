@@ -26,10 +26,20 @@ func (e *evidence) arrivalOf(lookups []*Op, deadline time.Duration, reflects fun
 	return a
 }
 
-// overdue reports whether t is more than maxOverdue after deadline, not counting write outages
-// and machine pauses.
+// overdueAt returns the time at which maxOverdue has elapsed since deadline, not counting write outages.
+// It returns never if the final lookups begin first. The workload has stopped writing by then, so the
+// history cannot show a write outage.
+func (e *evidence) overdueAt(deadline time.Duration) time.Duration {
+	at := e.afterStalls(deadline, maxOverdue)
+	if quiet := e.run.Header.Quiet; quiet > 0 && at >= quiet {
+		return never
+	}
+	return at
+}
+
+// overdue reports whether t is after overdueAt(deadline), and machine pauses do not explain that.
 func (e *evidence) overdue(deadline, t time.Duration) bool {
-	return t > e.afterStalls(deadline, maxOverdue) && e.elapsedWithoutPauses(deadline, t) > maxOverdue
+	return t > e.overdueAt(deadline) && e.elapsedWithoutPauses(deadline, t) > maxOverdue
 }
 
 // late reports whether lateness explains that l does not reflect the change.

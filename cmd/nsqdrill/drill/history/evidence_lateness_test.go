@@ -46,6 +46,9 @@ func lostChanges() []smallHistory {
 	pingedElsewhere := func() *script {
 		return pending().op(5_000, 5_010, Op{Kind: Ping, Node: "n2", Session: 2, Producer: "p1:1"})
 	}
+	quiet := int(quietRun().done().Header.Quiet.Milliseconds())
+	closedLast := quietRun().session(Register, 1, 10, 20, Done).session(Disconnect, 1, quiet-3_000, quiet-2_999, Unknown)
+	pendingLast := quietRun().pending(Register, quiet-3_000)
 	manyLate := closed()
 	for at := 3_000; at < 4_000; at += 20 {
 		manyLate.see("n2", true, at, at+10, "p1:1")
@@ -53,6 +56,8 @@ func lostChanges() []smallHistory {
 	return []smallHistory{
 		{"never removed", closed().see("n2", true, 5_100, 5_110, "p1:1"), "registry/no-phantom", Violated, "phantom: n2 listed p1:1"},
 		{"not removed during a write outage", closed().session(Register, 2, 2_500, 8_000, Done).see("n2", true, 8_100, 8_110, "p1:1"), "registry/no-phantom", Missed, "late removal"},
+		{"not removed during slow final lookups", closedLast.see("n2", true, quiet+9_000, quiet+9_010, "p1:1"), "registry/no-phantom", Missed, "late removal"},
+		{"not committed during slow final lookups", pendingLast.op(quiet+9_000, quiet+9_010, absent), "linear/topic", Missed, "late commit"},
 		{"removed, and listed again", manyLate.see("n2", true, 4_000, 4_010).see("n3", true, 4_100, 4_110, "p1:1").see("n2", true, 4_200, 4_210), "registry/no-phantom", Violated, "phantom: n3 listed p1:1"},
 		{"listed after an acknowledged UNREGISTER, then removed", quietRun().session(Register, 1, 10, 20, Done).session(Unregister, 1, 50, 60, Done).see("n2", true, 70, 80, "p1:1").see("n2", true, 90, 100), "registry/no-phantom", Violated, "phantom:"},
 		{"tombstone never expires on one member", tombstoned().see("n1", true, 47_000, 47_010, "p1:1").see("n2", true, 50_000, 50_010), "registry/tombstone-ends", Violated, "n2 omitted"},

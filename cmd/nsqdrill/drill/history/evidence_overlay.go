@@ -76,7 +76,8 @@ func (e *evidence) committedBy(op *Op) time.Duration {
 
 // appliedBy returns the latest linearization point of a write to t. A member commits only
 // the net effect of PENDING commands, so one that its session reverses may never be applied.
-// With e.lateCommits, a PENDING command may be applied until the last consistent lookup of t.
+// With e.lateCommits, a PENDING command may be applied until it is overdue, or until the last
+// consistent lookup of t if that is later.
 func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
 	if !op.Pending {
 		return returned(op)
@@ -86,7 +87,7 @@ func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
 		by += e.starvationIn(interval{by - sessionEndDeadline, by}).lost
 	}
 	if e.lateCommits && by < never {
-		by = e.afterStalls(by, maxOverdue)
+		by = e.overdueAt(by)
 		if n := len(t.consistent); n > 0 {
 			by = max(by, t.consistent[n-1].Call-1)
 		}
