@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,13 +67,15 @@ func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, 
 // unreliable while other tests load the machine.
 func WantSafe(t *testing.T, output string, code int) {
 	t.Helper()
-	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(output, -1)
-	violated = slices.DeleteFunc(violated, func(claim []string) bool {
-		return claim[1] == "faults/healed"
-	})
+	var violated []string
+	for _, claim := range regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(output, -1) {
+		if claim[1] != "faults/healed" {
+			violated = append(violated, claim[1])
+		}
+	}
 	busy := code == 3 && strings.Contains(output, "Inconclusive because the machine was busy")
 	if len(violated) > 0 || code < 0 || (code > 2 && !busy) || !strings.Contains(output, "holds  ") {
-		t.Errorf("nsqdrill exited with %d, want a verdict without violated invariants:\n%s", code, output)
+		t.Errorf("nsqdrill exited with %d and violated %q, want a verdict without violated invariants:\n%s", code, violated, output)
 	}
 }
 
