@@ -141,6 +141,7 @@ type Facts struct {
 	// Ended.
 	Close           Close
 	Detached        bool // the nsqd has stated that it keeps running without this fallback connection
+	Dropped         bool // this member closed the connection because the registry had ended the session
 	HasTopics       bool // the session has registrations, committed or not
 	Draining        bool // according to the registry or to the last PING
 	ReturnedBriefly bool // the session cancelled an absence, and closed before its first PING
@@ -203,8 +204,8 @@ type Decision struct {
 	Exited  bool // it has probably exited
 	Missing bool // it may have left messages behind
 
-	// In the stage Ended: the nsqd has detached or given up on a response, and is probably running. Its
-	// sessions on other members stay listed even if this member cannot commit.
+	// In the stage Ended: the nsqd has detached, has given up on a response or must register again, and is
+	// probably running. Its sessions on other members stay listed even if this member cannot commit.
 	Running bool
 
 	// In the stage Missing: this member's status reports the absence, although it is not recorded.
@@ -338,6 +339,12 @@ func decideEnded(f Facts) (d Decision) {
 	// nsqd that returned only briefly may not have registered its topics yet.
 	mayHaveMessages := f.HasTopics || f.Draining || f.ReturnedBriefly
 	d.Missing = f.SendsBye && mayHaveMessages // without SendsBye, the lack of a BYE means nothing
+
+	// A close by this member is no evidence of an exit. The nsqd may notice it only at its next PING.
+	if f.Dropped {
+		d.Running = true
+		return d
+	}
 
 	// An nsqraft nsqd that is still running reconnects before the first check of the stage Exited, so a wrong
 	// conclusion is harmless for it. f.Nsqraft is derived from the version string. f.AcceptsPending adds the clients

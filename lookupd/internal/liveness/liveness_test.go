@@ -85,6 +85,8 @@ func TestDecide(t *testing.T) {
 		}},
 		{"Ended", Ended, []rule{
 			{"closed by the member", Facts{}, end},
+			{"dropped by the member", Facts{Dropped: true}, Decision{Action: End, Running: true}},
+			{"dropped with topics", Facts{Dropped: true, SendsBye: true, HasTopics: true}, Decision{Action: End, Running: true, Missing: true}},
 			{"upstream nsqd closes", Facts{Close: Close{EOF: true, Idle: time.Second}}, exited},
 			{"upstream nsqd may have timed out behind a proxy", Facts{Close: Close{EOF: true}}, Decision{Action: End}},
 			{"upstream nsqd times out before the response", Facts{Close: Close{EOF: true, Unacknowledged: true}}, Decision{Action: End, Running: true}},

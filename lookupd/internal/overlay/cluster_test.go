@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/fsm"
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
@@ -210,6 +211,41 @@ func TestUpstreamTimeoutWithoutAQuorumKeepsTheSessionsOnOtherMembers(t *testing.
 		c.RestoreQuorum()
 		n.API.WantHosts("t&consistent=true", "exited slow") // the test has not closed the connections to n2
 	})
+}
+
+// The replay on another member's connection ends a session that is orphaned only for a moment. The member of that
+// session then has no checkpoint, so it must close the connection.
+func TestDroppedSessionDoesNotHideARunningNSQD(t *testing.T) {
+	for name, notice := range map[string]func(*simcluster.Cluster, *simcluster.Member, *testkit.Conn){
+		"at a PING":     func(_ *simcluster.Cluster, _ *simcluster.Member, conn *testkit.Conn) { conn.Send("PING\n") },
+		"at a REGISTER": func(_ *simcluster.Cluster, _ *simcluster.Member, conn *testkit.Conn) { conn.Send("REGISTER u\n") },
+		"in a pass": func(c *simcluster.Cluster, n *simcluster.Member, conn *testkit.Conn) {
+			c.Net.Isolate(n.ID)
+			conn.Want([]string{conn.Command("REGISTER u\n")}, "PENDING")
+			c.Net.Heal()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+				n := c.Followers()[0]
+				c.Leader().NSQD("a", simcluster.CurrentNSQD, "t")
+				conn := n.NSQD("a", simcluster.CurrentNSQD, "t")
+				time.Sleep(time.Second)
+				n.Submit(t.Context(), fsm.EndSession(n.Table.IDs()[0].Serial))
+				time.Sleep(100 * time.Millisecond)
+
+				c.Net.Slow(20*time.Millisecond, 0) // so that the partition precedes the commit of the disconnect
+				notice(c, n, conn)
+				for start := time.Now(); !conn.Closed(); time.Sleep(time.Millisecond) {
+					if time.Since(start) > 5*time.Second {
+						t.Fatal("the member has not closed the connection")
+					}
+				}
+				c.Net.Isolate(n.ID)
+				n.API.WantHostsFor(10*time.Second, "t", "a")
+			})
+		})
+	}
 }
 
 // The nsqds of 0.1.0 to 0.4.0 reconnect when they read PENDING.

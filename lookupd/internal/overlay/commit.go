@@ -82,6 +82,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	o.member.Readable(ctx) // planPass itself checks whether the view is current
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost { // these cannot be restored, so their nsqds must reconnect and register again
+		s.dropped.Store(true)
 		s.hangUp()
 	}
 
@@ -161,11 +162,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 
 	p := &pass{current: current}
 	planned := p.addBacklogs(o, sessions, found, view, commandSet)
-
-	// Removals wait for the registrations, so that an nsqd that has reconnected is never missing.
-	if o.allPlanned(planned) {
-		p.addRemovals(o, view, commandSet)
-	}
+	p.addRemovals(o, o.unplanned(planned), view, commandSet)
 
 	// An older version cannot read a registry with the life cycle enabled, so the life cycle is enabled only when a
 	// mutation needs it. Committing the names of closed sessions, o.names, always needs it.
@@ -234,14 +231,15 @@ func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, 
 	return planned
 }
 
-// allPlanned reports whether planned has every session whose changes can be committed.
-func (o *Overlay) allPlanned(planned map[*Session]bool) bool {
+// unplanned returns the producers that have a session whose changes can be committed, and that planned lacks.
+func (o *Overlay) unplanned(planned map[*Session]bool) map[string]bool {
+	producers := make(map[string]bool)
 	for s := range o.backlogged {
 		if !planned[s] && !s.Unconfirmed() {
-			return false
+			producers[s.producer] = true
 		}
 	}
-	return true
+	return producers
 }
 
 // addSession appends as much of the session's backlog as fits. It first opens the session, unless that exists in
@@ -309,13 +307,13 @@ func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 }
 
 // addRemovals appends the effect of the closed sessions, up to maxPassMutations. It first appends the durable names
-// that those sessions left uncommitted, and then the ends of the sessions. commandSet is the newest command set that
-// all members support.
+// that those sessions left uncommitted, and then the ends of the sessions. unplanned has the producers with a backlog
+// that the pass omits. commandSet is the newest command set that all members support.
 //
 // Committing such a name must not undo a deletion. The name's fence prevents that, but only for the deletions since
 // the life cycle was enabled. A name that may have been deleted without a record is therefore discarded. Its nsqd
 // registers the name again when it returns.
-func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
+func (p *pass) addRemovals(o *Overlay, unplanned map[string]bool, view *fsm.View, commandSet uint32) {
 	p.names = make(map[keptName]uint64)
 	enabled := view.LifeCycleEnabled()
 	supported := commandSet >= commandset.LifeCycle
@@ -343,6 +341,11 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 		// A disconnect that is not shown still relies on its direct proposal. A committed one only waits for the
 		// local registry to apply it.
 		if !d.shown || d.committed {
+			continue
+		}
+		// A disconnect waits for the registrations of its nsqd, so that an nsqd that has reconnected is never missing.
+		// It must not wait for other nsqds, because slow commits give some session a new backlog during every pass.
+		if unplanned[d.producer] {
 			continue
 		}
 		p.disconnects = append(p.disconnects, d)

@@ -23,12 +23,12 @@ type disconnect struct {
 	abandon   context.CancelFunc // of proposal
 	shown     bool               // merged views omit the session, and the Overlay commits its end
 	overdue   bool               // merged views also omit the nsqd's sessions on other members, unless running is set
-	running   bool               // the nsqd has closed only this connection
+	running   bool               // only this connection has closed
 	committed bool
 }
 
 // End ends the session in the registry, now or when the member can commit. It does not wait.
-// running is true if the nsqd has probably closed only this connection.
+// running is true if the nsqd is probably still connected to other members.
 func (s *Session) End(running bool) {
 	o := s.overlay
 	d := &disconnect{producer: s.producer, at: time.Now(), running: running}

@@ -35,7 +35,7 @@
 //     Overlay only when the local registry shows it, or when a later change overrides it.
 //   - The changes of one session take effect in order. A session with deferred changes does
 //     not propose directly.
-//   - The registrations of open connections are committed before the disconnects, so an nsqd
+//   - The registrations of an nsqd's open connections are committed before its disconnects, so an nsqd
 //     that has reconnected is never missing in between.
 //   - A change keeps the fence with which it arrived, so it never undoes a later deletion.
 //   - A session that the registry has ended is opened again only after its nsqd has shown a sign of life.

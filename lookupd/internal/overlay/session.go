@@ -22,6 +22,7 @@ type Session struct {
 	backlogged  atomic.Bool
 	unconfirmed atomic.Bool // see Unconfirmed
 	rejected    atomic.Bool // see Rejected
+	dropped     atomic.Bool // see Dropped
 
 	// Guarded by overlay.mu.
 	unopened bool                // the registry is not known to have the session
@@ -54,6 +55,10 @@ func (s *Session) Backlogged() bool { return s.backlogged.Load() }
 // fence of a deferred registration has rejected it, because the deletion may have been earlier than the command. It is
 // also necessary if the session was restored from incomplete records.
 func (s *Session) Rejected() bool { return s.rejected.Load() }
+
+// Dropped reports whether the Overlay has closed the connection because the registry had ended the session, and the
+// Overlay could not restore it.
+func (s *Session) Dropped() bool { return s.dropped.Load() }
 
 // Deferring reports whether the next mutation of the session must go to Defer.
 func (s *Session) Deferring() bool { return s.backlogged.Load() || s.overlay.Leaderless() }

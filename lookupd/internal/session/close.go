@@ -44,6 +44,7 @@ func (s *session) closeFacts(stage liveness.Stage) liveness.Facts {
 	own := v.Session(s.id)
 	f.Close = s.close
 	f.Detached = s.detached
+	f.Dropped = s.dropped || (s.tracked != nil && s.tracked.Dropped())
 	mayHaveDeferredTopics := s.registered && s.deferring()
 	f.HasTopics = mayHaveDeferredTopics || (own != nil && own.Topics > 0)
 	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.

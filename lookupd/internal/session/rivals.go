@@ -83,7 +83,7 @@ func (s *session) recordActivity() {
 }
 
 // handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer
-// connection, and errSessionEnded if the overlay is waiting for a command before it opens the session.
+// connection, and errUnconfirmed if the overlay is waiting for a command before it opens the session.
 func (s *session) handleMissedPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
 	p := s.reg.View().Producer(fsm.ProducerID(s.info))
@@ -95,7 +95,7 @@ func (s *session) handleMissedPings() error {
 	case liveness.CloseReplaced:
 		return errReplaced
 	case liveness.CloseUnconfirmed:
-		return errSessionEnded
+		return errUnconfirmed
 	case liveness.Hide:
 		s.markInactive()
 	}

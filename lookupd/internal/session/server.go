@@ -123,6 +123,7 @@ func (srv *Server) Handle(conn net.Conn) {
 	defer s.end()
 	if err := s.serve(); err != nil {
 		s.notCommitted = errors.Is(err, errNotCommitted)
+		s.dropped = errors.Is(err, errSessionEnded)
 		srv.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
 	}
 	srv.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))

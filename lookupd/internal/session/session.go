@@ -55,6 +55,9 @@ var errReplaced = errors.New("the connection missed two PINGs, and the nsqd has 
 // and register again.
 var errSessionEnded = errors.New("the session is no longer in the registry")
 
+// errUnconfirmed closes a silent connection whose session the overlay would reopen only after a command.
+var errUnconfirmed = errors.New("the connection missed two PINGs, and its session is no longer in the registry")
+
 // errNotCommitted closes a connection whose command was neither committed nor deferred.
 var errNotCommitted = errors.New("command not committed")
 
@@ -116,6 +119,7 @@ type session struct {
 
 	// Recorded for the decisions after the close; see liveness.Facts.
 	notCommitted bool
+	dropped      bool
 	responseTime time.Duration
 	gotPending   bool
 	detached     bool
