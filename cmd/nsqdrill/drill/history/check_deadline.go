@@ -88,7 +88,10 @@ func (e *evidence) sessionLossTolerated(s *session, b time.Duration) bool {
 		return true
 	}
 	// A member closes the connection if a deletion has rejected a delayed registration.
-	if s.rejected <= b && slices.ContainsFunc(s.uncommitted, func(op *Op) bool { return e.delays(s.node, op.Call-deadline, op.Return) }) {
+	delayed := func(op *Op) bool {
+		return e.delays(s.node, op.Call-deadline, op.Return) || e.leaderHasSlowDisk(interval{op.Call, op.Return})
+	}
+	if s.rejected <= b && slices.ContainsFunc(s.uncommitted, delayed) {
 		return true
 	}
 	return s.waited >= closesAfter && e.delays(s.node, b-2*deadline, b)
@@ -114,6 +117,16 @@ func (e *evidence) delays(node string, a, b time.Duration) bool {
 	memberIsSlow := e.hampered[node].overlap(a, b)
 	leaderIsSlow := e.loses.overlap(a, b) || e.slowed.overlap(a, b)
 	return memberIsSlow || leaderIsSlow || e.elections(a, b) > 0 || e.writesStopped(a, b)
+}
+
+// leaderHasSlowDisk reports whether a fault slowed the disk of a member that led during span. A leader
+// keeps its role with writes of up to 150 ms, which can make a follower answer PENDING. See "A leader
+// with a slow disk" in lookupd/DESIGN.md.
+func (e *evidence) leaderHasSlowDisk(span interval) bool {
+	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool {
+		slow := f.Kind == "slow_fsync" && intervals{f.lasted()}.overlap(span.from, span.to)
+		return slow && slices.ContainsFunc(f.Targets(), func(n string) bool { return e.led(n, span) })
+	})
 }
 
 // writesStopped reports whether the time from a to b overlaps a write outage that lasted at least

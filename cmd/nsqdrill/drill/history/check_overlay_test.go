@@ -48,6 +48,11 @@ func overlayHistories() []smallHistory {
 		}
 		return s.session(Lost, 1, 3_000, 4_000, Unknown)
 	}
+	slowDiskAndLost := func(member string) *script {
+		return quietRun().sample(1, Sample{Node: "n2", Role: "leader", Term: 2}).fault("slow_fsync", member, "x", 1_000, 9_000).
+			session(Register, 1, 10, 20, Done).pending(Register, 6_000).op(6_100, 6_400, Op{Kind: DeleteTopic, Node: "n2", Topic: "t"}).
+			session(Lost, 1, 7_000, 8_000, Unknown)
+	}
 	closed := func(s *script) *script { return s.session(Disconnect, 1, 12_000, 12_001, Unknown) }
 	deleted := func(at int, outcome Outcome) *script {
 		return added().op(at, at+10, Op{Kind: DeleteTopic, Node: "n2", Topic: "t", Outcome: outcome})
@@ -71,6 +76,8 @@ func overlayHistories() []smallHistory {
 		{"session of a discarded registration within the grace", closed(afterDeletion()).see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 70_000, 70_010), "registry/no-phantom", Holds, ""},
 		{"session of a discarded registration after the grace", closed(afterDeletion()).see("n2", true, 70_000, 70_010, "p1:1"), "registry/no-phantom", Violated, ""},
 		{"session lost after a delayed registration met a deletion", slowAndLost(true), "deadline/sessions", Holds, ""},
+		{"session lost after a slow leader's registration met a deletion", slowDiskAndLost("n2"), "deadline/sessions", Holds, ""},
+		{"session lost after a deletion, with a slow follower", slowDiskAndLost("n3"), "deadline/sessions", Missed, "lost: session 1"},
 		{"session lost after a delayed registration without a deletion", slowAndLost(false), "deadline/sessions", Missed, "lost: session 1"},
 		{"closed session without a deletion", closed(added()).see("n2", true, 40_000, 40_010, "p1:1"), "registry/no-phantom", Violated, ""},
 		{"transient nsqds leave their topic", transient().op(8_000, 8_010, absent).see("n2", true, 20_000, 20_010), "linear/topic", Holds, ""},
