@@ -1494,6 +1494,7 @@ type StatusResponse struct {
 	IgnoredFlags       []string          `protobuf:"bytes,40,rep,name=ignored_flags,json=ignoredFlags,proto3" json:"ignored_flags,omitempty"`                                             // names of the flags that had no effect
 	DataPathLost       bool              `protobuf:"varint,41,opt,name=data_path_lost,json=dataPathLost,proto3" json:"data_path_lost,omitempty"`                                          // its data path was deleted or replaced
 	Blocked            []string          `protobuf:"bytes,42,rep,name=blocked,proto3" json:"blocked,omitempty"`                                                                           // on the leader: server IDs of the followers that cannot store new entries
+	Voters             []string          `protobuf:"bytes,44,rep,name=voters,proto3" json:"voters,omitempty"`                                                                             // server IDs of the voters in its latest configuration
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1825,6 +1826,13 @@ func (x *StatusResponse) GetDataPathLost() bool {
 func (x *StatusResponse) GetBlocked() []string {
 	if x != nil {
 		return x.Blocked
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetVoters() []string {
+	if x != nil {
+		return x.Voters
 	}
 	return nil
 }
@@ -2498,7 +2506,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\xef\v\n" +
+	"\x10RelocateResponse\"\x87\f\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -2549,7 +2557,8 @@ const file_peer_proto_rawDesc = "" +
 	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x12#\n" +
 	"\rignored_flags\x18( \x03(\tR\fignoredFlags\x12$\n" +
 	"\x0edata_path_lost\x18) \x01(\bR\fdataPathLost\x12\x18\n" +
-	"\ablocked\x18* \x03(\tR\ablocked\x1a9\n" +
+	"\ablocked\x18* \x03(\tR\ablocked\x12\x16\n" +
+	"\x06voters\x18, \x03(\tR\x06voters\x1a9\n" +
 	"\vHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +

@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd/peerpb"
 )
 
@@ -37,8 +39,11 @@ func TestMembersCanBeReplacedOneAfterAnother(t *testing.T) {
 			c.start(id)
 			leader := c.leader()
 			for st := leader.ClusterStatus(t.Context()); !isWhole(st, 3); st = leader.ClusterStatus(t.Context()) {
-				if n := c.nodes[id]; n.report.healthy() && !slices.Contains(leader.quorum.voterIDs(), n.quorum.self) {
-					t.Fatalf("%s is ready before it is a voter", id)
+				if n := c.nodes[id]; n.report.healthy() {
+					synctest.Wait() // Raft sends a new configuration before it publishes it locally
+					if !slices.Contains(leader.quorum.voterIDs(), n.quorum.self) {
+						t.Fatalf("%s is ready before it is a voter", id)
+					}
 				}
 				// A smaller cluster that reported a failure tolerance would lose its quorum at the next
 				// failure.
@@ -52,6 +57,40 @@ func TestMembersCanBeReplacedOneAfterAnother(t *testing.T) {
 			}
 		}
 		c.awaitProducers(time.Second, "orders", "")
+	})
+}
+
+// A follower that lacks the promotion refuses to vote for the new member, so the two could not replace the leader.
+func TestClusterIsNotWholeUntilEveryMemberKnowsTheNewVoter(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader, lagging, id := c.leader(), c.followers()[0], c.followers()[1].id
+		c.net.Slow(5*time.Millisecond, 0) // so that the cut falls between the two configuration changes
+		c.kill(id)
+		c.wipe(id)
+		replaced := c.start(id)
+		await := func(what string, ok func() bool) {
+			for start := time.Now(); !ok(); time.Sleep(time.Millisecond) {
+				if time.Since(start) > 20*time.Second {
+					t.Fatalf("timed out waiting until %s", what)
+				}
+			}
+		}
+
+		await("the placeholder is removed", func() bool { return len(lagging.quorum.voterIDs()) == 2 })
+		heal := c.net.CutRoutes(nsqtest.Route{From: leader.id, To: lagging.id})
+		await("the new instance is ready", replaced.report.healthy)
+		if got := len(lagging.quorum.voterIDs()); got != 2 || !lagging.report.healthy() {
+			t.Fatalf("the lagging follower knows %d voters, want a ready follower that knows 2", got)
+		}
+		if st := replaced.ClusterStatus(t.Context()); st.Whole() || st.FailureTolerance != 0 {
+			t.Errorf("whole is %v and the failure tolerance is %d, want false and 0", st.Whole(), st.FailureTolerance)
+		}
+
+		heal()
+		await("the cluster is whole", func() bool { return replaced.whole(3) })
+		c.kill(c.leader().id)
+		c.leader()
 	})
 }
 

@@ -59,6 +59,9 @@ func (r *report) status() *peerpb.StatusResponse {
 		SnapshotIndex: snapshotIndex(r.quorum.raft), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
 		Registrations: int64(counts.Registrations), Topics: int64(counts.Topics), Producers: int64(counts.Producers),
 	}
+	for _, id := range r.quorum.voterIDs() {
+		st.Voters = append(st.Voters, string(id))
+	}
 	if used := r.maintenance.used.Load(); used != nil {
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}

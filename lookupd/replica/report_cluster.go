@@ -117,6 +117,9 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 			// s is the new instance of a member that is being replaced. It is shown with its placeholder's vote.
 			m.Voter = true
 			m.Healthy = false
+		case m.Role == "follower" && promotionPending(s.ID, answers):
+			m.Role = "nonvoter"
+			m.Healthy = false
 		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
 			healthy = append(healthy, m.ID)
 		}
@@ -126,6 +129,15 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 		st.Members = append(st.Members, m)
 	}
 	return healthy
+}
+
+// promotionPending reports whether a ready member does not yet know that id is a voter. Such a member refuses to vote
+// for id, and its own log is too short to get the vote of id. The two therefore cannot replace a failed leader.
+func promotionPending(id raft.ServerID, answers []memberResponse) bool {
+	return slices.ContainsFunc(answers, func(a memberResponse) bool {
+		reportsVoters := len(a.GetVoters()) > 0 // older versions do not
+		return a.GetReady() && reportsVoters && !slices.Contains(a.Voters, string(id))
+	})
 }
 
 // askMembers sends req to the servers other than this member, and returns their responses in order.

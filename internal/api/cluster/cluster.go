@@ -116,7 +116,8 @@ type Clones struct {
 
 // A Member is the status of one cluster member. If it did not respond, only the fields from the Raft
 // configuration are set, and Healthy is false. A member that returned without its data has the role
-// nonvoter and is unhealthy, but Voter is true: its vote is reserved until it has caught up.
+// nonvoter and is unhealthy, but Voter is true: its vote is reserved until it has caught up. A new voter
+// is reported in the same way until every ready member knows of its promotion.
 type Member struct {
 	ID            string `json:"id"`
 	Instance      string `json:"instance"`
