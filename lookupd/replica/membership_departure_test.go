@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/raftguard"
 )
 
 // whole reports whether the cluster has that many members, all of them healthy voters. `nsqctl
@@ -91,6 +92,26 @@ func TestClusterIsNotWholeUntilEveryMemberKnowsTheNewVoter(t *testing.T) {
 		await("the cluster is whole", func() bool { return replaced.whole(3) })
 		c.kill(c.leader().id)
 		c.leader()
+	})
+}
+
+func TestPendingPromotionIsNoLossOfTheQuorum(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader, full := c.leader(), c.followers()[0]
+		c.awaitTolerance(3*time.Second, 1)
+		full.disk.failure.Store(&raftguard.ErrNoRoom)
+		c.writable(leader)
+		c.awaitTolerance(time.Second, 0)
+
+		c.joining(leader.id)
+		c.eventually(5*time.Second, "n4 is ready", c.start("n4").report.healthy)
+		if !full.report.healthy() {
+			t.Fatal("the member with the full disk is no longer ready")
+		}
+		if st := leader.ClusterStatus(t.Context()); st.Whole() || st.FailureTolerance != 0 {
+			t.Errorf("whole is %v and the failure tolerance is %d, want false and 0", st.Whole(), st.FailureTolerance)
+		}
 	})
 }
 

@@ -74,7 +74,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
-	healthy := r.addMembers(st, servers, answers, leader)
+	healthy, promoted := r.addMembers(st, servers, answers, leader)
 
 	// Raft's state would describe a standalone member as a leader, and a removed one as a follower.
 	switch {
@@ -84,16 +84,23 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		st.Role = "removed"
 	}
 	st.FailureTolerance = failureTolerance(st, healthy)
+	if st.FailureTolerance < 0 {
+		// A newly promoted voter may be unable to replace the leader, but it does count towards the current quorum.
+		st.FailureTolerance = min(0, failureTolerance(st, slices.Concat(healthy, promoted)))
+	}
 	slices.SortFunc(st.Members, func(a, b *cluster.Member) int { return strings.Compare(a.ID, b.ID) })
 	return st
 }
 
 // addMembers adds one entry for each member to st, and counts the voters. answers[i] is the response of
-// servers[i]. It returns the IDs of the voters that are healthy and can store new entries.
+// servers[i]. It returns the IDs of the voters that are healthy and can store new entries. They are in promoted
+// instead of healthy while their promotion is pending.
 //
 // A member that is being replaced has two servers: the placeholder of its old instance, which holds the vote,
 // and the new instance, which is catching up. They are reported as one unhealthy voter.
-func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers []memberResponse, leader raft.ServerID) (healthy []string) {
+func (r *report) addMembers(
+	st *cluster.Status, servers []raft.Server, answers []memberResponse, leader raft.ServerID,
+) (healthy, promoted []string) {
 	var blocked []string // the followers that cannot store new entries; only the leader reports them
 	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
 	commit := st.CommitIndex
@@ -112,6 +119,7 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 			continue // the new instance is reported instead
 		}
 		m := r.memberStatus(s, answers[i], string(leader), commit)
+		works := m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID))
 		switch {
 		case s.Suffrage == raft.Nonvoter && hasPlaceholder(s, servers):
 			// s is the new instance of a member that is being replaced. It is shown with its placeholder's vote.
@@ -120,7 +128,10 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 		case m.Role == "follower" && promotionPending(s.ID, answers):
 			m.Role = "nonvoter"
 			m.Healthy = false
-		case m.Voter && m.Healthy && !slices.Contains(blocked, string(s.ID)):
+			if works {
+				promoted = append(promoted, m.ID)
+			}
+		case works:
 			healthy = append(healthy, m.ID)
 		}
 		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {
@@ -128,7 +139,7 @@ func (r *report) addMembers(st *cluster.Status, servers []raft.Server, answers [
 		}
 		st.Members = append(st.Members, m)
 	}
-	return healthy
+	return healthy, promoted
 }
 
 // promotionPending reports whether a ready member does not yet know that id is a voter. Such a member refuses to vote
