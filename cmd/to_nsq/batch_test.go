@@ -19,6 +19,9 @@ import (
 	"nsqraft/nsqd"
 )
 
+// closingLines matches the lines that a connection logs in the background while it closes.
+const closingLines = `(?:.* INF .*\n)*`
+
 // numbered returns the records "1" to "n".
 func numbered(n int) []string {
 	records := make([]string, n)
@@ -167,7 +170,7 @@ func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
 			}
 			expectExactly(t, n, records[:tt.published])
 			if tt.code != 0 {
-				c.Stderr.Await(t, "records 1 to 99 were acknowledged; no later record was published\n.*ERROR: record 100: .*E_BAD_MESSAGE")
+				c.Stderr.Await(t, "records 1 to 99 were acknowledged; no later record was published\n"+closingLines+".*ERROR: record 100: .*E_BAD_MESSAGE")
 			}
 		})
 	}
@@ -184,7 +187,7 @@ func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
 	if code := c.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
-	c.Stderr.Await(t, "nsqd "+first.TCP+": records 1 to 2000 were acknowledged; no later record was published\n"+
+	c.Stderr.Await(t, "nsqd "+first.TCP+": records 1 to 2000 were acknowledged; no later record was published\n"+closingLines+
 		".*: records 1 to 1000 were acknowledged; records 1001 to 2000 may have been published; no later record was published\n")
 	expectExactly(t, second, records[:2000])
 }
