@@ -20,6 +20,7 @@ type registrationKey struct{ topic, producer, node string }
 type presence struct {
 	open      map[registrationKey]time.Duration
 	lost      map[registrationKey]time.Duration // for open spots whose session was lost: when the client noticed
+	ends      map[registrationKey]time.Duration // for open periods: the latest possible end; see endBy
 	closed    map[registrationKey][]window
 	bySession map[int64][]registrationKey
 	byHost    map[[2]string][]registrationKey // producer, node
@@ -32,6 +33,7 @@ func presences(run *history.Run) *presence {
 	p := &presence{
 		open:      make(map[registrationKey]time.Duration),
 		lost:      make(map[registrationKey]time.Duration),
+		ends:      make(map[registrationKey]time.Duration),
 		closed:    make(map[registrationKey][]window),
 		bySession: make(map[int64][]registrationKey),
 		byHost:    make(map[[2]string][]registrationKey),
@@ -44,14 +46,10 @@ func presences(run *history.Run) *presence {
 		op := &run.Ops[i]
 		p.take(op)
 		if op.Kind == history.Lost && unreachable(run, op) {
-			for _, s := range p.bySession[op.Session] {
-				p.close(s, op.Return)
-			}
+			p.endBy(p.bySession[op.Session], op.Return)
 		}
 		if timedOutInFault(run, op) || p.graceExpired(run, op) {
-			for _, s := range p.byHost[[2]string{op.Producer, op.Node}] {
-				p.close(s, op.Return)
-			}
+			p.endBy(p.byHost[[2]string{op.Producer, op.Node}], op.Return)
 		}
 	}
 
@@ -120,6 +118,9 @@ func (p *presence) take(op *history.Op) {
 			return
 		}
 		s := registrationKey{op.Topic, op.Producer, op.Node}
+		if end, ok := p.ends[s]; ok {
+			p.close(s, end)
+		}
 		// A PENDING registration only continues an earlier one. A concurrent deletion of the
 		// topic may be applied after the registration.
 		if _, ok := p.open[s]; !ok && !op.Pending && op.Call >= p.deleted[op.Topic] {
@@ -158,15 +159,30 @@ func (p *presence) take(op *history.Op) {
 	}
 }
 
+// endBy lets the open periods of keys end no later than at. They stay open, because ops are taken in the
+// order of their calls: a later op, such as a tombstone, can still end a period before that time.
+func (p *presence) endBy(keys []registrationKey, at time.Duration) {
+	for _, s := range keys {
+		_, open := p.open[s]
+		if end, ok := p.ends[s]; open && (!ok || at < end) {
+			p.ends[s] = at
+		}
+	}
+}
+
 func (p *presence) close(s registrationKey, until time.Duration) {
 	from, ok := p.open[s]
 	if !ok {
 		return
 	}
+	if end, ok := p.ends[s]; ok {
+		until = min(until, end)
+	}
 	if until > from {
 		p.closed[s] = append(p.closed[s], window{from, until})
 	}
 	delete(p.open, s)
+	delete(p.ends, s)
 	delete(p.lost, s)
 }
 

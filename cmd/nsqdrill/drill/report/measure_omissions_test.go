@@ -74,3 +74,39 @@ func TestOmissionsAfterAFailedReconnectionCountWithinTheSessionGrace(t *testing.
 		}
 	}
 }
+
+// A Lost op begins at the session's last response, so it precedes ops that take effect before the loss.
+func TestRemovalsBeforeASessionIsLostCauseNoOmissions(t *testing.T) {
+	const s = time.Second
+	op := func(kind history.Kind, from, to time.Duration, outcome history.Outcome) history.Op {
+		return history.Op{Kind: kind, Node: "n1", Topic: "t", Producer: "p", Session: 1, Call: from, Return: to, Outcome: outcome}
+	}
+	removal := func(kind history.Kind) []history.Op { return []history.Op{op(kind, 4*s, 4*s, history.Done)} }
+	reconnect := []history.Op{op(history.Connect, 15*s, 15*s, history.Done), op(history.Register, 15*s+1, 15*s+1, history.Done)}
+
+	// Each lookup omits the nsqd. Those from 1.5 s on count, until the removal or the loss at 8 s.
+	for _, tt := range []struct {
+		name string
+		ops  []history.Op
+		want int
+	}{
+		{"no removal", nil, 7},
+		{"tombstone", removal(history.Tombstone), 3},
+		{"deletion", removal(history.DeleteTopic), 3},
+		{"unregistration", removal(history.Unregister), 3},
+		{"reconnection", reconnect, 7 + 4},
+	} {
+		run := &history.Run{
+			Header: history.Header{Against: "ours", Length: 20 * s, Nodes: []string{"n1", "n2"}},
+			Faults: []history.Fault{{Kind: "unreach", Target: "n1", Begin: 6 * s, End: 10 * s, Healed: 10 * s}},
+			Ops:    append([]history.Op{op(history.Register, 0, 0, history.Done), op(history.Lost, 1, 8*s, history.Unknown)}, tt.ops...),
+		}
+		for at := s / 2; at < run.Header.Length; at += s {
+			run.Ops = append(run.Ops, history.Op{Kind: history.Lookup, Node: "n2", Topic: "t", Call: at, Return: at, Outcome: history.Done, Answer: &history.Answer{}})
+		}
+		run.Sort()
+		if _, got := missing(run, newOutages(run)); got.Lookups != tt.want {
+			t.Errorf("%s: %d omissions, want %d", tt.name, got.Lookups, tt.want)
+		}
+	}
+}
