@@ -23,7 +23,7 @@ test test-system test-stressed stress simulate replay vet lint vulncheck: export
 test test-system test-stressed race stress simulate replay vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first.
-SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
+SLOWEST  := ./lookupd/internal/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./internal/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./internal/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) ./...
 
 # The tests build the programs that they start into a temporary directory. They have small heaps,
@@ -135,7 +135,7 @@ drill-smoke-auto: build
 	bin/nsqdrill run --profile=smoke --env=auto --out=$(DRILL_OUT)/auto $(call GATE,auto)
 
 drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
-	go test $(TESTFLAGS) -count=1 -timeout 15m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
+	go test $(TESTFLAGS) -count=1 -timeout 15m -parallel 2 -v ./internal/drill/selftest -drills
 
 # -count=1: the test cache does not notice that a started binary has changed. The tests mostly
 # wait, so six run at once; with more, members lose elections. The packages with production

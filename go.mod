@@ -9,8 +9,8 @@ ignore ./artefacts
 require (
 	github.com/go-chi/chi/v5 v5.5.0
 	github.com/hashicorp/go-hclog v1.6.3
-	// Before an upgrade, review the changes to Raft's behaviour that lookupd/raftguard/doc.go lists.
-	// v1.8.0 requires a go-metrics without the package compat, which raft-boltdb v2.3.1 imports.
+	// Before an upgrade, review the changes to Raft's behaviour that lookupd/internal/raftguard/doc.go lists.
+	// From v1.8.0, raft needs raft-boltdb v2.4.2, so upgrade both together.
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 )

@@ -152,7 +152,7 @@ say "ok: the pods form a cluster, restart at new addresses, scale, require TLS a
 
 say "injecting each of nsqdrill's faults into a Compose project"
 # nsqdrill removes its own project, even if it is killed.
-output=$(timeout 330 go test -C .. -count=1 -timeout 5m -v -run '^TestCompose$' ./cmd/nsqdrill/drill/env 2>&1) || die "TestCompose: $output"
+output=$(timeout 330 go test -C .. -count=1 -timeout 5m -v -run '^TestCompose$' ./internal/drill/env 2>&1) || die "TestCompose: $output"
 [[ $output == *"--- PASS: TestCompose"* ]] || die "TestCompose did not run: $output"
 say "ok: nsqdrill injects and undoes faults in containers"
 

@@ -17,7 +17,7 @@ import (
 //	2  OpenBeside, SetAside, Withdraw, EndProducer
 //	3  Record, Acknowledge
 //	4  SetState, SetPaused
-//	5  no new kinds; members can read data directories of format 2, see lookupd/replica
+//	5  no new kinds; members can read data directories of format 2, see lookupd/internal/replica
 //	6  SetCopy
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
 //	8  UpdatePolicies

@@ -63,7 +63,7 @@
 //     it in restore.go. Increment snapshotVersion if the rule in snapshot.proto requires it.
 //  6. Run go test ./fsm ./lookupd/..., which reports the test cases that are still missing.
 //  7. If nsqds send it on port 4160, add the command to package lookupd/internal/session.
-//  8. lookupd/replica rejects the mutation until all members support its CommandSet. Code
+//  8. lookupd/internal/replica rejects the mutation until all members support its CommandSet. Code
 //     that has a fallback must check lookupd's Registry.CommandSet first.
 //
 // A new field of /nodes or /lookup is declared in package internal/api/cluster, written in

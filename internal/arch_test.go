@@ -28,10 +28,10 @@ type rule struct {
 // rules are in order of precedence: a subdirectory comes before its parent.
 var rules = []rule{
 	{dir: "fsm"},
-	{dir: "nsqd/diskqueue", may: []string{"internal/fsutil", "nsqd/internal/datadir", "nsqd/internal/iolock"}},
+	{dir: "nsqd/internal/diskqueue", may: []string{"internal/fsutil", "nsqd/internal/datadir", "nsqd/internal/iolock"}},
 	{dir: "lookupd/internal/liveness"}, // a pure function
 	{dir: "lookupd/internal/testkit", may: []string{"lookupd", "fsm", "internal"}},
-	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "cmd/nsqdrill/drill/history"}},
+	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "internal/drill/history"}},
 	{dir: "nsqd/internal/replication", may: append(shared("server", "cli", "api"), "nsqd"), tests: []string{"internal/testing/nsqtest", "fsm"}}, // the simulation
 	{dir: "nsqd/internal/simulation", tests: []string{"nsqd", "lookupd", "internal"}},
 	{dir: "nsqd/internal/testkit", may: []string{"nsqd", "internal"}},
@@ -43,6 +43,7 @@ var rules = []rule{
 	{dir: "internal/testing/defect"},
 	{dir: "internal/testing/seeded"},
 	{dir: "internal/testing/shipped", may: shared("server", "api")},
+	{dir: "internal/drill", may: shared("admin", "server", "cli", "api"), tests: []string{"nsqd", "internal/testing"}},
 	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/server", may: shared("cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/cli", may: shared(), tests: []string{"internal/testing/nsqtest"}},
@@ -76,9 +77,9 @@ var layers = map[string][][]string{
 		{"internal/api", "internal/session"},
 		{"internal/maintenance", "internal/overlay"},
 		{"internal/commandset", "internal/metrics", "internal/security", "internal/testkit"},
-		{"replica"},
-		{"replica/internal/storage"},
-		{"replica/internal/peernet", "internal/presence", "wal"},
+		{"internal/replica"},
+		{"internal/replica/internal/storage"},
+		{"internal/replica/internal/peernet", "internal/presence", "internal/wal"},
 	},
 	"nsqd": {
 		{"."},
@@ -89,7 +90,7 @@ var layers = map[string][][]string{
 		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/msgid", "internal/queue/internal/parkindex"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
-		{"internal/origin", "internal/redo", "diskqueue", "internal/lookup", "internal/testkit/simdisk"},
+		{"internal/origin", "internal/redo", "internal/diskqueue", "internal/lookup", "internal/testkit/simdisk"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},
@@ -116,7 +117,7 @@ func violatesLayers(from, to string) bool {
 }
 
 // raftUsers may import hashicorp/raft and its stores.
-var raftUsers = []string{"lookupd/replica", "lookupd/raftguard", "lookupd/wal", "fsm"}
+var raftUsers = []string{"lookupd/internal/replica", "lookupd/internal/raftguard", "lookupd/internal/wal", "fsm"}
 
 // outsideWorld lists the packages that the state machine must not import, because
 // their results differ between members.
@@ -149,17 +150,13 @@ func refusal(from, path string, test bool) string {
 			}
 			return ""
 		case within(local, r.dir) || slices.ContainsFunc(r.may, allowed):
-			// Only nsqd may import its disk queue.
-			if local == "nsqd/diskqueue" && !within(from, "nsqd") {
-				return "is reached through nsqd"
-			}
 			return ""
 		}
 		return "is against the direction of imports"
 	}
 	if within(path, "github.com/hashicorp/raft") || within(path, "github.com/hashicorp/raft-boltdb") {
 		if !slices.ContainsFunc(raftUsers, func(dir string) bool { return within(from, dir) }) {
-			return "is for lookupd/replica and fsm only"
+			return "is for lookupd/internal/replica and fsm only"
 		}
 	}
 	if within(from, "fsm") && !test && slices.ContainsFunc(outsideWorld, func(p string) bool { return within(path, p) }) {
@@ -240,7 +237,8 @@ func TestRulesAllowAndRejectImports(t *testing.T) {
 		{from: "cmd/nsqlookupd", path: "nsqraft/internal/server/config", allowed: true},
 		{from: "cmd/nsqlookupd", path: "nsqraft/fsm"},
 		{from: "cmd/nsqd", path: "nsqraft/nsqd", allowed: true},
-		{from: "cmd/nsqd", path: "nsqraft/nsqd/diskqueue"},
+		{from: "cmd/nsqdrill", path: "nsqraft/internal/drill/env", allowed: true},
+		{from: "nsqd", path: "nsqraft/internal/drill"},
 		{from: "cmd/nsqctl", path: "nsqraft/cmd/nsqctl/table", allowed: true},
 		{from: "cmd/nsqctl", path: "nsqraft/cmd/nsqdrill/plan"},
 		{from: "cmd/nsqctl", path: "nsqraft/internal/testing/nsqtest"},
@@ -248,14 +246,14 @@ func TestRulesAllowAndRejectImports(t *testing.T) {
 		{from: "cmd/nsqctl", path: "github.com/hashicorp/raft"},
 		{from: "lookupd", path: "nsqraft/fsm", allowed: true},
 		{from: "lookupd", path: "nsqraft/internal/api/wire", allowed: true},
-		{from: "lookupd", path: "nsqraft/lookupd/replica", allowed: true},
-		{from: "lookupd/replica", path: "github.com/hashicorp/raft", allowed: true},
+		{from: "lookupd", path: "nsqraft/lookupd/internal/replica", allowed: true},
+		{from: "lookupd/internal/replica", path: "github.com/hashicorp/raft", allowed: true},
 		{from: "lookupd", path: "github.com/hashicorp/raft"},
 		{from: "lookupd", path: "nsqraft/nsqd"},
 		{from: "lookupd", path: "nsqraft/nsqd", test: true},
 		{from: "lookupd", path: "nsqraft/cmd/nsqlookupd"},
 		{from: "nsqd", path: "nsqraft/lookupd"},
-		{from: "nsqd", path: "nsqraft/nsqd/diskqueue", allowed: true},
+		{from: "nsqd", path: "nsqraft/nsqd/internal/diskqueue", allowed: true},
 		{from: "nsqd", path: "github.com/hashicorp/raft"},
 		{from: "nsqd", path: "github.com/hashicorp/go-hclog", allowed: true},
 		{from: "nsqd", path: "nsqraft/nsqd/internal/httpapi", allowed: true},
@@ -270,9 +268,9 @@ func TestRulesAllowAndRejectImports(t *testing.T) {
 		{from: "nsqd/internal/lookup", path: "nsqraft/nsqd/internal/queue"},
 		{from: "nsqd/internal/testkit", path: "nsqraft/nsqd/internal/queue"},
 		{from: "nsqd/internal/testkit", path: "nsqraft/internal/testing/nsqtest", allowed: true},
-		{from: "nsqd/diskqueue", path: "nsqraft/internal/api/wire"},
-		{from: "nsqd/diskqueue", path: "nsqraft/nsqd"},
-		{from: "nsqd/diskqueue", path: "os", allowed: true},
+		{from: "nsqd/internal/diskqueue", path: "nsqraft/internal/api/wire"},
+		{from: "nsqd/internal/diskqueue", path: "nsqraft/nsqd"},
+		{from: "nsqd/internal/diskqueue", path: "os", allowed: true},
 		{from: "nsqadmin", path: "nsqraft/internal/admin/clusterinfo", allowed: true},
 		{from: "nsqadmin", path: "nsqraft/nsqd"},
 		{from: "fsm", path: "github.com/hashicorp/raft", allowed: true},
@@ -302,14 +300,14 @@ func TestRulesAllowAndRejectImports(t *testing.T) {
 		{from: "lookupd/internal/api", path: "nsqraft/lookupd/internal/testkit/simcluster"},
 		{from: "lookupd/internal/api", path: "nsqraft/lookupd/internal/testkit/simcluster", test: true, allowed: true},
 		{from: "lookupd/internal/liveness", path: "nsqraft/fsm"},
-		{from: "lookupd/replica", path: "nsqraft/lookupd/internal/overlay"},
-		{from: "lookupd/replica/internal/peernet", path: "nsqraft/lookupd/replica"},
+		{from: "lookupd/internal/replica", path: "nsqraft/lookupd/internal/overlay"},
+		{from: "lookupd/internal/replica/internal/peernet", path: "nsqraft/lookupd/internal/replica"},
 		{from: "nsqadmin", path: "nsqraft/nsqadmin/internal/testkit"},
 		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/backend", allowed: true},
 		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/api"},
 		{from: "nsqadmin/internal/backend", path: "nsqraft/nsqadmin/internal/web"},
-		{from: "lookupd/wal", path: "nsqraft/lookupd/internal/presence"},
-		{from: "lookupd/replica", path: "nsqraft/lookupd/internal/security"},
+		{from: "lookupd/internal/wal", path: "nsqraft/lookupd/internal/presence"},
+		{from: "lookupd/internal/replica", path: "nsqraft/lookupd/internal/security"},
 		{from: "nsqd/internal/protocol", path: "nsqraft/nsqd/internal/replication"},
 		{from: "util", path: "fmt"},
 	}

@@ -8,6 +8,8 @@ replace nsqraft => ../
 // Stock's programs are built with what they name.
 replace github.com/golang/snappy => github.com/golang/snappy v0.0.4
 
+replace github.com/nsqio/go-diskqueue => github.com/nsqio/go-diskqueue v1.1.0
+
 replace github.com/BurntSushi/toml => github.com/BurntSushi/toml v1.3.2
 
 replace github.com/judwhite/go-svc => github.com/mreiferson/go-svc v1.2.2-0.20210815184239-7a96e00010f6

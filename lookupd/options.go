@@ -11,7 +11,7 @@ import (
 
 	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/server/logline"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // Options configures a Server. Each field's tag names its flag. The key in the configuration file

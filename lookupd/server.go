@@ -27,9 +27,9 @@ import (
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/session"
-	"nsqraft/lookupd/replica"
 )
 
 // Version is the version reported by /info and IDENTIFY.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"nsqraft/internal/server/daemonhook"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 func init() {

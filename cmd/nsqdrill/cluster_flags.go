@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqdrill/drill"
-	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/internal/admin/credentials"
 	"nsqraft/internal/admin/localcluster"
 	"nsqraft/internal/cli/command"
+	"nsqraft/internal/drill"
+	"nsqraft/internal/drill/env"
 )
 
 // Expiry settings for the members that nsqdrill starts. They are shorter than the defaults,

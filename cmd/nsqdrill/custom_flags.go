@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"nsqraft/cmd/nsqdrill/drill"
-	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/internal/drill"
+	"nsqraft/internal/drill/env"
 )
 
 // registerCustom adds the flags of the drill custom.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/drill/history"
 	"nsqraft/internal/testing/nsqtest"
 )
 

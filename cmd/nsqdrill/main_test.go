@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"nsqraft/cmd/nsqdrill/drill/report"
-	"nsqraft/cmd/nsqdrill/internal/timelimit"
+	"nsqraft/internal/drill/report"
+	"nsqraft/internal/drill/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/cmd/nsqdrill/drill/report"
+	"nsqraft/internal/drill/report"
 )
 
 // failedDir is the subdirectory of --out that keeps the earlier runs that did not pass.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"nsqraft/cmd/nsqdrill/drill/report"
+	"nsqraft/internal/drill/report"
 )
 
 func TestNewRunKeepsAnEarlierRunThatDidNotPass(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"nsqraft/cmd/nsqdrill/drill/report"
+	"nsqraft/internal/drill/report"
 )
 
 // repeatNarrowMisses repeats the drills of r that missed a time bound narrowly or on a busy machine,

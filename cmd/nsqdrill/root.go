@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/internal/wrap"
-	"nsqraft/cmd/nsqdrill/drill"
-	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/wrap"
+	"nsqraft/internal/drill"
+	"nsqraft/internal/drill/env"
+	"nsqraft/internal/drill/history"
+	"nsqraft/internal/drill/report"
 	"nsqraft/internal/version"
 )
 

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"nsqraft/cmd/nsqdrill/drill"
-	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/drill"
+	"nsqraft/internal/drill/env"
+	"nsqraft/internal/drill/history"
+	"nsqraft/internal/drill/report"
 	"nsqraft/internal/version"
 )
 

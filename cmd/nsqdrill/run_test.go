@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/cmd/nsqdrill/drill"
-	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/drill"
+	"nsqraft/internal/drill/history"
 )
 
 func TestVerdictOfAnInterruptedRunNamesAFailedCleanup(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"nsqraft/cmd/nsqdrill/drill/report"
+	"nsqraft/internal/drill/report"
 )
 
 // seriesPattern matches the subdirectories that hold the runs of a series.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/cmd/nsqdrill/drill/workload"
+	"nsqraft/internal/drill/workload"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"

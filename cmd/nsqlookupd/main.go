@@ -14,22 +14,16 @@ import (
 
 	"nsqraft/internal/server/daemon"
 	"nsqraft/lookupd"
-	"nsqraft/lookupd/replica"
 )
 
 // options adds the command's own flags to the server's options.
 type options struct {
 	lookupd.Options
-	CheckHealth    string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4161/livez) and exit, with code 0 if the status is 200; intended for container health checks"`
-	RevertDataPath string `flag:"revert-data-path" cfg:"-" usage:"convert the data directory of a stopped member to the format of version 0.3.0, for a downgrade, and exit"`
+	CheckHealth string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4161/livez) and exit, with code 0 if the status is 200; intended for container health checks"`
 }
 
 func (o *options) Common() daemon.Common {
-	c := daemon.Common{LogPrefix: o.LogPrefix, LogLevel: o.LogLevel, LogFormat: o.LogFormat, CheckHealth: o.CheckHealth}
-	if o.RevertDataPath != "" {
-		c.Instead = func() error { return replica.RevertStorage(o.RevertDataPath) }
-	}
-	return c
+	return daemon.Common{LogPrefix: o.LogPrefix, LogLevel: o.LogLevel, LogFormat: o.LogFormat, CheckHealth: o.CheckHealth}
 }
 
 var program = daemon.Program{

@@ -38,7 +38,6 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"--log-format=xml"}, 1, "xml"},
 		{[]string{"--session-grace=1s"}, 1, "--session-grace"},
 		{[]string{"--join=a:1"}, 1, "--data-path"},
-		{[]string{"--revert-data-path=/does/not/exist"}, 1, "/does/not/exist"},
 		{[]string{"--tcp-address=192.0.2.1:1"}, 1, "failed to instantiate nsqlookupd"},
 	}
 	for _, tt := range tests {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // unpack extracts the archive into a temporary directory.

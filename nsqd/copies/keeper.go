@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/fsutil"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // Due reports whether a failover is due, subject to the registry's authorization: the primary has

@@ -12,7 +12,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // A Keeper frees the disk space of finished messages, and a failover delivers each remaining message once.

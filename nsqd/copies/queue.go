@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"path/filepath"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 func putRecord(n int) []byte {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // In the fixture, primary A sent messages 1 to 3. It then resent message 1 and finished message 2.

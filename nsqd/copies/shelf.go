@@ -17,7 +17,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/fsutil"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // A shelf stores the copies of one primary: the last complete copy and, during a resend, the new

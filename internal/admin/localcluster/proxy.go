@@ -231,7 +231,7 @@ func reset(conn net.Conn) {
 }
 
 // readHello reads the handshake of a connection between members: one byte, a two-byte length
-// and the Hello message of lookupd/peer.proto. It returns the calling member's name and all
+// and the Hello message of lookupd/internal/peerpb/peer.proto. It returns the calling member's name and all
 // bytes read.
 func readHello(r io.Reader) (from string, all []byte, err error) {
 	head := make([]byte, 3)

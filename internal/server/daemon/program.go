@@ -57,8 +57,7 @@ type Common struct {
 	LogPrefix   string
 	LogLevel    logline.Level
 	LogFormat   string
-	CheckHealth string       // if set, check this URL and exit
-	Instead     func() error // if set, run this instead of the server and exit
+	CheckHealth string // if set, check this URL and exit
 }
 
 // A Program runs a Server as a daemon, with flags, signals and exit codes. SIGINT and SIGTERM
@@ -116,13 +115,6 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	}
 	if common.CheckHealth != "" {
 		return CheckHealth(common.CheckHealth, stderr)
-	}
-	if common.Instead != nil {
-		if err := common.Instead(); err != nil {
-			log.Log(logline.Fatal, explain(err))
-			return 1
-		}
-		return 0
 	}
 	remarks.Log(log)
 	// Subscribe before Open, so that a signal during startup causes a graceful shutdown.

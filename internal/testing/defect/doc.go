@@ -5,6 +5,6 @@
 // into the daemons at build time. Such a build behaves normally unless the environment variable
 // SEEDED_DEFECT names a defect. It then prints the defect's description on stderr.
 //
-// The tests in cmd/nsqdrill/drill/selftest run drills against such builds. They also check
+// The tests in internal/drill/selftest run drills against such builds. They also check
 // that an ordinary build contains no defect code. nsqd/internal/simulation runs a patched build of itself.
 package defect

@@ -21,8 +21,8 @@ import (
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
-	"nsqraft/lookupd/replica"
 )
 
 var (

@@ -19,8 +19,8 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func peerJSON(i int) string {

@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/commandset"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // clusterRoutes adds the /cluster routes, which upstream NSQ lacks.

@@ -13,9 +13,9 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 // fakeMember implements the methods of Member that these tests need. The others panic.

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func TestAuditLogAndSilenceRoutes(t *testing.T) {

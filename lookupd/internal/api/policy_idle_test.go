@@ -7,8 +7,8 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func TestMaxIdleRequiresCurrentMembers(t *testing.T) {

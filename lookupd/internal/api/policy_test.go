@@ -13,8 +13,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/policy"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func TestPolicyRoutesValidateCommitAndAuditChanges(t *testing.T) {

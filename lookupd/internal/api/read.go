@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/units"
 	"nsqraft/lookupd/internal/overlay"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/internal/overlay"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // maxUncommittedWait caps a blocking query while the overlay is in use. Uncommitted changes have

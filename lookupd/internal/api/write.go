@@ -19,7 +19,7 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 const (

@@ -25,7 +25,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 const (

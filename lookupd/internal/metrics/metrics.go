@@ -18,7 +18,7 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/version"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // Metrics holds the Prometheus metrics of one member, in its own registry. Series that are

@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // scraper collects the metrics that describe current state at scrape time.

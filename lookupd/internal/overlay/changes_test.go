@@ -9,7 +9,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/testing/seeded"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // The net effect of a sequence must leave a session with the same registrations as the sequence.

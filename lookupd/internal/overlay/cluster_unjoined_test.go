@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
-	"nsqraft/lookupd/replica"
 )
 
 func TestMembersWithEmptyDisksServeTheirOwnNSQDs(t *testing.T) {

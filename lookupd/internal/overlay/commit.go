@@ -9,7 +9,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/commandset"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // This file commits the Overlay's changes in passes.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // A disconnectKey identifies a closed session. Sessions that were never submitted are keyed by

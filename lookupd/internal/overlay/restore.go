@@ -8,7 +8,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // isolatedAfter is the staleness at which a member prepares for the loss of its sessions. It

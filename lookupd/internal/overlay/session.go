@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // A Session is the Overlay's record of one identified nsqd connection. One goroutine at a

@@ -6,7 +6,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // The checkpoint alone does not describe a lost session. The log can have further mutations of the session between

@@ -19,7 +19,7 @@ import (
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // An nsqd that exits without messages sends BYE. One that disconnects without BYE was killed,

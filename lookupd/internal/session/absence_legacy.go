@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/cluster"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // Members of version 0.4.0 and earlier lack commandset.Replication. While one of them is in the cluster,

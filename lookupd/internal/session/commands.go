@@ -19,7 +19,7 @@ import (
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // This file turns the commands of an nsqd into mutations of the registry.

@@ -8,7 +8,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // departures holds the nsqds in the stage liveness.Exited. The zero value is ready to use.

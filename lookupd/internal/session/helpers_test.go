@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/lookupd/internal/metrics"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func newTestServer(reg *testkit.Registry) *Server {

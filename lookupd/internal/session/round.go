@@ -8,7 +8,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/commandset"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // This file decides whether a command is answered with OK, with PENDING or by closing the connection.

@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 func TestAppliedCommandThatCannotFollowADeferredOneClosesWithAReadableError(t *testing.T) {

@@ -23,8 +23,8 @@ import (
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
-	"nsqraft/lookupd/replica"
 )
 
 // Config holds the dependencies and settings of a Server. All fields except Membership are required.

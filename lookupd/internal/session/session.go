@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/overlay"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 const (

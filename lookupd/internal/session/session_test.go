@@ -22,8 +22,8 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 func size32(n int32) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }

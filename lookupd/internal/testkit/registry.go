@@ -12,7 +12,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/version"
-	"nsqraft/lookupd/replica"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // Registry is a fake replica.Registry of the member "n1" in epoch 1. By default, it applies each

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/diskwork"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 )

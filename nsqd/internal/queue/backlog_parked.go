@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/queue/internal/parkindex"

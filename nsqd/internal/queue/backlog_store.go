@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/datapath"

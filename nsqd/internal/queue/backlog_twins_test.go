@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/server/pacing"
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )

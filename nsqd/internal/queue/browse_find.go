@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // An idSet holds the IDs that a search has yet to find.

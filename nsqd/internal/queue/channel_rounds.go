@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // While a channel has a backlog on disk, it delivers in rounds. A round consists of one batch

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/msgid"

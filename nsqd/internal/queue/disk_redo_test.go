@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )

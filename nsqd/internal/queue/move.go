@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"

@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/origin"

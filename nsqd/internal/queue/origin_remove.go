@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/origin"
 )
 

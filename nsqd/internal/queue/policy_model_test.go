@@ -16,7 +16,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/seeded"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )

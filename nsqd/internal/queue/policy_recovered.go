@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )

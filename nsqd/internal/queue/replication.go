@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/replication"

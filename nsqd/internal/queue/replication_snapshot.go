@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"

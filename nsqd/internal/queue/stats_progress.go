@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/progress"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // maxScanned bounds the chunks and messages of each kind that one measurement visits while it holds a

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/replication"
 )
 

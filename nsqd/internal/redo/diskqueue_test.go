@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"nsqraft/internal/testing/seeded"
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 

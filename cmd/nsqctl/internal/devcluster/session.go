@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/cmd/internal/wrap"
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/cli/wrap"
 	"nsqraft/internal/ctxtime"
 )
 

@@ -20,8 +20,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"nsqraft/cmd/internal/wrap"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/cli/wrap"
 )
 
 // A Page is a command's output, in both machine-readable and human-readable form.

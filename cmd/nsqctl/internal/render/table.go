@@ -10,7 +10,7 @@ import (
 	"charm.land/lipgloss/v2"
 	"golang.org/x/term"
 
-	"nsqraft/cmd/internal/wrap"
+	"nsqraft/internal/cli/wrap"
 )
 
 // A Tone is the meaning of a piece of text, which selects its colour and style.

@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 // OverlayLimit is the maximum number of entries in each member's overlay.

@@ -21,10 +21,10 @@ import (
 	"nsqraft/lookupd/internal/api"
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/metrics"
+	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/internal/testkit"
-	"nsqraft/lookupd/replica"
 )
 
 // The IDENTIFY fields that distinguish the three kinds of nsqd.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // NAME.state.dat, format 1, has a header with big-endian integers:

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
 )

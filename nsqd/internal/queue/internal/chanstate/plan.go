@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // ErrMismatch means that a stored state does not describe the queue.

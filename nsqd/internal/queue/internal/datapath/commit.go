@@ -1,7 +1,7 @@
 package datapath
 
 import (
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/redo"
 )

@@ -12,8 +12,8 @@ import (
 
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 )

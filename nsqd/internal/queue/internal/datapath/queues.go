@@ -3,7 +3,7 @@ package datapath
 import (
 	"errors"
 
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 )

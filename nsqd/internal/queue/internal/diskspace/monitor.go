@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/fsutil"
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 )
 

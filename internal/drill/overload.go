@@ -1,0 +1,74 @@
+package drill
+
+import (
+	"context"
+	"os"
+	"sync"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/drill/env"
+	"nsqraft/internal/drill/history"
+	"nsqraft/internal/drill/internal/contention"
+)
+
+// runnableInterval is the time between two samples of the machine's run queue.
+const runnableInterval = 500 * time.Millisecond
+
+// sampleRunnable starts sampling the number of runnable threads. The returned function stops the
+// sampling and returns the mean, which is 0 if runnable is nil.
+func sampleRunnable(runnable func() int) (mean func() float64) {
+	if runnable == nil {
+		return func() float64 { return 0 }
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	result := make(chan float64)
+	go func() {
+		sum := runnable()
+		samples := 1
+		for ; ctxtime.Sleep(ctx, runnableInterval); samples++ {
+			sum += runnable()
+		}
+		result <- float64(sum) / float64(samples)
+	}()
+	return func() float64 {
+		stop()
+		return <-result
+	}
+}
+
+// contentionInterval is the time between two records of CPU contention. It equals the shortest
+// time bound of a drill.
+const contentionInterval = 100 * time.Millisecond
+
+// recordContention records the CPU time that nsqdrill and the cluster lose to other programs, until
+// stop is called. It records nothing unless the daemons are local processes on Linux, because their
+// own CPU time could not be told from that of other programs.
+func recordContention(e env.Env, rec *history.Recorder) (stop func()) {
+	if _, local := e.(*env.Processes); !local {
+		return func() {}
+	}
+	meter, err := contention.NewMeter(os.DirFS("/proc"), os.Getpid())
+	if err != nil {
+		return func() {}
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		from := rec.Now()
+		for ctxtime.Sleep(ctx, contentionInterval) {
+			to := rec.Now()
+			r, err := meter.Read()
+			if err != nil {
+				continue // the next reading covers this interval too
+			}
+			rec.Contention(history.Contention{From: from, To: to, Waited: r.Waited, Foreign: r.Foreign})
+			from = to
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}

@@ -1,0 +1,171 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/peerpb"
+)
+
+// commandSets tracks the command set (see fsm.CommandSet) of each member. A member sends its own
+// with each lease renewal, and the response carries the leader's complete table. The next leader
+// therefore knows the sets too, even those of members that are down. A member that has never
+// reported is assumed to have set 1.
+//
+// Each member also stores the table, because a member may stay down after all have restarted. The
+// stored entry counts only once that member has been silent for a whole lease: if it is running, it
+// may have been rolled back.
+type commandSets struct {
+	mu       sync.Mutex
+	own      uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
+	byServer map[string]uint32 // by server id
+	common   uint32            // the set that all members support, according to the last leader
+	stored   map[string]uint32 // byServer as it was before the restart
+	leading  time.Time         // the first renewal that this member handled since it last followed
+
+	announced map[string]uint32 // the result of lastKnown in the last call of announce
+	changed   broadcast         // notified when the table to store has changed
+}
+
+// snapshot returns this member's command set and the table of all known sets, including its own.
+func (c *commandSets) snapshot(self raft.ServerID) (own uint32, of map[string]uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	of = make(map[string]uint32, len(c.byServer)+1)
+	maps.Copy(of, c.byServer)
+	of[string(self)] = c.ownLocked()
+	return c.ownLocked(), of
+}
+
+func (c *commandSets) ownLocked() uint32 {
+	if c.own == 0 {
+		return fsm.CommandSet
+	}
+	return c.own
+}
+
+// recordRenewal updates the leader's table from a lease renewal. The sender's own set always
+// replaces the stored one. Its entries for other members only fill gaps.
+func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Server) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.leading.IsZero() {
+		c.leading = time.Now()
+	}
+	of := make(map[string]uint32, len(members)) // drops former members
+	for _, m := range members {
+		id := string(m.ID)
+		known, ok := c.byServer[id]
+		if !ok {
+			known, ok = req.CommandSets[id]
+		}
+		if !ok && time.Since(c.leading) >= leaseTTL {
+			known, ok = c.stored[id]
+		}
+		if nodeOf(m.ID) == req.Node {
+			known, ok = 1, true // an older version does not send its server ID
+			if id == req.Server {
+				known = max(1, req.CommandSet)
+			}
+		}
+		if ok {
+			of[id] = known
+		}
+	}
+	c.byServer = of
+}
+
+// replace replaces the table with the leader's.
+func (c *commandSets) replace(resp *peerpb.RenewResponse) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.byServer = resp.CommandSets
+	c.common = resp.CommandSet
+	c.leading = time.Time{}
+}
+
+// lastKnown returns the table to store: the last known set of each of the other members.
+func (c *commandSets) lastKnown(self raft.ServerID, members []raft.Server) (of map[string]uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range members {
+		id := string(m.ID)
+		if set := cmp.Or(c.byServer[id], c.stored[id]); set != 0 && m.ID != self {
+			if of == nil {
+				of = make(map[string]uint32, len(members))
+			}
+			of[id] = set
+		}
+	}
+	return of
+}
+
+// announce notifies changed if the table to store differs from the one in the previous call. The table must be
+// stored promptly: if all members crash first and one stays down, the others assume that it has set 1.
+func (c *commandSets) announce(self raft.ServerID, members []raft.Server) {
+	of := c.lastKnown(self, members)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !maps.Equal(of, c.announced) {
+		c.announced = of
+		c.changed.notify()
+	}
+}
+
+// lead is supportedByAll for the leader. It keeps the result for reported, which applies once this member
+// no longer leads.
+func (c *commandSets) lead(self raft.ServerID, members []raft.Server) uint32 {
+	common := c.supportedByAll(self, members)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.common = common
+	return common
+}
+
+// supportedByAll returns the newest command set that all members support, including this one.
+func (c *commandSets) supportedByAll(self raft.ServerID, members []raft.Server) uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	least := c.ownLocked()
+	for _, m := range members {
+		if m.ID != self {
+			least = min(least, max(1, c.byServer[string(m.ID)]))
+		}
+	}
+	return least
+}
+
+// newestKinds is the newest command set that introduced a kind of mutation. A member that
+// supports it can apply any log. Later sets only signal other capabilities.
+var newestKinds = func() (newest uint32) {
+	kinds := new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
+	for i := range kinds.Len() {
+		m := new(fsmpb.Mutation).ProtoReflect()
+		m.Set(kinds.Get(i), m.NewField(kinds.Get(i)))
+		newest = max(newest, fsm.CommandSetOf(m.Interface().(*fsmpb.Mutation)))
+	}
+	return newest
+}()
+
+// compareMember returns the command set of member s, or 0 if s has not reported it, and the set
+// that s needs to apply everything that the voters may have written.
+func (c *commandSets) compareMember(s, self raft.ServerID, members []raft.Server) (set, voters uint32) {
+	voters = c.supportedByAll(self, slices.DeleteFunc(slices.Clone(members), func(m raft.Server) bool { return m.Suffrage != raft.Voter }))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byServer[string(s)], min(voters, newestKinds)
+}
+
+// reported returns the set that all members support according to the last leader, or 1 if none has reported it.
+func (c *commandSets) reported() uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(1, min(c.common, c.ownLocked()))
+}
