@@ -10,6 +10,8 @@ replace github.com/golang/snappy => github.com/golang/snappy v0.0.4
 
 replace github.com/nsqio/go-diskqueue => github.com/nsqio/go-diskqueue v1.1.0
 
+replace github.com/nsqio/go-nsq => github.com/nsqio/go-nsq v1.1.0
+
 replace github.com/BurntSushi/toml => github.com/BurntSushi/toml v1.3.2
 
 replace github.com/judwhite/go-svc => github.com/mreiferson/go-svc v1.2.2-0.20210815184239-7a96e00010f6
@@ -32,7 +34,7 @@ tool (
 require (
 	github.com/google/go-cmp v0.7.0
 	github.com/nats-io/nats.go v1.56.0
-	github.com/nsqio/go-nsq v1.1.0
+	github.com/nsqio/go-nsq v1.2.0
 	github.com/prometheus/common v0.72.0
 	github.com/prometheus/prometheus v0.309.1
 	github.com/rabbitmq/amqp091-go v1.17.0
@@ -77,12 +79,12 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.3 // indirect
 	github.com/nats-io/nkeys v0.4.17 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
-	github.com/nsqio/go-diskqueue v1.1.0 // indirect
+	github.com/nsqio/go-diskqueue v1.2.0 // indirect
 	github.com/nsqio/nsq v1.3.0 // indirect
 	github.com/prometheus/client_golang v1.25.0 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
-	github.com/spf13/pflag v1.0.9 // indirect
+	github.com/spf13/pflag v1.1.0 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/otel v1.45.0 // indirect
 	go.opentelemetry.io/otel/metric v1.45.0 // indirect

@@ -34,5 +34,3 @@
 //
 // Server.Close waits for the goroutines of every component.
 package lookupd
-
-//go:generate protoc --go_out=.. --go_opt=module=nsqraft --go-grpc_out=.. --go-grpc_opt=module=nsqraft peer.proto

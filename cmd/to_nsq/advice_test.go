@@ -112,7 +112,7 @@ func serveOneIdentify(conn net.Conn) (lines []string) {
 		if err != nil {
 			return lines
 		}
-		nsq.ReadResponse(in) // a command's body also follows its size
+		nsq.ReadResponse(in, 0) // a command's body also follows its size
 		if line == "IDENTIFY\n" && len(lines) > 0 {
 			respond(nsq.FrameTypeError, "E_INVALID cannot IDENTIFY again")
 			return lines

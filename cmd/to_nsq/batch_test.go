@@ -75,7 +75,7 @@ func filterFrames(t *testing.T, n *nsqdtest.NSQD, keep func(frame string) bool) 
 		})
 		for {
 			var raw strings.Builder
-			frame, err := nsq.ReadResponse(io.TeeReader(server, &raw))
+			frame, err := nsq.ReadResponse(io.TeeReader(server, &raw), 0)
 			if err != nil || !keep(string(frame[4:])) {
 				return
 			}

@@ -35,7 +35,7 @@ func acceptSubscription(t *testing.T, listener *net.TCPListener) *scriptedNSQD {
 
 	n := &scriptedNSQD{t: t, conn: conn, commands: bufio.NewReader(conn)}
 	n.readUntil("  V2IDENTIFY")
-	if _, err := nsq.ReadResponse(n.commands); err != nil { // a command's body also follows its size
+	if _, err := nsq.ReadResponse(n.commands, 0); err != nil { // a command's body also follows its size
 		t.Fatal(err)
 	}
 	n.respond("OK")

@@ -46,7 +46,7 @@ func (c client) send(commands string) {
 func (c client) receive(want int32, what string) []byte {
 	c.t.Helper()
 	for {
-		kind, data, err := nsq.ReadUnpackedResponse(c.conn)
+		kind, data, err := nsq.ReadUnpackedResponse(c.conn, 0)
 		switch {
 		case err != nil:
 			c.t.Fatalf("wait for %s: %v", what, err)
