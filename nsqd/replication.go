@@ -64,7 +64,7 @@ func (s *Server) openReplication() (err error) {
 	}
 	node, err := s.openNode(&replication.Options{
 		ID: id, Instance: s.instance, Reused: reused, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
-		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
+		Copies: s.opts.Copies, Required: options.RequiresReplica(s.opts), TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent, OwnRegion: s.opts.CopiesPreferOwnRegion,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},

@@ -20,8 +20,8 @@ var helpOf = map[string]command.Help{
 	"nsqd": {
 		Description: `nsqd receives messages from publishers, queues them and delivers them to consumers.
 It registers its topics and channels with nsqlookupd, so that consumers can find it.` + sources,
-		Example: `# Register with three nsqlookupds, and sync each message to disk before acknowledging it.
-nsqd --data-path=/var/lib/nsqd --sync-every=1 \
+		Example: `# Register with three nsqlookupds.
+nsqd --data-path=/var/lib/nsqd \
   --lookupd-tcp-address=lookup1:4160,lookup2:4160,lookup3:4160`,
 	},
 	"nsqlookupd": {

@@ -1,5 +1,10 @@
 package options
 
+import (
+	"cmp"
+	"fmt"
+)
+
 // SyncsPublishes reports whether a publish is acknowledged only after an fsync.
 func SyncsPublishes(o *Options) bool { return o.SyncEvery == 1 }
 
@@ -18,4 +23,23 @@ func MemoryLimit(o *Options) int64 {
 // KeepsMessagesInMemory reports whether a durable queue may have memory-only messages.
 func KeepsMessagesInMemory(o *Options) bool {
 	return MemoryLimit(o) > 0
+}
+
+// RequiresReplica reports whether a publish to a durable queue succeeds only if the replica has stored it.
+func RequiresReplica(o *Options) bool { return cmp.Or(o.CopiesRequired, o.Copies) > 1 }
+
+// LossWarning says which acknowledged messages a crash can lose. It is empty if publishes are synced.
+func LossWarning(o *Options) string {
+	if SyncsPublishes(o) {
+		return ""
+	}
+	loss := fmt.Sprintf("a power failure can lose the messages of the last %v (--sync-timeout)", o.SyncTimeout)
+	switch {
+	case KeepsMessagesInMemory(o):
+		loss = fmt.Sprintf("a crash loses the messages in memory: up to %d per topic and channel (--mem-queue-size), "+
+			"and also the deferred and in-flight ones; %s", o.MemQueueSize, loss)
+	case RequiresReplica(o):
+		loss += ", if it also affects the replica"
+	}
+	return fmt.Sprintf("--sync-every=%d acknowledges messages before they are synced, so %s. To lose none, set --sync-every=1", o.SyncEvery, loss)
 }

@@ -15,8 +15,8 @@ import (
 
 // Options configure an nsqd. The tag of each field names its flag. The key in the configuration
 // file is the flag name with '-' replaced by '_', unless the tag gives another. Names, units and
-// defaults match upstream nsqd v1.3.0, or upstream's documentation for options added later.
-// Default returns the defaults, and Validate checks the values.
+// defaults match upstream nsqd v1.3.0, or upstream's documentation for options added later, except
+// that SyncEvery defaults to 1. Default returns the defaults, and Validate checks the values.
 type Options struct {
 	// Identity, addresses and peers.
 	NodeID              int64         `flag:"node-id" cfg:"id" usage:"unique node ID used in message IDs, in [0,1024) (default: from a hash of the OS hostname)"`
@@ -45,16 +45,16 @@ type Options struct {
 
 	// Queues and disk.
 	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`
-	MemQueueSize    int64         `flag:"mem-queue-size" usage:"number of messages to keep in memory per topic and per channel; 0 queues all messages on disk"`
-	MemQueueBytes   Size          `flag:"mem-queue-bytes" usage:"size of the queued messages that all durable topics and channels together keep in memory, such as 256MiB; the rest is queued on disk; with 0, nsqd queues messages on disk while it uses half of the memory of its cgroup or machine; if systemd's MemoryHigh is lower than that memory, 0 means a quarter of MemoryHigh"`
+	MemQueueSize    int64         `flag:"mem-queue-size" usage:"number of messages that an ephemeral topic or channel can hold; unless --sync-every is 1 or --copies is 2, also the number that each durable one keeps only in memory, and 0 queues all of its messages on disk"`
+	MemQueueBytes   Size          `flag:"mem-queue-bytes" usage:"unless --sync-every is 1, size of the queued messages that all durable topics and channels together keep in memory, such as 256MiB; the rest is queued on disk; with 0, nsqd queues messages on disk while it uses half of the memory of its cgroup or machine; if systemd's MemoryHigh is lower than that memory, 0 means a quarter of MemoryHigh"`
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
-	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
-	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
-	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate beyond the messages in memory, in bytes, so that publishes succeed on a full disk and a shutdown can still write their messages; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
+	SyncEvery       int64         `flag:"sync-every" usage:"with 1, a publish is acknowledged only after its messages are synced to disk; any other value is the number of messages per background fsync, as in upstream NSQ, and a crash can then lose acknowledged messages"`
+	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time until finishes are synced to disk, and also messages unless --sync-every is 1"`
+	DiskReserve     int64         `flag:"disk-reserve" usage:"unless --sync-every is 1, disk space to preallocate beyond the messages in memory, in bytes, so that publishes succeed on a full disk and a shutdown can still write their messages; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
 
 	// Message replication.
 	Copies            int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
-	CopiesRequired    int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
+	CopiesRequired    int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 2, publishes fail without a replica; with 1, they succeed, and the loss of this host then loses them (default: the value of --copies)"`
 	CopiesDiskPercent int           `flag:"copies-disk-percent" usage:"share of the file system of --data-path, in percent, that this nsqd may use as the replica of other nsqds; with 0, it stores no copies"`
 	TakeoverAfter     time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly or its disk fails its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd failover"`
 	TakeoverAfterStop time.Duration `flag:"takeover-after-stop" usage:"failover delay after a graceful stop, as in a reboot; a restart that takes longer causes a failover; 0 disables this failover"`
@@ -140,12 +140,11 @@ func Default() *Options {
 
 		MemQueueSize:    10000,
 		MaxBytesPerFile: 100 << 20,
-		SyncEvery:       2500,
+		SyncEvery:       1,
 		SyncTimeout:     2 * time.Second,
 		DiskReserve:     8 << 20,
 
 		Copies:            1,
-		CopiesRequired:    1,
 		CopiesDiskPercent: 50,
 		TakeoverAfter:     time.Minute,
 

@@ -161,6 +161,9 @@ func (o *Options) Check() (warnings []string, err error) {
 	if o.MaxDeferTimeout == 0 {
 		o.MaxDeferTimeout = o.MaxReqTimeout
 	}
+	if o.CopiesRequired == 0 {
+		o.CopiesRequired = o.Copies
+	}
 	return w, nil
 }
 

@@ -41,7 +41,7 @@ func (o *Options) validateLimits() error {
 
 		inRange("disk-reserve", o.DiskReserve, 0, 1<<40),
 		inRange("copies", o.Copies, 1, 2),
-		inRange("copies-required", o.CopiesRequired, 1, 2),
+		inRange("copies-required", cmp.Or(o.CopiesRequired, o.Copies), 1, 2),
 		inRange("copies-disk-percent", o.CopiesDiskPercent, 0, 100),
 		inRange("max-connections", o.MaxConnections, 1, 1<<24),
 		inRange("takeover-after", o.TakeoverAfter, 0, year),

@@ -128,7 +128,12 @@ func New(c Config) *Broker {
 
 // Prepare checks the format of the data directory, recovers the redo log, preallocates the disk reserve and
 // loads the policies. The caller must have locked the directory.
-func (b *Broker) Prepare() error { return b.env.dir.Prepare(b.env.probe.RedoSize) }
+func (b *Broker) Prepare() error {
+	if warning := options.LossWarning(b.opts); warning != "" {
+		b.log.Warn(warning)
+	}
+	return b.env.dir.Prepare(b.env.probe.RedoSize)
+}
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {

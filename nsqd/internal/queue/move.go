@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/diskqueue"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
@@ -229,7 +230,7 @@ func (d destination) reserve() *diskspace.MoveReserve {
 
 // needsReplica reports whether the move fails unless a replica confirms the messages.
 func (d destination) needsReplica(channels []*Channel) bool {
-	return d.likePublish && d.topic.env.opts.CopiesRequired > 1 && len(d.topic.replicatedQueues(channels)) > 0
+	return d.likePublish && options.RequiresReplica(d.topic.env.opts) && len(d.topic.replicatedQueues(channels)) > 0
 }
 
 func sizeOfBodies(bodies [][]byte) queueSize {

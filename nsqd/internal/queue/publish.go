@@ -276,7 +276,7 @@ func (p *Pending) Acknowledge(synced error) error {
 	t := p.topic
 	t.messages.Add(uint64(p.count))
 	t.bytes.Add(uint64(p.size))
-	if unreplicated && t.env.opts.CopiesRequired > 1 {
+	if unreplicated && options.RequiresReplica(t.env.opts) {
 		t.env.awaitErrorRelease()
 		return ErrNotCopied
 	}
