@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -71,9 +72,7 @@ func (l *loopback) open(t *testing.T, o *Options, log *nsqtest.Output) *Server {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	srv := New(o, hclog.New(&hclog.LoggerOptions{Output: log}))
-	srv.listenTCP = l.listen
-	srv.dialer.Replacement = l.dial
+	srv := NewInEnv(o, hclog.New(&hclog.LoggerOptions{Output: log}), lookupdenv.Env{Listen: l.listen, Dial: l.dial})
 	if err := srv.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"nsqraft/internal/server/dial"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
@@ -56,7 +57,7 @@ type Server struct {
 	opts       *Options
 	log        hclog.Logger
 	listenTCP  func(address string) (net.Listener, error)
-	minTimeout time.Duration // see daemonhook.SetMinTimeout; only tests set it
+	minTimeout time.Duration // see lookupdenv.Env
 
 	// Set by Open.
 	metrics      *metrics.Metrics
@@ -91,12 +92,22 @@ type Server struct {
 
 // New returns a Server for opts, which must have passed Validate. It does no
 // I/O.
-func New(opts *Options, log hclog.Logger) *Server {
+func New(opts *Options, log hclog.Logger) *Server { return NewInEnv(opts, log, lookupdenv.Env{}) }
+
+// NewInEnv is New for the tests of this module. It is not part of the public API.
+func NewInEnv(opts *Options, log hclog.Logger, env lookupdenv.Env) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
-	listenTCP := func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
-	return &Server{opts: opts, log: log, listenTCP: listenTCP, failed: make(chan error, 1)}
+	s := &Server{opts: opts, log: log, listenTCP: env.Listen, minTimeout: env.MinTimeout, failed: make(chan error, 1)}
+	if s.listenTCP == nil {
+		s.listenTCP = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+	}
+	s.dialer.Replacement = env.Dial
+	if env.InMemory {
+		s.env.Store = replica.MemoryStorage(opts.NodeID)
+	}
+	return s
 }
 
 // Open binds the ports, restores the state in --data-path and starts serving. It does not wait
@@ -157,7 +168,7 @@ func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, 
 
 // openStorage opens the data directory. A standalone member uses memory instead.
 func (s *Server) openStorage() (err error) {
-	if s.env.Store != nil { // see daemonhook.UseMemory
+	if s.env.Store != nil { // see lookupdenv.Env
 		return nil
 	}
 	if !s.opts.member().Clustered() {

@@ -1,14 +1,11 @@
 package lookupd
 
 import (
-	"time"
-
 	"nsqraft/internal/server/daemonhook"
 	"nsqraft/lookupd/internal/replica"
 )
 
 func init() {
-	daemonhook.SetMinTimeout = func(server any, timeout time.Duration) { server.(*Server).minTimeout = timeout }
 	daemonhook.SetLookupd = func(server any, sockets daemonhook.Sockets) {
 		s := server.(*Server)
 		s.listenTCP = sockets.Listen

@@ -12,8 +12,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/daemon"
-	"nsqraft/internal/server/daemonhook"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/lookupd"
 )
 
 // A trigger captures a program's output, and calls do once the output contains text.
@@ -50,9 +51,7 @@ func TestSignalDuringStartupShutsDownGracefully(t *testing.T) {
 			args := []string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1", "--log-level=debug"}
 			tolerant := program
 			tolerant.New = func(o daemon.Options, log hclog.Logger) daemon.Server {
-				server := program.New(o, log)
-				daemonhook.SetMinTimeout(server, nsqtest.Timeout)
-				return server
+				return lookupd.NewInEnv(&o.(*options).Options, log, lookupdenv.Env{MinTimeout: nsqtest.Timeout})
 			}
 			code := make(chan int, 1)
 			go func() { code <- tolerant.Run(args, noEnv, out, out) }()

@@ -6,9 +6,10 @@ import (
 	"testing/synctest"
 
 	"nsqraft/internal/server/config"
-	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/server/logline"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/lookupd"
 )
 
 // unwantedAtStart matches the log lines that a standalone nsqlookupd must not write.
@@ -45,8 +46,7 @@ func logOfRun(t *testing.T, flags []string) string {
 		t.Fatal(err)
 	}
 
-	server := program.New(opts, log)
-	daemonhook.SetLookupd(server, daemonhook.Sockets{Listen: nsqtest.NewNetwork().Listen})
+	server := lookupd.NewInEnv(&opts.(*options).Options, log, lookupdenv.Env{Listen: nsqtest.NewNetwork().Listen})
 	if err := server.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/daemonhook"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
 )
@@ -47,12 +47,11 @@ func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	l := &Lookupd{t: t, server: lookupd.New(o, hclog.NewNullLogger())}
+	env := lookupdenv.Env{MinTimeout: nsqtest.Timeout}
 	if nsqtest.Simulated(t) {
-		daemonhook.SetLookupd(l.server, daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
-	} else {
-		daemonhook.SetMinTimeout(l.server, nsqtest.Timeout)
+		env = lookupdenv.Env{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)}
 	}
+	l := &Lookupd{t: t, server: lookupd.NewInEnv(o, hclog.NewNullLogger(), env)}
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)
 	}

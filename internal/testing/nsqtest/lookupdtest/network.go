@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/daemonhook"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/lookupd"
 )
 
@@ -20,8 +20,7 @@ func StartOn(t testing.TB, listen func(address string) (net.Listener, error), tc
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	l := &Lookupd{TCP: tcp, HTTP: http, t: t, server: lookupd.New(o, hclog.NewNullLogger())}
-	daemonhook.SetLookupd(l.server, daemonhook.Sockets{Listen: listen})
+	l := &Lookupd{TCP: tcp, HTTP: http, t: t, server: lookupd.NewInEnv(o, hclog.NewNullLogger(), lookupdenv.Env{Listen: listen})}
 	if err := l.server.Open(); err != nil {
 		t.Fatal(err)
 	}
