@@ -41,7 +41,7 @@ var rules = []rule{
 	{dir: "internal/testing/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
 	{dir: "internal/api/replicaset/stored", may: []string{"fsm", "internal/api/replicaset"}},
 	{dir: "internal/testing/defect"},
-	{dir: "internal/testing/seeded"},
+	{dir: "internal/testing/seeded", may: []string{"internal/escape"}},
 	{dir: "internal/testing/shipped", may: shared("server", "api")},
 	{dir: "internal/drill", may: shared("admin", "server", "cli", "api"), tests: []string{"nsqd", "internal/testing"}},
 	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
@@ -49,7 +49,8 @@ var rules = []rule{
 	{dir: "internal/cli", may: shared(), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/api", may: []string{"internal/units"}, tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/ctxtime"},
-	{dir: "internal/fsutil", tests: []string{"internal/testing/nsqtest/thinpool"}},
+	{dir: "internal/escape"},
+	{dir: "internal/fsutil", may: []string{"internal/escape"}, tests: []string{"internal/testing/nsqtest/thinpool"}},
 	{dir: "internal/units"},
 	{dir: "internal/version"},
 	{dir: "deploy"},
@@ -57,7 +58,7 @@ var rules = []rule{
 
 // shared returns the named groups of internal/, and the leaf packages beside them.
 func shared(groups ...string) []string {
-	dirs := []string{"internal/ctxtime", "internal/fsutil", "internal/units", "internal/version"}
+	dirs := []string{"internal/ctxtime", "internal/escape", "internal/fsutil", "internal/units", "internal/version"}
 	for _, group := range groups {
 		dirs = append(dirs, "internal/"+group)
 	}

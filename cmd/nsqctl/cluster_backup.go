@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -64,24 +63,20 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 		return &failure{exitFailed, fmt.Errorf("%s already exists", name), "choose a new file name, such as nsq-$(date +%F).backup"}
 	}
 
-	unfinished, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
-	if err != nil {
+	created := false
+	var backupErr error
+	err = fsutil.WriteFileFunc(name, func(w io.Writer) error {
+		created = true
+		backupErr = cc.writeBackup(ctx, from, name, w)
+		return backupErr
+	})
+	switch {
+	case !created:
 		return &failure{exitFailed, backupWriteError(name, err), "the directory of FILE must exist and be writable"}
-	}
-	defer os.Remove(unfinished.Name())
-	defer unfinished.Close()
-
-	if err := cc.writeBackup(ctx, from, name, unfinished); err != nil {
-		return err
-	}
-	if err := errors.Join(unfinished.Sync(), unfinished.Close()); err != nil {
+	case err != nil && backupErr == nil:
 		return backupWriteError(name, err)
 	}
-
-	if err := os.Rename(unfinished.Name(), name); err != nil {
-		return err
-	}
-	return fsutil.SyncDir(filepath.Dir(name))
+	return backupErr
 }
 
 // backupWriteError returns the error for a failed write of the backup name. It drops the path from

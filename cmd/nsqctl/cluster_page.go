@@ -254,7 +254,7 @@ func statusColumns(c *clusterinfo.Cluster) []render.Column[*clusterinfo.Member] 
 		{Name: "FREE", Wide: true, Cell: words(func(m member) string { return format.CompactSize(m.DiskFreeBytes) })},
 		{Name: "FSYNC P99", Wide: true, Cell: words(func(m member) string { return format.CompactMillis(m.FsyncP99MS) })},
 		{Name: "COMMIT P99", Wide: true, Cell: words(func(m member) string { return format.CompactMillis(m.CommitP99MS) })},
-		{Name: "UPTIME", Cell: words(func(m member) string { return format.CompactSeconds(m.UptimeSeconds) })},
+		{Name: "UPTIME", Cell: words(func(m member) string { return format.CompactMillis(float64(m.UptimeSeconds) * 1000) })},
 		{Name: "REGISTRY", Wide: true, Cell: words(func(m member) string { return m.RegistryHash[:min(8, len(m.RegistryHash))] })},
 		{Name: "VERSION", Cell: words(func(m member) string { return m.Version })},
 	}

@@ -96,7 +96,7 @@ func TestRefusedRemovalNamesTheCauseAndTheFix(t *testing.T) {
 
 // The error names the cause and the requested file, not the temporary file, which is already deleted.
 func TestBackupWriteErrorNamesTheRequestedFile(t *testing.T) {
-	err := backupWriteError("nsq.backup", &fs.PathError{Op: "write", Path: "nsq.backup.7.part", Err: syscall.ENOSPC})
+	err := backupWriteError("nsq.backup", &fs.PathError{Op: "write", Path: "nsq.backup.7.tmp", Err: syscall.ENOSPC})
 	if want := "write nsq.backup: no space left on device"; err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}

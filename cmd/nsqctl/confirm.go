@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cli/command"
+	"nsqraft/internal/escape"
 )
 
 // addConfirmFlags adds the --yes and --dry-run flags of destructive commands.
@@ -31,7 +31,7 @@ func (con *console) confirm(ctx context.Context, yes bool, question string) erro
 		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"),
 			"add --yes to confirm, or --dry-run to preview the change"}
 	}
-	fmt.Fprintf(con.stderr, "%s Type yes to continue: ", render.Escape(question))
+	fmt.Fprintf(con.stderr, "%s Type yes to continue: ", escape.Unprintable(question))
 	if !saysYes(ctx, con.stdin) {
 		if ctx.Err() != nil {
 			fmt.Fprintln(con.stderr) // end the prompt's line

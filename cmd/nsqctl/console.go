@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cli/mask"
+	"nsqraft/internal/escape"
 )
 
 // A console holds the standard streams, the environment and the output flags of one run.
@@ -81,17 +82,17 @@ func (con *console) reportError(err error) int {
 		f = &failure{code: exitFailed, err: err}
 	}
 	if f.err != nil {
-		fmt.Fprintf(con.stderr, "%s: %s\n", con.command, render.Escape(mask.Text(err.Error())))
+		fmt.Fprintf(con.stderr, "%s: %s\n", con.command, escape.Unprintable(mask.Text(err.Error())))
 	}
 	if hint := cmp.Or(deniedHint(err, f.hint), f.hint); hint != "" {
-		fmt.Fprintf(con.stderr, "hint: %s\n", render.Escape(hint))
+		fmt.Fprintf(con.stderr, "hint: %s\n", escape.Unprintable(hint))
 	}
 	return f.code
 }
 
 // note writes a human-readable line to stderr, with control characters escaped.
 func (con *console) note(format string, args ...any) {
-	fmt.Fprintln(con.stderr, render.Escape(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(con.stderr, escape.Unprintable(fmt.Sprintf(format, args...)))
 }
 
 // coloured reports whether output to stdout should use colours.

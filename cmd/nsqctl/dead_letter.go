@@ -17,6 +17,7 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 )
 
 func newDeadLetterCommand(p *program) *cobra.Command {
@@ -82,14 +83,14 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
 // moved to topic. It omits --yes, because the user has not seen those messages.
 func (f *deadLetterFlags) commandFor(topic string) string {
 	source := cmp.Or(f.Source, clusterinfo.SourceOf(wire.DeadLetterGroup{Topic: f.topic, Channel: f.from}))
-	words := []string{f.cmd.CommandPath(), format.Word(topic), format.Word("--source=" + source)}
+	words := []string{f.cmd.CommandPath(), escape.ShellWord(topic), escape.ShellWord("--source=" + source)}
 	f.cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
 		switch {
 		case !flag.Changed, slices.Contains([]string{"source", "from-channel", "all", "yes"}, flag.Name):
 		case flag.Name == "id":
-			words = append(words, format.Word("--id="+strings.Join(f.IDs, ",")))
+			words = append(words, escape.ShellWord("--id="+strings.Join(f.IDs, ",")))
 		default:
-			words = append(words, format.Word("--"+flag.Name+"="+flag.Value.String()))
+			words = append(words, escape.ShellWord("--"+flag.Name+"="+flag.Value.String()))
 		}
 	})
 	return strings.Join(words, " ")

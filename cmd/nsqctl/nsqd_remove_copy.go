@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/escape"
 )
 
 func newRemoveCopyCommand(p *program) *cobra.Command {
@@ -116,7 +117,7 @@ func removalRisk(v *clusterinfo.View, r replicaRow) string {
 		return "warning: This may be the last copy of an unknown number of messages. They cannot be recovered."
 	}
 	return fmt.Sprintf("warning: This may be the last copy of %s, which cannot be recovered. "+
-		"To deliver them instead, run: nsqctl nsqd failover %s", messages, format.Word(r.Owner))
+		"To deliver them instead, run: nsqctl nsqd failover %s", messages, escape.ShellWord(r.Owner))
 }
 
 func removalFailure(err error) error {

@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/units"
 )
 
@@ -115,7 +116,7 @@ func selectorArguments(s policy.Selector, flags ...string) string {
 	if s.Channel != "" {
 		flags = append([]string{"--channel=" + s.Channel}, flags...)
 	}
-	return wire.NameArguments(strings.Join(flags, " "), format.Word(s.Topic))
+	return wire.NameArguments(strings.Join(flags, " "), escape.ShellWord(s.Topic))
 }
 
 // clusterPolicies is the state that the policy commands work on.

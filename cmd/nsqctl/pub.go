@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/escape"
 )
 
 // maxLine is the maximum size of an input message, in bytes. nsqd's own limit is usually
@@ -103,7 +104,7 @@ func (p *program) runPub(cmd *cobra.Command, o *pubOptions, args []string) error
 
 	f, err := command.Open(ctx, args[1])
 	if errors.Is(err, fs.ErrNotExist) {
-		hint := "the second argument is a file; to publish it as text, run: nsqctl pub " + wire.NameArguments("-m "+format.Word(args[1]), o.topic)
+		hint := "the second argument is a file; to publish it as text, run: nsqctl pub " + wire.NameArguments("-m "+escape.ShellWord(args[1]), o.topic)
 		return &failure{exitFailed, err, hint}
 	} else if err != nil {
 		return interrupted(ctx, err)

@@ -232,13 +232,13 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 		return usageError("", "--watch must be at least 100ms, not %v", p.console.watch)
 	}
 
-	p.console.output = typed.Trim(p.console.output)
+	p.console.output = strings.TrimSpace(p.console.output)
 	p.daemons.lookupds = split(p.daemons.lookupds)
 	from := "--lookupd-http-address"
 	if len(p.daemons.lookupds) == 0 {
 		from = "environment variable NSQ_LOOKUPD_HTTP_ADDRESSES"
 		list, _ := p.console.env("NSQ_LOOKUPD_HTTP_ADDRESSES")
-		p.daemons.lookupds = addressesIn(typed.Unquote(typed.Trim(list)))
+		p.daemons.lookupds = addressesIn(typed.Unquote(strings.TrimSpace(list)))
 	}
 	if len(p.daemons.lookupds) == 0 {
 		p.daemons.lookupds = []string{"127.0.0.1:4161"}
@@ -261,7 +261,7 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 
 // addressesIn splits a list of addresses at commas and white space.
 func addressesIn(list string) []string {
-	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == '\ufeff' || unicode.IsSpace(r) })
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 }
 
 // split returns the addresses of all lists. An empty list stays in and is refused later:

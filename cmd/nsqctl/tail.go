@@ -23,6 +23,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 )
 
 const tailHelp = "The command subscribes with an ephemeral channel, so other channels are not\n" +
@@ -302,7 +303,7 @@ func (p *messagePrinter) render(nsqd string, m wire.Message) []byte {
 		if m.State != "" && m.State != wire.StateWaiting {
 			about += ", " + m.State
 		}
-		b.WriteString(p.text.Paint(render.Faint, render.Escape(about)) + "\n")
+		b.WriteString(p.text.Paint(render.Faint, escape.Unprintable(about)) + "\n")
 	}
 
 	if p.terminal {
@@ -310,7 +311,7 @@ func (p *messagePrinter) render(nsqd string, m wire.Message) []byte {
 			if i > 0 {
 				b.WriteByte('\n')
 			}
-			b.WriteString(render.Escape(strings.ReplaceAll(line, "\t", "    ")))
+			b.WriteString(escape.Unprintable(strings.ReplaceAll(line, "\t", "    ")))
 		}
 	} else {
 		b.Write(m.Body)

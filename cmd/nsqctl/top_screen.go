@@ -14,6 +14,7 @@ import (
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/escape"
 )
 
 // A screen is the Bubble Tea model of top's terminal UI. Update and View are called
@@ -263,7 +264,7 @@ func (s *screen) View() tea.View {
 	for len(lines) < s.height-1 {
 		lines = append(lines, "")
 	}
-	lines = append(lines, t.Paint(render.Faint, render.Escape(foot)))
+	lines = append(lines, t.Paint(render.Faint, escape.Unprintable(foot)))
 	for i, line := range lines {
 		lines[i] = ansi.Truncate(line, s.width, "")
 	}

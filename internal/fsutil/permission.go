@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"nsqraft/internal/escape"
 )
 
 // containerUID is the user of the default container image.
@@ -59,7 +61,7 @@ func (id identity) explain(err error, dir string) error {
 	path = absolute(path)
 	if dir != "" && contains(absolute(dir), path) {
 		// The final slash makes chown follow a directory that is a symbolic link.
-		advice += fmt.Sprintf("; to give it the directory, run as root: chown -R %d:%d %s", id.uid, id.gid, QuotePath(absolute(dir)+"/"))
+		advice += fmt.Sprintf("; to give it the directory, run as root: chown -R %d:%d %s", id.uid, id.gid, escape.ShellWord(absolute(dir)+"/"))
 	} else {
 		advice += "; give that user access to " + path + " and its parent directories"
 	}
@@ -95,14 +97,4 @@ var sharedDirectories = regexp.MustCompile(`^/(bin|etc|home|opt|root|run|srv|tmp
 // contains reports whether path is dir or is below it, and dir is not a system directory.
 func contains(dir, path string) bool {
 	return !sharedDirectories.MatchString(dir) && strings.HasPrefix(path+"/", dir+"/")
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// QuotePath returns the path s as one word of a shell command.
-func QuotePath(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

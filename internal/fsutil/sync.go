@@ -2,6 +2,7 @@ package fsutil
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -44,7 +45,15 @@ func ignoreUnsupported(err error) error {
 // WriteFile atomically replaces the file at path with content, using mode 0600. On success the
 // new file is on disk. A crash leaves either the complete old file or the complete new one,
 // and possibly a temporary file named path.NUMBER.tmp.
-func WriteFile(path string, content []byte) (err error) {
+func WriteFile(path string, content []byte) error {
+	return WriteFileFunc(path, func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	})
+}
+
+// WriteFileFunc is like WriteFile, but calls write for the content. If write fails, path is unchanged.
+func WriteFileFunc(path string, write func(io.Writer) error) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
 	if err != nil {
 		return err
@@ -54,7 +63,7 @@ func WriteFile(path string, content []byte) (err error) {
 			os.Remove(f.Name())
 		}
 	}()
-	_, err = f.Write(content)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}

@@ -3,10 +3,10 @@ package units
 import (
 	"errors"
 	"fmt"
-	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // sizeUnits is in descending order.
@@ -18,32 +18,27 @@ var sizeUnits = []struct {
 	{"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"kB", 1e3}, {"B", 1},
 }
 
-var sizeSyntax = regexp.MustCompile(`^([0-9]{1,30}(?:\.[0-9]{1,30})?) ?([A-Za-z]*)$`)
+// maxSizeText bounds the length of a size, and so the cost of its exact arithmetic.
+const maxSizeText = 64
 
 // ParseSize returns the positive number of bytes in text such as "10GiB", "1.5 GB", "500k" or "4096".
 // Units with an i are powers of 1024, and the others are powers of 1000. Case is ignored, and the B
 // is optional. A fraction of a byte is dropped.
 func ParseSize(text string) (int64, error) {
-	match := sizeSyntax.FindStringSubmatch(strings.TrimSpace(text))
-	if match == nil {
-		return 0, fmt.Errorf("%q is not a positive size such as 10GiB, 500MB or 4096", text)
+	invalid := fmt.Errorf("%q is not a positive size such as 10GiB, 500MB or 4096", text)
+	if len(text) > maxSizeText || strings.Contains(text, ",") { // humanize reads 1,5GB as 15 GB
+		return 0, invalid
 	}
-	for _, unit := range sizeUnits {
-		if !strings.EqualFold(match[2], unit.name) && !strings.EqualFold(match[2]+"B", unit.name) {
-			continue
-		}
-		size, _ := new(big.Rat).SetString(match[1]) // sizeSyntax admits only decimal numbers
-		size.Mul(size, big.NewRat(unit.bytes, 1))
-		switch bytes := new(big.Int).Quo(size.Num(), size.Denom()); {
-		case !bytes.IsInt64():
-			return 0, fmt.Errorf("size %q is too large", text)
-		case bytes.Sign() == 0:
-			return 0, fmt.Errorf("size %q is less than one byte", text)
-		default:
-			return bytes.Int64(), nil
-		}
+	size, err := humanize.ParseBigBytes(strings.TrimSpace(text)) // ParseBytes reads 4.1MB as 4,099,999 bytes
+	switch {
+	case err != nil:
+		return 0, invalid
+	case !size.IsInt64():
+		return 0, fmt.Errorf("size %q is too large", text)
+	case size.Sign() == 0:
+		return 0, fmt.Errorf("size %q is less than one byte", text)
 	}
-	return 0, fmt.Errorf("size %q has an unknown unit; use B, kB, MB, GB, TB, KiB, MiB, GiB or TiB", text)
+	return size.Int64(), nil
 }
 
 // ParseSizeOption is ParseSize for the options that are integers in upstream NSQ. A number without a unit

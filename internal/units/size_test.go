@@ -18,6 +18,7 @@ func TestSizes(t *testing.T) {
 		{" 1.5 GiB ", 3 << 29, "1536MiB"},
 		{"500k", 500e3, "500kB"},
 		{"0.1MB", 100e3, "100kB"},
+		{"4.1MB", 4100e3, "4100kB"},
 		{"010", 10, "10B"},
 		{"4096", 4096, "4KiB"},
 		{"9223372036854775807", math.MaxInt64, "9223372036854775807B"},
@@ -36,10 +37,9 @@ func TestSizes(t *testing.T) {
 
 func TestInvalidSizes(t *testing.T) {
 	for cause, texts := range map[string][]string{
-		"not a positive size": {"", "-1", "GiB", "1,5GB", "1e9", "0x10", "1.GB"},
+		"not a positive size": {"", "-1", "GiB", "1,5GB", "1e9", "0x10", "1.2.3GB", "10Gbit", "10i", "10BB", strings.Repeat("1", 65)},
 		"less than one byte":  {"0", "0GiB", "0.5"},
 		"too large":           {"9223372036854775808", "8192PiB"},
-		"unknown unit":        {"10Gbit", "10i", "10BB"},
 	} {
 		for _, text := range texts {
 			if _, err := ParseSize(text); err == nil || !strings.Contains(err.Error(), cause) {

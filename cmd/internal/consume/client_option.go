@@ -33,7 +33,7 @@ func (o *ClientOption) Set(text string) error {
 
 func (o *ClientOption) set(text string) error {
 	name, value, hasValue := strings.Cut(text, ",")
-	name, value = strings.ReplaceAll(typed.Trim(name), "-", "_"), typed.Trim(value)
+	name, value = strings.ReplaceAll(strings.TrimSpace(name), "-", "_"), strings.TrimSpace(value)
 	if i := strings.IndexAny(name, " =:"); i >= 0 {
 		return fmt.Errorf("separate the option and its value with a comma, not %q", name[i])
 	}

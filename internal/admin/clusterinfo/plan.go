@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 )
 
 // nsqctl and nsqadmin change topics and channels in the same steps. They show the result of Client.Plan,
@@ -226,7 +227,7 @@ func (p *Plan) addHoldings(t *Topic) {
 	if p.Verb.Discards() && p.Channel != "" && keptByTopic > 0 {
 		p.Caveats = append(p.Caveats, fmt.Sprintf("Topic %s still keeps %s for its first consumer, "+
 			"because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
-			p.Topic, format.Count(keptByTopic, "message"), p.Channel, wire.NameArguments("", format.Word(p.Topic))))
+			p.Topic, format.Count(keptByTopic, "message"), p.Channel, wire.NameArguments("", escape.ShellWord(p.Topic))))
 	}
 }
 

@@ -17,13 +17,12 @@ func TestFormats(t *testing.T) {
 		{Span(0), "0 s"}, {Span(80 * time.Microsecond), "80 µs"}, {Span(250 * time.Millisecond), "250 ms"}, {Span(1500 * time.Millisecond), "1.5 s"},
 		{Span(41 * time.Second), "41 s"}, {Span(59600 * time.Millisecond), "1m"}, {Span(125 * time.Second), "2m5s"}, {Span(134 * time.Minute), "2h14m"},
 		{Span(74 * time.Hour), "3d2h"}, {Span(-41 * time.Second), "−41 s"},
-		{Latency(0), "0 ms"}, {Latency(420e3), "420 µs"}, {Latency(33.5e6), "33.5 ms"}, {Latency(250e6), "250 ms"}, {Latency(1.25e9), "1.25 s"}, {Latency(60.333e9), "1m0.3s"},
-		{Latency(math.NaN()), "–"},
+		{Latency(0), "0 s"}, {Latency(420e3), "0.4 ms"}, {Latency(33.6e6), "34 ms"}, {Latency(250e6), "250 ms"}, {Latency(1.26e9), "1.3 s"}, {Latency(60.333e9), "1m"},
+		{Latency(math.NaN()), "–"}, {Latency(-1), "–"}, {Span(999700 * time.Microsecond), "1 s"}, {Span(math.MinInt64), "−106751d23h"},
 		{Quantile(0.5), "p50"}, {Quantile(0.99), "p99"}, {Quantile(0.999), "p99.9"}, {Quantile(0.9999), "p99.99"}, {Quantile(1), "p100"},
 		{Count(1, "nsqd"), "1 nsqd"}, {Count(0, "nsqd"), "0 nsqds"}, {Count(int64(10206), "message"), "10,206 messages"},
 		{List(nil), ""}, {List([]string{"a"}), "a"}, {List([]string{"a", "b"}), "a and b"}, {List([]string{"a", "b", "c"}), "a, b and c"},
 		{List([]string{"a", "b", "c", "d", "e"}), "a, b, c and 2 more"},
-		{ShellQuote("http://h/a?b=c"), "'http://h/a?b=c'"}, {ShellQuote("it's; rm -rf $(x)"), `'it'\''s; rm -rf $(x)'`},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("got %q, want %q", tt.got, tt.want)

@@ -1,21 +1,9 @@
 package format
 
-import (
-	"strings"
-	"unicode"
-)
+import "nsqraft/internal/escape"
 
-// ShellQuote quotes text for a POSIX shell.
-func ShellQuote(text string) string {
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
+// ShellQuote is escape.Shell.
+func ShellQuote(s string) string { return escape.Shell(s) }
 
-// Word quotes s, if necessary, so that a shell reads it as a single word.
-func Word(s string) string {
-	if s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_=./:,@%+", r)
-	}) {
-		return s
-	}
-	return ShellQuote(s)
-}
+// Word is escape.ShellWord.
+func Word(s string) string { return escape.ShellWord(s) }

@@ -1,10 +1,6 @@
 package format
 
-import (
-	"strings"
-
-	"github.com/dustin/go-humanize"
-)
+import "github.com/dustin/go-humanize"
 
 // Bytes formats a byte count, such as 1.9 MiB. It returns Unknown for a negative n.
 func Bytes[T int | int64 | uint64](n T) string {
@@ -22,5 +18,5 @@ func CompactSize(n int64) string {
 	if n <= 0 {
 		return "-"
 	}
-	return strings.ReplaceAll(Bytes(n), " ", "")
+	return compact(Bytes(n))
 }

@@ -3,25 +3,19 @@ package format
 import (
 	"fmt"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // Count formats a number with its noun: "1 nsqd", "2,500 nsqds", "2 policies".
 func Count[T int | int64](n T, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	if stem, found := strings.CutSuffix(noun, "y"); found && strings.TrimRight(stem, "aeiou") == stem {
-		noun = stem + "ie"
-	}
-	return Integer(n) + " " + noun + "s"
+	return Integer(n) + " " + Verb(n, noun, "")
 }
 
-// Verb returns the verb form that agrees with n: one if n is 1, and more otherwise.
+// Verb returns the form of a word that agrees with n: one if n is 1, and more otherwise. An empty more
+// stands for the regular plural of the noun one.
 func Verb[T int | int64](n T, one, more string) string {
-	if n == 1 {
-		return one
-	}
-	return more
+	return english.PluralWord(int(min(n, 2)), one, more)
 }
 
 // List joins names for a sentence, at most three of them: "a, b, c and 4 more".
@@ -34,12 +28,7 @@ func List(names []string) string {
 }
 
 // FullList is like List, but omits no name.
-func FullList(names []string) string {
-	if n := len(names); n > 1 {
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
-}
+func FullList(names []string) string { return english.WordSeries(names, "and") }
 
 // OrDash returns s, or "-" if s is empty.
 func OrDash(s string) string {

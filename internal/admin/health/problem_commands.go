@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/escape"
 )
 
 // defaultLookupd is the address that nsqctl uses without --lookupd-http-address.
@@ -18,12 +18,12 @@ func (e *evaluation) nsqctl(command string, args ...string) string {
 	var flag []string
 	if i := slices.IndexFunc(e.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }); i >= 0 {
 		if address := e.view.Lookupds[i].Address; address != defaultLookupd && !strings.Contains(address, "@") {
-			flag = []string{format.Word("--lookupd-http-address=" + address)}
+			flag = []string{escape.ShellWord("--lookupd-http-address=" + address)}
 		}
 	}
 	words := make([]string, len(args))
 	for i, arg := range args {
-		words[i] = format.Word(arg)
+		words[i] = escape.ShellWord(arg)
 	}
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
 		return strings.Join(slices.Concat([]string{"nsqctl", command}, flag, []string{"--"}, words), " ")

@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 )
 
 // A Channel is the health of a channel.
@@ -326,7 +327,7 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
 		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. " +
 			"To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
-		p.Command = e.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
+		p.Command = e.nsqctl("peek --queued --channel="+escape.ShellWord(c.Name), c.Topic)
 	case progress.Growing:
 		word = "growing"
 		p.What = "Channel " + name + " has a growing backlog."

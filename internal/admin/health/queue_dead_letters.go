@@ -2,8 +2,8 @@ package health
 
 import (
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 )
 
 // deadLettersWord and deadLettersWhy describe a topic or channel that holds dead letters.
@@ -42,7 +42,7 @@ func (e *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 		p.Size += fullest.Depth
 		p.Age = max(p.Age, fullest.Backlog().OldestAge)
 		if durable > 1 {
-			command += " " + format.Word("--from-channel="+fullest.Name)
+			command += " " + escape.ShellWord("--from-channel="+fullest.Name)
 		}
 	}
 	if p.Size == 0 {

@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/escape"
 )
 
 // An enforcement summarizes the policy status of one queue on the nsqds that respond.
@@ -229,7 +230,7 @@ func channelFlag(channel string) string {
 	if channel == "" {
 		return ""
 	}
-	return " " + format.Word("--channel="+channel)
+	return " " + escape.ShellWord("--channel="+channel)
 }
 
 // unenforced reports a responding nsqd that does not enforce the registry's policies.

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"nsqraft/internal/cli/suggest"
-	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/units"
 )
 
@@ -20,7 +19,7 @@ import (
 type tidy struct{ flag.Value }
 
 func (t tidy) Set(text string) error {
-	text = typed.Trim(text)
+	text = strings.TrimSpace(text)
 	get, ok := t.Value.(flag.Getter)
 	if !ok {
 		return t.Value.Set(text)
@@ -72,7 +71,7 @@ func tidied(fs *flag.FlagSet, verbatim []string) (restore func()) {
 // tidyDuration is the equivalent of tidy for a pflag duration.
 type tidyDuration struct{ pflag.Value }
 
-func (t tidyDuration) Set(text string) error { return setDuration(t.Value, typed.Trim(text)) }
+func (t tidyDuration) Set(text string) error { return setDuration(t.Value, strings.TrimSpace(text)) }
 
 // Tidy makes the duration flags of fs accept the same values, and report the same errors, as those of
 // NewFlags.

@@ -3,16 +3,10 @@ package typed
 import (
 	"slices"
 	"strings"
-	"unicode"
 )
 
-// byteOrderMark is written at the start of a file by some editors.
-const byteOrderMark = '\ufeff'
-
-// Trim returns text without the spaces, line ends and byte-order marks around it.
-func Trim(text string) string {
-	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == byteOrderMark })
-}
+// Trim is strings.TrimSpace.
+func Trim(text string) string { return strings.TrimSpace(text) }
 
 // Unquote removes one pair of matching quotes around text. Tools such as docker run --env-file
 // pass quotes as part of the value.
@@ -27,7 +21,7 @@ func Unquote(text string) string {
 func List(text string) []string {
 	list := strings.Split(text, ",")
 	for i := range list {
-		list[i] = Trim(list[i])
+		list[i] = strings.TrimSpace(list[i])
 	}
 	return slices.DeleteFunc(list, func(element string) bool { return element == "" })
 }

@@ -134,7 +134,7 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 	if entry.Role == nil {
 		return errors.New("has no role")
 	}
-	entry.Certificate = typed.Trim(entry.Certificate)
+	entry.Certificate = strings.TrimSpace(entry.Certificate)
 	if entry.Password == "" && entry.Token == "" && entry.Certificate == "" {
 		return errors.New("has no credentials; set password, token_sha256 or certificate")
 	}

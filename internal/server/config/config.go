@@ -93,7 +93,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	}
 
 	// An empty argument comes from an unset shell variable.
-	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return typed.Trim(arg) == "" })
+	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return strings.TrimSpace(arg) == "" })
 	remarks.File = c.Config
 	if c.Config != "" {
 		if remarks.Warnings, err = loadFile(c.Config, options); err != nil {
@@ -200,7 +200,7 @@ func (o *option) variable(env func(string) (string, bool)) (name, text string) {
 	for _, name := range []string{o.env, o.keyEnv} {
 		text, _ := env(name)
 		if !o.verbatim {
-			text = typed.Trim(text)
+			text = strings.TrimSpace(text)
 		}
 		text = typed.Unquote(text)
 		if text != "" {

@@ -4,9 +4,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
-
-	"nsqraft/internal/cli/typed"
 )
 
 // implausibleRatio is the factor by which a number in a file must be below the option's typical
@@ -51,7 +50,7 @@ func (o *option) unitWarning(file string, env func(string) (string, bool)) strin
 		origin, text = "key "+o.key+" in "+file, o.fileText
 		inFile = true
 	}
-	d, bare := bareDuration(typed.Trim(text))
+	d, bare := bareDuration(strings.TrimSpace(text))
 	implausiblyShort := d > 0 && d < o.typical/implausibleRatio
 	if !bare || d == 0 || (inFile && !implausiblyShort) {
 		return ""

@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/escape"
 )
 
 // A stockSink writes messages in upstream NSQ's format.
@@ -30,16 +32,16 @@ func (s *stockSink) Accept(name string, level hclog.Level, msg string, args ...a
 	line = append(line, levelWord(level)...)
 	line = append(line, ": "...)
 	if name != "" {
-		line = append(appendEscaped(line, name), ": "...)
+		line = append(append(line, escape.Unprintable(name)...), ": "...)
 	}
-	line = appendEscaped(line, msg)
+	line = append(line, escape.Unprintable(msg)...)
 	if len(args)%2 != 0 {
 		last := len(args) - 1
 		args = append(args[:last:last], hclog.MissingKey, args[last])
 	}
 	for i := 0; i < len(args); i += 2 {
 		line = append(line, ' ')
-		line = appendEscaped(line, fmt.Sprint(args[i]))
+		line = append(line, escape.Unprintable(fmt.Sprint(args[i]))...)
 		line = append(line, '=')
 		line = appendValue(line, args[i+1])
 	}
@@ -95,18 +97,4 @@ func valueText(v any) string {
 	default:
 		return fmt.Sprint(v)
 	}
-}
-
-// appendEscaped appends text, with non-printable characters escaped in Go syntax.
-func appendEscaped(line []byte, text string) []byte {
-	for i, r := range text {
-		if r == utf8.RuneError || !unicode.IsPrint(r) {
-			_, size := utf8.DecodeRuneInString(text[i:])
-			quoted := strconv.Quote(text[i : i+size])
-			line = append(line, quoted[1:len(quoted)-1]...)
-			continue
-		}
-		line = utf8.AppendRune(line, r)
-	}
-	return line
 }

@@ -113,7 +113,7 @@ func TestCAFilesFromOtherTools(t *testing.T) {
 			t.Errorf("%s: %v, want %q revoked", name, err, tt.revoked)
 		}
 	}
-	for content, want := range map[string]string{"": "the file is empty", string(root.Cert.Raw): "openssl x509 -inform DER", strings.Repeat(" ", 17<<20): "larger than 16 MiB"} {
+	for content, want := range map[string]string{" \n": "the file is empty", string(root.Cert.Raw): "in PEM format", strings.Repeat(" ", 17<<20): "larger than 16 MiB"} {
 		if _, err := Bundle(write(t, content)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

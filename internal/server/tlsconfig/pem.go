@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
-	"unicode/utf8"
 
 	"nsqraft/internal/cli/typed"
-	"nsqraft/internal/fsutil"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/server/reload"
 )
 
@@ -36,11 +36,11 @@ func keyPair(certificate, key string) (pair tls.Certificate, malformed int, err 
 	}
 	pair, err = tls.X509KeyPair(certificates, private)
 	if err == nil {
-		return pair, countMalformed(certificates), nil
+		return pair, CountMalformed(certificates), nil
 	}
 	if bytes.Contains(private, []byte("ENCRYPTED")) {
 		return pair, 0, reload.Failed(key, fmt.Errorf("the private key in %s has a passphrase, which is not supported; "+
-			"write an unencrypted copy with: openssl pkey -in %s -out FILE", key, fsutil.QuotePath(key)))
+			"write an unencrypted copy with: openssl pkey -in %s -out FILE", key, escape.ShellWord(key)))
 	}
 	faulty := certificate
 	if block, _ := pem.Decode(private); block == nil {
@@ -141,15 +141,15 @@ func Bundle(name string) (*Trust, error) {
 	if lists < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
 		return nil, fmt.Errorf("%s contains a malformed certificate revocation list", name)
 	}
-	trust.malformed = countMalformed(text)
+	trust.malformed = CountMalformed(text)
 	if trust.malformed > 0 {
 		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, trust.malformed, found+trust.malformed)
 	}
 	return trust, nil
 }
 
-// countMalformed returns the number of blocks in text that pem.Decode skips.
-func countMalformed(text []byte) int {
+// CountMalformed returns the number of blocks in text that pem.Decode skips.
+func CountMalformed(text []byte) int {
 	n := bytes.Count(text, []byte("-----BEGIN"))
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		n--
@@ -157,39 +157,20 @@ func countMalformed(text []byte) int {
 	return n
 }
 
-// NoCertificateError returns the error for the file name, whose content text, as returned by
-// ReadPEM, has no valid certificate.
+// NoCertificateError returns the error for the file name, whose content text has no valid certificate.
 func NoCertificateError(name string, text []byte) error {
-	const sequence = 0x30 // the first byte of DER
-	switch {
-	case len(bytes.TrimSpace(text)) == 0:
+	if len(bytes.TrimSpace(text)) == 0 {
 		return fmt.Errorf("%s contains no valid certificate: the file is empty", name)
-	case text[0] == sequence && !utf8.Valid(text):
-		return fmt.Errorf("%s contains no valid certificate: it looks like DER; "+
-			"convert it to PEM with: openssl x509 -inform DER -in %s -out FILE", name, fsutil.QuotePath(name))
 	}
-	return fmt.Errorf("%s contains no valid certificate", name)
+	return fmt.Errorf("%s contains no valid certificate in PEM format", name)
 }
 
-// ReadPEM reads a PEM file and repairs the damage that editing or concatenating files can
-// cause. It removes byte-order marks and surrounding spaces, and adds missing newlines before
-// blocks. pem.Decode would otherwise skip those blocks. A file in the format of Ansible Vault is an error.
+// blockSeparator puts each block on a line of its own in a concatenation of files that begin with a
+// byte-order mark or lack a final newline. pem.Decode skips a block that begins within a line.
+var blockSeparator = strings.NewReplacer("\ufeff", "\n", "-----BEGIN", "\n-----BEGIN")
+
+// ReadPEM returns the content of a PEM file, or of a concatenation of PEM files, for pem.Decode.
 func ReadPEM(name string) ([]byte, error) {
 	text, err := typed.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.HasPrefix(text, []byte("$ANSIBLE_VAULT;")) {
-		return nil, fmt.Errorf("%s is encrypted with Ansible Vault, which is not supported; "+
-			"decrypt it with: ansible-vault decrypt %s", name, fsutil.QuotePath(name))
-	}
-
-	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
-	text = bytes.ReplaceAll(text, []byte("-----BEGIN"), []byte("\n-----BEGIN"))
-	lines := bytes.Split(text, []byte("\n"))
-	for i, line := range lines {
-		lines[i] = []byte(typed.Trim(string(line)))
-	}
-	lines = slices.DeleteFunc(lines, func(line []byte) bool { return len(line) == 0 })
-	return append(bytes.Join(lines, []byte("\n")), '\n'), nil
+	return []byte(blockSeparator.Replace(string(text))), err
 }

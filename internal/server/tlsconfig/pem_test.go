@@ -3,7 +3,6 @@ package tlsconfig
 import (
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -29,9 +28,14 @@ func pair(t *testing.T) (certificate, key string) {
 func TestPEMFilesWithTextEncodings(t *testing.T) {
 	certificate, key := pair(t)
 	for name, saved := range map[string]func(string) string{
-		"clean":             func(s string) string { return s },
-		"byte-order mark":   func(s string) string { return "\ufeff" + s },
-		"Windows":           func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
+		"clean":                                func(s string) string { return s },
+		"byte-order mark":                      func(s string) string { return "\ufeff" + s },
+		"Windows":                              func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
+		"no final newline":                     strings.TrimSpace,
+		"concatenated without a final newline": func(s string) string { return strings.TrimSpace(s) + s },
+		"concatenated from Windows": func(s string) string {
+			return strings.Repeat("\ufeff"+strings.ReplaceAll(strings.TrimSpace(s), "\n", "\r\n"), 2)
+		},
 		"text in front":     func(s string) string { return "subject=x\n" + s },
 		"marks in between":  func(s string) string { return "\ufeff" + s + "\ufeff" + s },
 		"UTF-16 with marks": func(s string) string { return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00" },
@@ -67,16 +71,15 @@ func TestErrorsNameTheInvalidFile(t *testing.T) {
 	}
 }
 
-func TestErrorsNameTheEncryptionOfAKey(t *testing.T) {
+func TestErrorForAnEncryptedKeyGivesTheCommand(t *testing.T) {
 	certificate, key := pair(t)
-	for want, encrypted := range map[string]string{
-		"encrypted with Ansible Vault": "$ANSIBLE_VAULT;1.1;AES256\n62313365396662343061393464336163\n",
-		"has a passphrase":             string(pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte(key)})),
-	} {
-		file := write(t, encrypted)
-		if _, err := KeyPair(write(t, certificate), file); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {
-			t.Errorf("KeyPair returned %v, want an error with %q and the key's file", err, want)
-		}
+	name := filepath.Join(t.TempDir(), "my key.pem")
+	if err := os.WriteFile(name, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte(key)}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want := "has a passphrase, which is not supported; write an unencrypted copy with: openssl pkey -in '" + name + "'"
+	if _, err := KeyPair(write(t, certificate), name); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("KeyPair returned %v, want %q", err, want)
 	}
 }
 
@@ -86,7 +89,8 @@ func TestBundleSkipsAllButRevocationLists(t *testing.T) {
 		key:                              true,
 		certificate[:100]:                true,
 		"-----BEGIN X509 CRL-----\nAAAA": false,
-		"-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n": false,
+		"  -----BEGIN X509 CRL-----\n  AAAA\n  -----END X509 CRL-----\n": false,
+		"-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n":       false,
 	} {
 		name := write(t, certificate+extra)
 		if trust, err := Bundle(name); (err == nil) != skipped || (skipped && len(trust.Skipped) != 1) {
@@ -111,34 +115,11 @@ func write(t *testing.T, text string) string {
 func TestCAFileWithoutACertificateIsExplained(t *testing.T) {
 	certificate, key := pair(t)
 	block, _ := pem.Decode([]byte(certificate))
-	for _, tt := range []struct{ text, want string }{
-		{string(block.Bytes), ": it looks like DER; convert it to PEM with: openssl x509 -inform DER -in NAME -out FILE"},
-		{" \n", ": the file is empty"},
-		{"0 is also the first byte of DER", ""},
-		{key, ""},
-	} {
-		name := write(t, tt.text)
-		want := strings.ReplaceAll("NAME contains no valid certificate"+tt.want, "NAME", name)
+	for _, text := range []string{string(block.Bytes), "$ANSIBLE_VAULT;1.1;AES256\n6231\n", key} {
+		name := write(t, text)
+		want := name + " contains no valid certificate in PEM format"
 		if _, err := Bundle(name); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
-		}
-	}
-}
-
-func TestSuggestedCommandsQuoteThePath(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "my key.pem")
-	for text, command := range map[string]string{
-		"$ANSIBLE_VAULT;1.1;AES256\n": "ansible-vault decrypt",
-		"\x30\x82\xff":                "openssl x509 -inform DER -in",
-		"Proc-Type: 4,ENCRYPTED\n":    "openssl pkey -in",
-	} {
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		_, asBundle := Bundle(name)
-		_, asPair := KeyPair(name, name)
-		if got, want := fmt.Sprint(asBundle, asPair), command+" '"+name+"'"; !strings.Contains(got, want) {
-			t.Errorf("errors %q, want the command %s", got, want)
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"nsqraft/internal/escape"
 )
 
 // Variable names the environment variable with the seed of a run. Its default is 0.
@@ -104,13 +106,11 @@ func command(build *debug.BuildInfo, test string, seed uint64, args []string) st
 	for i, name := range levels {
 		levels[i] = "^" + regexp.QuoteMeta(name) + "$"
 	}
-	words = append(words, "-run", quote(strings.Join(levels, "/")), strings.TrimSuffix(build.Path, ".test"))
+	words = append(words, "-run", escape.Shell(strings.Join(levels, "/")), strings.TrimSuffix(build.Path, ".test"))
 
 	// A package's own flags can select cases. The go command sets the others.
 	for _, arg := range slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "-test.") }) {
-		words = append(words, quote(arg))
+		words = append(words, escape.Shell(arg))
 	}
 	return strings.Join(words, " ")
 }
-
-func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agnivade/levenshtein"
+
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
@@ -178,7 +180,7 @@ func similarNames(name string, names []string) []string {
 		case len(want) > 2 && (strings.Contains(have, want) || (strings.Contains(want, have) && len(have) > 2)):
 			found = append(found, match{n, 1})
 		case abs(int64(len(have)-len(want))) <= int64(limit):
-			if d := editDistance(want, have, limit); d <= limit {
+			if d := levenshtein.ComputeDistance(want, have); d <= limit {
 				found = append(found, match{n, d})
 			}
 		}
@@ -190,32 +192,6 @@ func similarNames(name string, names []string) []string {
 		out = append(out, m.name)
 	}
 	return out
-}
-
-// editDistance returns the Levenshtein distance between a and b in bytes, or some value above limit
-// if the distance exceeds limit.
-func editDistance(a, b string, limit int) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		least := i + 1
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-			least = min(least, cost)
-		}
-		if least > limit {
-			return limit + 1
-		}
-	}
-	return row[len(b)]
 }
 
 // RefusalPage renders the error page for an unidentified client. It reveals nothing about the

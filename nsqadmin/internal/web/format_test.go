@@ -30,14 +30,6 @@ func TestSimilarNames(t *testing.T) {
 			t.Errorf("%q: got %q, want %q first", tt.name, got, tt.want)
 		}
 	}
-	for _, tt := range []struct {
-		a, b string
-		want int
-	}{{"", "abc", 3}, {"kitten", "sitting", 3}, {"same", "same", 0}, {"abcdefgh", "12345678", 4}} {
-		if got := editDistance(tt.a, tt.b, 3); got != tt.want {
-			t.Errorf("from %q to %q: %d, want %d", tt.a, tt.b, got, tt.want)
-		}
-	}
 }
 
 func TestTemplateFormats(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/audit"
@@ -473,7 +474,7 @@ func show(m *backend.PeekedMessage, topic string) shownMessage {
 	out.Form, out.Text, out.Shown = formatBody(m)
 	if out.Form != "hex" && len(m.Body) <= maxCopied && len(m.Body) == m.Size {
 		to := url.URL{Scheme: "http", Host: m.Node, Path: "/pub", RawQuery: url.Values{"topic": {topic}}.Encode()}
-		out.Command = "curl --data-binary " + format.ShellQuote(string(m.Body)) + " " + format.ShellQuote(to.String())
+		out.Command = "curl --data-binary " + escape.Shell(string(m.Body)) + " " + escape.Shell(to.String())
 	}
 	return out
 }

@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
@@ -215,7 +216,7 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 		http.SetCookie(w, p.cookie("flash", "", -1))
 	}
 	if pg.JSON != "" {
-		f.Curl = "curl -s " + format.ShellQuote(origin(r)+p.base+pg.JSON)
+		f.Curl = "curl -s " + escape.Shell(origin(r)+p.base+pg.JSON)
 	}
 
 	var b bytes.Buffer

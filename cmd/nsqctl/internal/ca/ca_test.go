@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"math/big"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -57,6 +58,25 @@ func TestIssueCheckRevoke(t *testing.T) {
 			t.Fatalf("Revoke = %q, %v", name, err)
 		}
 		check("revoked", a, now, 1)
+	}
+}
+
+// Revoke rewrites the CA file, so it would drop a revocation list that it cannot decode.
+func TestRevokeRefusesACAFileWithAMalformedBlock(t *testing.T) {
+	a := create(t)
+	text, err := os.ReadFile(a.Path("ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = append(text, "  -----BEGIN X509 CRL-----\n  AAAA\n  -----END X509 CRL-----\n"...)
+	if err := os.WriteFile(a.Path("ca.pem"), text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.Revoke(a.Path("host.pem")); err == nil || !strings.Contains(err.Error(), "malformed PEM block") {
+		t.Errorf("Revoke returned %v, want an error about the malformed block", err)
+	}
+	if after, err := os.ReadFile(a.Path("ca.pem")); err != nil || !slices.Equal(after, text) {
+		t.Errorf("the CA file is %q, %v; want it unchanged", after, err)
 	}
 }
 

@@ -30,6 +30,9 @@ func (a *Authority) Revoke(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if tlsconfig.CountMalformed(text) > 0 { // the rewritten file would lack that block, which may be a revocation list
+		return "", fmt.Errorf("%s contains a malformed PEM block; repair or remove the block", a.Path("ca.pem"))
+	}
 	now := time.Now()
 	list := &x509.RevocationList{Number: big.NewInt(now.UnixNano()), ThisUpdate: now, NextUpdate: a.issuer.Cert.NotAfter}
 	var kept []byte

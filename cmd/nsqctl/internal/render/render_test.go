@@ -114,22 +114,6 @@ func TestCSVRequiresAList(t *testing.T) {
 	}
 }
 
-func TestEscape(t *testing.T) {
-	tests := []struct{ s, want string }{
-		{"orders", "orders"},
-		{"größe 数", "größe 数"},
-		{"\x1b]0;title\a", `\x1b]0;title\a`},
-		{"a\tb\nc\r", `a\tb\nc\r`},
-		{"\u202eevil", `\u202eevil`},
-		{"\xff", "\ufffd"},
-	}
-	for _, tt := range tests {
-		if got := Escape(tt.s); got != tt.want {
-			t.Errorf("Escape(%q) = %q, want %q", tt.s, got, tt.want)
-		}
-	}
-}
-
 func TestCSVHasNoFormulas(t *testing.T) {
 	var b bytes.Buffer
 	pg := &Page{Value: []fruit{{Name: "=1+1", Weight: -3, Share: -0.5, Tags: []string{"@a", "b"}}}}

@@ -3,14 +3,13 @@ package render
 import (
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
-	"unicode"
 
 	"charm.land/lipgloss/v2"
 	"golang.org/x/term"
 
 	"nsqraft/internal/cli/wrap"
+	"nsqraft/internal/escape"
 )
 
 // A Tone is the meaning of a piece of text, which selects its colour and style.
@@ -68,13 +67,13 @@ func (w *Writer) Paint(tone Tone, s string) string {
 
 // Line writes one formatted line, with control characters escaped.
 func (w *Writer) Line(tone Tone, format string, args ...any) {
-	fmt.Fprintln(w.Out, w.Paint(tone, Escape(fmt.Sprintf(format, args...))))
+	fmt.Fprintln(w.Out, w.Paint(tone, escape.Unprintable(fmt.Sprintf(format, args...))))
 }
 
 // Prose is Line for sentences. In a terminal, it wraps text, and indents further lines by the length of
 // prefix. A command between backticks stays on one line, so that it can be copied.
 func (w *Writer) Prose(tone Tone, prefix, text string) {
-	fmt.Fprintln(w.Out, w.wrap(tone, Escape(prefix), Escape(text)))
+	fmt.Fprintln(w.Out, w.wrap(tone, escape.Unprintable(prefix), escape.Unprintable(text)))
 }
 
 // wrap returns the painted lines of Prose. prefix and text are escaped.
@@ -111,7 +110,7 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 		line := make([]Cell, len(shown))
 		for i, c := range shown {
 			line[i] = c.Cell(row)
-			line[i].Text = Escape(line[i].Text)
+			line[i].Text = escape.Unprintable(line[i].Text)
 		}
 		lines = append(lines, line)
 	}
@@ -147,25 +146,8 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 	}
 }
 
-// Escape escapes the non-printable characters in s. Names from daemons and clients are
-// untrusted, and could otherwise control the terminal or break a table.
-func Escape(s string) string {
-	s = strings.ToValidUTF8(s, "\ufffd")
-	harmless := func(r rune) bool { return unicode.IsPrint(r) }
-	if strings.IndexFunc(s, func(r rune) bool { return !harmless(r) }) < 0 {
-		return s
-	}
-	var b strings.Builder
-	for _, r := range s {
-		if harmless(r) {
-			b.WriteRune(r)
-		} else {
-			quoted := strconv.QuoteRune(r)
-			b.WriteString(quoted[1 : len(quoted)-1])
-		}
-	}
-	return b.String()
-}
+// Escape is escape.Unprintable.
+func Escape(s string) string { return escape.Unprintable(s) }
 
 // IsTerminal reports whether stream, a reader or a writer, is a terminal.
 func IsTerminal(stream any) bool {
