@@ -89,8 +89,8 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/queue/internal/chanstate", "internal/queue/internal/datapath"},
 		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/msgid", "internal/queue/internal/parkindex"},
-		{"internal/replication/legacy", "internal/testhook"},
-		{"internal/options", "internal/replication", "copies"},
+		{"internal/oldcopies", "internal/testhook"},
+		{"internal/options", "internal/replication"},
 		{"internal/origin", "internal/redo", "internal/diskqueue", "internal/lookup", "internal/testkit/simdisk"},
 	},
 	"nsqadmin": {

@@ -31,6 +31,7 @@
 //	metrics      Prometheus metrics and statsd
 //	lookup       registration with the nsqlookupds, and the subscription to their registry
 //	replication  message replication; replicator connects it to the other components
+//	oldcopies    the migration of the copies that version 0.4.0 stored
 //	auth         queries of the auth servers
 //
 // Server.Close waits for the goroutines of every component.

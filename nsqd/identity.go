@@ -14,8 +14,14 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// dataIDFile holds the ID of the data directory. The name dates from when only replication had one.
+// dataIDFile holds the ID of the data directory.
 const dataIDFile = "copies.id"
+
+// hasDataID reports whether the data directory has an ID already.
+func hasDataID(fsys datadir.FS, dir string) bool {
+	_, err := fsys.Stat(filepath.Join(dir, dataIDFile))
+	return err == nil
+}
 
 // loadDataID returns the ID of the data directory, and creates one if the file is missing or blank.
 // The replica of the previous ID then delivers that nsqd's messages. An invalid ID is an error,

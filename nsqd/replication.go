@@ -11,10 +11,10 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/oldcopies"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/replication/legacy"
 )
 
 // A replicator connects message replication to the other components of a server. Every server has
@@ -31,7 +31,7 @@ type replicator struct {
 	domain     string
 	storesNone bool
 	node       *replication.Node
-	legacy     *legacy.Service
+	oldCopies  *oldcopies.Migration
 
 	leaving    atomic.Bool // the remaining messages go to the replica at shutdown
 	diskFailed bool        // set by announceExit
@@ -62,7 +62,7 @@ func (s *Server) openReplication() (err error) {
 	if id == "" {
 		id = s.instance
 	}
-	node, err := s.openNode(&replication.Options{
+	node, err := replication.Open(&replication.Options{
 		ID: id, Instance: s.instance, Reused: reused, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
 		Copies: s.opts.Copies, Required: options.RequiresReplica(s.opts), TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent, OwnRegion: s.opts.CopiesPreferOwnRegion,
@@ -77,6 +77,7 @@ func (s *Server) openReplication() (err error) {
 
 	s.replication.id = id
 	s.replication.node = node
+	s.replication.oldCopies = oldcopies.New(s.fs, s.opts.DataPath, s.queues.OldCopyOptions(), s.queues.ReplicationQueues(), s.log)
 	s.replication.domain = s.domain
 	s.replication.storesNone = s.opts.CopiesDiskPercent == 0
 	if p := node.Primary; p != nil {
@@ -100,10 +101,9 @@ func randomNumber() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// queuesLoaded starts legacy replication and the primary, if any.
+// queuesLoaded starts the primary, if any.
 // It must be called after the queues are loaded and before clients can connect.
 func (r *replicator) queuesLoaded() {
-	r.legacy.Start()
 	if p := r.node.Primary; p != nil {
 		p.Start()
 	}
@@ -112,7 +112,7 @@ func (r *replicator) queuesLoaded() {
 // Run starts replication. The listeners are open.
 func (r *replicator) Run() {
 	r.node.Run()
-	r.legacy.Run()
+	r.oldCopies.Start()
 	close(r.opened)
 }
 
@@ -138,7 +138,7 @@ func (r *replicator) Stored() []cluster.Kept {
 	if r.node == nil {
 		return nil
 	}
-	return append(r.node.Replica.List(), r.legacy.List()...)
+	return r.node.Replica.List()
 }
 
 // Copies implements httpapi.Replication.
@@ -149,9 +149,6 @@ func (r *replicator) Copies() cluster.Copies {
 // ID returns the ID under which this nsqd replicates its messages.
 func (r *replicator) ID() string { return r.id }
 
-// Legacy implements tcp.Replication and httpapi.Replication.
-func (r *replicator) Legacy() *legacy.Service { return r.legacy }
-
 // NewSession implements tcp.Replication.
 func (r *replicator) NewSession(allow func(topic string) error) *replication.Session {
 	return r.node.Replica.NewSession(allow)
@@ -161,36 +158,21 @@ func (r *replicator) NewSession(allow func(topic string) error) *replication.Ses
 func (r *replicator) Load(bytes int64) int { return r.node.Replica.Load(bytes, r.Stored()) }
 
 // Remove implements httpapi.Replication.
-func (r *replicator) Remove(primary string) (int64, error) {
-	if r.legacy.Holds(primary) {
-		return 0, legacy.ErrOldFormat
-	}
-	return r.node.Replica.Remove(primary)
-}
+func (r *replicator) Remove(primary string) (int64, error) { return r.node.Replica.Remove(primary) }
 
 // Discard implements httpapi.Replication.
 func (r *replicator) Discard(m replication.Removal) cluster.Discarded {
-	result := r.node.Replica.Discard(m)
-	for _, k := range r.legacy.List() {
-		if !k.Connected {
-			result.Unreached = append(result.Unreached, k.Owner)
-		}
-	}
-	return result
+	return r.node.Replica.Discard(m)
 }
 
 // Takeover implements httpapi.Replication.
 func (r *replicator) Takeover(ctx context.Context, primary string) (int64, error) {
-	if r.legacy.Holds(primary) {
-		return r.legacy.Takeover(ctx, primary)
-	}
 	return r.node.Replica.Takeover(ctx, primary)
 }
 
 // beginDrain makes other nsqds move their copies elsewhere.
 func (r *replicator) beginDrain() {
 	r.node.Replica.Drain(r.leaving.Load())
-	r.legacy.Drain(r.leaving.Load())
 }
 
 // HandOver drains this nsqd and passes its remaining messages to its replica. See Server.HandOver.
@@ -206,7 +188,7 @@ func (r *replicator) placed() bool {
 	if !r.leaving.Load() {
 		return true
 	}
-	if !r.legacy.Settled() || !r.node.Replica.Settled() {
+	if !r.settled() {
 		return false
 	}
 	p := r.node.Primary
@@ -218,6 +200,9 @@ func (r *replicator) placed() bool {
 	}
 	return p.HandOver()
 }
+
+// settled reports whether this disk has no copy that may be the last one of an absent nsqd's messages.
+func (r *replicator) settled() bool { return r.oldCopies.Done() && r.node.Replica.Settled() }
 
 // returning reports whether other nsqds should wait for this one instead of delivering its messages.
 func (r *replicator) returning() bool {
@@ -249,7 +234,7 @@ func (r *replicator) stop() (handedOver bool, err error) {
 	if r.node == nil {
 		return false, nil
 	}
-	r.legacy.Stop()
+	r.oldCopies.Stop()
 	switch {
 	case !r.running():
 	case r.returning():
@@ -258,7 +243,7 @@ func (r *replicator) stop() (handedOver bool, err error) {
 		handedOver = r.node.HandOver()
 		if !handedOver && !r.empty() {
 			err = errors.New("hand-over failed: no replica confirmed that it has taken over the remaining messages; keep this disk")
-		} else if !r.legacy.Settled() || !r.node.Replica.Settled() {
+		} else if !r.settled() {
 			err = errors.New("hand-over failed: messages of an absent nsqd remain on this disk")
 		}
 	}
@@ -271,7 +256,7 @@ func (r *replicator) close() error {
 	if r.node == nil {
 		return nil
 	}
-	return errors.Join(r.legacy.Close(), r.node.Close())
+	return r.node.Close()
 }
 
 // AwaitOpen waits until this nsqd knows its own addresses.

@@ -18,7 +18,7 @@ import (
 // replicationRegistry implements replication.Registry with the HTTP API of the nsqlookupds.
 type replicationRegistry struct{ lookupd *lookup.Client }
 
-// Nodes implements replication.Registry. Upstream and older nsqlookupds list nsqds without IDs.
+// Nodes implements replication.Registry. Upstream nsqlookupd lists nsqds without IDs.
 func (r replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, error) {
 	var answer replicaset.Nodes
 	err := registryError(r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/replication/nodes"}, &answer))

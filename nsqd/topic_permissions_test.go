@@ -226,7 +226,7 @@ func TestTopicPermissionsGrantNoOtherAccessToMessages(t *testing.T) {
 	c := s.httpClient("https", "shop", "")
 	for _, route := range []string{
 		"GET /messages", "POST /messages/move", "POST /messages/redrive", "GET /dead-letters", "POST /dead-letters/redrive",
-		"POST /topic/create", "POST /channel/create", "GET /copies/taken", "POST /copies/take", "GET /debug/pprof/heap",
+		"POST /topic/create", "POST /channel/create", "POST /copies/take", "GET /debug/pprof/heap",
 	} {
 		s.want(false, route, c.Call(route+"?topic=orders&channel=c", nil))
 	}

@@ -157,7 +157,7 @@ type Status struct {
 
 // A Node is a registered nsqd. nsqlookupd's GET /replication/nodes returns Nodes.
 type Node struct {
-	ID       string `json:"id"` // empty for an nsqd of version 0.4.0 or earlier
+	ID       string `json:"id"` // empty if the nsqd has none, or if the registry is upstream nsqlookupd
 	TCP      string `json:"tcp_address"`
 	HTTP     string `json:"http_address"`
 	Hostname string `json:"hostname"`

@@ -28,7 +28,7 @@ func (n Node) Distance(other Node) Distance {
 	case differ(n.Domain, other.Domain):
 		d |= OtherDomain | OtherHost
 	case n.Hostname == other.Hostname:
-	case n.Domain == "" || other.Domain == "": // the host of an earlier version is its failure domain
+	case n.Domain == "" || other.Domain == "": // the host then stands for the failure domain
 		d |= OtherDomain | OtherHost
 	default:
 		d |= OtherHost

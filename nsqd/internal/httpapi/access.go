@@ -30,8 +30,6 @@ var routeRoles = access.Table{
 	"POST /pub":  access.Publisher,
 	"POST /mpub": access.Publisher,
 
-	"GET /copies/taken": access.NSQD,
-
 	"POST /channel/create":  access.Operator,
 	"POST /channel/delete":  access.Operator,
 	"POST /channel/empty":   access.Operator,

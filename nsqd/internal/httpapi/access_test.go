@@ -13,7 +13,6 @@ import (
 var documentedRoles = accesstest.Rules[access.Role]{
 	{Role: access.Public, Pattern: `GET /(ping|livez|readyz)`},
 	{Role: access.Publisher, Pattern: `POST /m?pub`},
-	{Role: access.NSQD, Pattern: `GET /copies/taken`},
 	{Role: access.Operator, Pattern: `POST /(topic|channel)/.*`},
 	{Role: access.Operator, Pattern: `POST /copies/(delete|empty)`},
 	{Role: access.Operator, Pattern: `GET /(messages|dead-letters).*`},

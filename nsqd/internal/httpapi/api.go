@@ -144,7 +144,6 @@ func (a *API) Routes() *httpapi.Router {
 	v1("POST", "/copies/remove", a.removeCopy)
 	v1("POST", "/copies/delete", a.discardInCopies(true))
 	v1("POST", "/copies/empty", a.discardInCopies(false))
-	rt.Handle("GET", "/copies/taken", http.HandlerFunc(a.takenCopies))
 
 	v1("GET", "/config/{opt}", a.getConfig)
 	v1Body("PUT", "/config/{opt}", a.putConfig)

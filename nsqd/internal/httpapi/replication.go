@@ -10,7 +10,6 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/replication/legacy"
 )
 
 // Replication is the part of message replication that the HTTP API exposes.
@@ -29,8 +28,6 @@ type Replication interface {
 	Remove(primary string) (int64, error)
 	// Discard applies a deletion or emptying to the copies of disconnected primaries.
 	Discard(replication.Removal) cluster.Discarded
-	// Legacy returns the replica for primaries of version 0.4.0 and earlier.
-	Legacy() *legacy.Service
 }
 
 var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: this nsqd was started without --copies=2")
@@ -70,8 +67,6 @@ func (a *API) changeCopy(req *http.Request, failed string, change func(id string
 		return nil, httpapi.NewError(http.StatusConflict, "OWNER_CONNECTED")
 	case errors.Is(err, replication.ErrNoSpace):
 		return nil, httpapi.NewError(http.StatusInsufficientStorage, "NO_SPACE")
-	case errors.Is(err, legacy.ErrOldFormat):
-		return nil, httpapi.NewError(http.StatusConflict, failed+": "+err.Error())
 	case err != nil:
 		a.log.Error("failed to change the copy of another nsqd's messages",
 			"path", req.URL.Path, "id", id, "messages", messages, "err", err)
@@ -111,14 +106,4 @@ func (a *API) discardInCopies(deletes bool) httpapi.Handler {
 		}
 		return a.replication.Discard(m), nil
 	}
-}
-
-// takenCopies handles GET /copies/taken, which returns the same list as TAKEN.
-func (a *API) takenCopies(w http.ResponseWriter, req *http.Request) {
-	list, err := a.replication.Legacy().TakenList(req.URL.Query().Get("id"))
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusNotFound)
-		return
-	}
-	w.Write(list)
 }

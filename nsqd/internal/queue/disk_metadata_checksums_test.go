@@ -42,7 +42,6 @@ func (r *replicationRig) runWithoutReplication(dir, body string, older bool) {
 	copyFiles(o.DataPath, dir, "t:c.*.dat")
 	if !older {
 		copyFiles(o.DataPath, dir, "*.crc")
-		copyFiles(o.DataPath, dir, "copies.history")
 	}
 	s := openServer(r.t, o)
 	topic, _ := r.queue(s, "t", "c")
@@ -84,9 +83,9 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 		r.must(err)
 		r.runWithoutReplication(dir, bodies[0], s.older)
 		r.wantChecksumsKey(dir, map[bool]string{false: "false"}[s.older])
-		if s.fullDisk {
-			r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), metadata, 0o600))
-			r.must(os.Remove(filepath.Join(dir, "copies.history")))
+		if s.fullDisk { // nsqd.dat requires copies.history, which version 0.5.0 has removed
+			marked := strings.Replace(string(metadata), `"checksums":true`, `"checksums":true,"checksums_marker":true`, 1)
+			r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(marked), 0o600))
 		}
 
 		// The second start follows a crash before the periodic write of the positions.

@@ -28,16 +28,11 @@ func (b *Broker) Replicate(p *replication.Primary) {
 // reserve. Otherwise the caller must call done after the write.
 func (b *Broker) AdmitWrite(size int64) (done func(), err error) { return b.reserve.AdmitWrite(size) }
 
-// LegacyStoreOptions returns the options of the disk queues in which replicas of version 0.4.0 and
-// earlier store messages.
-func (b *Broker) LegacyStoreOptions() diskqueue.Options {
+// OldCopyOptions returns the options with which package oldcopies reads disk queues.
+func (b *Broker) OldCopyOptions() diskqueue.Options {
 	return diskqueue.Options{
-		MaxBytesPerFile: b.opts.MaxBytesPerFile,
-		MaxMessage:      headerSize + int(max(b.opts.MaxMsgSize, datapath.MaxStoredBody)),
-		SyncEvery:       b.opts.SyncEvery,
-		SyncTimeout:     b.opts.SyncTimeout,
-		Admit:           b.reserve.AdmitWrite,
-		Plausible:       datapath.Plausible,
-		Log:             b.log,
+		MaxMessage: headerSize + int(max(b.opts.MaxMsgSize, datapath.MaxStoredBody)),
+		Plausible:  datapath.Plausible,
+		Log:        b.log,
 	}
 }

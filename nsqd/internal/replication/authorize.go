@@ -32,7 +32,7 @@ func (s *Session) authorize(records []record) (kept []record, refused refusals, 
 				allowed = topic
 				continue
 			case r.kind != recordPut && r.kind != recordUnfinished:
-			case !hasCode(denied, codeUnauthorized), s.hello.Revision == 0, s.hello.ReadOnly:
+			case !hasCode(denied, codeUnauthorized), s.hello.ReadOnly:
 				err = denied
 			case refused == nil:
 				refused = refusals{topic: denied.Error()}

@@ -14,9 +14,8 @@
 // channel, or a topic's own queue, which has the messages that the topic has not passed to its channels yet.
 //
 // The main link leads to the replica, and carries the stream of changes. A read-only link visits another holder:
-// it merges that holder's copy, and may trim it, that is, send it finishes. A relayed link is a main link to an
-// nsqd of version 0.4.0 or earlier, which has no ID. In a move, a primary replaces a working replica with a better
-// placed nsqd, the target. A switchover is the time in which publishes wait for a new main link.
+// it merges that holder's copy, and may trim it, that is, send it finishes. In a move, a primary replaces a working
+// replica with a better placed nsqd, the target. A switchover is the time in which publishes wait for a new main link.
 //
 // The registry is the nsqlookupd cluster. Its record of a primary (replicaset.Config) lists the holders.
 // Both sides change the record with proposals, which fail if its epoch has changed since they read it. Epoch 0
@@ -94,7 +93,6 @@
 //	a frozen or isolated primary         primary_fence.go
 //	the selection of a replica           primary_candidates.go, primary_move.go
 //	publishes that wait for a replica    primary_switchover.go
-//	version 0.4.0 and earlier            link_legacy.go, replica_legacy.go
 //
 // These files each have one feature of both sides:
 //
@@ -106,17 +104,17 @@
 //	small and awaited queues first       order.go
 //
 // A refactoring must not change the hash of the simulation's events, which this command prints. The
-// simulation runs neither Node, the TCP network nor package legacy.
+// simulation runs neither Node nor the TCP network.
 //
 //	go test -run TestSimulationReplaysExactly -trace-hash=300
 //
 // # Files, format 2
 //
-//	copies.id                     the ID of the data directory, as in format 1
+//	copies.id                     the ID of the data directory
 //	copies.key                    a secret with which the primary proves its ID to holders
 //	copies.ledger                 the primary's ledger and last known configuration
 //	replicas/PRIMARY/state.json   a holder's facts about one copy
 //	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream
 //
-// Format 1 is that of package copies; package legacy converts it.
+// Package oldcopies migrates the copies in format 1.
 package replication

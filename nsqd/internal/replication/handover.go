@@ -56,7 +56,7 @@ func (p *Primary) handOverLink() *Link {
 	}
 	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
 	recorded := p.registry.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
-	if recorded || l.relayed || p.registryFails() {
+	if recorded || p.registryFails() {
 		return l
 	}
 	return nil
@@ -117,7 +117,7 @@ func (c *heldCopy) expectBatch() { c.importDue.Store(new(c.r.o.Now().Add(batchTi
 // copy.mu, which a batch can hold for longer than responseTimeout.
 func (s *Session) awaitsImport(now time.Time) bool {
 	due := s.copy.importDue.Load()
-	waiting := s.handedOver != 0 && !s.handedNothing && s.hello.Revision > 0
+	waiting := s.handedOver != 0 && !s.handedNothing
 	advancing := due != nil && now.Before(*due)
 	return waiting && advancing
 }
@@ -128,7 +128,7 @@ func (s *Session) reportHandOver(response []byte) error {
 	own := s.r.own
 	f := &c.facts
 	switch {
-	case s.hello.Revision == 0, s.handedNothing: // that primary cannot wait, or has nothing to wait for
+	case s.handedNothing: // the primary has nothing to wait for
 	case f.Session != s.handedOver || !f.HandedOver || c.completeness != replicaset.Complete:
 		return busy("the hand-over was interrupted")
 	case !f.Imported, f.Provisional && (own == nil || own.mayReplicate()):

@@ -39,7 +39,7 @@ type idRange struct {
 }
 
 // A lineage lists the processes that have used a data directory, the oldest first. Their ranges are disjoint, and
-// that of a running process has no end. Version 0.11.0 and earlier record none.
+// that of a running process has no end. Stored files may have no lineage.
 type lineage []idRange
 
 // beginIDs moves the message IDs past those of the earlier processes, and adds this process to the lineage. The
@@ -50,7 +50,7 @@ func (p *Primary) beginIDs() {
 	used := p.ledger.highestNumber()
 
 	// After the clock was set back, a holder may know IDs that a restored ledger lacks. A random leap avoids them,
-	// also after a repeated restore. It spares the duplicates of a conflict, which an old holder would not detect.
+	// also after a repeated restore. It spares the duplicates of a conflict.
 	if used >= ids.Peek(now)+clockSlack {
 		used += idLeap + p.o.Random()%idLeap
 	}
@@ -96,9 +96,6 @@ func (l lineage) disputed(primary lineage) *idset.Set {
 // the copy. A restored primary does not list the processes that ran after its backup. The copy keeps their ranges,
 // so that the operator can undo the restore without a conflict.
 func (l lineage) extend(primary lineage, highest uint64) lineage {
-	if len(primary) == 0 { // an old primary can assign any ID
-		return nil
-	}
 	claimed := new(idset.Set)
 	for _, r := range primary {
 		claimed.Add(idset.Range{First: r.First, Last: r.Last})

@@ -32,8 +32,8 @@ func TestDisputedNumbers(t *testing.T) {
 		{"the restarted original of a copy", lineage{{"a", 10, 15}, {"copy", 30, open}}, lineage{{"a", 10, 39}, {"b", 50, open}},
 			[]idset.Range{{First: 16, Last: 39}, {First: 50, Last: open}}},
 		{"a process that the holder no longer lists", lineage{{"b", 30, open}}, lineage{{"a", 10, 19}, {"b", 30, open}}, nil},
-		{"a copy that an old primary has written", nil, lineage{{"a", 10, open}}, nil},
-		{"an old primary", lineage{{"a", 10, open}}, nil, nil},
+		{"a copy without a lineage", nil, lineage{{"a", 10, open}}, nil},
+		{"a primary without a lineage", lineage{{"a", 10, open}}, nil, nil},
 	} {
 		if got := slices.Collect(c.holder.disputed(c.primary).All()); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the disputed numbers are %v, want %v", c.name, got, c.want)
@@ -53,7 +53,7 @@ func TestExtendedLineageAttributesEachNumberOnce(t *testing.T) {
 			lineage{{"a", 10, 15}, {"a", 16, 19}, {"b", 30, 35}, {"c", 50, open}}, 35},
 		{"a process inside the range of another", lineage{{"a", 10, open}}, lineage{{"x", 20, 29}, {"y", 50, open}},
 			lineage{{"a", 10, 19}, {"x", 20, 29}, {"a", 30, 40}, {"y", 50, open}}, 40},
-		{"an old primary", lineage{{"a", 10, open}}, nil, nil, 15},
+		{"a primary without a lineage", lineage{{"a", 10, open}}, nil, lineage{{"a", 10, 15}}, 15},
 	} {
 		if got := c.holder.extend(c.primary, c.highest); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the lineage is %v, want %v", c.name, got, c.want)
@@ -100,6 +100,12 @@ func TestCopiedDataDirectoryLosesNoMessage(t *testing.T) {
 		"the copy leaves its messages to the replica": func(*scenario, *host) {},
 		"the copy finishes its messages":              func(s *scenario, c *host) { s.drain(c, 0); s.drain(c, 1) },
 		"the copy finishes the messages of a channel": func(s *scenario, c *host) { s.drain(c, 0) },
+		"the copy leaves one message": func(s *scenario, c *host) {
+			s.drain(c, 0)
+			for len(c.storage[simChannels[1]].current) > 1 {
+				s.consume(c.process, 1, true)
+			}
+		},
 		"the copy deletes a channel": func(s *scenario, c *host) {
 			s.empty(c.process, 0)
 			c.process.primary.Delete(simChannels[0])

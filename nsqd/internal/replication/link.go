@@ -49,7 +49,6 @@ type Link struct {
 	p          *Primary
 	node       replicaset.Node
 	readOnly   bool          // the link visits a holder other than the replica
-	relayed    bool          // Options.Legacy translates the link for an earlier version
 	moved      bool          // the link began as the link to the target of a move
 	sameDomain bool          // the holder is in this nsqd's failure domain
 	urgent     chan struct{} // signals that Next has a request to send immediately
@@ -70,7 +69,6 @@ type Link struct {
 	search      search            // the last one for a better placed holder
 	reply       []byte            // the payload of the response that Work waits for; nil until it arrives
 	provisional bool              // the last response had flagProvisional
-	assigned    bool              // see Assign
 	start       int64             // Primary.position when the stream began
 	position    int64             // the holder has acknowledged every Append up to this position
 	covering    map[string]uint64 // the copies that the pending requestSync will cover; nil if none is pending
@@ -89,8 +87,8 @@ type Link struct {
 func (p *Primary) newLink(node, self replicaset.Node, readOnly bool, bytes int64) *Link {
 	l := &Link{
 		p: p, node: node, readOnly: readOnly, holder: replicaset.Member{ID: node.ID, Address: node.HTTP},
-		relayed: node.ID == "" && p.o.Legacy != nil, sameDomain: self.Distance(node)&replicaset.OtherDomain == 0,
-		urgent: newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
+		sameDomain: self.Distance(node)&replicaset.OtherDomain == 0,
+		urgent:     newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
 	}
 	text, _ := json.Marshal(hello{ // cannot fail
 		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: self.HTTP, To: node.ID, Epoch: p.registry.config.Epoch,
@@ -190,8 +188,7 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 		if pending { // the holder has begun its import
 			h.pending = true
 		} else {
-			// The holder has nothing to import, or runs a version that does not report its import. There is no result
-			// to wait for, so the hand-over ends here, and any messages remain on this disk too.
+			// The holder has nothing to import, so the hand-over ends here.
 			p.left, p.handedOver = true, true
 		}
 	case h != nil && h.accepted:
@@ -219,7 +216,7 @@ func (l *Link) applyResponse(req *request, flags byte, payload []byte) {
 
 // recorded reports whether the holder is the replica or the joining replica. p.mu is held.
 func (l *Link) recorded() bool {
-	return l.assigned || l.p.records(l.holder.ID)
+	return l.p.records(l.holder.ID)
 }
 
 // Tick ends the link if the holder is unresponsive or far behind, and queues heartbeats.

@@ -136,6 +136,9 @@ func (l *Link) accept(reply []byte) (err error) {
 	if remote.ledger, err = decodeWithHeader(reply, &remote); err != nil {
 		return fmt.Errorf("decode the replica's summary: %w", err)
 	}
+	if remote.Revision < revision {
+		return TooOld(l.node.HTTP)
+	}
 	p := l.p
 	if !replicaset.ValidID(remote.Holder) || remote.Holder == p.o.ID {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
@@ -159,7 +162,7 @@ func (l *Link) accept(reply []byte) (err error) {
 	}
 	// The link to the target of a move becomes the main link here, under the lock that also starts its stream.
 	if l == p.move.next {
-		if err := p.completeMove(remote.Revision); err != nil {
+		if err := p.completeMove(); err != nil {
 			return err
 		}
 	}

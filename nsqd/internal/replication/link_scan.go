@@ -158,7 +158,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if len(b.Frames) > 0 {
 			// One record serves all channels of the topic that need these messages.
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
-			l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
+			l.out.addBacklog(putRecord(b))
 			signal(l.urgent)
 		}
 		need.RemoveAll(keys[i]) // each was either sent or is no longer needed

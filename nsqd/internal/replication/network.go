@@ -34,12 +34,8 @@ func (n *tcpNetwork) Connect(l *Link) {
 		}
 		conn.receiving = l.Progress
 		var all sync.WaitGroup
-		if l.relayed {
-			all.Go(func() { l.Fail(l.p.o.Legacy.Relay(n.ctx, l, conn)) })
-		} else {
-			all.Go(func() { l.Fail(writeRequests(l, conn)) })
-			all.Go(func() { l.Fail(readResponses(l, conn)) })
-		}
+		all.Go(func() { l.Fail(writeRequests(l, conn)) })
+		all.Go(func() { l.Fail(readResponses(l, conn)) })
 		all.Go(func() { work(l) })
 		n.watch(l, conn)
 		conn.Close()
@@ -106,8 +102,8 @@ func writeRequests(l *Link, conn *Conn) error {
 func readResponses(l *Link, conn *Conn) error {
 	for {
 		response, err := conn.Response(maxResponse)
-		if errors.Is(err, ErrUnknownCommand) {
-			return errors.New("that nsqd runs an earlier version; upgrade it")
+		if errors.Is(err, errUnknownCommand) {
+			return TooOld(l.node.HTTP)
 		} else if err != nil {
 			return err
 		}

@@ -33,7 +33,6 @@ type Options struct {
 	Network  Network
 	Disk     Disk
 	Stall    func() datadir.Stall // of Disk; does not block; nil if the disk never stalls
-	Legacy   Legacy               // nil: earlier versions are not supported
 	Log      hclog.Logger
 	Now      func() time.Time
 	Random   func() uint64 // must be unpredictable

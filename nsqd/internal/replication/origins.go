@@ -9,7 +9,7 @@ import (
 
 // The origin of a dead letter travels in its frame, so a holder stores, compacts and frees it with the
 // message. In a Batch with Origins, each body is followed by an encoded origin, which may be empty, and one
-// byte with its length. An nsqd before originsRevision receives such messages without their origins.
+// byte with its length.
 
 // AppendWithOrigin appends the form that a frame has in a Batch with Origins.
 func AppendWithOrigin(b, frame, encoded []byte) []byte {
@@ -31,20 +31,6 @@ func validOrigins(frames []byte) bool {
 		}
 	}
 	return true
-}
-
-// forRevision returns the batch in a form that an nsqd with that revision of the protocol can read.
-func (b Batch) forRevision(revision int) Batch {
-	if !b.Origins || revision >= originsRevision {
-		return b
-	}
-	plain := make([]byte, 0, len(b.Frames))
-	for _, frame := range eachFrame(b.Frames) {
-		record, _ := CutOrigin(frame[4:])
-		plain = append(binary.BigEndian.AppendUint32(plain, uint32(len(record))), record...)
-	}
-	b.Frames, b.Origins = plain, false
-	return b
 }
 
 // sourceTopics yields the source topic of each dead letter in the batches.

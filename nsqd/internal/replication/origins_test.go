@@ -27,8 +27,8 @@ func TestRecordWithOriginsMatchesItsFixture(t *testing.T) {
 	if body, origin := CutOrigin(r.frames[frameHeader:]); string(body) != "body" || string(origin) != "origin" {
 		t.Errorf("the message has the body %q and the origin %q", body, origin)
 	}
-	b := r.batch(r.queues, r.frames).forRevision(0)
-	b.Frames, b.Origins = AppendWithOrigin(nil, b.Frames, []byte("origin")), true
+	plain, _ := CutOrigin(r.frames)
+	b := Batch{Queues: r.queues, Frames: AppendWithOrigin(nil, plain, []byte("origin")), Origins: true}
 	if again := putRecord(b).appendTo(nil); !bytes.Equal(again, encoded) {
 		t.Errorf("the record is encoded as %x, want %x", again, encoded)
 	}
@@ -38,46 +38,27 @@ func TestRecordWithOriginsMatchesItsFixture(t *testing.T) {
 	}
 }
 
-func TestOlderPrimaryFetchesMessagesWithoutOrigins(t *testing.T) {
+func TestPrimaryFetchesMessagesWithOrigins(t *testing.T) {
 	encoded, put := decodeFixture(t)
 	s := newSimulation(0, profile{takeover: time.Minute}, 1)
 	s.boot(s.hosts[0])
-	for i, want := range []string{"bodyorigin\x06", "body"} {
-		c := newClient(s.hosts[0].process, "key", "dead")
-		c.revision = originsRevision * (1 - i)
-		_, err := c.greet(false)
-		if err == nil && i == 0 {
-			_, err = c.send(requestRecords, encoded)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := c.send(requestFetch, record{kind: recordUnfinished, queues: put.queues, keys: put.keys}.appendTo(nil))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := decodeRecords(response[responseHeader:]); err != nil || len(got) != 1 || got[0].origins != (i == 0) || string(got[0].frames[frameHeader:]) != want {
-			t.Errorf("revision %d fetches %+v, want the body %q; error %v", c.revision, got, want, err)
-		}
-		c.Close(true)
+	c := newClient(s.hosts[0].process, "key", "dead")
+	if _, err := c.greet(false); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.send(requestRecords, encoded); err != nil {
+		t.Fatal(err)
+	}
+	response, err := c.send(requestFetch, record{kind: recordUnfinished, queues: put.queues, keys: put.keys}.appendTo(nil))
+	if err != nil || !bytes.Equal(response[responseHeader:], encoded) {
+		t.Errorf("the response is %x, want the record %x; error %v", response, encoded, err)
 	}
 }
 
-func TestOlderReplicaReceivesMessagesWithoutOrigins(t *testing.T) {
-	_, put := decodeFixture(t)
-	for remote, want := range map[int]string{0: "body", originsRevision: "bodyorigin\x06"} {
-		s := newScenario(t, 2)
-		p := s.a.process.primary
-		if p.main.merge.remote.Revision != revision {
-			t.Fatalf("the replica has announced revision %d, want %d", p.main.merge.remote.Revision, revision)
-		}
-		p.main.merge.remote.Revision = remote
-		sent, err := decodeRecords(p.Append([]Batch{put.batch(put.queues, put.frames)}).request.data[commandHeader+requestHeader:])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if last := sent[len(sent)-1]; last.origins != (remote > 0) || string(last.frames[frameHeader:]) != want {
-			t.Errorf("revision %d receives %+v, want the body %q", remote, last, want)
-		}
+func TestReplicaReceivesMessagesWithOrigins(t *testing.T) {
+	encoded, put := decodeFixture(t)
+	p := newScenario(t, 2).a.process.primary
+	if sent := p.Append([]Batch{put.batch(put.queues, put.frames)}).request.data; !bytes.HasSuffix(sent, encoded) {
+		t.Errorf("the request is %x, want the record %x", sent, encoded)
 	}
 }

@@ -30,8 +30,8 @@ const (
 	maxControl = 16 << 10
 )
 
-// ErrUnknownCommand means that the other nsqd does not implement a command.
-var ErrUnknownCommand = errors.New("that nsqd does not support the command")
+// errUnknownCommand means that the other nsqd does not implement a command.
+var errUnknownCommand = errors.New("that nsqd does not support the command")
 
 // Peers connects to other nsqds as a client.
 type Peers struct {
@@ -177,7 +177,7 @@ func (c *Conn) call(line string, body []byte) ([]byte, error) {
 }
 
 // Response returns the next response, which may have at most limit bytes. An error frame is
-// returned as a *wire.Error or ErrUnknownCommand.
+// returned as a *wire.Error or errUnknownCommand.
 func (c *Conn) Response(limit int) ([]byte, error) {
 	for {
 		var head [8]byte
@@ -203,7 +203,7 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 		case kind != frameError: // this client never subscribes, so it expects no message
 			return nil, fmt.Errorf("unexpected frame type %d", kind)
 		case bytes.HasPrefix(body, []byte("E_INVALID invalid command ")): // this error has no code of its own
-			return nil, ErrUnknownCommand
+			return nil, errUnknownCommand
 		default:
 			code, text, _ := strings.Cut(string(body), " ")
 			return nil, &wire.Error{Code: code, Text: text}

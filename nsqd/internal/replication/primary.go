@@ -79,9 +79,6 @@ func (p *Primary) inSync() *Link {
 	if p.main == nil || p.main.phase != synced {
 		return nil
 	}
-	if p.main.relayed && !p.main.assigned { // it cannot fail over yet; see Link.Assign
-		return nil
-	}
 	return p.main
 }
 
@@ -139,7 +136,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 
 	var req *request
 	if l := p.streaming(); l != nil {
-		req = l.out.add(putRecord(b.forRevision(l.merge.remote.Revision)))
+		req = l.out.add(putRecord(b))
 		req.position = p.position
 		signal(l.urgent)
 	}
@@ -343,7 +340,7 @@ func (p *Primary) acknowledged(w watermark) bool {
 		return false
 	}
 	streamedAll := l.start < w.first && l.refused == nil
-	return l == p.inSync() || (streamedAll && l.recorded() && !l.relayed)
+	return l == p.inSync() || (streamedAll && l.recorded())
 }
 
 // Leave tells the replica that this nsqd exits and will return. It starts no more links.
@@ -443,7 +440,6 @@ func (l *Link) describe(s *cluster.OwnCopies) {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) +
 			", but failover is not possible until the registry records that replica: " + p.registry.configErr.Error()
 	}
-	l.describeRelay(s) // corrects s for a relayed link, whose holder the record cannot name
 
 	// The lag is the unacknowledged stream and the unsent backlog. It is unknown until a scan has verified the ledger,
 	// because the size of that backlog comes from the ledger.

@@ -55,20 +55,7 @@ func (p *Primary) eligible(self replicaset.Node, nodes []replicaset.Node) []repl
 // The previous replica needs only the messages that it has missed, whereas another nsqd needs a whole copy. The
 // primary therefore waits for it, normally during a grace period (inGrace). awaited reports that this wait continues.
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []candidate, awaited bool) {
-	for _, n := range nodes {
-		// An nsqd that failed on a relayed link and now has an ID was upgraded, so that failure no longer counts.
-		if n.ID != "" && p.placement.failures[n.TCP].relayed {
-			delete(p.placement.failures, n.TCP)
-		}
-	}
 	all := p.eligible(self, nodes)
-	// During an upgrade from version 0.4.0, an nsqd that has or converts a copy in format 1 is awaited instead. This
-	// wait has no grace period. It ends at the latest when that nsqd is no longer eligible, or when a link to it fails
-	// with an error other than a busy refusal.
-	if i := p.olderCopy(all); i >= 0 {
-		return []candidate{{Node: all[i]}}, true
-	}
-
 	replica := p.registry.config.Replica.ID
 	if replica == "" { // there is no replica to wait for; sample selects the best of the nodes
 		return p.sample(self, all), false
@@ -183,7 +170,7 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 		if i > 0 && compare(nodes[i-1], n) != 0 {
 			tier++
 		}
-		// An nsqd that runs version 0.4.0 or earlier (no ID) or has failed is asked only if it is in the best tier.
+		// An nsqd that has no ID or has failed is asked only if it is in the best tier.
 		// Both kinds sort after all other nodes, so the loop can end at the first one outside that tier.
 		lastResort := n.ID == "" || p.placement.failures[n.TCP].err != nil
 		if len(sample) == 2*mostProbed || (tier > 0 && lastResort) {
@@ -201,7 +188,7 @@ func (p *Primary) sample(self replicaset.Node, nodes []replicaset.Node) (sample 
 }
 
 // prefer orders candidates by location, and then puts those first that have a part of the backlog. An nsqd
-// of an earlier version comes last. mu is held.
+// without an ID comes last, because the record cannot name it. mu is held.
 func (p *Primary) prefer(self, a, b replicaset.Node) int {
 	return cmp.Or(
 		trueFirst(a.ID != "", b.ID != ""),

@@ -40,12 +40,6 @@ type configState struct {
 // StepConfig reads this nsqd's record, and proposes the transition that the links call for. Each call makes at most
 // one proposal.
 func (p *Primary) StepConfig(ctx context.Context) time.Duration {
-	// After an upgrade from version 0.4.0, this nsqd must first learn whether its old replica has taken over. A new
-	// record would hide the registry's entry about that replica.
-	if !p.recalled() {
-		return retryInterval / 4 // this poll sends no request
-	}
-
 	// A move's target that has stopped gracefully is retried sooner than one that has crashed. Its record shows the
 	// stop only until it starts again, so verifyCrash must not wait for the requests of reconcile.
 	p.verifyCrash(ctx)
@@ -291,11 +285,11 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 
 // describeLinks completes the proposal of a working primary if the record does not match its links, or if a renewal
 // of the lease or a report of the backlog is due. It otherwise leaves the Kind empty. The first matching case applies.
-// A relayed link counts as no link. mu is held.
+// mu is held.
 func (p *Primary) describeLinks(next *replicaset.Proposal) {
 	c := p.registry.config
 	l := p.streaming()
-	linked := l != nil && !l.relayed // the record cannot name an nsqd without an ID
+	linked := l != nil
 	targetGreeted := p.move.next != nil && !p.move.next.heard.IsZero()
 	// While no replica is in sync (the last case), a changed backlog is reported regularly if any holder has a copy.
 	backlogOutdated := next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.registry.reported) >= refreshInterval
@@ -322,7 +316,7 @@ func (p *Primary) describeLinks(next *replicaset.Proposal) {
 		// The holder is catching up. The record must name it, and no other nsqd as the joining one.
 		next.Kind, next.Member = replicaset.Join, l.holder
 	case c.State == replicaset.InSync, p.renewalDue(), backlogOutdated:
-		// No replica that the record can name is in sync. Degrade corrects a record that says otherwise. It is
+		// No replica is in sync. Degrade corrects a record that says otherwise. It is
 		// repeated to renew the lease, and to report the number of unfinished messages.
 		next.Kind = replicaset.Degrade
 	}

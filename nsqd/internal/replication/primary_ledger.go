@@ -197,9 +197,8 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	finalAnswer := p.registry.started || p.registry.unsupported || p.registry.cloned
 	greetingWaived := finalAnswer && (c.Replica.ID == "" || waited >= greetingWait)
 
-	// awaitsFinishes is true until the finishes of the heir and of the linked replica are applied. recalled is true
-	// once the outcome of any failover under version 0.4.0 is known.
-	known = (greeted || greetingWaived) && !p.awaitsFinishes() && p.recalled()
+	// awaitsFinishes is true until the finishes of the heir and of the linked replica are applied.
+	known = (greeted || greetingWaived) && !p.awaitsFinishes()
 	return known, waited >= holdTimeout
 }
 

@@ -77,7 +77,7 @@ func (p *Primary) moveStatus() *cluster.MoveSearch {
 
 // movable returns the link that a move may replace, or nil. mu is held.
 func (p *Primary) movable() *Link {
-	if l := p.inSync(); l != nil && !l.relayed && p.mayLink() && !p.handingOver() {
+	if l := p.inSync(); l != nil && p.mayLink() && !p.handingOver() {
 		return l
 	}
 	return nil
@@ -175,16 +175,13 @@ func (p *Primary) probeTargets(ctx context.Context, targets []candidate) (replic
 	return replicaset.Node{}, 0
 }
 
-// completeMove makes p.move.next the main link, whose holder has the given revision. The caller then starts its
+// completeMove makes p.move.next the main link. The caller then starts its
 // stream without releasing mu, which sends the unacknowledged publishes again. mu is held.
-func (p *Primary) completeMove(revision int) error {
+func (p *Primary) completeMove() error {
 	l := p.move.next
 	old := p.movable()
-	switch {
-	case old == nil, !l.recorded(), p.switchover != nil:
+	if old == nil || !l.recorded() || p.switchover != nil {
 		return errMoveAbandoned
-	case min(revision, old.merge.remote.Revision) < originsRevision: // see resend
-		return errors.New("that nsqd or the current replica runs an earlier version; upgrade it")
 	}
 
 	p.o.Log.Info("moving the replica to a better placed nsqd", "from", old.holder.Address, "to", l.holder.Address)

@@ -47,7 +47,6 @@ type placement struct {
 type failure struct {
 	at      time.Time
 	err     error
-	relayed bool // that nsqd ran version 0.4.0 or earlier
 	refused bool // another attempt would probably fail too
 	loading bool // the holder was not ready for the greeting, which can take as long as reading its copy
 }
@@ -64,7 +63,6 @@ type linkTasks struct {
 	toCheck      *Link // a main link that ends if the registry no longer lists its holder
 
 	// These tasks need the registered nsqds.
-	relaying  bool  // the main link is relayed, and an upgraded nsqd may be available instead
 	overdue   *Link // a main link whose response is late, so that a spare is to be selected
 	mayMove   bool  // a better placed nsqd may be available; see primary_move.go
 	needsMain bool  // there is no link to a replica
@@ -72,7 +70,7 @@ type linkTasks struct {
 }
 
 func (t linkTasks) needNodes() bool {
-	return t.relaying || t.overdue != nil || t.mayMove || t.needsMain || t.needsSide
+	return t.overdue != nil || t.mayMove || t.needsMain || t.needsSide
 }
 
 // takeLinkTasks returns the tasks that are due, which the fields of linkTasks describe. The times in placement
@@ -81,13 +79,10 @@ func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTa
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// A clone is a process whose ID another process uses too, and must start no link. Links therefore wait briefly for
-	// the registry's first answer, which can reveal a clone. After an upgrade from version 0.4.0, links also wait
-	// until this nsqd knows whether its old replica has taken over (p.recalled).
-	mayBeClone := !p.registry.asked && now.Sub(p.opened) < greetingWait
-	due.tooEarly = mayBeClone || !p.recalled()
+	// the registry's first answer, which can reveal a clone.
+	due.tooEarly = !p.registry.asked && now.Sub(p.opened) < greetingWait
 	due.disabled = p.linksDisabled()
 
-	due.relaying = p.main != nil && p.main.relayed
 	due.overdue = p.overdue()
 	due.mayMove = p.searchDue(self)
 	due.needsMain = p.main == nil && p.o.Copies > 1
@@ -99,10 +94,9 @@ func (p *Primary) takeLinkTasks(now time.Time, self replicaset.Node) (due linkTa
 		due.unrecordable = unrecordable
 	}
 	// The function checkListed asks the registry about the holder's ID, and ends the link if the holder is not listed.
-	// The request would delay the replacement of a link. The holder of a relayed link has no ID to ask about. Ending
-	// the link of a hand-over would interrupt that hand-over.
+	// The request would delay the replacement of a link. Ending the link of a hand-over would interrupt that hand-over.
 	beingReplaced := due.overdue != nil || unrecordable != nil
-	checkable := !beingReplaced && !due.relaying && !p.handingOver()
+	checkable := !beingReplaced && !p.handingOver()
 	if checkable && !now.Before(p.placement.listedAfter) {
 		due.toCheck = p.streaming()
 	}
@@ -151,8 +145,6 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	next := time.Second
 	// Each case looks for a successor of the main link, so one suffices. A late replica is more urgent than a move.
 	switch {
-	case due.relaying:
-		p.leaveRelay(self, nodes)
 	case due.overdue != nil:
 		p.selectSpare(ctx, self, due.overdue, nodes)
 	case due.mayMove:
@@ -375,9 +367,6 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 
 // linkSynced is called when a replica has confirmed the ledger. mu is held.
 func (p *Primary) linkSynced(l *Link) {
-	if l.relayed {
-		return
-	}
 	l.syncedAt = cmp.Or(l.syncedAt, p.o.Now())
 	clear(p.placement.failures)
 	p.placement.linkProblem = ""
@@ -391,7 +380,7 @@ func (p *Primary) linkSynced(l *Link) {
 // rememberReplica updates lastReplica. The address of a recorded holder stays until its successor is recorded,
 // because it may be needed without the registry. mu is held.
 func (p *Primary) rememberReplica() {
-	if l := p.inSync(); l != nil && !l.relayed && (l.recorded() || !p.records(p.placement.lastReplica.ID)) {
+	if l := p.inSync(); l != nil && (l.recorded() || !p.records(p.placement.lastReplica.ID)) {
 		p.placement.lastReplica = l.node
 		p.placement.lastReplica.ID = l.holder.ID
 		p.placement.lastReplica.Region = "" // the format of the ledger has no region
@@ -432,8 +421,8 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	}
 	p.awaitHolder(l, was, err)
 
-	// The holder is not at fault if this nsqd has ended the link to repeat the merge, or to use an upgraded nsqd.
-	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
+	// The holder is not at fault if this nsqd has ended the link to repeat the merge.
+	if errors.Is(err, errRescan) {
 		return
 	}
 	p.noteFailure(l, was, err)
@@ -466,7 +455,7 @@ func (p *Primary) noteFailure(l *Link, was phase, err error) {
 		p.placement.outgrown = min(p.placement.outgrown+1, 8)
 	}
 	p.placement.failures[l.node.TCP] = failure{
-		at: p.o.Now(), err: err, relayed: l.relayed,
+		at: p.o.Now(), err: err,
 		refused: full || (was == greeting && !busy), loading: was == greeting && busy,
 	}
 	maps.DeleteFunc(p.placement.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })

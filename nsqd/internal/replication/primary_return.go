@@ -21,7 +21,7 @@ var errReturned = errors.New("the recorded replica responds again")
 // unrecordable returns the main link if publishes depend on a record that the registry cannot write, or nil. mu is held.
 func (p *Primary) unrecordable() *Link {
 	l := p.streaming()
-	needsRecord := p.o.Required && l != nil && !l.relayed && !l.recorded()
+	needsRecord := p.o.Required && l != nil && !l.recorded()
 	replaceable := p.mayLink() && !p.handingOver()
 	if !needsRecord || !p.registryFails() || !replaceable {
 		return nil

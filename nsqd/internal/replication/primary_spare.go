@@ -18,7 +18,7 @@ type spare struct {
 // overdue returns the main link if it needs a spare, or nil. mu is held.
 func (p *Primary) overdue() *Link {
 	l := p.streaming()
-	if !p.o.Required || l == nil || l.relayed {
+	if !p.o.Required || l == nil {
 		return nil
 	}
 	// Link.waiting identifies the current wait for a response.

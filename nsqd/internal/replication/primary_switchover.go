@@ -37,8 +37,8 @@ func (p *Primary) switchFrom(l *Link) {
 	if !carriesPublishes || p.switchover != nil || !p.mayLink() {
 		return
 	}
-	// Requests for an older holder lack the origins. A request that has failed twice may be the cause.
-	if l.merge.remote.Revision >= originsRevision && !l.out.resending() {
+	// A request that has failed twice may be the cause.
+	if !l.out.resending() {
 		p.beginSwitchover(l.waiting).pending.full = l.out.takeAppended()
 	}
 }
@@ -85,7 +85,7 @@ func (l *Link) resend(pending *outbox) {
 	for i, req := range pending.full {
 		records, err := decodeRecords(req.data[commandHeader+requestHeader:])
 		puts[i] = slices.DeleteFunc(records, func(r record) bool { return r.kind != recordPut })
-		if err != nil || l.merge.remote.Revision < originsRevision || slices.ContainsFunc(puts[i], l.p.ledger.lacks) {
+		if err != nil || slices.ContainsFunc(puts[i], l.p.ledger.lacks) {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/version"
 )
 
 // A primary sends requests as bodies of the protocol V2 command REPLICATE, and may pipeline them. A
@@ -21,11 +22,9 @@ const (
 	requestHeader  = 1 + 8
 	responseHeader = 8 + 1
 
-	// revision is the revision of the protocol that both sides announce in the greeting. Version 0.5.0 has
-	// revision 0. Revision 1 adds progress reports, the flags flagPending and flagRefused, finishes and
-	// requestRelease in read-only sessions, and the renewal of the record. Revision 2 adds recordPutOrigins.
-	revision        = 2
-	originsRevision = 2
+	// revision is the revision of the protocol, which both sides announce in the greeting. Each side refuses a
+	// lower one; see TooOld.
+	revision = 2
 )
 
 type requestKind byte
@@ -50,8 +49,7 @@ const (
 	// flagRefused means that the holder has dropped the messages of some topics: in this request, or for a
 	// requestSync since the previous one. The payload, if any, is this request's refusals in JSON.
 	flagRefused = 1 << 2
-	// flagHung means that the holder's disk hangs. A progress report can have it too. Version 0.7.0 and earlier
-	// ignore it.
+	// flagHung means that the holder's disk hangs. A progress report can have it too.
 	flagHung = 1 << 3
 )
 
@@ -82,7 +80,7 @@ type summary struct {
 	Full    bool `json:"full,omitempty"`    // the holder has no disk space for the stream
 	Surplus bool `json:"surplus,omitempty"` // it also asks for requestRelease
 
-	Revision int `json:"revision,omitempty"` // absent before revision 2
+	Revision int `json:"revision,omitempty"`
 
 	SyncWrites bool `json:"sync_writes,omitempty"` // each request with messages costs the holder an fsync
 
@@ -117,6 +115,13 @@ const (
 	CodeFull = "E_REPLICATE_FULL"
 )
 
+// TooOld returns the refusal of an nsqd whose replication protocol is older than this revision. address
+// identifies that nsqd.
+func TooOld(address string) error {
+	return fmt.Errorf("the nsqd at %s uses a replication protocol from before version 0.7.0: upgrade it to version %s; "+
+		"to keep replication working during a rolling upgrade, first upgrade every daemon to version 0.12.0", address, version.Version)
+}
+
 func busy(text string) error { return &wire.Error{Code: CodeBusy, Text: text} }
 
 // isBusy and isFull report whether err is a holder's refusal with CodeBusy or CodeFull.
@@ -124,7 +129,7 @@ func isBusy(err error) bool { return hasCode(err, CodeBusy) }
 func isFull(err error) bool { return hasCode(err, CodeFull) }
 
 // otherProcessText is the text of a refusal with CodeBusy while the copy has a session of another process. Primaries
-// of any version compare it, so it must not change.
+// compare it, so it must not change.
 const otherProcessText = "another connected nsqd has the same ID (copies.id); was a data path copied?"
 
 // servesOtherProcess reports whether err is the refusal with otherProcessText.

@@ -36,7 +36,7 @@ type copyFacts struct {
 	Whole         bool          `json:"whole,omitempty"`       // the copy was in sync when Left or HandedOver was set
 	Changed       time.Time     `json:"changed"`
 
-	// Also from that session, unless the primary runs version 0.5.0.
+	// Also from that session. Stored facts may lack them.
 	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
 	Renews            bool          `json:"renews,omitempty"`  // the primary renews its record; see lease.go
 	Partial           bool          `json:"partial,omitempty"` // the copy was never in sync, and no publish has depended on it

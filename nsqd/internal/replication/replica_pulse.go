@@ -21,7 +21,6 @@ const (
 // peer. It is safe for concurrent use.
 type pulse struct {
 	mu        sync.Mutex
-	enabled   bool      // the primary understands progress reports
 	heard     time.Time // when bytes last arrived, or a request was answered
 	receiving bool      // those bytes belong to a request that is incomplete
 	handling  time.Time // until when the current request counts as progress
@@ -43,17 +42,16 @@ func (s *Session) Progress() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	arriving := p.receiving && now.Sub(p.heard) < receiveTime
-	if p.enabled && (now.Before(p.handling) || arriving) {
+	if now.Before(p.handling) || arriving {
 		return s.flagStall(make([]byte, responseHeader))
 	}
 	return nil
 }
 
 // beat records a complete request that may take until the given time, or its response.
-func (p *pulse) beat(h *hello, now, until time.Time) {
+func (p *pulse) beat(now, until time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.enabled = h.Revision > 0
 	p.heard = now
 	p.receiving = false
 	p.handling = until

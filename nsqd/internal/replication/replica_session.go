@@ -65,7 +65,7 @@ func (s *Session) Handle(request []byte) ([]byte, error) {
 	} else {
 		response, err = s.serve(response, kind, payload)
 	}
-	s.pulse.beat(&s.hello, s.r.o.Now(), time.Time{})
+	s.pulse.beat(s.r.o.Now(), time.Time{})
 	if err != nil {
 		return nil, refusal(err)
 	}
@@ -90,7 +90,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	}
 
 	h, o := &s.hello, s.r.o
-	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime)) // acquire may wait for a batch of an import
+	s.pulse.beat(o.Now(), o.Now().Add(greetingTime)) // acquire may wait for a batch of an import
 	c := s.r.acquire(h.Primary, true)
 	defer c.mu.Unlock()
 	defer c.publish()
@@ -115,7 +115,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 		}
 	}
 
-	s.pulse.beat(h, o.Now(), time.Time{})
+	s.pulse.beat(o.Now(), time.Time{})
 	s.copy, c.session = c, s
 	c.heard = o.Now()
 	c.supervision.problem = ""
@@ -131,12 +131,12 @@ func (s *Session) readHello(kind requestKind, payload []byte) error {
 	switch {
 	case kind != requestHello, json.Unmarshal(payload, h) != nil, !replicaset.ValidID(h.Primary), h.Key == "":
 		return errors.New("the first request is not a valid greeting")
+	case h.Revision < revision:
+		return TooOld(h.Address)
 	case h.To != "" && h.To != o.ID:
 		return errors.New("another nsqd has this address now")
 	case h.Primary == o.ID:
 		return errors.New("this nsqd has the same ID (copies.id); was a data path copied?")
-	case o.Legacy != nil && o.Legacy.Converting(h.Primary): // a short wait spares the primary a resend of its backlog
-		return busy("this nsqd is converting its copy from an earlier version")
 	case o.diskHangs(): // see stall.go
 		return datadir.ErrHung
 	}
@@ -170,11 +170,7 @@ func (s *Session) appendSummary(response []byte, full bool) []byte {
 // checkRoom returns an error unless the copy can hold the primary's messages. c.mu is held.
 func (s *Session) checkRoom(c *heldCopy) error {
 	size := c.size.Load()
-	bytes := s.hello.Bytes
-	if s.hello.Revision > 0 { // an earlier version sends its finishes only with the stream
-		bytes = max(bytes, size)
-	}
-	return s.r.checkRoom(size, bytes)
+	return s.r.checkRoom(size, max(s.hello.Bytes, size))
 }
 
 // admit returns an error unless the client may use the copy. A session can read and finish every message, so the
@@ -232,7 +228,7 @@ func (s *Session) beginWriting(c *heldCopy) error {
 		*f = copyFacts{
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
 			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional, Moved: f.Moved,
-			TakeoverAfterStop: h.TakeoverAfterStop, Renews: h.Revision > 0, Partial: (c.deleted || f.Partial) && !h.Required,
+			TakeoverAfterStop: h.TakeoverAfterStop, Renews: true, Partial: (c.deleted || f.Partial) && !h.Required,
 			Lineage: f.Lineage.extend(h.Lineage, highest),
 		}
 	})
@@ -268,7 +264,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 		s.r.o.SyncWrites || // the records may be synced before the response
 		len(payload) == 0 // a heartbeat does no I/O, but can wait for copy.mu during the I/O of StepDisk
 	if mayWaitForDisk {
-		s.pulse.beat(&s.hello, now, now.Add(syncTime))
+		s.pulse.beat(now, now.Add(syncTime))
 	}
 
 	all, err := decodeRecords(payload)
@@ -291,8 +287,8 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	c.flag(response) // tells the primary whether the finishes of a failover are still provisional
 
 	// This answers the polls for which awaitsImport was false. It precedes the check of c.session, which an accepted
-	// hand-over has cleared. Both places exclude revision 0 of the protocol (version 0.5.0), which does not poll.
-	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 {
+	// hand-over has cleared.
+	if s.handedOver != 0 && kind == requestRecords {
 		return response, s.reportHandOver(response)
 	}
 	if c.session != s { // this session has timed out or was replaced, so the primary must greet again
@@ -356,7 +352,7 @@ func (s *Session) trim(kind requestKind, records []record) error {
 	switch {
 	case kind == requestRecords && len(records) == 0:
 		return nil
-	case s.hello.Revision == 0, c.store == nil, adds, kind != requestRecords && kind != requestRelease:
+	case c.store == nil, adds, kind != requestRecords && kind != requestRelease:
 		return errors.New("the session is read-only")
 	}
 	defer c.publish()
@@ -509,7 +505,7 @@ func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 		return nil, err
 	}
 	for _, b := range firstBytes(batches, fetchLimit) {
-		response = putRecord(b.forRevision(s.hello.Revision)).appendTo(response)
+		response = putRecord(b).appendTo(response)
 	}
 	return response, nil
 }

@@ -21,7 +21,7 @@ type client struct {
 }
 
 func newClient(to *process, key string, topics ...string) *client {
-	return &client{key: key, Session: to.replica.NewSession(func(topic string) error {
+	return &client{key: key, revision: revision, Session: to.replica.NewSession(func(topic string) error {
 		if !slices.Contains(topics, topic) {
 			return &wire.Error{Code: codeUnauthorized, Text: "unauthorized"}
 		}
@@ -35,7 +35,7 @@ func (c *client) send(kind requestKind, payload []byte) ([]byte, error) {
 }
 
 func (c *client) greet(readOnly bool) ([]byte, error) {
-	text, _ := json.Marshal(hello{Primary: "P", Key: c.key, Instance: "process", ReadOnly: readOnly, Revision: c.revision})
+	text, _ := json.Marshal(hello{Primary: "P", Key: c.key, Instance: "process", Address: "p:4151", ReadOnly: readOnly, Revision: c.revision})
 	return c.send(requestHello, text)
 }
 
@@ -51,18 +51,18 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 		payload  []byte
 		want     string // in the error; empty if the message is finished
 	}{
-		"the primary":                   {"key", "orders", false, nil, requestRecords, finish, ""},
-		"another key":                   {"guess", "orders", false, nil, requestRecords, finish, "copies.key"},
-		"another topic":                 {"key", "logs", false, nil, requestRecords, finish, "unauthorized"},
-		"a put to another topic":        {"key", "orders", false, nil, requestRecords, putRecord(m.batch("orders:c", "logs")).appendTo(nil), "unauthorized"},
-		"a read-only session":           {"key", "orders", true, nil, requestRecords, finish, "read-only"},
-		"a truncated record":            {"key", "orders", false, nil, requestRecords, finish[:len(finish)-1], "truncated"},
-		"a path as the queue":           {"key", "orders", false, nil, requestRecords, finishRecord("../x", m).appendTo(nil), "not a valid"},
-		"an unknown request":            {"key", "orders", false, nil, 99, finish, "later version"},
-		"an unhealthy replica":          {"key", "orders", false, func(p *process) { p.unhealthy = errors.New("EIO") }, requestRecords, finish, "unhealthy"},
-		"a hand-over to a leaving nsqd": {"key", "orders", false, func(p *process) { p.replica.Drain(true) }, requestHandOff, nil, "draining"},
-		"a sync with a gap":             {"key", "orders", false, nil, requestSync, record{kind: recordUnfinished, queues: []string{"orders:c"}, keys: numbered(2).keys()}.appendTo(nil), "lacks 1 messages"},
-		"a sync of a removed copy":      {"key", "orders", false, func(p *process) { p.host.disk.RemoveFiles(anyFile) }, requestSync, nil, "missing"},
+		"the primary":                      {"key", "orders", false, nil, requestRecords, finish, ""},
+		"another key":                      {"guess", "orders", false, nil, requestRecords, finish, "copies.key"},
+		"another topic":                    {"key", "logs", false, nil, requestRecords, finish, "unauthorized"},
+		"a read-only put to another topic": {"key", "orders", true, nil, requestRecords, putRecord(m.batch("orders:c", "logs")).appendTo(nil), "unauthorized"},
+		"a read-only session":              {"key", "orders", true, nil, requestSync, finish, "read-only"},
+		"a truncated record":               {"key", "orders", false, nil, requestRecords, finish[:len(finish)-1], "truncated"},
+		"a path as the queue":              {"key", "orders", false, nil, requestRecords, finishRecord("../x", m).appendTo(nil), "not a valid"},
+		"an unknown request":               {"key", "orders", false, nil, 99, finish, "later version"},
+		"an unhealthy replica":             {"key", "orders", false, func(p *process) { p.unhealthy = errors.New("EIO") }, requestRecords, finish, "unhealthy"},
+		"a hand-over to a leaving nsqd":    {"key", "orders", false, func(p *process) { p.replica.Drain(true) }, requestHandOff, nil, "draining"},
+		"a sync with a gap":                {"key", "orders", false, nil, requestSync, record{kind: recordUnfinished, queues: []string{"orders:c"}, keys: numbered(2).keys()}.appendTo(nil), "lacks 1 messages"},
+		"a sync of a removed copy":         {"key", "orders", false, func(p *process) { p.host.disk.RemoveFiles(anyFile) }, requestSync, nil, "missing"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSimulation(0, profile{}, 1)
@@ -93,12 +93,11 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 	}
 }
 
-// newGreetedClient returns a client of the current revision, and its holder.
+// newGreetedClient returns a client and its holder.
 func newGreetedClient(t *testing.T, readOnly bool) (*client, *simulation) {
 	s := newSimulation(0, profile{}, 1)
 	s.boot(s.hosts[0])
 	c := newClient(s.hosts[0].process, "key", "orders")
-	c.revision = revision
 	if readOnly {
 		owner := newClient(s.hosts[0].process, "key", "orders")
 		owner.greet(false)
@@ -110,11 +109,38 @@ func newGreetedClient(t *testing.T, readOnly bool) (*client, *simulation) {
 	return c, s
 }
 
+func TestOldPrimaryIsRefusedAndItsCopyStays(t *testing.T) {
+	for old := range revision {
+		c, s := newGreetedClient(t, false)
+		if _, err := c.send(requestRecords, putRecord(numbered(1).batch("orders:c")).appendTo(nil)); err != nil {
+			t.Fatal(err)
+		}
+		c.Close(true)
+
+		c = newClient(s.hosts[0].process, "key", "orders")
+		c.revision = old
+		if _, err := c.greet(false); !hasCode(err, CodeFailed) || !strings.Contains(err.Error(), TooOld("p:4151").Error()) {
+			t.Errorf("revision %d: the greeting returned %v, want a request to upgrade", old, err)
+		}
+		if kept := s.hosts[0].process.replica.List()[0]; kept.Connected || kept.Messages != 1 {
+			t.Errorf("revision %d: the copy is %+v, want one message and no session", old, kept)
+		}
+	}
+}
+
 func TestReadOnlySessionCannotAddMessages(t *testing.T) {
 	c, s := newGreetedClient(t, true)
 	_, err := c.send(requestRecords, putRecord(numbered(1).batch("orders:c")).appendTo(nil))
 	if kept := s.hosts[0].process.replica.List()[0]; err == nil || kept.Messages != 0 {
 		t.Errorf("error %v and %d messages, want a refusal", err, kept.Messages)
+	}
+}
+
+func TestPutToAnAllowedAndARefusedTopicIsNotStored(t *testing.T) {
+	c, s := newGreetedClient(t, false)
+	response, err := c.send(requestRecords, putRecord(numbered(1).batch("orders:c", "logs")).appendTo(nil))
+	if kept := s.hosts[0].process.replica.List()[0]; err != nil || !strings.Contains(string(response), "unauthorized") || kept.Messages != 0 {
+		t.Errorf("response %q, error %v and %d messages; want a refusal of the topic", response, err, kept.Messages)
 	}
 }
 

@@ -508,7 +508,7 @@ func TestCandidatesAreOrderedByFailureDomain(t *testing.T) {
 		{ID: "B", TCP: "other domain", Hostname: "pod-0", Domain: "node-3", Zone: "a"},
 		{ID: "C", TCP: "same domain", Hostname: "pod-3", Domain: "node-1", Zone: "a"},
 		{ID: "D", TCP: "same host", Hostname: "pod-0", Domain: "node-1", Zone: "a"},
-		{TCP: "earlier version", Hostname: "pod-5", Zone: "b"},
+		{TCP: "no ID", Hostname: "pod-5", Zone: "b"},
 		{ID: "E", TCP: "draining", Zone: "b", State: "draining"},
 		{ID: "F", TCP: "clone 1", Zone: "b"}, {ID: "F", TCP: "clone 2", Zone: "b"}, self,
 	}

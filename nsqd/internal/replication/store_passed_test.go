@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"path"
@@ -26,6 +27,29 @@ func (s *scenario) passOn() {
 		q.pump(func(simMessage) { s.advance(15 * time.Millisecond) })
 	}
 	s.advance(50 * time.Millisecond)
+}
+
+func TestTopicFinishWaitsForTheSyncOfEarlierSegments(t *testing.T) {
+	s, _, err := openStore(openDisk(newStoreDisk()), "copy", 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := 1; len(s.segments) < 2 || s.file == nil; n++ {
+		if err := s.write(putRecord(numbered(n).batch("t:c"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	records := []record{finishRecord("t", numbered(1)), finishRecord("t:c", numbered(2))}
+	passed, now, encoded := s.splitPassed(records, encodeRecords(records))
+	if len(passed) != 1 || len(now) != 1 || !bytes.Equal(encoded, encodeRecords(records[1:])) {
+		t.Errorf("before the sync, %+v may be appended; want only the channel's finish", now)
+	}
+	if err := s.sync(); err != nil {
+		t.Fatal(err)
+	}
+	if _, now, _ := s.splitPassed(records, encodeRecords(records)); len(now) != 2 {
+		t.Errorf("after the sync, %+v may be appended; want both finishes", now)
+	}
 }
 
 // The primary loses the writes to its channels, and the replica can lose an earlier segment but keep a later one.

@@ -82,7 +82,6 @@ type client struct {
 	timeout        time.Duration       // message timeout
 	outputBuffer   queue.OutputBuffer  // as negotiated
 	replica        *replicationSession // nil until REPLICATE
-	legacy         legacySession
 	certificate    clientwatch.Connection
 	topics         access.TopicChecker
 
@@ -193,7 +192,6 @@ func (c *client) lastAnswer() time.Time { return c.connected.Add(time.Duration(c
 func (c *client) end(reason error) {
 	close(c.done)
 	c.certificate.Close()
-	c.legacy.close()
 	if c.replica != nil {
 		byPeer := errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET)
 		c.replica.session.Close(byPeer)

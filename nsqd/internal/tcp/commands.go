@@ -182,16 +182,10 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	case "REPLICATE":
 		c.certificate.FromNSQD()
 		return c.replicate()
-	case "KEEP":
-		return c.keep(params)
-	case "LINEAGE":
-		return c.lineage(params)
 	case "LOAD":
 		return c.load(params)
-	case "TAKE":
-		return c.take(params)
-	case "TAKEN":
-		return c.taken(params)
+	case "KEEP", "LINEAGE", "TAKE", "TAKEN":
+		return nil, c.refuseOldPeer(string(params[0]))
 	case "CLS":
 		return c.startClose()
 	case "AUTH":

@@ -8,7 +8,6 @@ import (
 
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/replication/legacy"
 )
 
 // Replication is the part of message replication that serves the commands of other nsqds.
@@ -19,8 +18,6 @@ type Replication interface {
 	NewSession(allow func(topic string) error) *replication.Session
 	// Load returns the number by which a primary compares its candidate replicas for a copy of that size.
 	Load(bytes int64) int
-	// Legacy returns the replica for primaries of version 0.4.0 and earlier.
-	Legacy() *legacy.Service
 }
 
 // maxReusedRequest is the size in bytes of the largest request buffer that a connection retains.
@@ -112,10 +109,18 @@ func (c *client) load(params [][]byte) ([]byte, error) {
 	}
 	var bytes int64
 	if len(params) > 1 {
-		bytes, _ = strconv.ParseInt(string(params[1]), 10, 64) // earlier versions ignore any parameter
+		bytes, _ = strconv.ParseInt(string(params[1]), 10, 64) // an invalid size counts as 0
 	}
 	if err := c.srv.replication.AwaitOpen(); err != nil {
 		return nil, protocol.Errorf(replication.CodeFailed, "LOAD failed: %v", err)
 	}
 	return strconv.AppendInt(nil, int64(c.srv.replication.Load(bytes)), 10), nil
+}
+
+// refuseOldPeer returns the error for a command of the first replication protocol, which version 0.4.0 uses.
+func (c *client) refuseOldPeer(command string) error {
+	if err := c.authorizePeer(command); err != nil {
+		return err
+	}
+	return protocol.Errorf(replication.CodeFailed, "%s failed: %v", command, replication.TooOld(c.conn.RemoteAddr().String()))
 }

@@ -32,7 +32,7 @@ type Config struct {
 	Log         hclog.Logger
 	Queues      *queue.Broker
 	Replication Replication
-	Stopping    context.Context // cancels queries of the auth servers, and failovers
+	Stopping    context.Context // cancels queries of the auth servers
 	Fail        func(error)     // reports the failure of the listener
 }
 

@@ -4,7 +4,7 @@ package patch
 var replicationPatches = []patch{
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
-	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b.forRevision(l.merge.remote.Revision)))
+	before("nsqd/internal/replication", `l.out.addBacklog(putRecord(b))
 			signal(l.urgent)`,
 		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
 

@@ -86,7 +86,7 @@ type savedMetadata struct {
 
 	// These are optional, as in SavedTopic.
 	Checksums *bool `json:"checksums,omitempty"`        // see checksumState
-	Marker    bool  `json:"checksums_marker,omitempty"` // Checksums is valid only while markerFile exists
+	Marker    bool  `json:"checksums_marker,omitempty"` // only read; Checksums is then valid only while markerFile exists
 }
 
 // dataFormat is the format version of all files in the data directory. A change to the format of
@@ -205,11 +205,6 @@ func (m *Metadata) write() error {
 		!(diskspace.IsFull(err) && hasContent(m.fs, path, b)) {
 		return fsutil.ExplainPermission(err, m.opts.DataPath)
 	}
-	if m.checksums.key() != nil {
-		if err := m.mark(); err != nil {
-			return err
-		}
-	}
 	m.saved.Store(current)
 	m.written.Store(true)
 	return nil
@@ -223,8 +218,7 @@ func (m *Metadata) encode(b []byte) ([]byte, error) {
 	if err := m.topics.refresh(); err != nil {
 		return nil, err
 	}
-	checksums := m.checksums.key()
-	rest, err := json.Marshal(savedMetadata{redoClaim: m.claim, Version: version.Version, Checksums: checksums, Marker: checksums != nil})
+	rest, err := json.Marshal(savedMetadata{redoClaim: m.claim, Version: version.Version, Checksums: m.checksums.key()})
 	if err != nil {
 		return nil, err
 	}

@@ -25,8 +25,8 @@ import (
 // A start changes the key only after the files are durably in the state that the new value describes, so a
 // crash repeats the same steps.
 
-// markerFile reveals a run of version 0.5.0 that could not write nsqd.dat, as on a full disk. That version
-// removes a file with this name at every start, which needs no space. The content is not used.
+// markerFile accompanies an nsqd.dat with the key "checksums_marker", which versions 0.6.0 to 0.12.0 write. If the
+// file is missing, version 0.5.0 has run since, and could not write nsqd.dat.
 const markerFile = "copies.history"
 
 // A checksumState describes the checksum files in the data directory.
@@ -34,7 +34,7 @@ type checksumState int32
 
 const (
 	// checksumsUnknown: another version may have changed a segment without its checksum file. The key or
-	// markerFile is absent.
+	// a required markerFile is absent.
 	checksumsUnknown checksumState = iota
 	// checksumsKept: each checksum file covers its segment, but new segments may have none. The key is false.
 	checksumsKept
@@ -58,15 +58,6 @@ func (m *Metadata) lacksMarker() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// mark creates markerFile if it is missing. It must follow a write of nsqd.dat, because it would otherwise
-// confirm an outdated key.
-func (m *Metadata) mark() error {
-	if !m.lacksMarker() {
-		return nil
-	}
-	return datadir.ReplaceFile(m.fs, filepath.Join(m.opts.DataPath, markerFile), nil)
-}
-
 // A checksumRecord is the checksumState in nsqd.dat.
 type checksumRecord struct {
 	found checksumState // at the start; read-only once a topic exists
@@ -88,7 +79,7 @@ func (m *Metadata) endChecksums(topics []SavedTopic) error {
 		return nil
 	}
 	b, err := json.Marshal(savedMetadata{
-		redoClaim: m.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !m.lacksMarker(),
+		redoClaim: m.claim, Topics: topics, Version: version.Version, Checksums: new(false),
 	})
 	if err == nil {
 		err = datadir.ReplaceFile(m.fs, m.path(), b)
