@@ -89,7 +89,7 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/queue/internal/chanstate", "internal/queue/internal/datapath"},
 		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/msgid", "internal/queue/internal/parkindex"},
-		{"internal/oldcopies", "internal/testhook"},
+		{"internal/oldcopies", "internal/parts"},
 		{"internal/options", "internal/replication"},
 		{"internal/origin", "internal/redo", "internal/diskqueue", "internal/lookup", "internal/testkit/simdisk"},
 	},

@@ -3,7 +3,7 @@
 // compatible with upstream nsqd v1.3.0.
 //
 // To embed an nsqd, call DefaultOptions, Options.Validate, New and Server.Open, and finally
-// Server.Close. Topic and Channel publish and manage messages in process. Consumers connect over TCP.
+// Server.Close. Topic and Channel publish messages and manage queues in process. Consumers connect over TCP.
 //
 // # Memory and disk
 //

@@ -3,7 +3,7 @@ package nsqd
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testkit.Main(m, NewParts) }

@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/server/clientwatch"
 	netdial "nsqraft/internal/server/dial"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/auth"
@@ -81,10 +82,15 @@ type Server struct {
 }
 
 // New returns a Server that holds no resources until Open. opts must have passed Validate.
-func New(opts *Options, log hclog.Logger) *Server { return newServer(datadir.OS, opts, log) }
+func New(opts *Options, log hclog.Logger) *Server { return NewInEnv(opts, log, nsqdenv.Env{}) }
 
-// newServer is like New, with the data directory on fsys.
-func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
+// NewInEnv is New for the tests of this module. It is not part of the public API.
+func NewInEnv(opts *Options, log hclog.Logger, env nsqdenv.Env) *Server {
+	return newServer(datadir.OS, opts, log, env)
+}
+
+// newServer is like NewInEnv, with the data directory on fsys.
+func newServer(fsys datadir.FS, opts *Options, log hclog.Logger, env nsqdenv.Env) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
@@ -118,6 +124,14 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	s.http = httpapi.NewListeners(opts, log, s.clients, s.fail)
 	s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
+	}
+
+	s.dialer.Replacement = env.Dial
+	if env.Listen != nil {
+		s.tcp.Listen, s.http.Listen, s.http.ListenSecure = env.Listen, env.Listen, env.Listen
+	}
+	if env.Hostname != "" {
+		s.hostname = func() (string, error) { return env.Hostname, nil }
 	}
 	return s
 }

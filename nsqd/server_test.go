@@ -90,18 +90,11 @@ func TestTopicAndChannelForwardTheirMethods(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := func(list func(int) ([]WaitingMessage, error), bodies string) (ids []MessageID) {
+	wantDepths := func(channel, topic int64) {
 		t.Helper()
-		messages, err := list(10)
-		must(err)
-		got := ""
-		for _, m := range messages {
-			got, ids = got+string(m.Body), append(ids, m.ID)
+		if all := s.Stats(StatsFilter{}).Topics; all[0].Channels[0].Depth != channel || all[1].Depth != topic {
+			t.Fatalf("the topics are %+v, want %d messages in the channel and %d in the second topic", all, channel, topic)
 		}
-		if got != bodies {
-			t.Fatalf("the queue has %q, want %q", got, bodies)
-		}
-		return ids
 	}
 	from, err := s.Topic("from")
 	must(err)
@@ -109,18 +102,10 @@ func TestTopicAndChannelForwardTheirMethods(t *testing.T) {
 	must(err)
 	c, err := from.Channel("c")
 	must(err)
-	must(from.Publish([][]byte{{'a'}, {'b'}, {'c'}, {'d'}}, 0))
-	ids := want(c.Messages, "abcd")
-	moved, err := c.MoveMessages(ids[:1], to)
-	must(err)
-	if deleted, hurried := c.DeleteMessages(ids[1:2]), c.HurryMessages(ids[3:]); moved != 1 || deleted != 1 || hurried != 1 {
-		t.Errorf("%d messages were moved, %d deleted and %d hurried, want 1 each", moved, deleted, hurried)
-	}
-	want(c.Messages, "dc")
-	want(to.Messages, "a")
+	must(errors.Join(from.Publish([][]byte{{'a'}, {'b'}}, 0), to.Publish([][]byte{{'c'}}, 0)))
+	wantDepths(2, 1)
 	must(errors.Join(c.Empty(), to.Empty(), c.SetPaused(true), from.SetPaused(true)))
-	want(c.Messages, "")
-	want(to.Messages, "")
+	wantDepths(0, 0)
 	if got := s.Stats(StatsFilter{Topic: "from"}).Topics[0]; !got.Paused || !got.Channels[0].Paused {
 		t.Errorf("paused is %t for the topic and %t for the channel, want both", got.Paused, got.Channels[0].Paused)
 	}

@@ -44,7 +44,3 @@ func (t *Topic) SetPaused(paused bool) error { return t.inner().SetPaused(paused
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
 func (t *Topic) Empty() error { return t.inner().Empty() }
-
-// Messages returns up to most of the messages that are queued in the topic because it is paused or
-// has no channel, and never more than 500. Reading from disk stops at 24 MiB.
-func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.inner().Messages(most) }

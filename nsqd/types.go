@@ -44,15 +44,6 @@ type (
 // channels, without their clients.
 type StatsFilter = stats.Filter
 
-// A MessageID identifies a message on one nsqd. It consists of 16 lower-case hex digits.
-type MessageID = queue.MessageID
-
-// A Message has an ID, a Timestamp in Unix nanoseconds, a Body and a count of Attempts.
-type Message = queue.Message
-
-// A WaitingMessage is a read-only view of an unfinished message.
-type WaitingMessage = queue.WaitingMessage
-
 var (
 	// ErrClosing is returned for new operations on a server, topic or channel that is being closed,
 	// drained or deleted.

@@ -1,7 +1,7 @@
 package wire
 
 // A Protection states what clients without credentials can change through one nsqlookupd. It is
-// empty for upstream NSQ and for older versions. Unknown values protect nothing.
+// empty for upstream NSQ. Unknown values protect nothing.
 type Protection string
 
 // The values of Protection.

@@ -33,7 +33,6 @@ type SubscriptionRequest struct {
 
 	// Policies subscribes to the queue policies for the rest of the connection. The nsqlookupd sends
 	// them before it answers Add, after each change, and when it can first mark them as Consistent.
-	// An older nsqlookupd never sends them.
 	Policies bool `json:"policies,omitempty"`
 }
 

@@ -18,9 +18,8 @@ type Sockets struct {
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// SetLookupd and SetNSQD make a *lookupd.Server and an *nsqd.Server use sockets. They must precede the
-// server's Open. The servers' packages assign them.
-var SetLookupd, SetNSQD func(server any, sockets Sockets)
+// SetLookupd makes a *lookupd.Server use sockets. It must precede the server's Open. Package lookupd assigns it.
+var SetLookupd func(server any, sockets Sockets)
 
 // UseMemory makes a *lookupd.Server keep its Raft log in memory, although it has a data path. It must precede
 // the server's Open. Package lookupd assigns UseMemory.

@@ -1,8 +1,6 @@
 // Package diskqueue implements nsqd's disk queue: a FIFO of byte slices. Its files are
 // compatible with nsqio/go-diskqueue 1.1 in both directions.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // # Guarantees
 //
 //   - Every message is returned at least once, in the order in which it was put. After

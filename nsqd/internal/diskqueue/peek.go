@@ -44,40 +44,6 @@ func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool
 	}
 }
 
-// PeekAt returns the messages at the given records, each in an allocation of its own. The records may be
-// outdated or wrong, so the caller must check that each message is the expected one. A message is nil if
-// Next has returned it, or if it cannot be read intact. PeekAt leaves the report of damage to Next, and
-// blocks no other operation.
-//
-// Deprecated: nsqd does not use it.
-func (q *Queue) PeekAt(records []Record) [][]byte {
-	r := rereader{q: q}
-	defer r.close()
-	messages := make([][]byte, len(records))
-	for i, record := range records {
-		if !q.coversUnread(record) {
-			continue
-		}
-		if message, reason, err := r.read(record); err == nil && reason == "" {
-			messages[i] = message
-		}
-	}
-	return messages
-}
-
-// coversUnread reports whether the record has a valid length and lies in the unread part of a segment.
-func (q *Queue) coversUnread(record Record) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	i := q.indexLocked(record.Segment)
-	hasSegment := i < len(q.segments) && q.segments[i].number == record.Segment
-	if q.closed || !hasSegment || q.checkLength(record.Length) != nil {
-		return false
-	}
-	return !position{record.Segment, record.Offset}.before(q.head) &&
-		record.Offset >= 0 && record.Offset <= q.segments[i].size-int64(prefix+record.Length)
-}
-
 // unreadPart returns the unread part of the first segment between from and tail. ok is false if
 // there is none.
 func (q *Queue) unreadPart(from, tail position) (start position, end int64, ok bool) {

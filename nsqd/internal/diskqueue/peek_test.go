@@ -1,7 +1,6 @@
 package diskqueue
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -56,24 +55,5 @@ func TestPeekReportsDamage(t *testing.T) {
 		if !damaged {
 			t.Errorf("a %s segment is not reported", name)
 		}
-	}
-}
-
-func TestPeekAtReturnsTheUnreadMessagesOfPutAndLocate(t *testing.T) {
-	q, err := openTest(t.TempDir(), Options{MaxBytesPerFile: 12})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer q.Close()
-	records, err := q.PutAndLocate([]byte("\x00\x00\x00\x01a\x00\x00\x00\x02bb\x00\x00\x00\x01c\x00\x00\x00\x01d"), 4)
-	if err == nil {
-		_, err = q.Next(1, 1)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	records = append(records, Record{records[2].Position, 2}, Record{Position{9, 0}, 1})
-	if got, want := fmt.Sprintf("%q", q.PeekAt(records)), `["" "bb" "c" "d" "" ""]`; got != want {
-		t.Errorf("got %s at %v, want %s", got, records, want)
 	}
 }

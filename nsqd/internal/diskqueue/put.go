@@ -45,7 +45,7 @@ func (q *Queue) Put(messages ...[]byte) error {
 		frames = binary.BigEndian.AppendUint32(frames, uint32(len(m)))
 		frames = append(frames, m...)
 	}
-	err := q.put(frames, int64(len(messages)), nil)
+	err := q.put(frames, int64(len(messages)))
 	if cap(frames) <= maxPooled {
 		*pooled = frames
 		buffers.Put(pooled)
@@ -55,21 +55,7 @@ func (q *Queue) Put(messages ...[]byte) error {
 
 // PutFrames is like Put for n messages that are already encoded, each preceded by its length as a
 // big-endian int32.
-func (q *Queue) PutFrames(frames []byte, n int) error { return q.putFrames(frames, n, nil) }
-
-// PutAndLocate is like PutFrames, and also returns the location of each message.
-//
-// Deprecated: nsqd does not use it.
-func (q *Queue) PutAndLocate(frames []byte, n int) ([]Record, error) {
-	records := make([]Record, max(n, 0))
-	if err := q.putFrames(frames, n, records); err != nil {
-		return nil, err
-	}
-	return records, nil
-}
-
-// putFrames checks and puts the frames. For records, see append.
-func (q *Queue) putFrames(frames []byte, n int, records []Record) error {
+func (q *Queue) PutFrames(frames []byte, n int) error {
 	found := 0
 	for rest := frames; len(rest) > 0; found++ {
 		if len(rest) < prefix {
@@ -90,7 +76,7 @@ func (q *Queue) putFrames(frames []byte, n int, records []Record) error {
 	if n == 0 {
 		return nil
 	}
-	return q.put(frames, int64(n), records)
+	return q.put(frames, int64(n))
 }
 
 func (q *Queue) checkLength(n int) error {
@@ -102,9 +88,8 @@ func (q *Queue) checkLength(n int) error {
 }
 
 // put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. It promises
-// durability only if SyncEvery is 1, and so returns the error of an fsync only in that case. Unless records is nil,
-// it has n elements and receives the locations of the messages.
-func (q *Queue) put(frames []byte, n int64, records []Record) error {
+// durability only if SyncEvery is 1, and so returns the error of an fsync only in that case.
+func (q *Queue) put(frames []byte, n int64) error {
 	// Each rolled segment stays open until a round has synced it. Once there are maxRolled of them, this put first
 	// waits for a round, which bounds the open files.
 	q.mu.Lock()
@@ -118,10 +103,10 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 	}
 
 	// batch is the group of puts that share the next fsync, and unsynced is the number of its messages.
-	batch, unsynced, err := q.append(frames, n, records)
+	batch, unsynced, err := q.append(frames, n)
 	if isFull(err) && q.GiveBack() {
 		// GiveBack has removed consumed segments. The failed append was undone, so a second one adds no duplicates.
-		batch, unsynced, err = q.append(frames, n, records)
+		batch, unsynced, err = q.append(frames, n)
 	}
 	if err != nil {
 		return fmt.Errorf("put to disk queue %s: %w", q.name, err)
@@ -157,12 +142,11 @@ type piece struct {
 }
 
 // append writes frames and then makes them visible to readers, all or none. It returns the sync
-// batch that they belong to, and the number of messages in that batch. Unless records is nil, it has n
-// elements and receives the locations of the messages. n is at least 1.
+// batch that they belong to, and the number of messages in that batch. n is at least 1.
 //
 // Readers and rounds see only the segments and sizes in q.segments, which change after the last write has
 // succeeded. No reader or position therefore refers to the frames of a failed append, and undo can remove them.
-func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsynced int64, err error) {
+func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
 	if q.o.Admit != nil {
 		size := int64(len(frames))
 		if q.o.Checksums {
@@ -181,7 +165,7 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 	if err != nil {
 		return nil, 0, err
 	}
-	pieces, err := q.writePieces(tail, next, frames, records)
+	pieces, err := q.writePieces(tail, next, frames)
 	if err != nil {
 		q.undo(pieces)
 		return nil, 0, err
@@ -246,8 +230,8 @@ func (q *Queue) openTail() (tail piece, next int64, err error) {
 
 // writePieces writes frames after p, the result of openTail, and creates segments from the number next on as they
 // are needed. It returns one piece for each segment that it has used. After an error, they include the piece whose
-// write has failed, and the caller must undo them. For records, see append. q.writing is held.
-func (q *Queue) writePieces(p piece, next int64, frames []byte, records []Record) (pieces []piece, err error) {
+// write has failed, and the caller must undo them. q.writing is held.
+func (q *Queue) writePieces(p piece, next int64, frames []byte) (pieces []piece, err error) {
 	for len(frames) > 0 {
 		fits, messages := q.fit(frames, p.end)
 		if p.segment == nil || fits == 0 {
@@ -275,10 +259,6 @@ func (q *Queue) writePieces(p piece, next int64, frames []byte, records []Record
 		pieces = append(pieces, p) // before the write, because a failed write can leave bytes to undo
 		if err := q.writeFrames(p.file, frames[:fits], p.start); err != nil {
 			return pieces, err
-		}
-		if records != nil {
-			locateFrames(records[:messages], frames, Position{p.segment.number, p.start})
-			records = records[messages:]
 		}
 		frames = frames[fits:]
 	}
@@ -311,16 +291,6 @@ func (q *Queue) addPiecesLocked(pieces []piece) {
 		if p.segment.left != unknown {
 			p.segment.left += p.messages
 		}
-	}
-}
-
-// locateFrames fills records with the locations of the first frames, which were written at the position.
-func locateFrames(records []Record, frames []byte, at Position) {
-	for i := range records {
-		length := int(binary.BigEndian.Uint32(frames))
-		records[i] = Record{at, length}
-		at.Offset += int64(prefix + length)
-		frames = frames[prefix+length:]
 	}
 }
 

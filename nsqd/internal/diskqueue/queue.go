@@ -96,8 +96,7 @@ type Options struct {
 	// all consumed segments, and otherwise only the segments directly before the read position.
 	Listed []int64
 
-	// FS is the file system of the directory. The default is that of the operating system. The type is
-	// internal to nsqd, so other programs leave FS nil.
+	// FS is the file system of the directory. The default is that of the operating system.
 	FS datadir.FS
 
 	// Announce, if not nil, receives the paths of the files to which the next Put may write, so that FS can

@@ -21,12 +21,12 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/fsutil"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -554,8 +554,7 @@ func TestCloseBoundsTheWaitForHTTPRequests(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		o := testkit.Options(t)
 		o.TCPAddress, o.HTTPAddress = "nsqd:4150", "nsqd:4151"
-		s := testkit.New(o, hclog.NewNullLogger())
-		s.RunOn(testhook.Host{Name: "nsqd", Listen: network.Listen})
+		s := testkit.NewOn(testkit.Disk(t), o, hclog.NewNullLogger(), nsqdenv.Env{Hostname: "nsqd", Listen: network.Listen})
 		if err := s.Open(); err != nil {
 			t.Fatal(err)
 		}

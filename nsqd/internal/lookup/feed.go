@@ -110,7 +110,7 @@ func (l *link) upgrade(timeout time.Duration) (conn io.ReadWriteCloser, starting
 	req.Header.Set("Upgrade", wire.SubscriptionProtocol)
 	resp, err := l.do(l.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status != http.StatusServiceUnavailable {
-		return nil, false, errNoSubscriptions // an older version, or a proxy that refuses upgrades
+		return nil, false, errNoSubscriptions // as through a proxy that refuses upgrades
 	}
 	if err != nil {
 		return nil, false, err
@@ -159,17 +159,13 @@ type stream struct {
 	timeout time.Duration
 	overdue *time.Timer // ends the connection; runs while a request is in flight
 
-	offered bool // the nsqlookupd has sent policies, or has shown that it does not support them
+	offered bool // the nsqlookupd has sent policies
 }
 
 // handle passes on an event. q is the question that it answers, or zero.
 func (s *stream) handle(e wire.SubscriptionEvent, q question) {
 	client := s.link.client
 	restated := client.trust.hear(s.link, statement{e.Cluster, e.Protection})
-	if e.Ack && !s.offered {
-		// Requested policies precede the acknowledgement. An nsqlookupd that has sent none is an older version.
-		e.Policies = &wire.Policies{Cluster: e.Cluster}
-	}
 	if e.Policies != nil {
 		s.offered = true
 		client.policies.received(s.link, e.Policies, e.Consistent)
@@ -303,9 +299,7 @@ func (l *link) pollPolicies() {
 	if l.isNsqraft() {
 		var err error
 		protection, err = l.askSettings("/policies", url.Values{"consistent": {"true"}}, offered)
-		e, ok := errors.AsType[*StatusError](err)
-		unsupported := ok && e.Status == http.StatusNotFound // an older version, which has no policies
-		if err != nil && !unsupported {
+		if err != nil {
 			l.log.Debug("LOOKUPD("+l.addr+"): failed to query the queue policies", "err", err)
 			return
 		}

@@ -138,7 +138,7 @@ func TestPoliciesArePolledWithoutASubscription(t *testing.T) {
 		status   int
 		answered bool
 		revision uint64
-	}{{http.StatusOK, true, 7}, {http.StatusNotFound, true, 0}, {http.StatusServiceUnavailable, false, 0}} {
+	}{{http.StatusOK, true, 7}, {http.StatusNotFound, false, 0}, {http.StatusServiceUnavailable, false, 0}} {
 		nsqtest.Simulate(t, func(t *testing.T) {
 			server := nsqtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.RequestURI != "/policies?consistent=true" {

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -158,7 +158,7 @@ func TestShutdownKeepsDeadlinesWhoseFileCannotBeSynced(t *testing.T) {
 				}
 			}
 			fsys := unsyncableFS{datadir.OS, func(path string) bool { return strings.Contains(path, deferral.Suffix) }}
-			env := withBroker(testhook.New(fsys, testkit.Options(t), testkit.Log(t))).env
+			env := withBroker(testkit.NewOn(fsys, testkit.Options(t), testkit.Log(t), nsqdenv.Env{})).env
 			must(env.dir.Prepare(0))
 			if earlier != "" {
 				must(os.WriteFile(env.dir.Path("t:c"+deferral.Suffix), []byte(earlier), 0o600))

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -47,7 +47,7 @@ func (u unsyncableFile) Sync() error {
 func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	o, failing := testkit.Options(t), new(atomic.Bool)
 	o.SyncEvery = 1
-	env := withBroker(testhook.New(unsyncableFS{datadir.OS, func(string) bool { return failing.Load() }}, o, testkit.Log(t))).env
+	env := withBroker(testkit.NewOn(unsyncableFS{datadir.OS, func(string) bool { return failing.Load() }}, o, testkit.Log(t), nsqdenv.Env{})).env
 	if err := env.dir.Prepare(0); err != nil {
 		t.Fatal(err)
 	}

@@ -15,11 +15,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -116,9 +116,8 @@ func (m *machine) newNSQD(o *options.Options, log hclog.Logger) *testServer {
 		time.Sleep(20 * time.Millisecond)
 	}
 
-	s := withBroker(testhook.New(diskOf(m.t), o, log))
+	s := withBroker(testkit.NewOn(diskOf(m.t), o, log, nsqdenv.Env{Hostname: "machine", Listen: m.listen, Dial: m.process.Dial}))
 	s.machine = m
-	s.RunOn(testhook.Host{Name: "machine", Listen: m.listen, Dial: m.process.Dial})
 	return s
 }
 

@@ -3,9 +3,8 @@ package queue_test
 import (
 	"testing"
 
-	"go.uber.org/goleak"
-
-	_ "nsqraft/nsqd" // sets testhook.New
+	"nsqraft/nsqd"
+	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testkit.Main(m, nsqd.NewParts) }

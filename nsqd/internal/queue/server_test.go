@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -39,7 +39,7 @@ func diskOf(t testing.TB) datadir.FS {
 
 // newServer returns a server for a test that does not open it.
 func newServer(o *options.Options, log hclog.Logger) *testServer {
-	return withBroker(testhook.New(simdisk.Unsynced, o, log))
+	return withBroker(testkit.NewOn(simdisk.Unsynced, o, log, nsqdenv.Env{}))
 }
 
 // openServer opens a server on a new machine.

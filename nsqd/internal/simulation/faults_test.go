@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/origin"
-	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/parts"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -105,18 +105,18 @@ func (w *world) do(name string, h *host, rng *rand.Rand) {
 // awaitRecovery returns the next host that catches up or imports a copy, or nil after some seconds. These
 // states are brief, so faults at random times would rarely meet them.
 func (w *world) awaitRecovery() *host {
-	return w.awaitHost(w.hosts, func(r testhook.Replication) bool { return importing(r) || catchingUp(r) })
+	return w.awaitHost(w.hosts, func(r parts.Replication) bool { return importing(r) || catchingUp(r) })
 }
 
-func catchingUp(r testhook.Replication) bool {
+func catchingUp(r parts.Replication) bool {
 	return r.Status().State == cluster.ReplicationCatchingUp
 }
 
-func importing(r testhook.Replication) bool {
+func importing(r parts.Replication) bool {
 	return slices.ContainsFunc(r.Stored(), func(k cluster.Kept) bool { return k.Importing })
 }
 
-func (w *world) awaitHost(hosts []*host, selected func(testhook.Replication) bool) *host {
+func (w *world) awaitHost(hosts []*host, selected func(parts.Replication) bool) *host {
 	for end := time.Now().Add(7 * time.Second); w.Replicated && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		for _, h := range hosts {
 			if p := h.serving(); p != nil && h.replicates && selected(p.server.Replication) {

@@ -9,7 +9,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/parts"
 )
 
 func configureLostHeir(c *config) {
@@ -37,7 +37,7 @@ func (w *world) openWithLostHeir(rng *rand.Rand) {
 	heir := w.hosts[at]
 	third := w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h != primary && h != heir })]
 	awaitCopy := func(selected func(cluster.Kept) bool) bool {
-		return w.awaitHost([]*host{heir}, func(r testhook.Replication) bool {
+		return w.awaitHost([]*host{heir}, func(r parts.Replication) bool {
 			return slices.ContainsFunc(r.Stored(), func(k cluster.Kept) bool { return k.ID == own.ID && selected(k) })
 		}) != nil
 	}

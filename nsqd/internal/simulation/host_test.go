@@ -14,10 +14,11 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
+	"nsqraft/nsqd/internal/parts"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -71,7 +72,7 @@ func (h *host) httpAddress() string { return h.ip.String() + ":4151" }
 // A process is one run of nsqd.
 type process struct {
 	host     *host
-	server   *testhook.Server
+	server   *parts.Server
 	mount    *simdisk.Mount
 	endpoint *nsqtest.Process
 	alive    context.Context
@@ -143,12 +144,12 @@ func (h *host) newProcess() *process {
 	if h.replicates && w.Required {
 		o.CopiesRequired = 2
 	}
-	p.server = testhook.New(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p})
+	env := nsqdenv.Env{Hostname: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial}
+	p.server = nsqd.NewParts(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p}, env)
 	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{
 		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, RedoSize: w.RedoSize,
 		Memory: w.Memory.gauge(), Reached: p.reach,
 	})
-	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
 	return p
 }
 

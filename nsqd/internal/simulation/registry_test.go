@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"nsqraft/internal/server/daemonhook"
+	"nsqraft/internal/server/lookupdenv"
 	"nsqraft/lookupd"
 )
 
@@ -54,9 +54,8 @@ func (w *world) startMember(ip netip.Addr) (stop func(), err error) {
 		}
 	}
 
-	server, endpoint := lookupd.New(o, w.logger(o.NodeID, w.running)), w.network.NewProcess(ip.String())
-	daemonhook.SetLookupd(server, daemonhook.Sockets{Listen: endpoint.Listen, Dial: endpoint.Dial})
-	daemonhook.UseMemory(server)
+	endpoint := w.network.NewProcess(ip.String())
+	server := lookupd.NewInEnv(o, w.logger(o.NodeID, w.running), lookupdenv.Env{Listen: endpoint.Listen, Dial: endpoint.Dial, InMemory: true})
 	if err := server.Open(); err != nil {
 		return nil, err
 	}

@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/parts"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -259,7 +259,7 @@ func TestInterruptedConnectionsLeakNothing(t *testing.T) {
 }
 
 // serverOf returns the Server of a testkit.Server.
-func serverOf(s testhook.TCP) *Server { return s.(*Server) }
+func serverOf(s parts.TCP) *Server { return s.(*Server) }
 
 // startServer starts a server on real sockets whose fixed timeouts do not expire on a slow machine.
 func startServer(t *testing.T, change func(*options.Options)) *testkit.Server {

@@ -16,10 +16,10 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -76,7 +76,7 @@ func NewLabOn(t testing.TB, fsys datadir.FS, log hclog.Logger, change func(*opti
 		t.Fatal(err)
 	}
 
-	l := &Lab{Server: testhook.New(fsys, o, log), T: t, Network: nsqtest.NewNetwork()}
+	l := &Lab{Server: NewOn(fsys, o, log, nsqdenv.Env{}), T: t, Network: nsqtest.NewNetwork()}
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil && !l.CloseMayFail {
 			t.Error(err)

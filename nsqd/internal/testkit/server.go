@@ -1,7 +1,7 @@
 // Package testkit has the helpers that the tests of nsqd and its internal packages share: servers on real
 // sockets or on a simulated network, TCP and HTTP clients, and a fake auth server.
 //
-// A test binary must link package nsqd; see package testhook. This package must not import queue.
+// A test binary that starts servers must call Main. This package must not import queue.
 package testkit
 
 import (
@@ -9,21 +9,42 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	"go.uber.org/goleak"
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/parts"
 )
 
 // A Server is an nsqd and its components.
-type Server = testhook.Server
+type Server = parts.Server
+
+// A Constructor is nsqd.NewParts.
+type Constructor func(datadir.FS, *options.Options, hclog.Logger, nsqdenv.Env) *Server
+
+var construct Constructor // set by Main
+
+// Main runs the tests of a binary, and checks that they leave no goroutine. The tests within a package that nsqd
+// imports cannot import nsqd, so TestMain passes its constructor from an external test file.
+func Main(m *testing.M, newParts Constructor) {
+	construct = newParts
+	goleak.VerifyTestMain(m)
+}
 
 // New returns a Server that is not open yet.
-func New(o *options.Options, log hclog.Logger) *Server { return testhook.New(datadir.OS, o, log) }
+func New(o *options.Options, log hclog.Logger) *Server {
+	return NewOn(datadir.OS, o, log, nsqdenv.Env{})
+}
+
+// NewOn is New with the given file system and environment.
+func NewOn(fsys datadir.FS, o *options.Options, log hclog.Logger, env nsqdenv.Env) *Server {
+	return construct(fsys, o, log, env)
+}
 
 // Routes returns the server's HTTP handlers, to be called without a listener.
 func Routes(t testing.TB, s *Server) *httpapi.Router {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/daemonhook"
+	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
 )
@@ -80,10 +80,11 @@ func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	n := &NSQD{t: t, Data: o.DataPath, server: nsqd.New(o, hclog.NewNullLogger())}
+	var env nsqdenv.Env
 	if nsqtest.Simulated(t) {
-		daemonhook.SetNSQD(n.server, daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)})
+		env = nsqdenv.Env{Listen: nsqtest.Listen(t), Dial: nsqtest.Dial(t)}
 	}
+	n := &NSQD{t: t, Data: o.DataPath, server: nsqd.NewInEnv(o, hclog.NewNullLogger(), env)}
 	if err := n.server.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -1,29 +1,22 @@
-// Package testhook gives the tests of nsqd's internal packages a whole server. They cannot import package
-// nsqd, because it imports them. Instead, package nsqd sets New, and an external test file links it in.
+// Package parts describes a whole nsqd with access to its components, for the tests of nsqd's internal packages.
+// nsqd.NewParts is its constructor.
 //
-// This package must not import queue or a package that does.
-package testhook
+// The tests of queue and tcp import this package, so it describes those components with interfaces.
+package parts
 
 import (
-	"context"
 	"net"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 )
-
-// New is nsqd.New with access to the server's components.
-var New func(datadir.FS, *options.Options, hclog.Logger) *Server
 
 // API lists the methods of nsqd.Server that need no type of package queue.
 type API interface {
@@ -48,14 +41,12 @@ type Server struct {
 	API // the *nsqd.Server
 
 	Options     *options.Options
-	Queues      any // the *queue.Broker
-	TCP         TCP // the *tcp.Server
+	Queues      Queues // the *queue.Broker
+	TCP         TCP    // the *tcp.Server
 	Lookupd     *lookup.Client
 	Policies    lookup.PolicyStore
 	Replication Replication
 	Registry    replication.Registry
-
-	RunOn func(Host) // moves the server to a simulated network; it must precede Open
 
 	OpenDataPath func() error // the part of Open that precedes the listeners
 	Stop         func()       // cancels the background work, as Close does first
@@ -67,11 +58,9 @@ type Server struct {
 	Routes func() (*httpapi.Router, error)
 }
 
-// A Host is a machine on a simulated network. Its addresses have the form "host:port".
-type Host struct {
-	Name   string
-	Listen func(address string) (net.Listener, error)
-	Dial   func(ctx context.Context, address string) (net.Conn, error)
+// Queues is the server's topics and channels.
+type Queues interface {
+	ReplicationQueues() replication.Queues
 }
 
 // TCP is the server of protocol V2.
