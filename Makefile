@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test test-system test-stressed race stress simulate replay vet fmt gofmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test test-system test-stressed race stress simulate replay vet gofmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-limits interop-production interop-situations interop-playbook playbook-check interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -82,13 +82,6 @@ stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACK
 vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir -tags long,system ./... || exit 1; done
 
-# test-privileged is the former name.
-.PHONY: test-privileged
-test-privileged:
-	.ci/run test-system
-
-# fmt is the former name.
-fmt: gofmt
 gofmt: ## fail if gofmt would change a file
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "not formatted; run: gofmt -w" $$files; exit 1; fi
 

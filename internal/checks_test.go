@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// listedStages returns the names that ".ci/run --list" prints for the given stages, or for all.
-func listedStages(t *testing.T, stages ...string) []string {
+// listedStages returns the names that ".ci/run --list" prints.
+func listedStages(t *testing.T) []string {
 	t.Helper()
-	out, err := exec.Command("../.ci/run", append([]string{"--list"}, stages...)...).CombinedOutput()
+	out, err := exec.Command("../.ci/run", "--list").CombinedOutput()
 	if err != nil {
-		t.Fatalf(".ci/run --list %v: %v\n%s", stages, err, out)
+		t.Fatalf(".ci/run --list: %v\n%s", err, out)
 	}
 
 	var names []string
@@ -21,7 +21,7 @@ func listedStages(t *testing.T, stages ...string) []string {
 		names = append(names, string(heading[1]))
 	}
 	if len(names) == 0 {
-		t.Fatalf(".ci/run --list %v names no stage:\n%s", stages, out)
+		t.Fatalf(".ci/run --list names no stage:\n%s", out)
 	}
 	return names
 }
@@ -43,17 +43,5 @@ func TestEveryStageHasACommandAMakeTargetAndAJob(t *testing.T) {
 				t.Errorf("%s lacks the stage %s", file, stage)
 			}
 		}
-	}
-}
-
-func TestFormerStageNamesStillWork(t *testing.T) {
-	const former = `privileged staticcheck ansible-lint generate race limits drill selftest darwin fuzz simulation
-		simulation-defects limits-long production situations playbook adoption drill-auto selftest-all deploy install`
-	names := strings.Fields(former)
-	if stages := listedStages(t, names...); len(stages) != len(names) {
-		t.Errorf("%d former names select the %d stages %v, want one stage each", len(names), len(stages), stages)
-	}
-	if stages := listedStages(t, "test-privileged"); len(stages) != 1 || stages[0] != "test-system" {
-		t.Errorf("test-privileged selects %v, want test-system", stages)
 	}
 }
