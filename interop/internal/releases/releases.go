@@ -10,7 +10,7 @@ type Release struct {
 	Commit  string
 }
 
-// table lists the releases before the current version, the oldest first. No test runs 0.2.0.
+// table lists the releases before the current version, the oldest first. It omits 0.2.0.
 var table = []Release{
 	{"0.1.0", "a3be41f"},
 	{"0.3.0", "7de2b35"}, // later commits of this version write format 2 of a member's data directory
@@ -22,6 +22,7 @@ var table = []Release{
 	{"0.9.0", "b52f8d9a"},
 	{"0.10.0", "26459d00"},
 	{"0.11.0", "ba49ae63"},
+	{"0.12.0", "824d3a0a"},
 }
 
 // Previous returns the release before the current version.

@@ -34,8 +34,9 @@ func TestPreviousPrecedesTheCurrentVersionInTheChangelog(t *testing.T) {
 		newestFirst = append(newestFirst, Release{Version: string(heading[1])}.Reported())
 	}
 
-	current, previous := slices.Index(newestFirst, version.Version), slices.Index(newestFirst, Previous().Reported())
-	if current < 0 || previous != current+1 {
+	// The current version has no section until it is released.
+	earlier := newestFirst[slices.Index(newestFirst, version.Version)+1:]
+	if len(earlier) == 0 || earlier[0] != Previous().Reported() {
 		t.Errorf("the table ends with %s, want the release before %s in %q", Previous().Version, version.Version, newestFirst)
 	}
 }
