@@ -22,7 +22,7 @@ func measureCopies(b *bench) error {
 		return err
 	}
 	sides := [2]side{{name: copied, bin: b.nsqdBinary}, {name: alone, bin: b.nsqdBinary, overhead: true}}
-	start := func(s side) (*daemon, error) { return b.startCopied(s, registry, s.name == copied, inMemory) }
+	start := func(s side) (*daemon, error) { return b.startCopied(s, registry, s.name == copied, unsynced, inMemory) }
 	b.copiedFlow(sides, start)
 	return b.copiedLatency(sides, start)
 }
@@ -98,7 +98,7 @@ func measureResync(b *bench) error {
 		if err != nil {
 			return nil, err
 		}
-		d, err := b.startCopied(s, registry, true)
+		d, err := b.startCopied(s, registry, true, unsynced)
 		if err != nil {
 			return nil, err
 		}

@@ -34,7 +34,7 @@ func measureDefaultPolicy(b *bench) error {
 	}
 	policies := map[string][]shipped.Policy{enforcing: settings.Policies}
 
-	for _, c := range []configuration{defaultFlags, durableFlags} {
+	for _, c := range []configuration{unsyncedFlags, durableFlags} {
 		b.duel(duel{sides: b.policySides(), what: "Saturated, " + c.name + ": throughput", goal: policyGoal, measure: func(s side) (float64, error) {
 			r, err := b.runWithPolicies(s, c, policies[s.name], func(app *application, nsqd processes) (workloadResult, error) {
 				app.startPublishers()

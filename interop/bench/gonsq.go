@@ -32,7 +32,7 @@ func (b *bench) endToEnd() error {
 		return err
 	}
 	b.duels(func(s side) ([]float64, error) {
-		d, err := b.startWithTopic(s, 1, secure.flags...)
+		d, err := b.startWithTopic(s, 1, append([]string{unsynced}, secure.flags...)...)
 		if err != nil {
 			return nil, err
 		}
@@ -45,7 +45,7 @@ func (b *bench) endToEnd() error {
 		return []float64{saturated.rate, saturated.cpuPerMillion, steady.latencies.quantile(.99).Seconds()}, err
 	}, duel{
 		what: "go-nsq end to end, with TLS: throughput", goal: 1,
-		note: fmt.Sprintf("default flags, 1 KB, single PUBs from %d producers, 1 consumer with %d in flight, 1 %% requeued", appProducers, appInFlight),
+		note: fmt.Sprintf(unsynced+", 1 KB, single PUBs from %d producers, 1 consumer with %d in flight, 1 %% requeued", appProducers, appInFlight),
 	}, duel{
 		what: "go-nsq end to end, with TLS: nsqd's CPU per million messages", goal: 1, smaller: true, show: seconds,
 	}, duel{

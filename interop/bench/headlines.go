@@ -102,10 +102,10 @@ func longestOutage(rows []row) string {
 	return fmt.Sprintf("The longest publish pause was %.1f s, and the longest delivery delay %.1f s", pause, delay)
 }
 
-// throughputInMemory summarizes a workload's throughput with nsqd's default flags.
+// throughputInMemory summarizes a workload's throughput with unsynced publishes.
 func throughputInMemory(rows []row) string {
 	for _, r := range rows {
-		if r.Column == defaultFlags.name && r.Figure == throughputMetric.what {
+		if r.Column == unsyncedFlags.name && r.Figure == throughputMetric.what {
 			return fmt.Sprintf("%s deliveries/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
 		}
 	}

@@ -33,10 +33,10 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		want       string
 	}{
 		{
-			headline: "services-memory", rows: []row{throughput(replicatedFlags, 500), throughput(defaultFlags, 12_000)},
+			headline: "services-memory", rows: []row{throughput(replicatedFlags, 500), throughput(unsyncedFlags, 12_000)},
 			want: "12.0k deliveries/s, 12.00 times upstream's",
 		},
-		{headline: "services-memory", rows: []row{throughput(defaultFlags, 12_000)}, incomplete: true, want: old},
+		{headline: "services-memory", rows: []row{throughput(unsyncedFlags, 12_000)}, incomplete: true, want: old},
 		{
 			headline: "production-shared", rows: []row{production("production/shared", "≥ 1")},
 			want: "10.0k deliveries/s, 2.50 times the faster of RabbitMQ and JetStream",

@@ -25,7 +25,7 @@ func (b *bench) latencies() {
 	} {
 		const what = "Publish-to-delivery latency, "
 		b.duels(func(s side) ([]float64, error) {
-			d, err := b.startWithTopic(s, 1, inMemory)
+			d, err := b.startWithTopic(s, 1, unsynced, inMemory)
 			if err != nil {
 				return nil, err
 			}
@@ -43,7 +43,7 @@ func (b *bench) latencies() {
 // upstreamPublishRate returns the single PUBs per second that upstream accepts from four publishers.
 func (b *bench) upstreamPublishRate() (float64, error) {
 	defer b.scope()()
-	d, err := b.startWithTopic(b.sides()[1], 1, inMemory)
+	d, err := b.startWithTopic(b.sides()[1], 1, unsynced, inMemory)
 	if err != nil {
 		return 0, err
 	}

@@ -66,7 +66,7 @@ const helpIntro = `bench compares the performance of nsqraft with upstream NSQ o
 It prints a table of results and also writes it to bench.md and bench.json.
 
 Examples:
-  make bench BENCH='-rows=services -match=default'
+  make bench BENCH='-rows=services -match=2500'
   make bench BENCH=-rows=all
   make bench BENCH=-baseline=/opt/nsqraft-0.5.0/bin
   make bench BENCH='-recheck -turns=9'

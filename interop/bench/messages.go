@@ -21,7 +21,10 @@ const (
 	batchSize   = 200 // messages of an MPUB
 	readyCount  = 2500
 
-	// inMemory keeps all messages of a run in memory, and onDisk keeps none.
+	// unsynced acknowledges a publish before it is synced. It is upstream's default.
+	unsynced = "--sync-every=2500"
+
+	// With unsynced, inMemory keeps all messages of a run in memory, and onDisk keeps none.
 	inMemory = "--mem-queue-size=3000000"
 	onDisk   = "--mem-queue-size=0"
 
@@ -57,7 +60,7 @@ func (b *bench) publishing() {
 			b.duel(duel{
 				what: fmt.Sprintf("MPUB (bench_writer) 200 × 200 B, %s, %s, 1 channel", q.name, counted(producers, "publisher")), goal: q.goal,
 				measure: func(s side) (float64, error) {
-					d, err := b.startWithTopic(s, 1, q.flag)
+					d, err := b.startWithTopic(s, 1, unsynced, q.flag)
 					if err != nil {
 						return 0, err
 					}
@@ -92,7 +95,7 @@ func measureSingles(b *bench) error {
 	} {
 		b.costly(duel{
 			what: fmt.Sprintf("%s, %s, %s", load.what, counted(load.producers, "publisher"), counted(load.channels, "channel")), goal: 1.5, cpu: halfCPU,
-		}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, load.flag) }, func(d *daemon) (int, time.Duration, error) {
+		}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, unsynced, load.flag) }, func(d *daemon) (int, time.Duration, error) {
 			return publish(d.tcp, load.producers, withBody(load.command, body), b.window/2)
 		})
 	}
@@ -117,7 +120,7 @@ func (b *bench) consuming() {
 				what: fmt.Sprintf("SUB with RDY 2500 (bench_reader), %s, %s", q.name, consumersOn(load.consumers, load.channels)), goal: q.goal,
 				note: "the client, upstream's bench_reader, can be the bottleneck",
 				measure: func(s side) (float64, error) {
-					d, err := b.startWithTopic(s, load.channels, q.flag)
+					d, err := b.startWithTopic(s, load.channels, unsynced, q.flag)
 					if err != nil {
 						return 0, err
 					}

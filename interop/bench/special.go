@@ -26,7 +26,7 @@ func measureSpecial(b *bench) error {
 func (b *bench) largeMemoryQueue() {
 	const flag = "--mem-queue-size=1000000"
 	b.duels(func(s side) ([]float64, error) {
-		d, err := b.startWithTopic(s, 1, flag)
+		d, err := b.startWithTopic(s, 1, unsynced, flag)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func (b *bench) deferredMemory() {
 	const limit = 100 << 20
 	for _, load := range []struct{ messages, size int }{{b.million, messageSize}, {b.million / 10, 10 * messageSize}} {
 		b.duel(duel{
-			what:    fmt.Sprintf("Memory (RSS) with %s deferred messages of %s B, `%s`, a consumer connected", count(load.messages), count(load.size), onDisk),
+			what:    fmt.Sprintf("Memory (RSS) with %s deferred messages of %s B, `%s`, a consumer connected", count(load.messages), count(load.size), unsynced+" "+onDisk),
 			smaller: true, limit: limit, peerOnce: true, show: size,
 			note: "upstream runs with " + inMemory + ", because it drops the delay of a message that overflows the topic's memory queue",
 			measure: func(s side) (float64, error) {
@@ -59,7 +59,7 @@ func (b *bench) deferredMemory() {
 				if b.isUpstream(s) {
 					flag = inMemory
 				}
-				d, err := b.startWithTopic(s, 1, flag)
+				d, err := b.startWithTopic(s, 1, unsynced, flag)
 				if err != nil {
 					return 0, err
 				}
@@ -118,7 +118,7 @@ func (b *bench) largeShutdown() {
 	b.duel(duel{
 		what: "Shutdown time (SIGTERM) with 500 queued messages of 1 MB", goal: 1, smaller: true, show: milliseconds,
 		measure: func(s side) (float64, error) {
-			d, err := b.startWithTopic(s, 1)
+			d, err := b.startWithTopic(s, 1, unsynced)
 			if err != nil {
 				return 0, err
 			}

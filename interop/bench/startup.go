@@ -43,7 +43,7 @@ func (b *bench) timeStartup(s, producer side, topics int) (float64, error) {
 		return 0, err
 	}
 	begun := time.Now()
-	if _, err := b.startNSQD(producer, data, registry.lookupdFlags()...); err != nil {
+	if _, err := b.startNSQD(producer, data, append(registry.lookupdFlags(), unsynced)...); err != nil {
 		return 0, err
 	}
 	// The list of all registrations is expensive, so the cheap list of topics is polled first, and

@@ -226,7 +226,7 @@ func crowd(addr string, n int, got *atomic.Int64) (leave func(), err error) {
 
 func (b *bench) fallingDue(s side, consumers int) (float64, error) {
 	const messages = 4000
-	d, err := b.startWithTopic(s, 1)
+	d, err := b.startWithTopic(s, 1, unsynced)
 	if err != nil {
 		return 0, err
 	}
@@ -276,7 +276,7 @@ func deferAll(addr string, n int, ms func(i int) int) error {
 }
 
 func (b *bench) comingAndGoing(s side, consumers int) (float64, error) {
-	d, err := b.startWithTopic(s, 1)
+	d, err := b.startWithTopic(s, 1, unsynced)
 	if err != nil {
 		return 0, err
 	}
@@ -299,7 +299,7 @@ func (b *bench) comingAndGoing(s side, consumers int) (float64, error) {
 }
 
 func (b *bench) behindDeferred(s side, deferred int) (float64, error) {
-	d, err := b.startWithTopic(s, 1, inMemory)
+	d, err := b.startWithTopic(s, 1, unsynced, inMemory)
 	if err != nil {
 		return 0, err
 	}
@@ -365,7 +365,7 @@ func fillTopics(addr string, n int) (float64, error) {
 }
 
 func (b *bench) stopping(s side, topics int) (float64, error) {
-	d, err := b.startNSQD(s, "")
+	d, err := b.startNSQD(s, "", unsynced)
 	if err != nil {
 		return 0, err
 	}

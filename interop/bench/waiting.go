@@ -26,7 +26,7 @@ func (b *bench) queued() {
 // waiting returns the growth of resident memory, in bytes, from queuing the given number of
 // messages in each channel.
 func (b *bench) waiting(s side, messages, channels int) (float64, error) {
-	d, err := b.startWithTopic(s, channels, inMemory)
+	d, err := b.startWithTopic(s, channels, unsynced, inMemory)
 	if err != nil {
 		return 0, err
 	}
@@ -52,7 +52,7 @@ func (b *bench) collecting() {
 	b.duel(duel{
 		what: "Longest garbage collection pause with a million queued, while publishing", goal: notWorse, smaller: true, peerOnce: true, show: milliseconds,
 		measure: func(s side) (float64, error) {
-			d, err := b.startWithTopic(s, 1, inMemory)
+			d, err := b.startWithTopic(s, 1, unsynced, inMemory)
 			if err != nil {
 				return 0, err
 			}
@@ -87,7 +87,7 @@ func (b *bench) idling() {
 		if err != nil {
 			return nil, err
 		}
-		d, err := b.startNSQD(s, data)
+		d, err := b.startNSQD(s, data, unsynced)
 		if err != nil {
 			return nil, err
 		}

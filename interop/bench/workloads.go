@@ -54,16 +54,17 @@ type configuration struct {
 	replicated     bool // nsqraft's nsqd has a replica
 }
 
+// syncEach is nsqraft's default. An earlier release, as a baseline, needs the flag.
 const syncEach = "--sync-every=1"
 
 var (
-	defaultFlags = configuration{name: "default flags"}
+	unsyncedFlags = configuration{name: "`" + unsynced + "`", ours: []string{unsynced}, upstream: []string{unsynced}}
 	// Upstream writes every message to disk only without a memory queue, and it has no replication.
-	diskFlags       = configuration{name: "`" + onDisk + "`", ours: []string{onDisk}, upstream: []string{onDisk}}
+	diskFlags       = configuration{name: "`" + unsynced + " " + onDisk + "`", ours: []string{unsynced, onDisk}, upstream: []string{unsynced, onDisk}}
 	durableFlags    = configuration{name: "`" + syncEach + "`", ours: []string{syncEach}, upstream: []string{syncEach, onDisk}}
-	replicatedFlags = configuration{name: "`--copies=2`", upstream: []string{onDisk}, replicated: true}
+	replicatedFlags = configuration{name: "`" + unsynced + " --copies=2`", ours: []string{unsynced}, upstream: []string{unsynced, onDisk}, replicated: true}
 
-	configurations = []configuration{defaultFlags, diskFlags, durableFlags, replicatedFlags}
+	configurations = []configuration{unsyncedFlags, diskFlags, durableFlags, replicatedFlags}
 )
 
 // measure compares the nsqds under w in each configuration.
@@ -73,7 +74,7 @@ func (w workload) measure(b *bench) error { return w.measureIn(b, configurations
 func measureSharedServices(b *bench) error {
 	w := services
 	w.name, w.shared = "Services with one producer", true
-	return w.measureIn(b, defaultFlags, durableFlags)
+	return w.measureIn(b, unsyncedFlags, durableFlags)
 }
 
 func (w workload) measureIn(b *bench, chosen ...configuration) error {
@@ -130,7 +131,7 @@ func measureIdle(b *bench) error {
 	for _, rate := range []int{100, 2000} {
 		w := services
 		w.rate, w.windows = rate, 2
-		b.compareWorkload(w, defaultFlags, count(rate)+" PUB/s", latencyMetrics)
+		b.compareWorkload(w, unsyncedFlags, count(rate)+" PUB/s", latencyMetrics)
 	}
 	return nil
 }
@@ -214,8 +215,8 @@ func (b *bench) restartWithBacklog(app *application, d *daemon, s side) error {
 	args := d.Args
 	if b.isUpstream(s) && slices.Contains(args, syncEach) {
 		// One fsync per message and channel would take minutes, and result in the same files.
-		unsynced := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == syncEach })
-		if err := d.restart(unsynced); err != nil {
+		faster := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == syncEach })
+		if err := d.restart(faster); err != nil {
 			return err
 		}
 	}
