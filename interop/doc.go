@@ -15,7 +15,6 @@
 //	timing            tests that need an otherwise idle machine
 //	internal/harness  the processes, clusters and clients that these packages share
 //	internal/capped   volumes with limited operations and bytes per second, for outage and bench
-//	internal/goapi    the list of a module's exported Go API, for compat
 //	internal/releases the commit of each earlier release
 //	host              processes and addresses, for the harness and for bench
 //	bench             a program that compares performance with upstream

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // sequenceLength is the number of generated operations. A run adds those that drain the queues.
@@ -57,6 +59,9 @@ func generate(seed uint64) sequence {
 		}
 	}
 	s := sequence{Flags: g.configure()}
+	if s.Flags != nil || seed%2 == 0 { // otherwise each nsqd has its own default, and only nsqraft syncs
+		s.Flags = append(s.Flags, harness.Unsynced)
+	}
 	// A topic can build a backlog only before it has a channel.
 	for range g.rng.IntN(7) {
 		s.Operations = append(s.Operations, g.operation(g.choose(publishes)))

@@ -35,7 +35,7 @@ type load struct {
 func generateLoad(seed uint64) load {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	l := load{
-		Flags:  pick(rng, [][]string{nil, {"--mem-queue-size=0"}, {"--mem-queue-size=20"}, {"--sync-every=1"}}),
+		Flags:  pick(rng, [][]string{{harness.Unsynced}, {harness.Unsynced, "--mem-queue-size=0"}, {harness.Unsynced, "--mem-queue-size=20"}, {"--sync-every=1"}}),
 		Topics: pick(rng, []int{1, 2, 50}), Channels: pick(rng, []int{1, 2, 4}),
 		Size:  pick(rng, []int{100, 4000, 30_000, 200_000}),
 		Ready: pick(rng, []int{1, 10, 200, allReady}),
@@ -121,8 +121,8 @@ func compareLoad(t *testing.T, l load) {
 func TestLoads(t *testing.T) {
 	t.Parallel()
 	for name, l := range map[string]load{
-		"slow consumers of large messages": {Topics: 1, Channels: 2, Size: 200_000, Ready: 200, Slow: true},
-		"many backlogs on disk":            {Flags: []string{"--mem-queue-size=0"}, Topics: 50, Channels: 4, Size: 5000, Ready: 1, Slow: true, Restart: true},
+		"slow consumers of large messages": {Flags: []string{harness.Unsynced}, Topics: 1, Channels: 2, Size: 200_000, Ready: 200, Slow: true},
+		"many backlogs on disk":            {Flags: []string{harness.Unsynced, "--mem-queue-size=0"}, Topics: 50, Channels: 4, Size: 5000, Ready: 1, Slow: true, Restart: true},
 		"finished messages on disk":        {Flags: []string{"--sync-every=1"}, Topics: 2, Channels: 2, Size: 100_000, Ready: 1},
 	} {
 		if *onlySeed == 0 {

@@ -5,9 +5,6 @@ package compat
 import (
 	"io"
 	"maps"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"nsqraft/interop/internal/harness"
@@ -16,10 +13,10 @@ import (
 // deadLetterRound is the number of messages that one call of makeDeadLetters publishes.
 const deadLetterRound = 200
 
-// startWithDeadLetters starts a primary and its replica of version 0.5.0, whose channel orders/live gives
+// startWithDeadLetters starts a primary and its replica of the previous release, whose channel orders/live gives
 // up a message after one attempt. It upgrades the nsqlookupds once the primary has dead letters.
 func startWithDeadLetters(t *testing.T) (c *mixedCluster, primary, replica *mixedNSQD) {
-	c = startMixedAt(t, lastWithRevision0, []string{"--copies=2", "--copies-required=2"}, []string{"--copies=1"})
+	c = startMixed(t, []string{"--copies=2", "--copies-required=2"}, []string{"--copies=1"})
 	primary, replica = c.nsqds[0], c.nsqds[1]
 	c.lookupds.WaitHealthy()
 	c.lookupds.MustNSQCtl("policy set orders --channel=live --max-attempts=1 --dead-letter-topic=orders.dead --yes --timeout=30s")
@@ -68,8 +65,9 @@ func (c *mixedCluster) awaitOriginalsFinished(replica *mixedNSQD) {
 
 // wantRedriven checks the origins of the dead letters on an upgraded nsqd, and returns them to the channel
 // "live". Both channels must then deliver each acknowledged message once.
-func (c *mixedCluster) wantRedriven(d *mixedNSQD, sources map[string]int) {
+func (c *mixedCluster) wantRedriven(d *mixedNSQD) {
 	c.t.Helper()
+	sources := map[string]int{"orders/live": len(c.acked)}
 	if got := sourcesOf(c.t, d.NSQD, "orders.dead"); !maps.Equal(got, sources) {
 		c.t.Errorf("the sources of the dead letters are %v, want %v", got, sources)
 	}
@@ -82,15 +80,14 @@ func (c *mixedCluster) wantRedriven(d *mixedNSQD, sources map[string]int) {
 	c.wantBacklogOnce()
 }
 
-// Dead letters fail over between versions. They keep their origins only if both nsqds are upgraded.
-func TestReplicationUpgradeFrom050KeepsDeadLetters(t *testing.T) {
+// Dead letters fail over between versions, and keep their origins.
+func TestReplicationUpgradeKeepsDeadLetters(t *testing.T) {
 	for name, tt := range map[string]struct {
 		primary, replica bool // which are upgraded before the failover
-		sources          map[string]int
 	}{
-		"new primary, old replica": {true, false, map[string]int{"unknown": 2 * deadLetterRound}},
-		"old primary, new replica": {false, true, map[string]int{"unknown": 2 * deadLetterRound}},
-		"both upgraded":            {true, true, map[string]int{"unknown": deadLetterRound, "orders/live": deadLetterRound}},
+		"new primary, old replica": {true, false},
+		"old primary, new replica": {false, true},
+		"both upgraded":            {true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, primary, replica := startWithDeadLetters(t)
@@ -105,31 +102,22 @@ func TestReplicationUpgradeFrom050KeepsDeadLetters(t *testing.T) {
 			c.awaitOriginalsFinished(replica)
 			c.destroy(primary)
 			replica.upgrade()
-			c.wantRedriven(replica, tt.sources)
+			c.wantRedriven(replica)
 		})
 	}
 }
 
-// Version 0.5.0 cannot read a copy that has held origins. The primary still has every message, and replicates
-// them again after the step in the upgrade notes.
+// The previous release continues a copy with origins that the current version has written.
 func TestReplicationUpgradeRollbackOfAReplicaWithOrigins(t *testing.T) {
 	c, primary, replica := startWithDeadLetters(t)
 	replica.upgrade()
 	primary.upgrade()
 	c.makeDeadLetters(primary, "after")
 	replica.restart(c.oldNSQD)
-	primary.await("cannot use the copy", func(s copiesStatus) bool { return strings.Contains(s.Own.Problem, "written by a later version") })
-	primary.AwaitQueue("orders.dead", "has all dead letters", func(q harness.Queue) bool { return q.Depth == 2*deadLetterRound })
-	primary.AwaitOrders(2*deadLetterRound, "backlog")
-
-	replica.MustStop()
-	if err := os.RemoveAll(filepath.Join(replica.data, "replicas")); err != nil {
-		t.Fatal(err)
-	}
-	replica.restart(c.oldNSQD)
+	replica.await("serves its primary", servesOne)
 	c.makeDeadLetters(primary, "rolled back")
 	c.awaitOriginalsFinished(replica)
 	c.destroy(primary)
 	replica.upgrade()
-	c.wantRedriven(replica, map[string]int{"unknown": 3 * deadLetterRound})
+	c.wantRedriven(replica)
 }

@@ -3,17 +3,17 @@
 package compat
 
 import (
+	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"nsqraft/interop/internal/harness"
 )
 
-// TestPolicyUpgradeRequiresAllMembers tries to set a policy at each step of a rolling upgrade from
-// a version without policies. An upstream nsqd is registered throughout.
-func TestPolicyUpgradeRequiresAllMembers(t *testing.T) {
+// TestPolicyUpgradeKeepsEnforcing changes a policy at each step of a rolling upgrade. The nsqds of both versions
+// enforce it. An upstream nsqd is registered throughout.
+func TestPolicyUpgradeKeepsEnforcing(t *testing.T) {
 	flags := []string{"--copies=2"}
 	c := startMixed(t, flags, flags)
 	first, second, members := c.nsqds[0], c.nsqds[1], c.lookupds.Nodes
@@ -26,63 +26,49 @@ func TestPolicyUpgradeRequiresAllMembers(t *testing.T) {
 		code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(members), strings.Fields(command)...)
 		return code, stdout + stderr
 	}
-	const set = "policy set orders --channel=backlog --max-depth=100 --yes"
+
 	limit := harness.Policy{Topic: "orders", Channel: "backlog", MaxDepth: 100, Overflow: "reject"}
+	lowerTheLimit := func() {
+		t.Helper()
+		limit.MaxDepth--
+		harness.Eventually(t, harness.ReadyTimeout, "all nsqds are registered",
+			harness.Listed(harness.HTTPAddrs(members), "orders", first.HTTP, second.HTTP, upstream.HTTP))
+		code, output := nsqctl(fmt.Sprint("policy set orders --channel=backlog --yes --timeout=30s --max-depth=", limit.MaxDepth))
+		if code != 4 || !strings.Contains(output, upstream.HTTP) {
+			t.Fatalf("with an upstream nsqd, nsqctl exits with %d; want 4 and %s in:\n%s", code, upstream.HTTP, output)
+		}
+		harness.Eventually(t, harness.ReadyTimeout, "all daemons have the policy",
+			harness.HasPolicies(append(harness.HTTPAddrs(members), first.HTTP, second.HTTP), limit))
+
+		_, output = nsqctl("policy show orders")
+		for _, d := range []*harness.NSQD{first.NSQD, second.NSQD, upstream} {
+			listed := regexp.MustCompile(regexp.QuoteMeta(d.HTTP) + ` +unsupported`).MatchString(output)
+			if listed != (d == upstream) {
+				t.Errorf("%s is listed as unsupported: %t, in:\n%s", d.HTTP, listed, output)
+			}
+		}
+		for _, d := range c.nsqds {
+			if c.publish(d, "refused", 1) {
+				t.Errorf("%s accepts a message beyond the limit", d.Name)
+			}
+		}
+	}
 
 	for i, leader := range []*harness.Node{members[2], members[2], members[0]} {
 		c.lookupds.Lead(leader)
-		if code, output := nsqctl(set); code != 1 || !strings.Contains(output, "upgrade") {
-			t.Errorf("with %d upgraded members, nsqctl exits with %d; want 1 and advice to upgrade in:\n%s", i, code, output)
-		} else {
-			t.Log(output)
-		}
-		if err := harness.HasPolicies(harness.HTTPAddrs(members[:i]))(); err != nil {
-			t.Error(err)
-		}
+		lowerTheLimit()
 		n := members[i]
 		n.MustStop()
 		n.Bin = harness.NSQRaftBin("nsqlookupd")
 		n.MustStart()
 		c.lookupds.WaitHealthy()
 	}
-
-	awaitRegistered := func() {
-		t.Helper()
-		harness.Eventually(t, harness.ReadyTimeout, "all nsqds are registered",
-			harness.Listed(harness.HTTPAddrs(members), "orders", first.HTTP, second.HTTP, upstream.HTTP))
-	}
-	wantNotEnforcing := func(want ...*harness.NSQD) {
-		t.Helper()
-		awaitRegistered()
-		_, output := nsqctl("policy show orders")
-		for _, d := range []*harness.NSQD{first.NSQD, second.NSQD, upstream} {
-			listed := regexp.MustCompile(regexp.QuoteMeta(d.HTTP) + ` +unsupported`).MatchString(output)
-			if listed != slices.Contains(want, d) {
-				t.Errorf("%s is listed as unsupported: %t, in:\n%s", d.HTTP, listed, output)
-			}
-		}
-	}
-	awaitRegistered()
-	if code, output := nsqctl(set); code != 4 || !strings.Contains(output, upstream.HTTP) {
-		t.Fatalf("with old nsqds, nsqctl exits with %d; want 4 and %s in:\n%s", code, upstream.HTTP, output)
-	}
-	wantNotEnforcing(first.NSQD, second.NSQD, upstream)
-
 	first.upgrade()
-	harness.Eventually(t, harness.ReadyTimeout, "the upgraded nsqd has the policy", harness.HasPolicies([]string{first.HTTP}, limit))
-	wantNotEnforcing(second.NSQD, upstream)
-	if c.publish(first, "refused", 1) {
-		t.Error("the upgraded nsqd accepts a message beyond the limit")
-	}
-	c.mustPublish(second, "beyond the limit", 100)
-
-	// The limit must not cost the messages that an old primary has acknowledged.
 	c.awaitReplicated()
+	lowerTheLimit()
+
+	// The limit must not cost the messages that a primary of the previous release has acknowledged.
 	c.destroy(second)
-	second.Bin = harness.NSQRaftBin("nsqd")
-	second.replace()
-	c.lookupds.AwaitPolicies(second.NSQD)
-	wantNotEnforcing(upstream)
 	c.wantBacklogOnce()
 	harness.Eventually(t, harness.ReadyTimeout, "all members have the same registry", c.lookupds.Agree)
 }

@@ -89,12 +89,12 @@ func fillQueues(t *testing.T, d *harness.NSQD) (topics map[string]storedMessages
 
 func TestQueuesOfThePreviousReleaseOpenWithoutLoss(t *testing.T) {
 	forEachEnding(t, func(t *testing.T, e ending) {
-		for name, flags := range map[string][]string{"default": nil, "on disk": {"--mem-queue-size=0"}, "synced": {"--sync-every=1"}} {
+		for name, flags := range map[string][]string{"default": nil, "on disk": {harness.Unsynced, "--mem-queue-size=0"}, "synced": {"--sync-every=1"}} {
 			t.Run(name, func(t *testing.T) {
 				data := t.TempDir()
 				d := startPreviousNSQD(t, data, flags)
 				topics, _ := fillQueues(t, d)
-				if e.killed && flags == nil { // a kill loses the messages in memory, so a graceful stop first writes them
+				if e.killed && flags == nil { // by default, the previous release may queue in memory until it stops
 					d.MustStop()
 					d = startPreviousNSQD(t, data, flags)
 				}

@@ -3,7 +3,6 @@ package compat
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"nsqraft/interop/internal/harness"
@@ -26,30 +25,23 @@ func killedWithRedoLog(t *testing.T) (data string, flags []string) {
 	return data, flags
 }
 
-func TestOlderNSQDRefusesARedoLogUntilItIsRecovered(t *testing.T) {
-	t.Parallel()
-	for version, commit := range map[string]string{"0.6.0": lastWithAbsentHolders, "0.7.0": lastWithRedoFormat1} {
-		t.Run(version, func(t *testing.T) { checkRedoLogIsRefused(t, commit) })
-	}
-}
-
-func checkRedoLogIsRefused(t *testing.T, commit string) {
+func TestPreviousReleaseRecoversTheRedoLog(t *testing.T) {
 	data, flags := killedWithRedoLog(t)
 	if err := os.Truncate(filepath.Join(data, "other.diskqueue.000000.dat"), 0); err != nil { // as a power failure can
 		t.Fatal(err)
 	}
-	older := harness.ReleasedBin(t, commit, "nsqd")
-	out, exit := harness.RunToExit(t, older, append(flags, "--tcp-address="+harness.FreeAddr(t), "--http-address="+harness.FreeAddr(t))...)
-	if exit == 0 || !strings.Contains(string(out), "later version") {
-		t.Fatalf("the older nsqd exited with %d:\n%s", exit, out)
-	}
-	harness.StartNSQDWith(t, "ours", flags[:1]).MustStop() // recovery does not depend on the flags
+	d := harness.StartNSQDBinary(t, previousBin(t, "nsqd"), flags[:1]) // recovery does not depend on the flags
+	wantDeliveredOnce(t, d, "t", "c", []string{"before"})
+	wantDeliveredOnce(t, d, "other", "c", []string{"logged"})
+}
+
+func TestGracefulStopRemovesARecoveredRedoLog(t *testing.T) {
+	data, flags := killedWithRedoLog(t)
+	harness.StartNSQDWith(t, "ours", []string{flags[0], harness.Unsynced}).MustStop()
 	if left, _ := filepath.Glob(filepath.Join(data, "nsqd.redo.*")); len(left) > 0 {
 		t.Errorf("a graceful stop left %v", left)
 	}
-	d := harness.StartNSQDBinary(t, older, flags)
-	wantDeliveredOnce(t, d, "t", "c", []string{"before"})
-	wantDeliveredOnce(t, d, "other", "c", []string{"logged"})
+	wantDeliveredOnce(t, harness.StartNSQDWith(t, "ours", flags), "other", "c", []string{"logged"})
 }
 
 func TestStaleRedoLogKeepsTheMessagesOfUpstreamNSQD(t *testing.T) {

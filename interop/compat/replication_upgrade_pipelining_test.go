@@ -9,10 +9,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/interop/internal/harness"
-	"nsqraft/interop/internal/releases"
 )
-
-var lastWithoutPipelining = releases.Commit("0.8.0")
 
 // durableFlags are the production settings for durability.
 var durableFlags = []string{"--copies=2", "--copies-required=2", "--sync-every=1", "--takeover-after-stop=10m"}
@@ -56,8 +53,8 @@ func (c *mixedCluster) publishBurst(producer *nsq.Producer, prefix string) {
 
 // The cluster is upgraded and rolled back one daemon at a time. One nsqd is then destroyed, so that its messages
 // come from a copy that both versions have written.
-func TestReplicationUpgradeFrom080AndRollbackWithPipeliningPublishers(t *testing.T) {
-	c := startMixedAt(t, lastWithoutPipelining, durableFlags, durableFlags, durableFlags)
+func TestReplicationUpgradeAndRollbackWithPipeliningPublishers(t *testing.T) {
+	c := startMixed(t, durableFlags, durableFlags, durableFlags)
 	stop := c.startPipeliningLoad()
 	replaceNSQDs := func(bin string) {
 		for _, d := range c.nsqds {
@@ -70,7 +67,7 @@ func TestReplicationUpgradeFrom080AndRollbackWithPipeliningPublishers(t *testing
 	c.upgradeLookupds()
 	replaceNSQDs(harness.NSQRaftBin("nsqd"))
 	replaceNSQDs(c.oldNSQD)
-	c.replaceLookupds(harness.ReleasedBin(t, lastWithoutPipelining, "nsqlookupd"))
+	c.replaceLookupds(previousBin(t, "nsqlookupd"))
 	c.awaitLoad()
 
 	stop()
@@ -79,14 +76,14 @@ func TestReplicationUpgradeFrom080AndRollbackWithPipeliningPublishers(t *testing
 	c.wantNoLoss()
 }
 
-// All daemons of 0.8.0 end under load, and the current version starts on their data.
-func TestReplicationUpgradeFrom080OpensAllData(t *testing.T) {
+// All daemons of the previous release end under load, and the current version starts on their data.
+func TestReplicationUpgradeOpensAllData(t *testing.T) {
 	for name, end := range map[string]func(*harness.Process){
 		"SIGTERM": func(p *harness.Process) { p.MustStop() },
 		"SIGKILL": func(p *harness.Process) { p.Kill() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startMixedAt(t, lastWithoutPipelining, durableFlags, durableFlags, durableFlags)
+			c := startMixed(t, durableFlags, durableFlags, durableFlags)
 			harness.MustSend(t, "POST", c.lookupds.Leader().HTTP, "/topic/create?topic=declared", "")
 			stop := c.startPipeliningLoad()
 			for _, d := range c.nsqds {

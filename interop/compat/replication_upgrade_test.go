@@ -17,13 +17,9 @@ import (
 	"time"
 
 	"nsqraft/interop/internal/harness"
-	"nsqraft/interop/internal/releases"
 )
 
-// lastWithKEEP is the released commit whose nsqds replicate with the KEEP command.
-var lastWithKEEP = releases.Commit("0.4.0")
-
-// A mixedCluster has nsqlookupds and nsqds that start with a released version. The topic "orders"
+// A mixedCluster has nsqlookupds and nsqds that start with the previous release. The topic "orders"
 // has the channels "live" and "backlog".
 type mixedCluster struct {
 	t        *testing.T
@@ -41,22 +37,17 @@ type mixedNSQD struct {
 	data string
 }
 
-// startMixed starts a cluster of version lastWithKEEP, with one nsqd for each list of flags.
+// startMixed starts a cluster of the previous release, with one nsqd for each list of flags.
 func startMixed(t *testing.T, flags ...[]string) *mixedCluster {
-	return startMixedAt(t, lastWithKEEP, flags...)
-}
-
-// startMixedAt is startMixed for the version of the given commit.
-func startMixedAt(t *testing.T, commit string, flags ...[]string) *mixedCluster {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := &mixedCluster{
-		t: t, oldNSQD: harness.ReleasedBin(t, commit, "nsqd"),
+		t: t, oldNSQD: previousBin(t, "nsqd"),
 		lookupds: harness.NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) }),
 		received: map[string]map[string]int{"live": {}, "backlog": {}},
 	}
 	for _, n := range c.lookupds.Nodes {
-		n.Bin = harness.ReleasedBin(t, commit, "nsqlookupd")
+		n.Bin = previousBin(t, "nsqlookupd")
 		n.MustStart()
 	}
 	c.lookupds.WaitReady(c.lookupds.Nodes...)
@@ -83,9 +74,6 @@ func (c *mixedCluster) replaceLookupds(bin string) {
 		n.MustStart()
 		c.lookupds.WaitHealthy()
 	}
-	harness.Eventually(c.t, harness.ReadyTimeout, "replication records are supported", func() error {
-		return harness.Get(c.lookupds.Leader().HTTP, "/replication?id=A", new(struct{}))
-	})
 }
 
 // restart stops the nsqd gracefully if it is running, and starts it with the given executable.
@@ -114,7 +102,6 @@ func (d *mixedNSQD) upgrade(flags ...string) { d.restart(harness.NSQRaftBin("nsq
 type copiesStatus struct {
 	Own *struct {
 		Keeper, Problem string
-		KeeperID        string `json:"keeper_id"`
 		Complete        bool
 	}
 	Kept []struct {
@@ -138,7 +125,6 @@ func (d *mixedNSQD) await(what string, ok func(copiesStatus) bool) {
 }
 
 func replicated(s copiesStatus) bool   { return s.Own == nil || s.Own.Complete }
-func inNewFormat(s copiesStatus) bool  { return s.Own.Complete && s.Own.KeeperID != "" }
 func servesOne(s copiesStatus) bool    { return len(s.Kept) == 1 && s.Kept[0].Connected }
 func storesNoCopy(s copiesStatus) bool { return len(s.Kept) == 0 }
 
@@ -307,9 +293,6 @@ func TestReplicationUpgradeUnderLoadLosesNoMessage(t *testing.T) {
 			c.upgradeLookupds()
 			for i, d := range c.nsqds {
 				d.upgrade()
-				if i > 0 {
-					c.nsqds[0].await("has left its old replica", inNewFormat)
-				}
 				c.awaitReplicated()
 				c.mustPublish(d, "upgraded", 100)
 				if victim := c.nsqds[tt.victim]; i == tt.after {
@@ -318,12 +301,7 @@ func TestReplicationUpgradeUnderLoadLosesNoMessage(t *testing.T) {
 					c.awaitReplicated()
 				}
 			}
-			for _, d := range c.nsqds {
-				d.await("is replicated in the new format", inNewFormat)
-			}
-			for _, d := range c.nsqds { // a former replica would deliver its copy too
-				d.await("has deleted its outdated copies", onlyCurrent)
-			}
+			c.settle()
 			c.destroy(c.nsqds[1])
 			stopPublishing()
 			c.consume("backlog")
@@ -353,21 +331,18 @@ func bytesIn(t *testing.T, dir string) (total int64) {
 	return total
 }
 
-func TestReplicationUpgradeConvertsTheCopy(t *testing.T) {
+func TestReplicationUpgradeKeepsTheCopy(t *testing.T) {
 	c := startMixed(t, primaryAndReplica...)
 	primary, replica := c.nsqds[0], c.nsqds[1]
 	c.mustPublish(primary, "first", 5000)
 	c.upgradeLookupds()
 	primary.MustStop()
 	replica.upgrade()
-	before := bytesIn(t, filepath.Join(replica.data, "copies"))
+	before := bytesIn(t, filepath.Join(replica.data, "replicas"))
 	primary.upgrade()
-	primary.await("is replicated in the new format", inNewFormat)
-	if old, converted := bytesIn(t, filepath.Join(replica.data, "copies")), bytesIn(t, filepath.Join(replica.data, "replicas")); old > 0 || converted > before*5/4 {
-		t.Errorf("a copy of %d bytes became %d bytes in the old format and %d in the new one; was it sent again?", before, old, converted)
-	}
-	if err := replica.Logs("converted the copy", 0)(); err != nil {
-		t.Error(err)
+	c.awaitReplicated()
+	if after := bytesIn(t, filepath.Join(replica.data, "replicas")); after > before*5/4 {
+		t.Errorf("the copy has grown from %d to %d bytes; was it sent again?", before, after)
 	}
 	c.destroy(primary)
 	c.wantBacklogOnce()
@@ -397,7 +372,7 @@ func TestReplicationUpgradeAfterFailover(t *testing.T) {
 	}
 }
 
-// After a power failure, a resend would replace the old replica's copy of the lost messages.
+// The upgraded primary recovers the messages that a power failure has cost it from a replica of the previous release.
 func TestReplicationUpgradeAfterPowerFailure(t *testing.T) {
 	c := startMixed(t, []string{"--copies=2", "--takeover-after=1h"}, nil)
 	primary := c.nsqds[0]
@@ -473,7 +448,7 @@ func TestReplicationUpgradeWithOldLookupds(t *testing.T) {
 			c.mustPublish(primary, "second", 500)
 			if upgraded {
 				c.upgradeLookupds()
-				primary.await("is replicated in the new format", inNewFormat)
+				c.awaitReplicated()
 			}
 			c.destroy(primary)
 			c.wantBacklogOnce()
@@ -481,14 +456,14 @@ func TestReplicationUpgradeWithOldLookupds(t *testing.T) {
 	}
 }
 
-// A rollback keeps each nsqd's own messages, and replicates them again in the old format.
+// A rollback keeps the primary's messages and their copy.
 func TestReplicationUpgradeAndRollback(t *testing.T) {
 	c := startMixed(t, primaryAndReplica...)
 	primary, replica := c.nsqds[0], c.nsqds[1]
 	c.upgradeLookupds()
 	replica.upgrade()
 	primary.upgrade()
-	primary.await("is replicated in the new format", inNewFormat)
+	c.awaitReplicated()
 	c.mustPublish(primary, "first", 500)
 	primary.restart(c.oldNSQD)
 	c.awaitReplicated()

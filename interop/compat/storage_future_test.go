@@ -19,7 +19,7 @@ func buildFutureNSQLookupd(t *testing.T) (bin string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source := filepath.Join(root, "lookupd", "raftguard", "store_checksum.go")
+	source := filepath.Join(root, "lookupd", "internal", "raftguard", "store_checksum.go")
 	text, err := os.ReadFile(source)
 	if err != nil {
 		t.Fatal(err)

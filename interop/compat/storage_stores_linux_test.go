@@ -56,22 +56,13 @@ func TestLogStoreMigrationIsPostponedWithoutDiskSpace(t *testing.T) {
 	const topics, left = 4000, 200 << 10
 	v := harness.NewTmpfs(t, "16m")
 	n := harness.NewSingleNode(t, filepath.Join(v.Dir, "data"))
+	plain := slices.Clip(n.Args)
+	n.Args = append(plain, "--raft-log-store=boltdb")
 	n.MustStart()
 	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.RegisterMany(t, n.TCP, topics)
 	n.MustStop()
-	if out, code := harness.RunToExit(t, n.Bin, "--revert-data-path="+n.Data); code != 0 {
-		t.Fatalf("%s", out)
-	}
-	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "the next start may migrate", func() error {
-		id, err := os.ReadFile(filepath.Join(n.Data, "identity.json"))
-		if err == nil && !strings.Contains(string(id), "may_move") {
-			err = fmt.Errorf("its identity is %s", id)
-		}
-		return err
-	})
-	n.MustStop()
+	n.Args = append(plain, "--raft-log-store=wal")
 
 	free, ballast := v.Fill(), filepath.Join(v.Dir, "ballast")
 	info, err := os.Stat(ballast)

@@ -35,6 +35,7 @@ type stored struct {
 	Cluster *storedCluster
 	Queues  *storedQueues
 	Replica *storedReplica
+	Pair    *storedPair
 	Members *storedMembers
 	Lines   []string // of nsq_to_file
 	Drill   *storedDrill
@@ -118,6 +119,8 @@ func TestStoredDataOpensWithoutLoss(t *testing.T) {
 				want.Queues.open(t, func(t *testing.T) string { return harness.Unpack(t, name) }, want.Policies)
 			case want.Replica != nil:
 				want.Replica.open(t, name)
+			case want.Pair != nil:
+				want.Pair.open(t, name)
 			case want.Members != nil:
 				want.Members.open(t, name)
 			case want.Lines != nil:
@@ -139,7 +142,6 @@ type storedCluster struct {
 	Nodes  map[string]storedNode // the state of each member when it is opened alone
 	Topics map[string]storedTopic
 	NSQDs  map[string]storedNSQD // by broadcast address and TCP port
-	Copies map[string]string     // the replica of each nsqd, by the ID of the nsqd's data directory
 }
 
 type storedNode struct {
@@ -274,26 +276,11 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 // wantResponses compares all of a member's responses about topics and nsqds with want.
 func (want *storedCluster) wantResponses(t *testing.T, n *harness.Node) {
 	t.Helper()
-	for id, at := range want.Copies {
-		var c struct {
-			Keeper string
-			Taken  bool
-		}
-		if err := harness.Get(n.HTTP, "/copies?id="+id, &c); err != nil {
-			t.Fatal(err)
-		}
-		if c.Taken {
-			c.Keeper = "taken by " + c.Keeper
-		}
-		if c.Keeper != at {
-			t.Errorf("%s: the replica of %s is %s, want %s", n.ID, id, c.Keeper, at)
-		}
-	}
 	topics, err := harness.Names(n.HTTP, "/topics")
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := storedCluster{ID: want.ID, Nodes: want.Nodes, Copies: want.Copies, Topics: make(map[string]storedTopic), NSQDs: make(map[string]storedNSQD)}
+	got := storedCluster{ID: want.ID, Nodes: want.Nodes, Topics: make(map[string]storedTopic), NSQDs: make(map[string]storedNSQD)}
 	for _, topic := range topics {
 		l, err := harness.LookupOf(n.HTTP, url.QueryEscape(topic))
 		if err != nil {

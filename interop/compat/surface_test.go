@@ -16,9 +16,10 @@ import (
 	"time"
 
 	"nsqraft/interop/internal/harness"
+	"nsqraft/interop/internal/releases"
 )
 
-// recordSurface is set for a release, once its version is in internal/version:
+// recordSurface is set for a release, once CHANGELOG.md has a section with its version:
 //
 //	go test -C interop -count=1 -run Surface ./compat -record-surface
 var recordSurface = flag.Bool("record-surface", false, "add the current interfaces to testdata/surface, so that later versions must keep them")
@@ -29,10 +30,9 @@ var recordSurface = flag.Bool("record-surface", false, "add the current interfac
 func TestSurface(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	version, _ := harness.RunToExit(t, harness.NSQRaftBin("nsqd"), "--version")
-	now, _, _ := strings.Cut(string(version), " (")
-	if released, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(released) != now+"\n") {
-		t.Errorf("testdata/surface records version %q, %v, but the programs are %q; record the new interfaces with -record-surface", released, err, now)
+	now := "nsqd v" + newestRelease(t).Reported()
+	if recorded, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(recorded) != now+"\n") {
+		t.Errorf("testdata/surface records version %q, %v, but the newest release is %q; record its interfaces with -record-surface", recorded, err, now)
 	}
 	s, operated, recovery := startDaemonSet(t), startOperatedSet(t), startRecoverySet(t)
 	fallback := fallbackKeys(t)
@@ -46,7 +46,6 @@ func TestSurface(t *testing.T) {
 		"json":       s.jsonKeys,
 		"metrics":    s.metrics,
 		"nsqctl":     s.nsqctlKeys,
-		"go":         exported,
 		"operations": operations,
 		"csv":        operated.csvColumns,
 	} {
@@ -90,6 +89,16 @@ func TestSurface(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// newestRelease returns the first version that has a section in the changelog.
+func newestRelease(t *testing.T) releases.Release {
+	changelog, err := os.ReadFile("../CHANGELOG.md")
+	heading := regexp.MustCompile(`(?m)^## (\d\S*)`).FindSubmatch(changelog)
+	if heading == nil {
+		t.Fatalf("found no release in the changelog: %v", err)
+	}
+	return releases.Release{Version: string(heading[1])}
 }
 
 // flags returns a line for each flag of each program and command, with its default and whether it
@@ -421,7 +430,7 @@ func (s *daemonSet) metrics(t *testing.T, _ []string) (lines []string) {
 func (s *daemonSet) nsqctlKeys(t *testing.T, _ []string) (lines []string) {
 	for _, command := range []string{
 		"status", "doctor", "cluster status", "cluster members", "topic ls", "topic describe orders", "channel ls orders", "channel describe orders billing",
-		"node ls", "node describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
+		"nsqd ls", "nsqd describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
 		"policy ls", "policy show orders",
 	} {
 		lines = append(lines, s.commandKeys(t, command)...)

@@ -1,51 +1,12 @@
 package compat
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"nsqraft/interop/internal/harness"
 )
-
-// An older daemon must not run with a file whose restrictions it would ignore.
-func TestOlderDaemonsRefuseTopicPermissions(t *testing.T) {
-	harness.SkipAgainstUpstream(t)
-	t.Parallel()
-	const user = "[users.shop]\nrole = 'publisher'\ncertificate = 'shop'\n"
-	for _, program := range []string{"nsqd", "nsqlookupd"} {
-		old := harness.ReleasedBin(t, lastWithRedoFormat1, program)
-		for refusal, text := range map[string]string{
-			"unknown key enforce_topic_permissions": "enforce_topic_permissions = true\n" + user,
-			"unknown key users.shop.publish":        user + "publish = ['orders']\n",
-		} {
-			file, http := harness.WriteFile(t, "users.toml", user), harness.FreeAddr(t)
-			p := harness.NewProcess(t, program, old, "--auth-file="+file, "--tcp-address="+harness.FreeAddr(t), "--http-address="+http, "--broadcast-address=127.0.0.1")
-			if program == "nsqd" {
-				p.Args = append(p.Args, "--data-path="+t.TempDir())
-			}
-			p.MustStart()
-			harness.AwaitPing(t, p, http)
-
-			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			p.MustSignal(syscall.SIGHUP)
-			harness.Eventually(t, harness.ReadyTimeout, program+" refuses the reload", p.Logs(refusal, 0))
-			p.MustStop()
-			if out, exit := harness.RunToExit(t, old, p.Args...); exit == 0 || !strings.Contains(string(out), refusal) {
-				t.Errorf("%s exited with %d, want the error %q:\n%s", program, exit, refusal, out)
-			}
-
-			p.Bin = harness.NSQRaftBin(program)
-			p.MustStart()
-			harness.AwaitPing(t, p, http)
-			p.MustStop()
-		}
-	}
-}
 
 // A permissionSite is an nsqlookupd and two replicating nsqds that enforce topic permissions. TLS is
 // optional, so each tool must present its certificate without being forced to.

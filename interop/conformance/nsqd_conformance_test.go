@@ -39,19 +39,30 @@ func TestNSQDConformance(t *testing.T) {
 	}
 }
 
-// compareNSQDs runs one scenario against both implementations. nsqraft's transcript must equal one
-// of up to three of upstream's, because upstream occasionally loses an in-flight message at
-// SIGTERM.
+// compareNSQDs compares one scenario twice: with upstream's --sync-every on both sides, and with the default
+// of each side.
 func compareNSQDs(t *testing.T, s scenario) {
 	t.Helper()
-	want := s.runOnNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
-	got := s.runOnNSQD(t, harness.StartNSQDSubject(t, harness.NSQDUnderTest(), s.flags...))
+	compareTranscripts(t, s, append([]string{harness.Unsynced}, s.flags...))
+	compareTranscripts(t, s, s.flags)
+}
+
+// compareTranscripts runs one scenario against both implementations. nsqraft's transcript must equal one
+// of up to three of upstream's, because upstream occasionally loses an in-flight message at SIGTERM.
+func compareTranscripts(t *testing.T, s scenario, flags []string) {
+	t.Helper()
+	run := func(which string) []string {
+		subject := harness.StartNSQDSubject(t, which, flags...)
+		subject.IgnoreSyncing = !slices.Contains(flags, harness.Unsynced)
+		return s.runOnNSQD(t, subject)
+	}
+	want, got := run("stock"), run(harness.NSQDUnderTest())
 	for again := 0; again < 2 && !slices.Equal(want, got); again++ {
-		want = s.runOnNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
+		want = run("stock")
 	}
 	for i := range min(len(want), len(got)) { // each step is one line of the transcript
 		if want[i] != got[i] {
-			t.Errorf("the transcripts differ:\nupstream: %s\nnsqraft:  %s", want[i], got[i])
+			t.Errorf("with the flags %q, the transcripts differ:\nupstream: %s\nnsqraft:  %s", flags, want[i], got[i])
 		}
 	}
 	if len(want) != len(got) {

@@ -29,11 +29,15 @@ func TestNSQDDataDirectoryIsCompatibleWithUpstream(t *testing.T) {
 	}{
 		{"stock", nsqraft, nil},
 		{nsqraft, "stock", nil},
+		{"stock", nsqraft, []string{harness.Unsynced}},
+		{nsqraft, "stock", []string{harness.Unsynced}},
 		{"stock", nsqraft, []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
 		{nsqraft, "stock", []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
-		{nsqraft, "stock", []string{"--mem-queue-size=0"}}, // one segment each
-		{"stock", nsqraft, []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
-		{nsqraft, "stock", []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
+		{"stock", nsqraft, []string{harness.Unsynced, "--mem-queue-size=10", "--max-bytes-per-file=2000"}},
+		{nsqraft, "stock", []string{harness.Unsynced, "--mem-queue-size=10", "--max-bytes-per-file=2000"}},
+		{nsqraft, "stock", []string{harness.Unsynced, "--mem-queue-size=0"}}, // one segment each
+		{"stock", nsqraft, []string{harness.Unsynced, "--mem-queue-size=0", "--max-bytes-per-file=1000"}},
+		{nsqraft, "stock", []string{harness.Unsynced, "--mem-queue-size=0", "--max-bytes-per-file=1000"}},
 	} {
 		t.Run(fmt.Sprintf("%s to %s %s", tt.first, tt.then, strings.Join(tt.flags, " ")), func(t *testing.T) {
 			t.Parallel()
@@ -61,9 +65,11 @@ func TestNSQDDataDirectoryIsCompatibleWithUpstream(t *testing.T) {
 			when(allStats, `"message_count":100,"paused":true`)(a)
 			a.HangUp("s")
 			a.MustStop()
+			a.IgnoreSyncing = !slices.Contains(tt.flags, harness.Unsynced)
 			before := metadata(a)
 
 			b := harness.StartNSQDIn(t, tt.then, data, tt.flags...)
+			b.IgnoreSyncing = a.IgnoreSyncing
 			if after := metadata(b); before != after {
 				t.Errorf("metadata of %s: %s, of %s: %s", tt.first, before, tt.then, after)
 			}
@@ -136,7 +142,7 @@ func TestNSQDFileNamesMatchUpstream(t *testing.T) {
 	t.Parallel()
 	names := make(map[string][]string)
 	for _, which := range []string{"stock", harness.NSQDUnderTest()} {
-		s := harness.StartNSQDSubject(t, which, "--mem-queue-size=0")
+		s := harness.StartNSQDSubject(t, which, harness.Unsynced, "--mem-queue-size=0")
 		for _, target := range []string{"/pub?topic=t", "/pub?topic=t.t", "/pub?topic=e%23ephemeral"} {
 			harness.MustSend(t, "POST", s.HTTP, target, "x")
 		}

@@ -42,6 +42,21 @@ func TestNSQDDeviations(t *testing.T) {
 			nsqraft:  "^HEAD /ping: 200; HEAD /stats: 200; HEAD /pub: 405$",
 		},
 		{
+			name:     "the default of --sync-every",
+			why:      "upstream acknowledges messages that are only in memory, and a crash loses them",
+			ask:      fetch("/config/sync_every"),
+			upstream: `\b2500$`,
+			nsqraft:  `\b1$`,
+		},
+		{
+			name:     "the backend_depth of a short queue",
+			why:      "by default, every acknowledged message is on disk",
+			before:   []step{call("POST", "/pub?topic=t", "x")},
+			ask:      fetch(allStats),
+			upstream: `"backend_depth":0,.*"depth":1,`,
+			nsqraft:  `"backend_depth":1,.*"depth":1,`,
+		},
+		{
 			name:     "an MPUB that announces a small size and sends more than --max-body-size",
 			why:      "one client could exhaust the memory, and the crash would lose the messages of all others",
 			flags:    []string{"--max-body-size=100", "--max-msg-size=90"},

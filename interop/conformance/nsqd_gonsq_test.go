@@ -32,7 +32,8 @@ func TestNSQDWorksWithGoNSQ(t *testing.T) {
 		configure func(*nsq.Config)
 	}{
 		{name: "plain"},
-		{name: "disk", flags: []string{"--mem-queue-size=0"}},
+		{name: "memory", flags: []string{harness.Unsynced}},
+		{name: "unsynced disk", flags: []string{harness.Unsynced, "--mem-queue-size=0"}},
 		{name: "not buffered", configure: func(cfg *nsq.Config) { cfg.OutputBufferSize, cfg.OutputBufferTimeout = -1, -1 }},
 		{name: "TLS", flags: withTLS, configure: useTLS},
 		{name: "snappy", configure: func(cfg *nsq.Config) { cfg.Snappy = true }},

@@ -62,7 +62,7 @@ func nsqdHTTPScenarios() []scenario {
 			fetch(allStats),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 7, "RDY 9\n"),
 		}},
-		{name: "configuration", steps: []step{
+		{name: "configuration", flags: []string{harness.Unsynced}, steps: []step{
 			fetch("/config/id_"), fetch("/config/nope"), fetch("/config/node_id"), fetch("/config/id"),
 			fetch("/config/log_level"), fetch("/config/log_prefix"), fetch("/config/tcp_address"), fetch("/config/http_address"), fetch("/config/https_address"), fetch("/config/broadcast_address"), fetch("/config/nsqlookupd_tcp_addresses"), fetch("/config/lookupd_tcp_address"), fetch("/config/auth_http_addresses"),
 			fetch("/config/http_client_connect_timeout"), fetch("/config/http_client_request_timeout"), fetch("/config/data_path"), fetch("/config/mem_queue_size"), fetch("/config/max_bytes_per_file"), fetch("/config/sync_every"), fetch("/config/sync_timeout"),

@@ -31,7 +31,9 @@ func TestUpstreamTailReceivesEveryLineOfToNSQ(t *testing.T) {
 		"replication as in nsqctl dev": func(t *testing.T) *harness.NSQD {
 			lookupds := harness.TCPAddrs(harness.StartCluster(t).Nodes)
 			harness.StartNSQDWith(t, "ours", []string{"--copies=2"}, lookupds...)
-			return harness.StartNSQDWith(t, "ours", []string{"--copies=2"}, lookupds...)
+			d := harness.StartNSQDWith(t, "ours", []string{"--copies=2"}, lookupds...)
+			harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", d.ReportsReplication("Own:{Complete:true"))
+			return d
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -28,7 +28,8 @@ func TestAbsentNSQDIsReportedOnlyIfItHadMessages(t *testing.T) {
 			return nil
 		}
 	}
-	killed, stopped, emptied := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...), harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...), harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
+	killed := harness.StartNSQDWith(t, "ours", []string{harness.Unsynced}, harness.TCPAddrs(c.Nodes)...)
+	stopped, emptied := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...), harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
 	for _, d := range []*harness.NSQD{killed, stopped, emptied} {
 		d.CreateTopic("orders")
 		d.CreateChannel("orders", "c")

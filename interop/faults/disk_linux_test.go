@@ -254,7 +254,7 @@ func TestNSQDReclaimsFinishedMessagesOnAFullDisk(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	v := harness.NewTmpfs(t, "16m")
-	d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--mem-queue-size=0"})
+	d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, harness.Unsynced, "--mem-queue-size=0"})
 	d.CreateTopic("read")
 	d.CreateChannel("read", "c")
 	const messages = 5 // nsqd frees 1 MiB or more by itself, and Fill would then take that space

@@ -9,13 +9,13 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-func TestNSQDDeliversOnADiskThatAnotherProgramFills(t *testing.T) {
+func TestUnsyncedNSQDDeliversOnADiskThatAnotherProgramFills(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	for _, which := range []string{"stock", "ours"} {
 		t.Run(which, func(t *testing.T) {
 			v := harness.NewTmpfs(t, "32m")
-			flags := []string{"--data-path=" + v.Dir}
+			flags := []string{"--data-path=" + v.Dir, harness.Unsynced}
 			d := harness.StartNSQDWith(t, which, flags)
 			const messages = 100
 			publish := func(topic string) {

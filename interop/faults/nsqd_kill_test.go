@@ -25,7 +25,7 @@ func TestKilledNSQDLosesNoAcknowledgedMessage(t *testing.T) {
 	if harness.NSQDUnderTest() == "stock" {
 		t.Skip("upstream nsqd loses the messages in memory")
 	}
-	for _, flags := range [][]string{{"--mem-queue-size=0"}, {"--sync-every=1"}, {"--sync-every=1", "--mem-queue-size=0", "--max-bytes-per-file=100000"}} {
+	for _, flags := range [][]string{{harness.Unsynced, "--mem-queue-size=0"}, {"--sync-every=1"}, {"--sync-every=1", "--mem-queue-size=0", "--max-bytes-per-file=100000"}} {
 		t.Run(fmt.Sprint(flags), func(t *testing.T) {
 			t.Parallel()
 			s := harness.StartNSQDSubject(t, "ours", flags...)
@@ -102,7 +102,7 @@ func TestNSQDKilledDuringADrainLosesNoMessage(t *testing.T) {
 		t.Skip("upstream nsqd cannot drain")
 	}
 	const n, ready, finished = 100, 5, 20
-	s := harness.StartNSQDSubject(t, "ours", "--sigterm-mode=drain")
+	s := harness.StartNSQDSubject(t, "ours", harness.Unsynced, "--sigterm-mode=drain")
 	for _, target := range []string{"/topic/create?topic=t", "/channel/create?topic=t&channel=slow", "/channel/create?topic=t&channel=idle"} {
 		harness.MustSend(t, "POST", s.HTTP, target, "")
 	}

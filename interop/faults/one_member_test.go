@@ -10,18 +10,15 @@ import (
 	"nsqraft/interop/internal/releases"
 )
 
-// lastWithoutPending is the last release whose nsqd disconnects when it reads PENDING.
-var lastWithoutPending = releases.Commit("0.4.0")
-
 // TestDiscoveryWorksWithOneOfThreeMembers starts each kind of nsqd while two of three members are down.
 func TestDiscoveryWorksWithOneOfThreeMembers(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	for _, kind := range []string{"stock", "ours", lastWithoutPending} {
+	for _, kind := range []string{"stock", "ours", "previous"} {
 		t.Run(kind, func(t *testing.T) {
 			var bin string
-			if kind == lastWithoutPending {
-				bin = harness.ReleasedBin(t, kind, "nsqd")
+			if kind == "previous" {
+				bin = harness.ReleasedBin(t, releases.Previous().Commit, "nsqd")
 			} else {
 				bin = harness.NSQDBin(kind)
 			}

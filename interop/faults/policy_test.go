@@ -310,7 +310,7 @@ func TestPolicyIsRestoredFromABackup(t *testing.T) {
 // must not displace the deferred messages.
 func TestPolicyDropsNoUnfinishedMessageAfterAKill(t *testing.T) {
 	t.Parallel()
-	for _, flags := range []string{"--copies=2", "--copies=1", "--copies=1 --sync-every=1"} {
+	for _, flags := range []string{"--copies=2", "--copies=1", "--copies=2 " + harness.Unsynced, "--copies=1 " + harness.Unsynced} {
 		t.Run(flags, func(t *testing.T) {
 			const messages, deferred = 6000, 60
 			s := newSite(t, noFailover, "--mem-queue-size=0", "--sync-timeout=100ms")

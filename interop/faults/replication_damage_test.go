@@ -7,10 +7,12 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // The replica restores the messages that its primary has lost, even if the primary has moved to
-// another replica.
+// another replica. Publishes are unsynced, because the redo log would otherwise undo the damage after a crash.
 func TestReplicationRepairsPrimary(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(s *site, a *broker){
@@ -34,7 +36,7 @@ func TestReplicationRepairsPrimary(t *testing.T) {
 	} {
 		for _, moves := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, new replica %v", name, moves), func(t *testing.T) {
-				s := newSite(t, noFailover)
+				s := newSite(t, harness.Unsynced, noFailover)
 				a, b := s.pair("--copies=1")
 				s.publish(a, 500)
 				fault(s, a)
@@ -169,7 +171,7 @@ func TestReplicationRestoresCorruptBodies(t *testing.T) {
 		"the backlog of a paused topic": {50_000, 101, true, (*broker).MustStop},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, noFailover)
+			s := newSite(t, harness.Unsynced, noFailover)
 			s.size = c.size
 			a, _ := s.pair("--copies=1")
 			files := queueFiles

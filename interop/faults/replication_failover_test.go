@@ -90,7 +90,7 @@ func TestReplicationUnrecordedReplicaKeepsItsCopy(t *testing.T) {
 		"the new replica restarts": func(b, c *broker) { c.MustStop(); startAll(b, c) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newQuorumSite(t)
+			s := newQuorumSite(t, harness.ReplicaOptional)
 			a, b, c := s.trio()
 			s.publish(a, 500)
 			s.registry.Nodes[1].Kill()
@@ -254,7 +254,7 @@ func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 	t.Parallel()
 	for _, moves := range []bool{false, true} {
 		t.Run(fmt.Sprint("new replica ", moves), func(t *testing.T) {
-			s := newSite(t, noFailover)
+			s := newSite(t, harness.ReplicaOptional, noFailover)
 			a, b := s.pair("--copies=1")
 			s.publish(a, 500)
 			b.MustStop()
@@ -280,7 +280,7 @@ func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 // The primary has lost its unsynced writes and starts long before its replica. By then, another
 // nsqd has the replica's address.
 func TestReplicationReplicaReturnsLast(t *testing.T) {
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.Unsynced, noFailover)
 	a, b := s.pair("--copies=1")
 	s.publish(a, 100)
 	synced := a.backup()
@@ -358,7 +358,7 @@ func TestReplicationHandOverLosesNoMessage(t *testing.T) {
 
 // The replica misses 900 of 1,000 messages. The registry must not report the failover as complete.
 func TestReplicationStatusOfAnIncompleteFailover(t *testing.T) {
-	s := newSite(t)
+	s := newSite(t, harness.ReplicaOptional)
 	a, b := s.pair("--copies=1")
 	s.publish(a, 100)
 	b.MustStop()

@@ -48,7 +48,7 @@ func TestReturnAfterAHandOverRepeatsNoMessage(t *testing.T) {
 		"the replica does not replicate": func(s *site) (a, b *broker) { return s.pair("--copies=1") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, harness.ReplicaOptional)
 			a, b := start(s)
 			s.publish(a, 500)
 			s.mustHandOver(a)

@@ -24,7 +24,7 @@ func TestPrimaryResumesWhenItsDiskRecovers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, harness.ReplicaOptional)
 			a, b, disk := s.pairOnExt4()
 			heal := fault(a, disk)
 			stop := s.publishSteadily(a.TCP)

@@ -11,8 +11,7 @@ import (
 )
 
 // TestReplicationWithUpstreamDaemonsReportsItsLimits runs nsqds with --copies=2 together with
-// upstream daemons. They accept publishes, and report that there is no replica or no automatic
-// failover.
+// upstream daemons. They report that there is no replica or no automatic failover.
 func TestReplicationWithUpstreamDaemonsReportsItsLimits(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
@@ -20,7 +19,7 @@ func TestReplicationWithUpstreamDaemonsReportsItsLimits(t *testing.T) {
 		t.Parallel()
 		c := harness.StartCluster(t)
 		harness.StartNSQDOf(t, "stock", harness.TCPAddrs(c.Nodes)...)
-		d := harness.StartNSQDWith(t, "ours", []string{"--copies=2"}, harness.TCPAddrs(c.Nodes)...)
+		d := harness.StartNSQDWith(t, "ours", []string{"--copies=2", harness.ReplicaOptional}, harness.TCPAddrs(c.Nodes)...)
 		harness.Eventually(t, 20*time.Second, "the nsqd reports that it has no replica", d.ReportsReplication("no other nsqd is eligible"))
 		harness.MustSend(t, "POST", d.HTTP, "/pub?topic=t", "m")
 	})
@@ -50,8 +49,8 @@ func TestPrimaryReplacesAReplicaWithAFullDisk(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	disk := harness.NewTmpfs(t, "8m")
 	c := harness.StartCluster(t)
-	full := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + disk.Dir, "--disk-reserve=65536"}, harness.TCPAddrs(c.Nodes)...)
-	primary := harness.StartNSQDWith(t, "ours", []string{"--copies=2", "--takeover-after=1s"}, harness.TCPAddrs(c.Nodes)...)
+	full := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + disk.Dir, harness.Unsynced, "--disk-reserve=65536"}, harness.TCPAddrs(c.Nodes)...)
+	primary := harness.StartNSQDWith(t, "ours", []string{"--copies=2", harness.ReplicaOptional, "--takeover-after=1s"}, harness.TCPAddrs(c.Nodes)...)
 	harness.Eventually(t, 20*time.Second, "the replicas are in sync", primary.ReportsReplication("Complete:true Problem:}"))
 	harness.MustSend(t, "POST", primary.HTTP, "/topic/create?topic=t", "")
 	harness.MustSend(t, "POST", primary.HTTP, "/channel/create?topic=t&channel=c", "")

@@ -11,7 +11,7 @@ import (
 // last sync are delivered again.
 func TestReplicationPowerCutOfAllHosts(t *testing.T) {
 	const backlog, unsynced, cuts = 3000, 100, 2 // per nsqd
-	s := newSite(t, noFailover, "--sync-timeout=500ms")
+	s := newSite(t, harness.Unsynced, noFailover, "--sync-timeout=500ms")
 	var disks []*harness.Volume
 	for range 3 {
 		disk, b := harness.NewExt4(t), s.prepare()

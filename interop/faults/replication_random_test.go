@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/interop/internal/harness"
 )
 
 var (
@@ -59,8 +61,9 @@ func TestReplicationRandomFaults(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
+	syncing := []string{"--sync-every=1", harness.Unsynced}[seed%2]
 	c := &chaos{
-		site: newQuorumSite(t, "--copies-required=2", "--max-bytes-per-file=200000", "--msg-timeout=5s"),
+		site: newQuorumSite(t, syncing, "--copies-required=2", "--max-bytes-per-file=200000", "--msg-timeout=5s"),
 		rng:  rand.New(rand.NewPCG(seed, 0)), clients: make(map[*broker]func()), backups: make(map[*broker]string),
 	}
 	t.Logf("-replication-seed=%d", seed)

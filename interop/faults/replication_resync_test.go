@@ -49,7 +49,7 @@ func (s *site) awaitDeferred(b *broker, channel string, n int) {
 // The replica still gets the messages that they requeue, with their delays.
 func TestReplicationResyncOvertakenByConsumers(t *testing.T) {
 	const requeued = resyncBacklog / 500
-	s := newSite(t, "--max-bytes-per-file=50000", "--sync-timeout=50ms")
+	s := newSite(t, harness.ReplicaOptional, "--max-bytes-per-file=50000", "--sync-timeout=50ms")
 	a, b, link := s.slowResync()
 	stop := s.consumeChannels(func(_ context.Context, number, _ int) time.Duration {
 		if number%500 == 0 {
@@ -86,7 +86,7 @@ func TestReplicationResyncResumes(t *testing.T) {
 		"the replica crashes":        func(_, b *broker, _ *relay) { b.Kill(); b.start() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, noFailover)
+			s := newSite(t, harness.ReplicaOptional, noFailover)
 			a, b, link := s.slowResync()
 			a.CreateTopic("other")
 			a.CreateChannel("other", "c")
@@ -116,7 +116,7 @@ func (s *site) takeOver(primary, holder *broker) {
 
 // After a restart of either side, only the difference crosses the link.
 func TestReplicationRestartSendsTheDifference(t *testing.T) {
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.ReplicaOptional, noFailover)
 	b, link := s.addRelayed(unlimited, "--copies=1")
 	a := s.add()
 	a.createQueues()
@@ -142,7 +142,7 @@ func TestReplicationRestartSendsTheDifference(t *testing.T) {
 
 // With --copies-required=2, a replica that is catching up counts for new messages in every topic.
 func TestReplicationRequiredAcceptsDuringResync(t *testing.T) {
-	s := newSite(t)
+	s := newSite(t, harness.ReplicaOptional)
 	a := s.add()
 	a.createQueues()
 	s.publish(a, resyncBacklog)
@@ -193,7 +193,7 @@ func TestReplicationPrimaryLostDuringResync(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]bool{"the new replica runs": false, "the new replica restarts": true} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, harness.ReplicaOptional)
 			a, b := s.pair("--copies=1")
 			s.publish(a, resyncBacklog)
 			b.MustStop()

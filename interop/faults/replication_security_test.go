@@ -133,7 +133,7 @@ func mustNSQCtl(t *testing.T, args ...string) {
 
 // A primary that requires TLS sends nothing to an nsqd without a certificate.
 func TestReplicationDoesNotDowngradeTLS(t *testing.T) {
-	s, dir := newSite(t), t.TempDir()
+	s, dir := newSite(t, harness.ReplicaOptional), t.TempDir()
 	mustNSQCtl(t, "tls", "init", "--dir="+dir)
 	plain := s.add("--copies=1")
 	a := s.add(append(issue(t, dir, "a"), "--tls-required=tcp-https")...)
@@ -147,7 +147,7 @@ func TestReplicationDoesNotDowngradeTLS(t *testing.T) {
 
 // After a reload, a primary leaves a replica whose certificate is revoked.
 func TestReplicationDropsARevokedReplica(t *testing.T) {
-	s, dir := newSite(t), t.TempDir()
+	s, dir := newSite(t, harness.ReplicaOptional), t.TempDir()
 	mustNSQCtl(t, "tls", "init", "--dir="+dir)
 	b := s.add(append(issue(t, dir, "b"), "--copies=1")...)
 	a := s.add(issue(t, dir, "a")...)

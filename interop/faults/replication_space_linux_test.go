@@ -91,7 +91,7 @@ func during(d time.Duration, check func()) {
 // A backlog without consumers outgrows the disks of all other nsqds, with and without replication of
 // their own.
 func TestBacklogDoesNotFillOtherNSQDs(t *testing.T) {
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.ReplicaOptional, noFailover)
 	a, first := s.smallPair()
 	holders := []*smallBroker{first, s.addSmall("--copies=1"), s.addSmall()}
 	wantHeadroom := func() {
@@ -138,7 +138,7 @@ func TestBacklogDoesNotFillOtherNSQDs(t *testing.T) {
 
 // A replica without disk space keeps its copy current. It is in sync again once the backlog fits.
 func TestFullReplicaReceivesFinishes(t *testing.T) {
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.ReplicaOptional, noFailover)
 	a, b := s.smallPair()
 	s.publish(a, 36*perMB)
 	s.awaitNoReplica(a)
@@ -173,7 +173,7 @@ func (b *smallBroker) fillHeadroom() (published int) {
 }
 
 func TestHolderReclaimsACopyForItsOwnPublishes(t *testing.T) {
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.ReplicaOptional, noFailover)
 	a, b := s.smallPair()
 	s.publish(a, 10*perMB)
 	s.awaitReplica(a, b.broker)
@@ -195,7 +195,7 @@ func TestHolderReclaimsACopyForItsOwnPublishes(t *testing.T) {
 
 func TestNSQDOptsOutOfStoringCopies(t *testing.T) {
 	const optOut = "--copies-disk-percent=0"
-	s := newSite(t, noFailover)
+	s := newSite(t, harness.ReplicaOptional, noFailover)
 	b := s.add("--copies=1", optOut)
 	s.awaitRegistered(b)
 	a := s.add()

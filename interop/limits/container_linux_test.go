@@ -46,6 +46,9 @@ func startContainer(t *testing.T, dir string, limit int, w workload, flags []str
 	defer log.Close()
 
 	data := "--volume=/data" // not a temporary directory, which may be on tmpfs
+	if w.Volume != "" {
+		data = "--volume=" + w.Volume + ":/data"
+	}
 	if w.Tmpfs != "" {
 		data = "--tmpfs=/data:" + w.Tmpfs
 	}

@@ -2,6 +2,8 @@
 // upstream finishes a workload with a quarter of the limit to spare, nsqraft must finish it too, and
 // its go-nsq consumers must discard no more messages.
 //
+// With its default flags, nsqraft also loses no acknowledged message when it reaches the limit.
+//
 // A seed selects the channels, the message size, max-in-flight, the failures of the handler, the
 // durability mode and upstream's share of the limit. Upstream does not adapt to a limit, so it runs
 // first in a large container, and its peak resident memory determines the limit for nsqraft.

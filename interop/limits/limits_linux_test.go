@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // The bounds of a seed's memory limit, in MiB.
@@ -12,6 +14,17 @@ const (
 	smallestLimit = 32
 	largestLimit  = 2048
 )
+
+const synced = "--sync-every=1" // nsqraft's default
+
+// inBothModes runs test with synced and with unsynced publishes. Each flag applies to nsqraft and to upstream,
+// which keeps the same messages in memory with either.
+func inBothModes(t *testing.T, name string, w workload, test func(*testing.T, workload)) {
+	for _, flag := range []string{synced, harness.Unsynced} {
+		w.Flags = []string{flag}
+		t.Run(name+"/"+flag, func(t *testing.T) { test(t, w) })
+	}
+}
 
 func finishUpstream(t *testing.T, limit int, w workload) outcome {
 	w.Replicated = false
@@ -36,7 +49,6 @@ func TestWorkloadsThatFitUpstream(t *testing.T) {
 		workload      workload
 	}{
 		{name: "fan-out", limit: 256, workload: workload{Topics: fanOut, MaxInFlight: 200, FullBatch: true}},
-		{name: "synced", limit: 256, workload: workload{Flags: []string{"--sync-every=1"}, Topics: fanOut, MaxInFlight: 200, FullBatch: true}},
 		{name: "four channels", limit: 150, long: true, workload: workload{
 			Topics: []topic{{Channels: 4, Messages: 500, Size: 100_000}}, MaxInFlight: 500, FullBatch: true,
 		}},
@@ -51,9 +63,9 @@ func TestWorkloadsThatFitUpstream(t *testing.T) {
 		if tt.long && testing.Short() {
 			continue
 		}
-		t.Run(tt.name, func(t *testing.T) {
-			upstream := finishUpstream(t, tt.limit, tt.workload)
-			got := compare(t, tt.limit, tt.workload, upstream)
+		inBothModes(t, tt.name, tt.workload, func(t *testing.T, w workload) {
+			upstream := finishUpstream(t, tt.limit, w)
+			got := compare(t, tt.limit, w, upstream)
 			if tt.ordered && got.Reordered > upstream.Reordered {
 				t.Errorf("%d messages arrived out of order, but %d with upstream", got.Reordered, upstream.Reordered)
 			}
@@ -62,7 +74,7 @@ func TestWorkloadsThatFitUpstream(t *testing.T) {
 }
 
 // The files of a tmpfs count towards the memory limit, and a body needs space in them once per channel.
-func TestBacklogsOnTmpfsThatFitUpstream(t *testing.T) {
+func TestUnsyncedBacklogsOnTmpfsThatFitUpstream(t *testing.T) {
 	const limit = 128
 	for _, volume := range []struct{ name, options string }{
 		{"default size", "rw"}, // half of the machine's memory
@@ -82,7 +94,7 @@ func TestBacklogsOnTmpfsThatFitUpstream(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/%d bytes", volume.name, tt.backlog.Size), func(t *testing.T) {
-				w := workload{Tmpfs: volume.options, Topics: []topic{tt.backlog}, MaxInFlight: 50}
+				w := workload{Flags: []string{harness.Unsynced}, Tmpfs: volume.options, Topics: []topic{tt.backlog}, MaxInFlight: 50}
 				compare(t, limit, w, finishUpstream(t, limit, w))
 			})
 		}
@@ -91,12 +103,11 @@ func TestBacklogsOnTmpfsThatFitUpstream(t *testing.T) {
 
 // Upstream keeps these backlogs in memory, so it cannot finish them.
 func TestBacklogsLargerThanTheContainer(t *testing.T) {
-	t.Run("unread", func(t *testing.T) {
-		finish(t, "nsqraft", *binDir, 64, workload{Topics: []topic{{Channels: 1, Messages: 2250, Size: 100_000}}, MaxInFlight: 10})
-	})
-	t.Run("ephemeral", func(t *testing.T) {
-		finish(t, "nsqraft", *binDir, 256, workload{Topics: []topic{{Channels: 1, Messages: 3000, Size: 100_000}}, MaxInFlight: 10, Live: true, Tail: true})
-	})
+	finishIn := func(limit int) func(*testing.T, workload) {
+		return func(t *testing.T, w workload) { finish(t, "nsqraft", *binDir, limit, w) }
+	}
+	inBothModes(t, "unread", workload{Topics: []topic{{Channels: 1, Messages: 2250, Size: 100_000}}, MaxInFlight: 10}, finishIn(64))
+	inBothModes(t, "ephemeral", workload{Topics: []topic{{Channels: 1, Messages: 3000, Size: 100_000}}, MaxInFlight: 10, Live: true, Tail: true}, finishIn(256))
 }
 
 // There is no comparison, because upstream's peak depends on how many of its writes overlap.
@@ -105,7 +116,7 @@ func TestManyChannelsReadLargeMessagesFromDisk(t *testing.T) {
 		t.Skip("writes 400 MB")
 	}
 	finish(t, "nsqraft", *binDir, 64, workload{
-		Flags: []string{"--sync-every=1"}, Topics: []topic{{Channels: 200, Messages: 2, Size: 1_000_000}}, MaxInFlight: 2, FullBatch: true,
+		Flags: []string{synced}, Topics: []topic{{Channels: 200, Messages: 2, Size: 1_000_000}}, MaxInFlight: 2, FullBatch: true,
 	})
 }
 
@@ -114,7 +125,8 @@ func TestThrottledNSQDBatchesDeliveries(t *testing.T) {
 		t.Skip("counting the writes of a container requires root")
 	}
 	const channels, messages = 4, 10_000
-	w := workload{Topics: []topic{{Channels: channels, Messages: messages, Size: 200}}, MaxInFlight: 200, CPUs: 0.1, Singles: true, Live: true}
+	// Synced publishes would add the writes to the files.
+	w := workload{Flags: []string{harness.Unsynced}, Topics: []topic{{Channels: channels, Messages: messages, Size: 200}}, MaxInFlight: 200, CPUs: 0.1, Singles: true, Live: true}
 	got := compare(t, 64, w, finishUpstream(t, 64, w))
 	if writes := got.Writes - messages; writes > channels*messages/5 { // each publish has a response
 		t.Errorf("%d deliveries took %d writes", channels*messages, writes)

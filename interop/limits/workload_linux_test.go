@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"slices"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // A workload publishes to its topics in turn. Each channel has one go-nsq consumer.
@@ -15,6 +17,7 @@ type workload struct {
 	MaxInFlight int
 	CPUs        float64 // the CPU quota; 0 for none
 	Tmpfs       string  // the mount options of a tmpfs for the data directory; "": the data is on a disk
+	Volume      string  // the name of a Docker volume for the data directory; "": the data ends with the container
 	Failure     failure
 
 	Singles   bool // small messages are published one at a time too
@@ -56,10 +59,10 @@ func pick[T any](rng *rand.Rand, values ...T) T { return values[rng.IntN(len(val
 
 // generate returns the workload of a seed, and the percentage of the limit that upstream uses.
 func generate(seed uint64) (w workload, percent int) {
-	const noMemory, synced = "--mem-queue-size=0", "--sync-every=1"
+	const noMemory, unsynced = "--mem-queue-size=0", harness.Unsynced
 	rng := rand.New(rand.NewPCG(seed, 1))
 	w = workload{
-		Flags:       pick(rng, nil, nil, nil, []string{synced}, []string{synced}, []string{noMemory}, []string{noMemory, synced}),
+		Flags:       pick(rng, []string{unsynced}, []string{unsynced}, []string{unsynced}, []string{synced}, []string{synced}, []string{noMemory, unsynced}, []string{noMemory, synced}),
 		MaxInFlight: pick(rng, 1, 10, 200, 200, 2500),
 		Failure:     pick(rng, noFailure, noFailure, requeueOnce, deferOnce, poison),
 		Live:        rng.IntN(4) == 0,

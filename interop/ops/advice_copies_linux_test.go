@@ -19,7 +19,7 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	c := harness.StartMemoryCluster(o.T)
 	o.Lookupds = harness.HTTPAddrs(c.Nodes)
 	replica := harness.StartNSQDWith(o.T, "ours", []string{"--copies-disk-percent=0"}, harness.TCPAddrs(c.Nodes)...)
-	primary := harness.StartNSQDWith(o.T, "ours", []string{"--copies=2", "--takeover-after=0"}, harness.TCPAddrs(c.Nodes)...)
+	primary := harness.StartNSQDWith(o.T, "ours", []string{"--copies=2", harness.ReplicaOptional, "--takeover-after=0"}, harness.TCPAddrs(c.Nodes)...)
 	o.AwaitProblem("nsqd "+primary.HTTP+" has messages that are not replicated.",
 		"Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. A smaller backlog also needs less space.")
 	replica.Restart("--copies-disk-percent=50")
@@ -42,7 +42,7 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	o.AwaitProblem("The replica of nsqd "+primary.HTTP+" runs with --copies=1.", "To keep two copies after a failover, restart the replica with --copies=2.")
-	replica.Restart("--copies=2")
+	replica.Restart("--copies=2", harness.ReplicaOptional)
 	o.AwaitHealthy()
 
 	primary.Publish("later", "x")

@@ -209,7 +209,7 @@ func adviceOnDisks(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	disk = harness.NewTmpfs(o.T, "4g") // for an nsqd without finished messages, which cannot free space itself
-	d = harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
+	d = harness.StartNSQDWith(o.T, "ours", []string{harness.Unsynced, "--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("audit")
 	// On a full disk, a topic can still pass a few hundred messages to its channels in memory.
 	harness.MustSend(o.T, "POST", d.HTTP, "/mpub?topic=audit", strings.Repeat("x\n", 1000))

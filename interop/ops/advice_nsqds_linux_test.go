@@ -124,7 +124,7 @@ func adviceOnReplication(o *harness.Operator) {
 	o.T.Parallel()
 	c := harness.StartMemoryCluster(o.T)
 	o.Lookupds = harness.HTTPAddrs(c.Nodes)
-	kept := []string{"--copies=2", "--takeover-after=1s"}
+	kept := []string{"--copies=2", harness.ReplicaOptional, "--takeover-after=1s"}
 	primary := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
 	problem, advice := "nsqd "+primary.HTTP+" has messages that are not replicated.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."
 	o.AwaitProblem(problem, advice)
@@ -228,7 +228,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	o.Admin = harness.StartNSQRaftAdmin(o.T, l.HTTP)
 
 	harness.StartNSQDOf(o.T, "ours", l.TCP) // keeps publishing possible
-	inMemory := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	inMemory := harness.StartNSQDWith(o.T, "ours", []string{harness.Unsynced}, l.TCP)
 	inMemory.Publish("memory", "x")
 	inMemory.CreateChannel("memory", "c")
 	o.AwaitProblem("Channel memory / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
@@ -348,7 +348,7 @@ func adviceOnCrashAndDrain(o *harness.Operator) {
 	o.T.Parallel()
 	l := harness.StartSubject(o.T, "ours", harness.Reachable)
 	o.Lookupds = []string{l.HTTP}
-	d := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	d := harness.StartNSQDWith(o.T, "ours", []string{harness.Unsynced}, l.TCP)
 	d.Kill()
 	d.MustStart()
 	o.AwaitProblem("nsqd "+d.HTTP+" restarted after a crash.", "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2.")

@@ -260,7 +260,7 @@ func alertsOnNSQDs(d *alertTest) {
 	q.Restart("--lookupd-tcp-address=" + l.TCP)
 	d.awaitNoAlerts()
 
-	q.Restart("--copies=2")
+	q.Restart("--copies=2", harness.ReplicaOptional)
 	d.awaitAlerts(10*time.Minute, "NSQDNoCopies")
 	harness.StartNSQDOf(d.t, "ours", l.TCP)
 	d.awaitNoAlerts()

@@ -27,7 +27,7 @@ type lossTest struct {
 func startLossTest(d *alertTest) *lossTest {
 	c := harness.StartMemoryCluster(d.t)
 	lookupds := harness.HTTPAddrs(c.Nodes)
-	flags := []string{"--copies=2", "--takeover-after=1s"}
+	flags := []string{"--copies=2", harness.ReplicaOptional, "--takeover-after=1s"}
 	l := &lossTest{
 		alertTest: d,
 		cluster:   c,

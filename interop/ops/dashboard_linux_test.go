@@ -29,7 +29,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	cert, key := harness.Certificate(t)
 	secure := []string{"--tls-cert=" + cert, "--tls-key=" + key}
 	c := harness.StartCluster(t, secure...)
-	d := harness.StartNSQDWith(t, "ours", append(secure, "--msg-timeout=100ms", "--copies=2", "--https-address="+harness.FreeAddr(t)), harness.TCPAddrs(c.Nodes)...)
+	d := harness.StartNSQDWith(t, "ours", append(secure, "--msg-timeout=100ms", "--copies=2", harness.ReplicaOptional, "--https-address="+harness.FreeAddr(t)), harness.TCPAddrs(c.Nodes)...)
 	p := newPrometheus(t)
 	p.addTargets("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
 	p.addTargets("nsqd", d.HTTP)

@@ -152,11 +152,7 @@ func TestDocsOnGoClients(t *testing.T) {
 	page := blocks(t, "docs/getting-started/clients.md")
 	for i, name := range []string{"publisher", "consumer"} {
 		r.write(name+".go", strings.Join(page[i], "\n")+"\n")
-		// The working directory is in the interop module, which provides go-nsq.
-		build := exec.Command("go", "build", "-o", filepath.Join(r.dir, name), filepath.Join(r.dir, name+".go"))
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("compile the %s: %v\n%s", name, err, out)
-		}
+		harness.BuildExample(t, filepath.Join(r.dir, name), filepath.Join(r.dir, name+".go"))
 	}
 	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --nsqds=3 --data-dir=data <keys")
 	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))

@@ -42,7 +42,7 @@ func adviceOnHungDisk(o *harness.Operator) {
 // An nsqd with a memory queue stays ready until that overflows.
 func alertsOnHungDisk(d *alertTest) {
 	disk := newSlowDisk(d.t)
-	q := harness.StartNSQDWith(d.t, "ours", []string{"--mem-queue-size=1", "--data-path=" + disk.Dir})
+	q := harness.StartNSQDWith(d.t, "ours", []string{harness.Unsynced, "--mem-queue-size=1", "--data-path=" + disk.Dir})
 	q.CreateTopic("t")
 	harness.MustSend(d.t, "POST", q.HTTP, "/topic/pause?topic=t", "") // its backlog raises no alert
 	d.addTargets("nsqd", q.HTTP)

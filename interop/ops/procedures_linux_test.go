@@ -146,7 +146,7 @@ func failover(p *procedure) {
 }
 
 func frozenNSQD(p *procedure) {
-	d := p.start(2, succeed, "--copies=2", "--takeover-after=1s")[0]
+	d := p.start(2, succeed, "--copies=2", harness.ReplicaOptional, "--takeover-after=1s")[0]
 	p.schedule(d)
 	d.MustSignal(syscall.SIGSTOP)
 	p.engine.frozen = d.HTTP
@@ -158,7 +158,7 @@ func frozenNSQD(p *procedure) {
 
 // The nsqds return at new addresses, as pods do.
 func rollingRestart(p *procedure) {
-	all := p.start(2, nil, "--copies=2")
+	all := p.start(2, nil, "--copies=2", harness.ReplicaOptional)
 	p.schedule(all[0])
 	for _, n := range p.cluster.Nodes {
 		n.Restart()

@@ -325,7 +325,7 @@ func allDraining(s *situation) {
 
 // replicated starts a primary with 100 messages that are replicated, and its replica.
 func (s *situation) replicated(flags ...string) (primary, replica *harness.NSQD) {
-	primary, replica = s.nsqd(append(flags, "--copies=2")...), s.nsqd()
+	primary, replica = s.nsqd(append(flags, "--copies=2", harness.ReplicaOptional)...), s.nsqd()
 	s.preload(primary, 100)
 	harness.Eventually(s.t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Own:{Complete:true"))
 	s.expect("100 messages queued", "degraded no-consumer")

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,8 +15,6 @@ import (
 	"nsqraft/interop/internal/harness"
 	"nsqraft/interop/internal/releases"
 )
-
-var lastWithoutStoredMembers = releases.Commit("0.11.0")
 
 const (
 	membersFile = "nsqd.members.json"
@@ -109,10 +106,7 @@ func (s *site) buildManualConsumer(c *client) string {
 
 	s.write("consumer/main.go", source)
 	program := s.dir + "/consumer/consumer"
-	// The working directory is in the interop module, which provides go-nsq.
-	if out, err := exec.Command("go", "build", "-o", program, s.dir+"/consumer/main.go").CombinedOutput(); err != nil {
-		s.t.Fatalf("compile the manual's consumer: %v\n%s", err, out)
-	}
+	harness.BuildExample(s.t, program, s.dir+"/consumer/main.go")
 	return program
 }
 
@@ -150,10 +144,10 @@ func (s *site) awaitMessagesOf(hosts []string, p *host.Process) {
 	})
 }
 
-func TestOlderNSQDsOpenADataPathWithStoredMembers(t *testing.T) {
+func TestPreviousAndUpstreamNSQDOpenADataPathWithStoredMembers(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	others := []string{harness.ReleasedBin(t, lastWithoutStoredMembers, "nsqd"), harness.NSQDBin("stock")}
+	others := []string{harness.ReleasedBin(t, releases.Previous().Commit, "nsqd"), harness.NSQDBin("stock")}
 	c := harness.StartCluster(t)
 	c.WaitFallbackReady()
 	named, data := c.Nodes[0], t.TempDir()

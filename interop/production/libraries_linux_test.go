@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"syscall"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
 )
 
 const (
@@ -68,11 +69,7 @@ func securedGoExample(s *site) {
 func (s *site) securedGoCommand(name string) string {
 	s.write("go/main.go", s.read(clientFiles+name+".go"))
 	s.write("go/secured.go", `package main; import ("crypto/tls"; "time"; "github.com/nsqio/go-nsq"); `+s.securedExample("go"))
-	// The working directory is in the interop module, which provides go-nsq.
-	build := exec.Command("go", "build", "-o", s.dir+"/go/"+name, s.dir+"/go/main.go", s.dir+"/go/secured.go")
-	if out, err := build.CombinedOutput(); err != nil {
-		s.t.Fatalf("compile the Go example: %v\n%s", err, out)
-	}
+	harness.BuildExample(s.t, s.dir+"/go/"+name, s.dir+"/go/main.go", s.dir+"/go/secured.go")
 	return "SSL_CERT_FILE=/etc/nsq/ca.pem $SITE/go/" + name
 }
 

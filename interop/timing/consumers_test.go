@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -145,10 +144,7 @@ func goExample(t *testing.T) consumerExample {
 		source = strings.Replace(source, `"`+address+`"`, fmt.Sprintf("os.Args[%d]", i+1), 1)
 	}
 	program := filepath.Join(t.TempDir(), "consumer")
-	// The working directory is in the interop module, which provides go-nsq.
-	if err := host.Build(".", program, harness.WriteFile(t, "consumer.go", source)); err != nil {
-		t.Fatal(err)
-	}
+	harness.BuildExample(t, program, harness.WriteFile(t, "consumer.go", source))
 	return consumerExample{"Go", "orders", "exec '" + program + "' " + strings.Join(tutorialMembers, " ")}
 }
 

@@ -103,6 +103,13 @@ const StartTimeout = time.Minute
 // without an --auth-file ignore the token.
 const NoFallback = "--lookupd-token=prevents-the-fallback"
 
+// Unsynced is the flag with which an nsqd acknowledges a publish before it is synced, and queues messages
+// in memory unless other flags prevent that. It is upstream's default.
+const Unsynced = "--sync-every=2500"
+
+// ReplicaOptional is the flag with which an nsqd with --copies=2 accepts publishes while it has no replica.
+const ReplicaOptional = "--copies-required=1"
+
 // An NSQD is an nsqd process, from upstream NSQ or from nsqraft.
 type NSQD struct {
 	*Process

@@ -44,6 +44,10 @@ type Subject struct {
 	// Set only for an nsqd.
 	Data string            // data path
 	IDs  map[string]string // IDs of the delivered messages, keyed by body
+
+	// IgnoreSyncing makes Normalise omit what an nsqd that syncs its publishes reports differently: the number
+	// of messages on disk, and the keys of nsqd.dat that describe its further files.
+	IgnoreSyncing bool
 }
 
 // StartSubject starts a standalone nsqlookupd and waits until it responds. which is "stock" or
@@ -211,6 +215,11 @@ func (s *Subject) normaliseValue(key string, v any) any {
 	case map[string]any:
 		for _, name := range additive {
 			delete(v, name)
+		}
+		if s.IgnoreSyncing {
+			for _, name := range []string{"backend_depth", "checksums", "checksums_marker", "format", "redo_log"} {
+				delete(v, name)
+			}
 		}
 		s.pairTombstones(v)
 		if key == "memory" {

@@ -143,6 +143,9 @@ func (s *Subject) PlainText(text string) string {
 	if s.Data != "" {
 		text = strings.ReplaceAll(text, s.Data, "DATA PATH")
 	}
+	if s.IgnoreSyncing {
+		text = backendDepth.ReplaceAllString(text, "")
+	}
 	for _, v := range volatile {
 		text = v.pattern.ReplaceAllString(text, v.placeholder)
 	}
@@ -150,6 +153,9 @@ func (s *Subject) PlainText(text string) string {
 		return strings.Join(slices.Sorted(strings.Lines(lines)), "")
 	})
 }
+
+// backendDepth matches the number of messages on disk in the text form of /stats.
+var backendDepth = regexp.MustCompile(`be-depth: \d+ *`)
 
 // clientLines matches consecutive client lines in the text form of /stats: the consumers of one
 // channel, or all producers. Upstream lists them in random order.

@@ -8,12 +8,7 @@ import (
 	"testing"
 
 	"nsqraft/interop/internal/harness"
-	"nsqraft/interop/internal/releases"
 )
-
-// lastWithRevision0 is the last release whose nsqds use revision 0 of the replication protocol, and
-// write no checksum files.
-var lastWithRevision0 = releases.Commit("0.5.0")
 
 // startLoad gives each nsqd a backlog. It then publishes to all nsqds until stop is called, and
 // consumes the channel "live" until the test ends.
@@ -80,19 +75,18 @@ func (c *mixedCluster) wantNoLoss() {
 // destroyed, so that its messages come from its replica.
 func TestReplicationUpgradeUnderLoad(t *testing.T) {
 	for _, tt := range []struct {
-		name, commit, flags string
-		lookupdsFirst       bool
+		name, flags   string
+		lookupdsFirst bool
 	}{
-		{"0.5.0, nsqlookupds first", lastWithRevision0, "--copies-required=1", true},
-		{"0.5.0, nsqlookupds first, with two copies required", lastWithRevision0, "--copies-required=2", true},
-		{"0.5.0, nsqds first", lastWithRevision0, "--copies-required=2", false},
-		{"0.6.0, nsqlookupds first, with synced publishes", lastWithAbsentHolders, "--sync-every=1", true},
-		{"0.6.0, nsqds first", lastWithAbsentHolders, "--copies-required=2", false},
-		{"0.7.0, nsqlookupds first, with synced publishes", lastWithRedoFormat1, "--sync-every=1", true},
+		{"nsqlookupds first", "--copies-required=1", true},
+		{"nsqlookupds first, with two copies required", "--copies-required=2", true},
+		{"nsqlookupds first, with synced publishes", "--sync-every=1", true},
+		{"nsqlookupds first, with unsynced publishes", harness.Unsynced, true},
+		{"nsqds first", "--copies-required=2", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			flags := []string{"--copies=2", tt.flags}
-			c := startMixedAt(t, tt.commit, flags, flags, flags)
+			c := startMixed(t, flags, flags, flags)
 			stop := c.startLoad()
 			if tt.lookupdsFirst {
 				c.upgradeLookupds()
@@ -114,9 +108,9 @@ func TestReplicationUpgradeUnderLoad(t *testing.T) {
 	}
 }
 
-// TestReplicationUpgradeFrom050WithMixedVersions removes a primary under load while its replica runs
+// TestReplicationUpgradeWithMixedVersions removes a primary under load while its replica runs
 // the other version. The primary requires two copies, so no timing excuses a loss.
-func TestReplicationUpgradeFrom050WithMixedVersions(t *testing.T) {
+func TestReplicationUpgradeWithMixedVersions(t *testing.T) {
 	const primary, replica = 0, 1
 	for pair, upgraded := range map[string]int{"new primary, old replica": primary, "old primary, new replica": replica} {
 		for event, remove := range map[string]func(*mixedCluster, *mixedNSQD){
@@ -137,7 +131,7 @@ func TestReplicationUpgradeFrom050WithMixedVersions(t *testing.T) {
 				if event == "hand-over" { // a failover must not stand in for it
 					flags = append(flags, "--takeover-after=0")
 				}
-				c := startMixedAt(t, lastWithRevision0, flags, []string{"--copies=2"})
+				c := startMixed(t, flags, []string{"--copies=2"})
 				stop := c.startLoad()
 				c.upgradeLookupds()
 				c.nsqds[upgraded].upgrade()
@@ -152,10 +146,10 @@ func TestReplicationUpgradeFrom050WithMixedVersions(t *testing.T) {
 	}
 }
 
-// Version 0.5.0 opens the queues and the copies that the current version has written.
-func TestReplicationUpgradeFrom050AndRollback(t *testing.T) {
+// The previous release opens the queues and the copies that the current version has written.
+func TestReplicationUpgradeAndRollbackUnderLoad(t *testing.T) {
 	flags := []string{"--copies=2", "--copies-required=2"}
-	c := startMixedAt(t, lastWithRevision0, flags, flags)
+	c := startMixed(t, flags, flags)
 	stop := c.startLoad()
 	for _, bin := range []string{harness.NSQRaftBin("nsqd"), c.oldNSQD} {
 		for _, d := range c.nsqds {
