@@ -77,7 +77,7 @@ func newPublisher(o *options, pool *forward.Pool, log *log.Logger) (*publisher, 
 		if err != nil {
 			return nil, fmt.Errorf("publish to %s: %w", addr, err)
 		}
-		producer.SetLogger(log, nsq.LogLevelInfo)
+		producer.SetLogger(log, nsq.LogLevelInfo) //nolint:staticcheck // Config.Logger would change the log lines of upstream NSQ
 		p.producers[addr] = producer
 	}
 	p.answering.Go(p.answer)

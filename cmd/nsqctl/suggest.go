@@ -2,10 +2,8 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -77,11 +75,6 @@ func flagError(cmd *cobra.Command, err error) error {
 		if unknown := cmd.ValidateArgs(args); unknown != nil {
 			return unknown
 		}
-	}
-	if wrong, ok := errors.AsType[*strconv.NumError](err); ok {
-		want := cmp.Or(map[string]string{"ParseBool": "true or false", "ParseFloat": "a number"}[wrong.Func], "an integer")
-		before, _, _ := strings.Cut(err.Error(), wrong.Error())
-		err = fmt.Errorf("%s%q is not %s", before, wrong.Num, want)
 	}
 	return &failure{exitUsage, err, cmp.Or(command.Meant(cmd.Flags(), err), fmt.Sprintf("see %s --help", cmd.CommandPath()))}
 }

@@ -15,7 +15,7 @@ func TestUsageErrorsNameTheMistakeAndTheMeantCommand(t *testing.T) {
 		"purge":                           "did you mean nsqctl channel empty or nsqctl topic empty?",
 		"drain":                           "did you mean nsqctl nsqd drain?",
 		"dead-letter redrive t --yes":     "did you mean nsqctl redrive?",
-		"topic delete t --dry-run=client": `"client" is not true or false`,
+		"topic delete t --dry-run=client": `invalid argument "client" for "--dry-run" flag: must be true or false`,
 		"topic --yes":                     "unknown flag: --yes",
 		"silence topic t --yes":           "unknown flag: --yes",
 	} {

@@ -132,7 +132,7 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	options.Config.TlsConfig = p.daemons.credentials.TLS
 	options.Config.TlsV1 = p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
-	options.Config.DialTimeout = p.daemons.limit(options.Config.DialTimeout)
+	options.Config.DialTimeout = min(p.daemons.limit(options.Config.DialTimeout), consume.MaxDialTimeout)
 	options.Config.WriteTimeout = p.daemons.limit(options.Config.WriteTimeout)
 	options.Denied = deny
 

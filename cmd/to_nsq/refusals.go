@@ -82,6 +82,7 @@ func (s sizes) exceeds(other sizes) bool { return s.body > other.body || s.messa
 func (c *connection) sizeRefusal(size sizes) error {
 	config := *c.config
 	config.ReadTimeout = c.pingTimeout
+	config.Logger = nil
 	s, err := dial(c.addr, &config, nil)
 	if err != nil {
 		return nil

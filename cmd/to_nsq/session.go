@@ -27,13 +27,14 @@ type response struct {
 	err  error
 }
 
-// dial connects to an nsqd, and negotiates TLS, compression and authentication. log may be nil.
+// dial connects to an nsqd, and negotiates TLS, compression and authentication. If log is nil, it logs to
+// config.Logger.
 func dial(addr string, config *nsq.Config, log *log.Logger) (*session, error) {
 	s := &session{responses: make(chan response, 1), ended: make(chan struct{})}
 	s.end = sync.OnceFunc(func() { close(s.ended) })
 	s.conn = nsq.NewConn(addr, config, s)
 	if log != nil {
-		s.conn.SetLogger(log, nsq.LogLevelInfo, "")
+		s.conn.SetLogger(log, nsq.LogLevelInfo, "") //nolint:staticcheck // Config.Logger would change the log lines of upstream NSQ
 	}
 
 	if _, err := s.conn.Connect(); err != nil {

@@ -269,11 +269,11 @@ func TestHTMLInNamesIsEscaped(t *testing.T) {
 	// A consumer chooses its own client ID and user agent.
 	cfg := nsq.NewConfig()
 	cfg.ClientID, cfg.UserAgent = "<script>alert(1)</script>", `"><img src=x onerror=alert(1)>`
+	cfg.Logger = nil
 	consumer, err := nsq.NewConsumer("orders", "billing", cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	if err := consumer.ConnectToNSQD(s.NSQDs()[0].TCP); err != nil {
 		t.Fatal(err)

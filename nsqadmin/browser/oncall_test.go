@@ -15,11 +15,11 @@ func TestPublishersAndOrdinaryNamesFit(t *testing.T) {
 	s.consume(topic, "fraud-detection-scoring", func(*nsq.Message) error { return nil })
 	config := nsq.NewConfig()
 	config.ClientID = "checkout-7"
+	config.Logger = nil
 	producer, err := nsq.NewProducer(s.NSQDs()[0].TCP, config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	producer.SetLoggerLevel(nsq.LogLevelMax)
 	defer producer.Stop()
 	if err := producer.Publish(topic, []byte("paid")); err != nil {
 		t.Fatal(err)

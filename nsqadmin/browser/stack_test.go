@@ -153,11 +153,11 @@ func (s *stack) consume(topic, channel string, handle func(*nsq.Message) error) 
 	cfg := nsq.NewConfig()
 	cfg.ClientID, cfg.UserAgent = "reader", "browser-test/1"
 	cfg.MaxInFlight = 20
+	cfg.Logger = nil
 	consumer, err := nsq.NewConsumer(topic, channel, cfg)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(handle))
 	for _, p := range s.NSQDs() {
 		if err := consumer.ConnectToNSQD(p.TCP); err != nil {

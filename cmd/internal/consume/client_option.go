@@ -3,7 +3,10 @@ package consume
 import (
 	"crypto/tls"
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -37,6 +40,7 @@ func (o *ClientOption) set(text string) error {
 	if i := strings.IndexAny(name, " =:"); i >= 0 {
 		return fmt.Errorf("separate the option and its value with a comma, not %q", name[i])
 	}
+	value = o.fit(name, value)
 	switch name {
 	case "tls_cert":
 		o.cert = value
@@ -74,6 +78,28 @@ func (o *ClientOption) set(text string) error {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return err
+}
+
+// MaxDialTimeout is the longest dial_timeout that go-nsq accepts.
+const MaxDialTimeout = time.Minute
+
+// fit limits, with a warning, the values that upstream NSQ's utilities accept and go-nsq rejects.
+func (o *ClientOption) fit(name, value string) string {
+	limit := value
+	switch name {
+	case "dial_timeout":
+		if d, err := time.ParseDuration(value); err == nil && (d == 0 || d > MaxDialTimeout) { // 0 means no timeout
+			limit = MaxDialTimeout.String()
+		}
+	case "max_attempts":
+		if n, err := strconv.ParseUint(value, 10, 64); err == nil && n > math.MaxUint16 {
+			limit = strconv.Itoa(math.MaxUint16)
+		}
+	}
+	if limit != value {
+		o.ignored.Addf("%s %s is out of range; using %s", name, value, limit)
+	}
+	return limit
 }
 
 // tls returns go-nsq's TLS configuration. go-nsq creates it when the first TLS option is set.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -66,5 +67,27 @@ func TestEmptyOptionValue(t *testing.T) {
 	}
 	if c := o.Config; c.AuthSecret != "" || !c.Snappy || !c.TlsV1 {
 		t.Errorf("auth_secret %q, snappy %v, tls_v1 %v; want empty, true, true", c.AuthSecret, c.Snappy, c.TlsV1)
+	}
+}
+
+func TestOptionsAboveTheRangeOfGoNSQAreLimited(t *testing.T) {
+	for _, tt := range []struct {
+		option   string
+		dial     time.Duration
+		attempts uint16
+		warning  string
+	}{
+		{"dial_timeout,1m", time.Minute, 5, ""},
+		{"dial_timeout,2m", time.Minute, 5, "dial_timeout 2m is out of range; using 1m0s"},
+		{"dial_timeout,0", time.Minute, 5, "dial_timeout 0 is out of range; using 1m0s"},
+		{"max_attempts,65535", time.Second, 65535, ""},
+		{"max_attempts,100000", time.Second, 65535, "max_attempts 100000 is out of range; using 65535"},
+	} {
+		o := &ClientOption{Config: nsq.NewConfig()}
+		err := o.Set(tt.option)
+		warning := strings.Join(o.Warnings(), "\n")
+		if c := o.Config; err != nil || c.DialTimeout != tt.dial || c.MaxAttempts != tt.attempts || warning != tt.warning {
+			t.Errorf("%s: %v, dial_timeout %v, max_attempts %d, warning %q; want %+v", tt.option, err, c.DialTimeout, c.MaxAttempts, warning, tt)
+		}
 	}
 }

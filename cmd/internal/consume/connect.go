@@ -101,10 +101,10 @@ func (c *Consumer) naming(handler nsq.Handler) nsq.Handler {
 	})
 }
 
-// shareOut redistributes max-in-flight after a new connection. go-nsq lowers the RDY counts of
-// the other connections itself. If it updates the new connection first, however, no capacity
-// is left for it, and it gets its share only five seconds later. If max-in-flight is below the
-// number of connections, go-nsq rotates RDY among them.
+// shareOut redistributes max-in-flight after a new connection. go-nsq does so itself, but without a lock. If
+// several connections are established at once, one may get a count that was computed for fewer connections,
+// which can leave another at RDY 0 for good. If max-in-flight is below the number of connections, go-nsq
+// rotates RDY among them.
 func (c *Consumer) shareOut() {
 	c.sharing.Lock()
 	defer c.sharing.Unlock()
@@ -160,14 +160,15 @@ func (l *losses) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// logger forwards go-nsq's log, except for lines about the fake nsqlookupd.
+// logger forwards go-nsq's log, except for lines about the fake nsqlookupd, and about RDY counts that it
+// withholds to stay within max-in-flight.
 type logger struct {
 	*log.Logger
 	denied func(error) // see Options.Denied
 }
 
 func (l logger) Output(depth int, line string) error {
-	if strings.Contains(line, lossAddress) {
+	if strings.Contains(line, lossAddress) || strings.Contains(line, nsq.ErrOverMaxInFlight.Error()) {
 		return nil
 	}
 	// A go-nsq Consumer reports error frames only in its log.

@@ -29,7 +29,7 @@ func options(t *testing.T, stderr io.Writer, args ...string) *Options {
 	t.Helper()
 	o := NewOptions("test", log.New(stderr, "", 0))
 	o.ConnectTimeout, o.RequestTimeout = nsqtest.Timeout, nsqtest.Timeout
-	o.Config.DialTimeout, o.Config.WriteTimeout = nsqtest.Timeout, nsqtest.Timeout
+	o.Config.DialTimeout, o.Config.WriteTimeout = MaxDialTimeout, nsqtest.Timeout
 	o.Config.LookupdPollInterval = 2 * nsqtest.Timeout
 	fs := flag.NewFlagSet("test", flag.ContinueOnError)
 	fs.SetOutput(stderr)

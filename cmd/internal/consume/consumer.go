@@ -62,7 +62,7 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 	if err != nil {
 		return nil, fmt.Errorf("consume %s/%s: %w", topic, channel, err)
 	}
-	consumer.SetLogger(logger{o.log, o.Denied}, nsq.LogLevelInfo)
+	consumer.SetLogger(logger{o.log, o.Denied}, nsq.LogLevelInfo) //nolint:staticcheck // Config.Logger would change the log lines of upstream NSQ
 
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Consumer{

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -102,9 +103,52 @@ func TestNewNSQDGetsItsShareOfMaxInFlight(t *testing.T) {
 				added := acceptSubscription(t, listener)
 				c.list(t.Context(), nil) // the connections stay open
 				c.keeping.Wait()         // for the end of the connection attempt
-				if got, want := added.readyCount(), nsqds/connected; got != want {
-					t.Errorf("nsqd %d has RDY %d, want %d", connected, got, want)
+				// go-nsq gives the remainder of the division to the nsqds with the lowest addresses.
+				least, most := nsqds/connected, (nsqds+connected-1)/connected
+				if got := added.readyCount(); got < least || got > most {
+					t.Errorf("nsqd %d has RDY %d, want %d to %d", connected, got, least, most)
 				}
+			}
+		})
+	}
+}
+
+// A consumer connects to its nsqds concurrently. None may stay without a share of max-in-flight.
+func TestConcurrentConnectionsShareMaxInFlight(t *testing.T) {
+	t.Parallel()
+	const nsqds = 8
+	for round := range 4 {
+		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
+			args := []string{fmt.Sprint("--max-in-flight=", nsqds)}
+			added := make([]*scriptedNSQD, nsqds)
+			var accepting sync.WaitGroup
+			for i := range added {
+				listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer listener.Close()
+				args = append(args, "--nsqd-tcp-address="+listener.Addr().String())
+				accepting.Go(func() { added[i] = acceptSubscription(t, listener) })
+			}
+			var log nsqtest.Output
+			c, err := options(t, &log, args...).Start("topic", "ch", make(inbox), 1)
+			accepting.Wait()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Stop()
+			for i, n := range added {
+				if got := n.readyCount(); got != 1 {
+					t.Errorf("nsqd %d has RDY %d, want 1", i, got)
+				}
+			}
+			if strings.Contains(log.String(), "error sending RDY") {
+				t.Errorf("the log warns of a withheld RDY count:\n%s", log.String())
+			}
+			c.cancel()
+			for _, n := range added {
+				n.conn.Close()
 			}
 		})
 	}

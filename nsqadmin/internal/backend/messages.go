@@ -5,8 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -173,8 +171,10 @@ type peekConn struct {
 // returns nil in the first case, and otherwise the cause.
 func (p *peekConn) run(address, topic, channel string, n int, connectTimeout, readTimeout time.Duration) error {
 	config := nsq.NewConfig()
-	config.DialTimeout = connectTimeout
-	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute) // the range that go-nsq accepts
+	config.Logger = nil
+	// These are the ranges that go-nsq accepts.
+	config.DialTimeout = min(max(connectTimeout, time.Millisecond), time.Minute)
+	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute)
 	config.ReadTimeout = readTimeout
 	config.HeartbeatInterval = readTimeout * 2 / 5 // tolerates one late heartbeat
 	config.UserAgent = "nsqadmin/" + version.Version
@@ -184,7 +184,6 @@ func (p *peekConn) run(address, topic, channel string, n int, connectTimeout, re
 	}
 
 	conn := nsq.NewConn(address, config, p)
-	conn.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelMax, "")
 	if _, err := conn.Connect(); err != nil {
 		return err
 	}

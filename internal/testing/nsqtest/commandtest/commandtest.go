@@ -92,10 +92,9 @@ func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
 }
 
 // ClientTimeouts returns the arguments that raise go-nsq's dial and write timeouts from 1 s to
-// nsqtest.Timeout. flag is "--consumer-opt" or "--producer-opt".
+// nsqtest.Timeout, or to go-nsq's maximum. flag is "--consumer-opt" or "--producer-opt".
 func ClientTimeouts(flag string) []string {
-	limit := nsqtest.Timeout.String()
-	return []string{flag + "=dial_timeout," + limit, flag + "=write_timeout," + limit}
+	return []string{flag + "=dial_timeout,1m", flag + "=write_timeout," + nsqtest.Timeout.String()}
 }
 
 // HTTPTimeouts returns the arguments that raise a utility's HTTP timeouts to nsqtest.Timeout.
