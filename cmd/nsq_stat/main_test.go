@@ -135,7 +135,7 @@ func TestCountsAreSummedOverNSQDs(t *testing.T) {
 			t.Fatalf("%s: %d rows, want 2", tt.args, len(got))
 		}
 		for _, o := range got {
-			if o.Depth != tt.depth || o.MemoryDepth != tt.depth || o.Messages != tt.messages || o.Nodes != 2 || o.FailedNodes != 0 || o.Ingress != 0 || o.Egress != 0 {
+			if o.Depth != tt.depth || o.BackendDepth != tt.depth || o.MemoryDepth != 0 || o.Messages != tt.messages || o.Nodes != 2 || o.FailedNodes != 0 || o.Ingress != 0 || o.Egress != 0 {
 				t.Errorf("%s: %+v, want depth %d of %d messages", tt.args, o, tt.depth, tt.messages)
 			}
 		}

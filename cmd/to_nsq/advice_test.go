@@ -16,11 +16,15 @@ import (
 
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
+	"nsqraft/nsqd"
 )
+
+// queueInMemory makes an nsqd keep messages in memory, so that it does not advise batches.
+func queueInMemory(o *nsqd.Options) { o.SyncEvery = 2500 }
 
 func TestEachNSQDDecidesWhetherItReceivesBatches(t *testing.T) {
 	t.Parallel()
-	nsqds := []*nsqdtest.NSQD{nsqdtest.Start(t), nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)}
+	nsqds := []*nsqdtest.NSQD{nsqdtest.StartWith(t, queueInMemory), nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)}
 	flags, publishes := make([]string, len(nsqds)), make([]*atomic.Int64, len(nsqds))
 	for i, n := range nsqds {
 		sink(n)
@@ -76,7 +80,10 @@ func TestAdviceEndsWithItsConnection(t *testing.T) {
 
 	n.Close()
 	c.Stderr.Await(t, "clean close complete")
-	restarted := nsqdtest.StartIn(t, n.Data, n.TCP, n.HTTP)
+	restarted := nsqdtest.StartWith(t, func(o *nsqd.Options) {
+		queueInMemory(o)
+		o.DataPath, o.TCPAddress, o.HTTPAddress = n.Data, n.TCP, n.HTTP
+	})
 	fmt.Fprint(w, "4\n5\n6\n")
 	w.Close()
 	if code := c.Wait(); code != 0 || publishes.Load() != 1+3 {
