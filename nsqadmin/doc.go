@@ -1,6 +1,6 @@
 // Package nsqadmin is the web UI and JSON API for a set of nsqlookupds and nsqds.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
+// It is not a public API, and may change in any release.
 //
 // This package holds the options and connects the components. It also holds what concerns the process
 // as a whole: TLS, authentication and the role of each route, the health probes, the metrics and

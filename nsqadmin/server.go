@@ -20,10 +20,10 @@ import (
 	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
+	"nsqraft/nsqadmin/internal/adminenv"
 	"nsqraft/nsqadmin/internal/api"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
-	"nsqraft/nsqadmin/internal/testhook"
 	"nsqraft/nsqadmin/internal/web"
 )
 
@@ -49,8 +49,7 @@ type Server struct {
 	base     string          // the base path without a trailing slash: links are base + "/topics"
 	stopping context.Context // cancels the goroutines of Open, the peeks and the event streams
 	stop     context.CancelFunc
-
-	test testhook.Settings // zero unless a test sets it before Open
+	env      adminenv.Env
 
 	// Set by Open.
 	listener   net.Listener
@@ -73,13 +72,17 @@ type Server struct {
 }
 
 // New returns a Server for opts, which must have passed Validate. It does no I/O.
-func New(opts *Options, log hclog.Logger) *Server {
+func New(opts *Options, log hclog.Logger) *Server { return NewInEnv(opts, log, adminenv.Env{}) }
+
+// NewInEnv is New for tests.
+func NewInEnv(opts *Options, log hclog.Logger, env adminenv.Env) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
 	s := &Server{
 		opts:   opts,
 		log:    log,
+		env:    env,
 		base:   strings.TrimSuffix(opts.BasePath, "/"),
 		failed: make(chan error, 1),
 	}
@@ -129,7 +132,7 @@ func (s *Server) Open() (err error) {
 		LookupdToken:   s.opts.LookupdToken,
 		NSQDToken:      s.opts.NSQDToken,
 		UseOrigins:     true,
-		Dial:           s.test.Sockets.Dial,
+		Dial:           s.env.Dial,
 	})
 	s.newComponents()
 
@@ -147,7 +150,7 @@ func (s *Server) Open() (err error) {
 
 // listen opens the HTTP port.
 func (s *Server) listen() (net.Listener, error) {
-	if listen := s.test.Sockets.Listen; listen != nil {
+	if listen := s.env.Listen; listen != nil {
 		return listen(s.opts.HTTPAddress)
 	}
 	return net.Listen("tcp", s.opts.HTTPAddress)
@@ -165,8 +168,8 @@ func (s *Server) newComponents() {
 		PollInterval:         o.PollInterval,
 		ConnectTimeout:       o.ConnectTimeout,
 		RequestTimeout:       o.RequestTimeout,
-		MinTimeout:           s.test.MinTimeout,
-		Dial:                 s.test.Sockets.Dial,
+		MinTimeout:           s.env.MinTimeout,
+		Dial:                 s.env.Dial,
 		NotificationEndpoint: o.NotificationHTTPEndpoint,
 		DisableMessageView:   o.DisableMessageView,
 		Log:                  s.log,

@@ -13,10 +13,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/daemonhook"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqadmin"
-	"nsqraft/nsqadmin/internal/testhook"
+	"nsqraft/nsqadmin/internal/adminenv"
 )
 
 // An Instance is a running nsqadmin and an HTTP client for it.
@@ -44,21 +43,20 @@ func Start(t *testing.T, change func(o *nsqadmin.Options)) *Instance {
 	o := nsqadmin.DefaultOptions()
 	o.HTTPAddress = "127.0.0.1:0"
 	o.PollInterval = 100 * time.Millisecond
-	var settings testhook.Settings
+	var env adminenv.Env
 	dial := nsqtest.Dial(t)
 	if nsqtest.Simulated(t) {
-		settings.Sockets = daemonhook.Sockets{Listen: nsqtest.Listen(t), Dial: dial}
+		env = adminenv.Env{Listen: nsqtest.Listen(t), Dial: dial}
 	} else {
 		o.ConnectTimeout = nsqtest.Timeout
 		o.RequestTimeout = nsqtest.Timeout
-		settings.MinTimeout = nsqtest.Timeout
+		env.MinTimeout = nsqtest.Timeout
 	}
 	change(o)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	s := nsqadmin.New(o, hclog.New(&hclog.LoggerOptions{Output: io.Discard}))
-	testhook.Set(s, settings)
+	s := nsqadmin.NewInEnv(o, hclog.New(&hclog.LoggerOptions{Output: io.Discard}), env)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
