@@ -277,9 +277,6 @@ func remainingMembers(c *clusterinfo.Cluster, at, gone string) (addresses []stri
 func (cc *clusterCommands) dependents(ctx context.Context, at, member string) string {
 	nsqds, err := cc.daemons.client.Dependents(ctx, at, member)
 	switch {
-	case errors.Is(err, clusterinfo.ErrNotClustered):
-		return fmt.Sprintf("%s is too old to report which nsqds are registered only through %s; "+
-			"check the --lookupd-tcp-address of each nsqd", at, member)
 	case err != nil:
 		return fmt.Sprintf("cannot determine which nsqds are registered only through %s: %v", member, err)
 	case len(nsqds) == 0:
@@ -513,12 +510,6 @@ func memberOf(c *clusterinfo.Cluster, id string) (*clusterinfo.Member, error) {
 func clusterFailure(what string, err error) error {
 	f := &failure{code: exitFailed, err: fmt.Errorf("%s: %w", what, err), hint: "see nsqctl cluster status"}
 	var status *clusterinfo.StatusError
-	if errors.Is(err, clusterinfo.ErrNotClustered) {
-		// The member is in a cluster, since it returned a status. It only lacks the endpoint.
-		f.err = fmt.Errorf("%s: this member does not support the operation", what)
-		f.hint = "the member runs an older version than nsqctl; upgrade it"
-	}
-
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
 		f.hint = "run nsqctl cluster status to see whether the change took effect"
 	} else if errors.As(err, &status) {

@@ -358,11 +358,11 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 	}{
 		{s.Journal, "audit log record", "superseded by newer records, or the cluster cannot store more"},
 		{s.Notices, "silence", "withdrawn since the backup, or the cluster cannot store more"},
-		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
-		{s.Policies, "policy", "removed since the backup, in conflict with the current policies, or a member is too old to store policies"},
+		{s.Pauses, "pause", "unpaused since the backup"},
+		{s.Policies, "policy", "removed since the backup, or in conflict with the current policies"},
 		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd failover"},
-		{s.ReplicaSets, "replication record", "the primary has created a new one, or a member is too old to store it"},
-		{s.Incidents, "absence or loss record", "ended since the backup, or a member is too old to store it"},
+		{s.ReplicaSets, "replication record", "the primary has created a new one"},
+		{s.Incidents, "absence or loss record", "ended since the backup"},
 	} {
 		if kind.count > 0 {
 			cc.console.note("skipping %s: %s", format.Count(kind.count, kind.noun), kind.reason)

@@ -93,11 +93,10 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		state, up, format.Count(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
 }
 
-// membersWithLostData returns the members whose data path was deleted or replaced. A member of version 0.7.0
-// or earlier reports that only in its own status.
+// membersWithLostData returns the members whose data path was deleted or replaced.
 func membersWithLostData(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
-		if m.DataPathLost || (m.ID == c.NodeID && c.DataPathLost) {
+		if m.DataPathLost {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -62,15 +62,9 @@ func (cc *clusterCommands) wait(cmd *cobra.Command, state string, members, nsqds
 	defer cancel()
 	gate := nsqdGate{want: nsqds, view: cc.view, daemons: cc.daemons, moves: moveGate{deadline: time.Now().Add(limit)}}
 
-	// An older leader removes a lost instance shortly before it adds the replacement,
-	// so remember the highest number of voters.
-	most := members
 	var f catchUpIndex
 	c, err := cc.daemons.clusterWhen(cmd.Context(), cc.console, limit, func(c *clusterinfo.Cluster) string {
-		if state == "healthy" {
-			most = max(most, c.Voters)
-		}
-		lacks := waitingFor(c, state, most)
+		lacks := waitingFor(c, state, members)
 		if lacks != "" {
 			f = 0 // an index seen in an unhealthy cluster may not last
 		} else if late := f.missing(c); state == "healthy" && len(late) > 0 {

@@ -8,8 +8,7 @@ import (
 )
 
 const (
-	// searchWait bounds the wait for a primary's next search for a better placed replica. Version 0.10.0 reports
-	// no searches, but begins a move within this time after a restart of its target.
+	// searchWait bounds the wait for a primary's next search for a better placed replica.
 	searchWait = 15 * time.Second
 	// imminentMove is the retry delay below which a move is awaited regardless of the timeout.
 	imminentMove = 30 * time.Second

@@ -22,17 +22,17 @@ func TestGateWaitsForMoves(t *testing.T) {
 		want      time.Duration
 		postponed int
 	}{
-		"one nsqd per zone":             {places: "eu/x eu/y eu/z"},
-		"no zones":                      {places: "/ / /"},
-		"a move is due":                 {places: "/x /x /y", moveAt: 6 * s, want: 6 * s},
-		"the move cannot happen":        {places: "/x /x /y", want: 3 * s},
-		"a long delay":                  {places: "/x /x /y", moveAt: 300 * s, timeout: 900 * s, want: 300 * s},
-		"a delay beyond the timeout":    {places: "/x /x /y", moveAt: 300 * s, want: 3 * s, postponed: 1},
-		"an imminent move":              {places: "/x /x /y", moveAt: 20 * s, timeout: 10 * s, want: 10 * s},
-		"version 0.10.0":                {places: "/x /x /y", silent: true, want: 15 * s},
-		"version 0.10.0, short timeout": {places: "/x /x /y", silent: true, timeout: 10 * s, want: 5 * s},
-		"version 0.10.0, late start":    {places: "/x /x /y", silent: true, settlesAt: 12 * s, timeout: 20 * s, want: 16 * s},
-		"version 0.10.0, well placed":   {places: "/x /y /z", silent: true},
+		"one nsqd per zone":          {places: "eu/x eu/y eu/z"},
+		"no zones":                   {places: "/ / /"},
+		"a move is due":              {places: "/x /x /y", moveAt: 6 * s, want: 6 * s},
+		"the move cannot happen":     {places: "/x /x /y", want: 3 * s},
+		"a long delay":               {places: "/x /x /y", moveAt: 300 * s, timeout: 900 * s, want: 300 * s},
+		"a delay beyond the timeout": {places: "/x /x /y", moveAt: 300 * s, want: 3 * s, postponed: 1},
+		"an imminent move":           {places: "/x /x /y", moveAt: 20 * s, timeout: 10 * s, want: 10 * s},
+		"no search":                  {places: "/x /x /y", silent: true, want: 15 * s},
+		"no search, short timeout":   {places: "/x /x /y", silent: true, timeout: 10 * s, want: 5 * s},
+		"no search, late start":      {places: "/x /x /y", silent: true, settlesAt: 12 * s, timeout: 20 * s, want: 16 * s},
+		"no search, well placed":     {places: "/x /y /z", silent: true},
 
 		"a shared failure domain": {places: "/ / /", moveAt: 6 * s, want: 6 * s,
 			change: func(_, b, _ *clusterinfo.Node) { b.Copies.FailureDomain = "a" }},

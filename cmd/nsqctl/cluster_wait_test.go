@@ -78,7 +78,7 @@ func TestClusterWithALostDataPathIsNotHealthy(t *testing.T) {
 	t.Parallel()
 	nsqtest.Simulate(t, func(t *testing.T) {
 		for member, report := range map[string]string{
-			"n1": `{"node_id":"n1","data_path_lost":true}`,
+			"n1": `{"node_id":"n1","data_path_lost":true,"members":[{"data_path_lost":true},{},{}]}`,
 			"n3": `{"members":[{},{},{"data_path_lost":true}]}`,
 		} {
 			c := lagging(100, 100)

@@ -212,9 +212,6 @@ func (s *deadLetterSet) incomplete() error {
 		}
 		reasons = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err))
 		f.hint = cmp.Or(f.hint, accessHint(h.Err, s.change))
-		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) {
-			f.hint = cmp.Or(f.hint, "nsqctl message ls lists the messages of an older nsqd")
-		}
 	}
 	if reasons == nil {
 		return nil

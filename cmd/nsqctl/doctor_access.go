@@ -73,25 +73,11 @@ func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
 	}
 
 	p.ports, p.trust = report.Ports, report.ClientTrust
-	if p.program == "nsqlookupd" && errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
-		p.inferLookupd()
-	}
-}
-
-// inferLookupd sets the ports of an upstream or older nsqlookupd that are known to be
-// unauthenticated. It leaves p.err if there are none.
-func (p *daemonPorts) inferLookupd() {
-	open := func(name string) {
-		port := access.Port{Name: name, Address: hostOf(p.address), TLS: access.TLSOff, Authentication: access.Unauthenticated}
-		p.ports = append(p.ports, port)
-		p.err = nil
-	}
-	if p.cluster == nil || p.cluster.Open {
-		open("tcp")
-		open("http")
-	}
-	if p.cluster != nil && p.cluster.MembersOpen {
-		open("raft")
+	if p.program == "nsqlookupd" && p.cluster == nil && errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
+		p.err = nil // upstream nsqlookupd has neither TLS nor authentication
+		for _, name := range []string{"tcp", "http"} {
+			p.ports = append(p.ports, access.Port{Name: name, Address: hostOf(p.address), TLS: access.TLSOff, Authentication: access.Unauthenticated})
+		}
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 // in another one. It also warns of a replica that is needlessly outside a preferred region.
 func (d *doctor) checkZones(v *clusterinfo.View) {
 	const hint = "a primary moves its replica automatically, but up to 5 minutes late if the other nsqd keeps restarting; " +
-		"if this warning stays, check that the primary is upgraded, " +
-		"that it can reach the other nsqd, and that the other nsqd has disk space for the copy (--copies-disk-percent)"
+		"if this warning stays, check that the primary can reach the other nsqd, " +
+		"and that the other nsqd has disk space for the copy (--copies-disk-percent)"
 
 	for _, primary := range v.Nodes {
 		replica, better := betterReplica(v, primary)

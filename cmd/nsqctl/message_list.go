@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// stateQueued is the name of wire.StateWaiting in tables and in --state, which accepts both.
+// stateQueued is the name of wire.StateWaiting in tables and in --state.
 const stateQueued = "queued"
 
 // filterFlags holds the flags that select queued messages.
@@ -48,16 +48,15 @@ type messageQueue struct {
 
 // messageQueue returns the channel, or the topic itself if channel is empty.
 func (p *program) messageQueue(ctx context.Context, topic, channel string, f *filterFlags) (*messageQueue, error) {
-	if f.State == stateQueued {
-		f.State = wire.StateWaiting
-	}
 	switch {
 	case !wire.ValidTopic(topic):
 		return nil, invalidName("topic", topic)
 	case channel != "" && !wire.ValidChannel(channel):
 		return nil, invalidName("channel", channel)
-	case !slices.Contains([]string{"", wire.StateWaiting, wire.StateDeferred, wire.StateInFlight}, f.State):
+	case !slices.Contains([]string{"", stateQueued, wire.StateDeferred, wire.StateInFlight}, f.State):
 		return nil, usageError("", "--state must be queued, deferred or in_flight, not %q", f.State)
+	case f.State == stateQueued:
+		f.State = wire.StateWaiting
 	}
 
 	v, err := p.channelView(ctx, topic)

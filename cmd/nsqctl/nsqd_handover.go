@@ -80,8 +80,6 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 	}
 
 	switch listed := v.Node(n.Address); {
-	case f != nil && f.Completeness == "": // a replica of version 0.4.0 reports no result
-		return handOverResult{text: f.Keeper + " has taken over the messages", final: true}
 	case f != nil:
 		return handOverResult{err: fmt.Errorf("the hand-over did not finish: %s has not confirmed that it has all messages", f.Keeper)}
 	case c != nil && slices.ContainsFunc(c.Absent, func(a cluster.Absence) bool { return n.Is(a.ID, a.NSQD) }):

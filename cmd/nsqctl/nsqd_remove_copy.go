@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -125,8 +124,6 @@ func removalFailure(err error) error {
 	switch {
 	case notReached(err):
 		f.code = exitUnreachable
-	case errors.Is(err, clusterinfo.ErrCopiesReadOnly):
-		f.hint = "upgrade the replica first"
 	case clusterinfo.DeniedRole(err):
 		f.hint = needsAdminRole
 	}

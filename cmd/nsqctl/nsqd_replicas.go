@@ -207,8 +207,8 @@ func newFailoverCommand(p *program) *cobra.Command {
 		Long: "Makes the replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
 			"down, or its disk must have failed. Use this command if NSQD ran with\n" +
 			"--takeover-after=0, or if it stopped gracefully and will not return. Also use it\n" +
-			"if the nsqlookupds cannot authorize an automatic failover: they are upstream or\n" +
-			"older versions, or their registry was rebuilt.\n\n" +
+			"if the nsqlookupds cannot authorize an automatic failover: they are upstream\n" +
+			"NSQ, or their registry was rebuilt.\n\n" +
 			"It exits with 4 if some messages wait for disk space on the replica. The failover\n" +
 			"then continues in the background.",
 		Args: exactly("NSQD"),

@@ -26,8 +26,8 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 	}
 	var omitted error
 	more, incomplete := q.each(ctx, l.most, func(m locatedMessage) bool {
-		if err := q.completeBody(ctx, &m); err != nil {
-			omitted = errors.Join(omitted, err)
+		if len(m.Body) != m.Size {
+			omitted = errors.Join(omitted, fmt.Errorf("read message %s: nsqd %s did not return its whole body", m.ID, m.node.Address))
 			return true
 		}
 		show.print(m.node.TCPAddress(), m.Message)
@@ -53,20 +53,4 @@ func (con *console) noteBacklog(t *clusterinfo.Topic) {
 				format.Count(n, "message"), c.Name, wire.NameArguments("", t.Name, c.Name))
 		}
 	}
-}
-
-// completeBody fetches the whole body of m if it is truncated, as it is in an older nsqd's listing.
-func (q *messageQueue) completeBody(ctx context.Context, m *locatedMessage) error {
-	if len(m.Body) == m.Size {
-		return nil
-	}
-	found, err := q.client.FindMessages(ctx, m.node.Address, q.query.Topic, q.query.Channel, m.ID)
-	switch {
-	case err != nil:
-		return fmt.Errorf("read message %s: %w", m.ID, err)
-	case len(found) == 0 || len(found[0].Body) != m.Size:
-		return fmt.Errorf("read message %s: nsqd %s did not return its whole body", m.ID, m.node.Address)
-	}
-	m.Body = found[0].Body
-	return nil
 }

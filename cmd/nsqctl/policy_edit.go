@@ -248,7 +248,7 @@ func (con *console) showPolicyResult(plan *policyPlan) error {
 	var failed []string
 	hint := "an nsqd applies it automatically once it is upgraded and connected; check with nsqctl policy ls"
 	for _, e := range others {
-		// An absent nsqd gets the policies when it registers again, and an old one has none to delete.
+		// An absent nsqd gets the policies when it registers again, and an upstream one has none to delete.
 		if plan.view.Node(e.NSQD).GoneSince.IsZero() && (e.State != clusterinfo.Unsupported || r.New != nil) {
 			failed = append(failed, e.NSQD)
 		}

@@ -112,7 +112,7 @@ type redriveResult struct {
 	Error    string `json:"error,omitempty"`
 	err      error
 	took     time.Duration
-	plain    bool                         // all messages move and none has an origin, which older nsqds also support
+	plain    bool                         // all messages move and none has an origin, so nsqd need not scan the queue
 	groups   clusterinfo.DeadLetterGroups // the moved messages, unless plain
 }
 
@@ -302,9 +302,6 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 			continue
 		}
 		con.note("nsqd %s: %s", r.NSQD, r.Error)
-		if errors.Is(r.err, clusterinfo.ErrNoOrigins) {
-			f.hint = "for an older nsqd, give --to and --channel, and no selection"
-		}
 		f.hint = cmp.Or(accessHint(r.err, true), f.hint)
 	}
 

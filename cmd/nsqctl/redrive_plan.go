@@ -43,7 +43,7 @@ func (pl *redrivePlan) moves(g wire.DeadLetterGroup) bool {
 }
 
 // planRedrive returns the plan for the valid options o and the counted selection s, whose sum is
-// selected. destination is nil without --to. It counts the holders of s that record no origins from their depth.
+// selected. destination is nil without --to.
 func planRedrive(
 	s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destination *clusterinfo.Channel, o *redriveOptions,
 ) *redrivePlan {
@@ -67,9 +67,8 @@ func planRedrive(
 	for i := range s.Holders {
 		h := &s.Holders[i]
 		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) && destination != nil && o.IsZero() {
-			h.Groups = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.Ready}}
-			h.Err = nil
-			if h.Ready > 0 && !h.Node.Measures() {
+			h.Err = nil // an upstream nsqd is no obstacle unless it has messages to move
+			if h.Ready > 0 {
 				h.Err = clusterinfo.ErrNoRedrive
 			}
 		}

@@ -146,7 +146,6 @@ func commands(p *program) []*cobra.Command {
 		newDevCommand(p.console, p.daemons.minTimeout),
 		newStatusCommand(p),
 		newSilenceCommand(p),
-		newKnownCommand(p),
 		newAuditCommand(p),
 		newTopCommand(p),
 		newClusterCommand(&clusterCommands{

@@ -25,7 +25,7 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 		if cmd.Short == "" || !unicode.IsUpper(rune(cmd.Short[0])) || strings.HasSuffix(cmd.Short, ".") {
 			t.Errorf("%s has the description %q, want a capitalized phrase without a period", cmd.CommandPath(), cmd.Short)
 		}
-		if !cmd.Hidden && !strings.Contains(cmd.Example, cmd.CommandPath()) {
+		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
 			t.Errorf("the examples of %s do not use it: %q", cmd.CommandPath(), cmd.Example)
 		}
 		if cmd.Runnable() && cmd.Args == nil && !strings.Contains(cmd.Use, "...") && cmd.Name() != "help" {
@@ -40,7 +40,7 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 
 // An empty argument, such as an unset shell variable, must not count as an omitted one.
 func TestEmptyOptionalArgumentIsRejected(t *testing.T) {
-	for _, line := range []string{"cluster recover", "cluster transfer", "channel ls", "known", "known nsqd", "silence", "silence orders", "silence delete nsqd", "peek orders", "pub orders", "tls issue queue1"} {
+	for _, line := range []string{"cluster recover", "cluster transfer", "channel ls", "silence", "silence nsqd", "silence orders", "silence delete nsqd", "peek orders", "pub orders", "tls issue queue1"} {
 		root := newRootCommand(newProgram(&console{}))
 		cmd, args, err := root.Find(strings.Fields(line))
 		if err != nil {

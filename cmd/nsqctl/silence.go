@@ -43,15 +43,6 @@ func newSilenceCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// newKnownCommand returns the silence command under its released name. It is no alias, because the
-// subcommands would capture a subject such as "list / billing".
-func newKnownCommand(p *program) *cobra.Command {
-	cmd := newSilenceSubjectCommand(p)
-	cmd.Use = "known [SUBJECT]"
-	cmd.Hidden = true
-	return cmd
-}
-
 // newSilenceSubjectCommand returns the silence command without its subcommands.
 func newSilenceSubjectCommand(p *program) *cobra.Command {
 	var o silenceOptions
@@ -86,20 +77,18 @@ func newSilenceSubjectCommand(p *program) *cobra.Command {
 		"report the problem again while its oldest message is older than this; 0 means no limit")
 	cmd.Flags().StringVar(&o.silence.Why, "reason", "", "`text` that explains the silence to other users")
 	cmd.Flags().BoolVar(&o.planned, "planned", false, "also silence future problems, even if the subject has a problem now")
-	cmd.Flags().BoolVar(&o.withdraw, "withdraw", false, "remove the silence")
-	cmd.Flags().Lookup("withdraw").Hidden = true // the released form of silence delete
 	addChannelFlag(cmd)
 	return cmd
 }
 
 // silenceOptions are the flags of silence.
 type silenceOptions struct {
-	silence           health.Silence // the limits and the reason
-	span              time.Duration
-	withdraw, planned bool
+	silence health.Silence // the limits and the reason
+	span    time.Duration
+	planned bool
 }
 
-// runSilence sets or removes the silence of the subject in args. Without a subject, it lists the silences.
+// runSilence sets the silence of the subject in args. Without a subject, it lists the silences.
 func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions) error {
 	if len(args) == 0 {
 		if cmd.Flags().Changed("for") { // hints name this flag, and leave the subject to the operator
@@ -113,10 +102,6 @@ func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions
 	if o.silence.MaxMessages < 0 || o.silence.MaxAge < 0 {
 		return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
 	}
-	if o.planned && o.withdraw {
-		return usageError("nsqctl silence delete removes all silences of the subject",
-			"--planned and --withdraw cannot be combined")
-	}
 
 	if o.span > 0 {
 		o.silence.Until = time.Now().Add(o.span).UTC().Truncate(time.Second)
@@ -127,15 +112,11 @@ func (p *program) runSilence(cmd *cobra.Command, args []string, o silenceOptions
 	if err != nil {
 		return err
 	}
-
-	if o.withdraw {
-		return p.withdrawSilences(cmd.Context(), subject)
-	}
 	return p.silence(cmd.Context(), subject, o.silence, o.planned)
 }
 
 // subjectKinds are the first words of health.Problem.Subject. "client" is omitted, because the two
-// arguments "client NAME" are a released way to name a channel of the topic client.
+// arguments "client NAME" name a channel of the topic client.
 var subjectKinds = []string{"channel", "topic", "nsqd", "nsqds", "nsqlookupd", "cluster"}
 
 // subjectArgument returns the subject that args and --channel name, in the spelling of

@@ -25,7 +25,12 @@ func acceptChannelSpellings(cmd *cobra.Command) {
 		respell = func(args []string) ([]string, error) { return channelToArgument(cmd, args) }
 	}
 	if flag != nil && cmd.Flags().Lookup("channel") == nil {
-		cmd.Flags().SetNormalizeFunc(renameFlags(map[string]string{"channel": flag.Name}))
+		cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+			if name == "channel" {
+				name = flag.Name
+			}
+			return pflag.NormalizedName(name)
+		})
 	}
 	validate := cmd.Args
 	run := cmd.RunE

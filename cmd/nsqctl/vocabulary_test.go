@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,7 +44,7 @@ func TestEveryNounAcceptsTheSameVerbs(t *testing.T) {
 		}
 		for word, cmd := range byWord {
 			shared := slices.ContainsFunc(verbs, func(set []string) bool { return slices.Contains(set, word) })
-			if word != cmd.Name() && !shared && word != formerCommands[cmd.CommandPath()] {
+			if word != cmd.Name() && !shared {
 				t.Errorf("%s has its own alias %q; add it to verbs", cmd.CommandPath(), word)
 			}
 		}
@@ -167,39 +166,15 @@ func TestEveryDurationFlagAcceptsDays(t *testing.T) {
 	})
 }
 
-func TestReleasedNamesAreHiddenAliases(t *testing.T) {
-	root := newTestRoot()
-	for path, former := range formerCommands {
-		words := strings.Fields(path)[1:]
-		words[len(words)-1] = former
-		if cmd, _, err := root.Find(words); err != nil || cmd.CommandPath() != path {
-			t.Errorf("%q is %s, %v; want %s", words, cmd.CommandPath(), err, path)
+func TestFormerNamesAreUsageErrors(t *testing.T) {
+	for _, line := range []string{
+		"known", "silence orders --why=x", "silence orders --withdraw", "node ls", "nsqd copies", "nsqd takeover queue1:4151",
+		"message hurry orders billing", "peek orders --waiting", "message ls orders billing --state=waiting",
+	} {
+		if code, output := runOffline(t.Context(), t, strings.Fields(line)...); code != exitUsage {
+			t.Errorf("%s exits with %d, want %d:\n%s", line, code, exitUsage, output)
 		}
 	}
-	for path, flags := range formerFlags {
-		cmd, _, _ := root.Find(strings.Fields(path)[1:])
-		for former, current := range flags {
-			if f := cmd.Flag(former); f == nil || f.Name != current {
-				t.Errorf("%s --%s is not --%s", path, former, current)
-			}
-		}
-	}
-	former := regexp.MustCompile(`(?m)(^ *|nsqctl |nsqd |message |, )(known|node|copies|takeover|hurry)(\s\s|\t|$| [-A-Z])|nsqctl (known|node|nsqd copies)|--(why|withdraw|waiting)\b`)
-	walk(root, func(cmd *cobra.Command) {
-		if cmd.Hidden {
-			return
-		}
-		path := strings.Fields(cmd.CommandPath())[1:]
-		lines := [][]string{append(slices.Clone(path), "--help"), slices.Concat([]string{"__complete"}, path, []string{"--"})}
-		if cmd.HasSubCommands() {
-			lines = append(lines, slices.Concat([]string{"__complete"}, path, []string{""}))
-		}
-		for _, args := range lines {
-			if code, output := runOffline(t.Context(), t, args...); code != exitOK || former.MatchString(output) {
-				t.Errorf("%q exits with %d and shows %q:\n%s", args, code, former.FindString(output), output)
-			}
-		}
-	})
 }
 
 func TestSubjectSpellings(t *testing.T) {
@@ -225,7 +200,7 @@ func TestSubjectSpellings(t *testing.T) {
 		"orders billing --channel=audit":   "",
 		"topic orders billing":             "",
 	} {
-		for _, path := range [][]string{{"silence"}, {"silence", "delete"}, {"known"}} {
+		for _, path := range [][]string{{"silence"}, {"silence", "delete"}} {
 			cmd, _, _ := newTestRoot().Find(path)
 			if err := cmd.ParseFlags(strings.Fields(line)); err != nil {
 				t.Fatal(err)

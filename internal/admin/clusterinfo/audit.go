@@ -26,8 +26,7 @@ const (
 	youngRetry   = 200 * time.Millisecond
 )
 
-// ErrNoJournal is returned if no nsqlookupd supports the audit log and silences: all are upstream NSQ
-// or an older nsqraft.
+// ErrNoJournal is returned if no nsqlookupd supports the audit log and silences: all are upstream NSQ.
 var ErrNoJournal = errors.New("no nsqlookupd supports the audit log or silences")
 
 // A JournalEntry is an audit log entry, and a Notice is a silence.

@@ -39,16 +39,10 @@ func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
 	return n, wrapDaemonError(nsqd, err)
 }
 
-// ErrCopiesReadOnly means that an nsqd's version cannot change or remove its copies on request.
-var ErrCopiesReadOnly = errors.New("this version of nsqd cannot change its copies")
-
 // RemoveCopy deletes the copy that nsqd stores for the disconnected primary with the given ID. It
-// returns the number of unfinished messages that the copy had. The error may wrap ErrCopiesReadOnly.
+// returns the number of unfinished messages that the copy had.
 func (c *Client) RemoveCopy(ctx context.Context, nsqd, id string) (int, error) {
 	n, err := c.changeCopy(ctx, nsqd, "/copies/remove", id)
-	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound && e.Text != "NOT_KEPT" {
-		err = ErrCopiesReadOnly
-	}
 	return n, wrapDaemonError(nsqd, err)
 }
 

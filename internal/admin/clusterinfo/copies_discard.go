@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -90,8 +89,6 @@ func (c *Client) discardOn(ctx context.Context, holders []string, d Discard, dry
 		q := request{method: http.MethodPost, path: path, query: query, again: true}
 		q.read = func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(answer) }
 		switch err := c.do(ctx, address, &q); {
-		case hasStatus(err, http.StatusNotFound):
-			return ErrCopiesReadOnly
 		case err != nil:
 			return err
 		case len(answer.Unreached) > 0:
@@ -103,7 +100,7 @@ func (c *Client) discardOn(ctx context.Context, holders []string, d Discard, dry
 
 // discardCopies applies d to the copies on t.Holders. It then applies d to the holders' own queues, unless
 // they are in t.NSQDs, because a failover may have created these since t was determined. A holder has a Result
-// if a copy had the queue or if it fails. An older nsqd has none; PreviewCopies warns of it.
+// if a copy had the queue or if it fails.
 func (c *Client) discardCopies(ctx context.Context, t Targets, d Discard) (results []Result) {
 	all, answers := c.discardOn(ctx, t.Holders, d, false)
 	imported := onEach(KindReplica, t.Holders, func(address string) error {
@@ -116,7 +113,7 @@ func (c *Client) discardCopies(ctx context.Context, t Targets, d Discard) (resul
 	})
 	for i, r := range all {
 		r.Err = cmp.Or(r.Err, imported[i].Err)
-		if len(answers[i].Primaries) > 0 || (r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly)) {
+		if len(answers[i].Primaries) > 0 || r.Err != nil {
 			results = append(results, r)
 		}
 	}
@@ -145,7 +142,7 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 	}
 
 	results, answers := c.discardOn(ctx, holders, d, true)
-	var unreached, older []string
+	var unreached []string
 	for i, r := range results {
 		// The copy of a serving primary is outdated, and the primary's own queue is counted elsewhere.
 		absent := slices.DeleteFunc(answers[i].Primaries, func(primary string) bool { return !copyOfAbsent(v, r.Address, primary) })
@@ -153,18 +150,12 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 			p.Messages += answers[i].Messages
 			p.Primaries = append(p.Primaries, absent...)
 		}
-		if errors.Is(r.Err, ErrCopiesReadOnly) {
-			older = append(older, r.Address)
-		} else if r.Err != nil {
+		if r.Err != nil {
 			unreached = append(unreached, r.Address)
 		}
 	}
 	p.Primaries = sortedSet(p.Primaries)
 
-	if older != nil {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s stay unchanged, because its version cannot change them. "+
-			"A failover may restore the messages; repeat the action after it.", format.List(older)))
-	}
 	unreached = sortedSet(append(unreached, v.silentHolders()...))
 	if unreached != nil {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s cannot be reached now. "+

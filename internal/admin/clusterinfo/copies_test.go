@@ -67,7 +67,6 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 		"the copy lacks the queue": {`{"primaries":[]}`, 0, "", 0, false},
 		"the copy is not loaded":   {`{"unreached":["a:4151"]}`, 0, "cannot be reached now", 1, true},
 		"the holder fails":         {"500 {}", 0, "cannot be reached now", 1, true},
-		"the holder is older":      {`404 {"message":"NOT_FOUND"}`, 0, "its version cannot change them", 0, false},
 	} {
 		holder := serve(t, daemon{"/copies": kept, "/copies/delete": tt.answer, "/topic/delete": notFound})
 		upstream := new(recorder)
@@ -115,9 +114,6 @@ func TestCopyErrorsAreTyped(t *testing.T) {
 	nsqd := serve(t, daemon{"/copies/take": `507 {"message":"NO_SPACE"}`})
 	if _, err := newClient(t).TakeCopies(t.Context(), nsqd, "A"); !errors.Is(err, ErrFailoverWaits) {
 		t.Errorf("TakeCopies returned %v, want ErrFailoverWaits", err)
-	}
-	if _, err := newClient(t).RemoveCopy(t.Context(), nsqd, "A"); !errors.Is(err, ErrCopiesReadOnly) {
-		t.Errorf("RemoveCopy on an older nsqd returned %v, want ErrCopiesReadOnly", err)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"nsqraft/internal/units"
 )
 
-// ErrNoOrigins is returned for an nsqd without the routes for dead letters: upstream NSQ or an older nsqraft.
+// ErrNoOrigins is returned for upstream nsqd, which has no routes for dead letters.
 var ErrNoOrigins = errors.New("this version does not record the origin of dead letters; upgrade it")
 
 var errCursorStuck = errors.New("it returns the same cursor again")

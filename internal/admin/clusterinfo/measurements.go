@@ -8,7 +8,7 @@ import (
 )
 
 // Measures reports whether the nsqd's stats include progress measurements and refusals. Those of
-// upstream nsqd and of nsqraft 0.4.0 do not.
+// upstream nsqd do not.
 func (n *Node) Measures() bool { return n.Stats != nil && n.Stats.Refusals != nil }
 
 // Clock returns the nsqd's own time at its last response, in Unix seconds. The times in a policy.Status
@@ -58,7 +58,7 @@ func (c *Channel) Backlog() (b Backlog) {
 }
 
 // Delay returns how long the channel's oldest unfinished message has been due, on any nsqd. It is 0 if no
-// message is due, or unless Backlog().Known. For nsqds of version 0.5.0 it is a lower bound.
+// message is due, or unless Backlog().Known.
 func (c *Channel) Delay() (delay time.Duration) {
 	for _, on := range c.Nodes {
 		if p := on.Stats.Progress; p != nil && !on.Node.failedOver {

@@ -1,7 +1,6 @@
 package clusterinfo
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -30,9 +29,8 @@ var (
 	ErrInvalidCursor = errors.New("invalid page cursor")
 )
 
-// Reasons why a MessagePage lacks messages that no later page has.
 var (
-	errNoPaging     = errors.New("this nsqd version supports neither paging nor search, so messages may be missing; upgrade it")
+	errNoPaging     = errors.New("this version supports neither paging nor search; upgrade it")
 	errQueueDamaged = errors.New("a corrupt part of the disk queue was skipped")
 )
 
@@ -47,10 +45,10 @@ const (
 	searchTimeout = time.Minute
 )
 
-// A listing is wire.Messages from any version of nsqd.
+// A listing is a response to GET /messages.
 type listing struct {
 	wire.Messages
-	More *bool `json:"more"` // nil from a version without paging, filters and multiple IDs
+	More *bool `json:"more"` // nil if the nsqd ignores the filters
 }
 
 // listMessages sends GET /messages for o, with the parameters, limit and timeout of q.
@@ -64,6 +62,9 @@ func (c *Client) listMessages(ctx context.Context, nsqd string, o object, q *req
 	q.path = "/messages"
 	q.read = func(body io.Reader, h http.Header) error { return decodeJSON(body, h, &answer) }
 	err = c.do(ctx, nsqd, q)
+	if err == nil && answer.More == nil { // a caller might delete messages that it has not selected
+		return listing{}, wrapDaemonError(nsqd, errNoPaging)
+	}
 	return answer, wrapDaemonError(nsqd, messagesError(err))
 }
 
@@ -88,7 +89,7 @@ type MessageQuery struct {
 	Filter      wire.MessageFilter
 	Cursor      string // Next of the previous page; "" for the first
 	Limit       int
-	WholeBodies bool // instead of the first 16 KiB; an older nsqd ignores it
+	WholeBodies bool // instead of the first 16 KiB
 }
 
 // A MessagePage is the result of a MessageQuery. It may be short or empty and still have a next page.
@@ -120,28 +121,13 @@ func (c *Client) MessagePage(ctx context.Context, nsqd string, q MessageQuery) (
 	if answer.Damaged {
 		page.Incomplete = wrapDaemonError(nsqd, errQueueDamaged)
 	}
-
-	if answer.More == nil {
-		if n := len(page.Messages); n >= min(q.Limit, wire.MaxMessages) || int64(n) < answer.Depth {
-			page.Incomplete = wrapDaemonError(nsqd, errNoPaging)
-		}
-		page.Messages = slices.DeleteFunc(page.Messages, func(m Message) bool {
-			contains := bytes.Contains(m.Body, []byte(q.Filter.Contains))
-			if !contains && len(m.Body) < m.Size { // the rest of the body was not searched
-				page.Incomplete = wrapDaemonError(nsqd, errNoPaging)
-			}
-			return !contains || !q.Filter.Admits(m.State, m.Attempts)
-		})
-	}
 	return page, nil
 }
 
 // FindMessages returns the unfinished messages with the given IDs on one nsqd, and omits the IDs that
 // it does not have. If there is one ID, the body is whole. Otherwise bodies are omitted.
 func (c *Client) FindMessages(ctx context.Context, nsqd, topic, channel string, ids ...string) (found []Message, err error) {
-	rest := distinct(ids)
-	for len(rest) > 0 {
-		asked := rest[:min(len(rest), wire.MaxMessages)]
+	for asked := range slices.Chunk(distinct(ids), wire.MaxMessages) {
 		answer, err := c.listMessages(ctx, nsqd, object{topic, channel}, &request{
 			query: url.Values{"id": asked}, limit: wholeBodyLimit, timeout: max(c.opts.RequestTimeout, searchTimeout),
 		})
@@ -158,11 +144,6 @@ func (c *Client) FindMessages(ctx context.Context, nsqd, topic, channel string, 
 			}
 			found = append(found, m)
 		}
-
-		if answer.More == nil {
-			asked = asked[:1]
-		}
-		rest = rest[len(asked):]
 	}
 	return found, nil
 }

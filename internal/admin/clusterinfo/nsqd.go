@@ -346,7 +346,7 @@ func (s *NodeStats) addTopic(t *TopicStats) {
 		ch.Depth -= ch.TopicDepth
 		ch.E2ELatency = latencyOrNil(ch.E2ELatency)
 		ch.Clients = slices.DeleteFunc(ch.Clients, func(cl *ClientStats) bool { return cl == nil })
-		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // older versions do not report client_count
+		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // early versions of upstream nsqd omit client_count
 	}
 	s.Topics = append(s.Topics, t)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -20,10 +19,8 @@ import (
 const policiesLimit = 16 << 20
 
 var (
-	// ErrNoPolicies is returned for daemons without policies: upstream NSQ or an older nsqraft.
+	// ErrNoPolicies is returned for the daemons of upstream NSQ, which have no policies.
 	ErrNoPolicies = errors.New("this version does not support policies")
-	// ErrNoMaxIdle is returned if an nsqlookupd of version 0.5.0 refuses a policy with max-idle.
-	ErrNoMaxIdle = errors.New("this version does not support max-idle; upgrade all members first")
 	// ErrPolicyConflict is returned if the policies have changed since a PolicyChange was planned.
 	ErrPolicyConflict = errors.New("the policies were changed by someone else in the meantime")
 )
@@ -68,11 +65,7 @@ func (c *Client) ApplyPolicyChange(ctx context.Context, lookupds []string, chang
 
 	for begun := time.Now(); ; {
 		doc, err := c.firstPolicyResponse(lookupds, func(address string) (*policy.Document, error) {
-			doc, err := c.policyRequest(ctx, address, &request{method: http.MethodPost, path: path, query: query, body: body})
-			if errorCode(err) == "INVALID_POLICY" && change.New != nil && change.New.MaxIdle > 0 { // the plan has validated the rest
-				err = fmt.Errorf("%w: %w", ErrNoMaxIdle, err)
-			}
-			return doc, err
+			return c.policyRequest(ctx, address, &request{method: http.MethodPost, path: path, query: query, body: body})
 		})
 		// A member that has just started has not yet reported which features it supports.
 		if errorCode(err) != "OLDER_MEMBER" || time.Since(begun) > youngTimeout || !ctxtime.Sleep(ctx, youngRetry) {

@@ -17,7 +17,7 @@ type EnforcementState string
 
 const (
 	Enforcing    EnforcementState = "enforcing"
-	Unsupported  EnforcementState = "unsupported"   // upstream NSQ or an older nsqraft
+	Unsupported  EnforcementState = "unsupported"   // upstream NSQ, or an nsqd that lacks a setting
 	Unreachable  EnforcementState = "unreachable"   // the request failed, so the state is unknown
 	Outdated     EnforcementState = "outdated"      // it enforces an earlier revision
 	OtherCluster EnforcementState = "other-cluster" // it enforces the policies of another cluster
@@ -48,12 +48,6 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 		return Enforcement{nsqd, Unsupported, "it runs upstream NSQ or a version without policies; upgrade it"}
 	case err != nil:
 		return Enforcement{nsqd, Unreachable, err.Error()}
-	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.HasHealthLimits() }):
-		return Enforcement{nsqd, Unsupported, "its version lacks delay-limit and loss-limit, " +
-			"so it enforces no policy in the queues of the policies that have them; upgrade it"}
-	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.MaxIdle > 0 }):
-		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, " +
-			"so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
 	case exemptsInstead(registry, enforced):
 		return Enforcement{nsqd, Unsupported, "its version lacks a setting or value of some policies, " +
 			"so it enforces no policy in their queues; upgrade it"}
@@ -67,13 +61,6 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 			"check its connection to nsqlookupd", enforced.Revision, registry.Revision)}
 	}
 	return Enforcement{NSQD: nsqd, State: Enforcing}
-}
-
-// ignoresSetting reports whether an nsqd has the registry's revision without the setting that has detects.
-// Version 0.5.0 exempts the queues of a policy with a setting that it does not know.
-func ignoresSetting(registry, enforced *policy.Document, has func(policy.Policy) bool) bool {
-	upToDate := enforced.Revision == registry.Revision && enforced.Changed == registry.Changed
-	return upToDate && slices.ContainsFunc(registry.Policies, has) && !slices.ContainsFunc(enforced.Policies, has)
 }
 
 // exemptsInstead reports whether an nsqd has the registry's revision, but an exemption in place of one of its

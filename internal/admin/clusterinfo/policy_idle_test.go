@@ -46,6 +46,6 @@ func TestNSQDThatIgnoresMaxIdleIsUnsupported(t *testing.T) {
 	registry := &policy.Document{Revision: 3, Policies: []policy.Policy{{Selector: orders, MaxDepth: 1, MaxIdle: policy.Duration(time.Hour)}}}
 	older := &policy.Document{Revision: 3, Policies: []policy.Policy{{Selector: orders, Exempt: true}}}
 	if got, current := EnforcementOf(registry, "a", older, nil), EnforcementOf(registry, "b", registry, nil); got.State != Unsupported || current.State != Enforcing {
-		t.Errorf("the older nsqd is %+v and the current one %+v", got, current)
+		t.Errorf("the nsqd without max-idle is %+v and the one with it %+v", got, current)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // A registry-only channel is one that an nsqlookupd lists and none of its nsqds has. GET /unregistered
 // returns all of them.
 //
-// Upstream NSQ and older versions need one request for the channels of each topic, which is too expensive
+// Upstream NSQ needs one request for the channels of each topic, which is too expensive
 // for all topics. However, /channels?topic=* returns each channel name once for every topic that has it.
 // A name that it returns more often than the nsqds account for is unlocated, and only then are active
 // topics searched.

@@ -484,7 +484,7 @@ type gauges struct {
 	copied   int64 // 0: replication is enabled but incomplete; -1: disabled or unknown
 
 	refusedAt string          // the advertised TCP address, if it refused a connection
-	copies    *cluster.Copies // nil if unknown, or if its version has no message replication
+	copies    *cluster.Copies // nil if unknown, and for upstream nsqd
 }
 
 var unknownGauges = gauges{diskFree: -1, copied: -1}

@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/server/access"
 )
 
-// ErrNoAccessReport is returned for a daemon without GET /access: upstream NSQ or an older nsqraft.
+// ErrNoAccessReport is returned for a daemon without GET /access, such as those of upstream NSQ.
 var ErrNoAccessReport = errors.New("this daemon does not report how its ports are protected")
 
 // AccessReport returns how the daemon at address protects its ports. path is the daemon's route for that

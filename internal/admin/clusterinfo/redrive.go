@@ -23,7 +23,7 @@ const (
 	redriveRetry = 100 * time.Millisecond
 )
 
-// ErrNoRedrive is returned for an nsqd that cannot redrive: upstream NSQ or an older nsqraft.
+// ErrNoRedrive is returned for upstream nsqd, which cannot redrive.
 var ErrNoRedrive = errors.New("this version does not support redrive; upgrade it")
 
 // A Redrive moves ready messages from the queues of one topic into one channel on the same nsqd.

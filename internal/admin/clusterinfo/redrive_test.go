@@ -28,7 +28,7 @@ func TestRedriveMovesBatchesUpToItsLimit(t *testing.T) {
 		{"messages pass from the topic to its channel", []string{batch(0, 0), batch(3, 0), batch(7, 0)}, false, []string{"c:10", ":10", "c:7"}, 10, ""},
 		{"a consumer took the rest", []string{missing, batch(2, 0), missing, batch(0, 0)}, false, []string{"c:10", ":10", "c:8", ":8"}, 2, ""},
 		{"full destination", []string{`{"moved":2,"remaining":8,"blocked":"queue is full"}`}, false, []string{"c:10"}, 2, "queue is full"},
-		{"older version", []string{old}, false, []string{"c:10"}, 0, ErrNoRedrive.Error()},
+		{"upstream nsqd", []string{old}, false, []string{"c:10"}, 0, ErrNoRedrive.Error()},
 		{"an interrupted batch is counted", []string{batch(3, 7)}, true, []string{"c:10"}, 3, context.Canceled.Error()},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

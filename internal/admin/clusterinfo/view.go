@@ -107,8 +107,8 @@ type Lookupd struct {
 	ChannelsUnread []string // keys of Channels whose channels were not read yet
 	Paused         []string // in its registry: "topic" or "topic/channel"
 
-	// Unregistered holds the channels that no connected nsqd has registered. It is empty for upstream NSQ
-	// and older versions, for which RegistryOnly and ChannelCounts are set instead.
+	// Unregistered holds the channels that no connected nsqd has registered. It is empty for upstream NSQ,
+	// for which RegistryOnly and ChannelCounts are set instead.
 	Unregistered []cluster.UnregisteredChannel
 	// RegistryOnly holds, by topic that one of Producers has, the registered channels that none of them
 	// has. A Poller needs a few rounds to find them; see Client.CompleteChannels.
@@ -156,7 +156,7 @@ type Node struct {
 	Full               bool            // it has reached its connection limit, so new clients wait
 	Deaf               bool            // its advertised TCP address refuses connections
 	Alone              bool            // it runs with --copies=2, but no replica has all of its messages
-	Copies             *cluster.Copies // nil if unknown, or if its version has no message replication
+	Copies             *cluster.Copies // nil if unknown, and for upstream nsqd
 
 	Enforcement Enforcement // at StatsAt; zero if its nsqlookupds never had a policy
 

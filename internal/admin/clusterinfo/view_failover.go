@@ -51,7 +51,7 @@ func (n *Node) failoverIn(c *Cluster) *cluster.Copy {
 		return nil
 	case n.departed():
 		return &f
-	case f.Completeness == "" || (f.ID != "" && n.DataID() == ""): // the registered nsqd may be a successor
+	case f.ID != "" && n.DataID() == "": // the registered nsqd may be a successor
 		return nil
 	case n.Stale() || n.DiskFailure() != "" || (n.Stats != nil && n.Stats.DiskHung > 0):
 		return &f

@@ -83,25 +83,8 @@ func (e *evaluation) statuses(c *clusterinfo.Cluster) (all []*clusterinfo.Cluste
 }
 
 // brokenLinks returns the broken links between the running members of c.
-//
-// Members of older versions report none. If the cluster cannot commit although it has a leader, the
-// status requests that failed between running members count too. They do not count otherwise, because
-// a busy member fails a single request.
 func (e *evaluation) brokenLinks(c *clusterinfo.Cluster) []cluster.BrokenLink {
-	statuses := e.statuses(c)
-	links := BrokenLinks(statuses...)
-	if len(links) > 0 || c.Leader == "" || c.FailureTolerance >= 0 {
-		return links
-	}
-	running := runningMembers(statuses)
-	for _, own := range statuses {
-		for _, m := range own.Members {
-			if m.Role == "unreachable" && running[m.ID] != nil {
-				links = append(links, cluster.BrokenLink{From: own.NodeID, To: m.ID, Kind: cluster.LinkUnreachable})
-			}
-		}
-	}
-	return sortLinks(links)
+	return BrokenLinks(e.statuses(c)...)
 }
 
 // touches returns a function that reports whether the member id is an end of a link.

@@ -291,7 +291,7 @@ func (e *evaluation) undeliveredReplicas() {
 			continue
 		}
 		for _, k := range n.Copies.Kept {
-			if e.importing(heldCopy{k, n}) {
+			if k.Importing {
 				continue
 			}
 			if e.stranded(&k) {

@@ -47,21 +47,8 @@ func (e *evaluation) reported(nsqd string, kinds ...Kind) bool {
 	})
 }
 
-// unimported reports whether the registry awaits the end of the failover f. Replicas of version 0.4.0
-// and earlier do not report it.
-func unimported(f cluster.Copy) bool { return f.Taken && f.Completeness != "" && !f.Imported }
-
-// importing reports whether the holder is taking over c. A holder of version 0.5.0 does not say so.
-func (e *evaluation) importing(c heldCopy) bool {
-	if c.Importing {
-		return true
-	}
-	mayBeOldHolder := c.Bytes == 0 // later versions report the size of a copy
-	return mayBeOldHolder && e.cluster != nil && slices.ContainsFunc(e.cluster.Taken, func(f cluster.Copy) bool {
-		sameCopy := f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
-		return sameCopy && unimported(f)
-	})
-}
+// unimported reports whether the registry awaits the end of the failover f.
+func unimported(f cluster.Copy) bool { return f.Taken && !f.Imported }
 
 // takingOver reports whether a holder is still taking over a copy of the primary of f.
 func (e *evaluation) takingOver(f cluster.Copy) bool {
@@ -78,7 +65,7 @@ func (e *evaluation) unfinishedFailovers() {
 	}
 
 	for _, c := range e.disconnectedCopies() {
-		if !e.importing(c) || e.reported(c.Owner, KindFailoverUnfinished) {
+		if !c.Importing || e.reported(c.Owner, KindFailoverUnfinished) {
 			continue
 		}
 		p := problem(c.Owner, c.holder.Address)
@@ -189,7 +176,7 @@ func (e *evaluation) diskFailure(n *clusterinfo.Node) {
 	copies := e.disconnectedCopies()
 	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
 	switch f, failedOver := n.Failover, n.Failover != nil; {
-	case i >= 0 && e.importing(copies[i]):
+	case i >= 0 && copies[i].Importing:
 		p.Why += "nsqd " + copies[i].holder.Address + " is taking over its messages."
 	case failedOver && !f.Imported:
 		p.Why += "nsqd " + f.Keeper + " is taking over its messages."

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -66,7 +65,7 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
-			if own.Keeper == "" && lacksSpace(own) {
+			if own.Keeper == "" && own.NoSpace {
 				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. " +
 					"A smaller backlog also needs less space."
 			} else if slices.ContainsFunc(e.view.Nodes, func(o *clusterinfo.Node) bool {
@@ -78,12 +77,6 @@ func (e *evaluation) unreplicated(n *clusterinfo.Node) {
 	}
 
 	e.add(p)
-}
-
-// lacksSpace reports whether a primary's problem is that other nsqds refuse its copy for lack of disk
-// space, or store no copies at all. Early versions lack the field NoSpace, and report only these texts.
-func lacksSpace(own *cluster.OwnCopies) bool {
-	return own.NoSpace || strings.Contains(own.Problem, "--copies-disk-percent") || strings.Contains(own.Problem, "disk space")
 }
 
 // missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.

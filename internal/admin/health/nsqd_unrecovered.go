@@ -14,7 +14,7 @@ func (e *evaluation) unrecoveredDirectories() {
 	if e.cluster == nil {
 		return
 	}
-	all := slices.DeleteFunc(slices.Concat(e.legacyUnrecovered(), e.cluster.Unrecovered), e.accountedFor)
+	all := slices.DeleteFunc(slices.Clone(e.cluster.Unrecovered), e.accountedFor)
 
 	// The latest loss gives the problem its start, so that the silence of an earlier one does not cover it.
 	for i, u := range slices.Backward(all) {

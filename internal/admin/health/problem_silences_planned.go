@@ -11,7 +11,7 @@ import (
 )
 
 // plannedKind replaces the kind in the key of a silence that was set in advance. Such a silence covers
-// problems of every kind. Older versions list it, but do not apply it.
+// problems of every kind.
 const plannedKind Kind = "planned"
 
 // ErrEndlessPlan refuses a silence in advance that would hide every future problem of its subject.

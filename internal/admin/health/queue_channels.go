@@ -96,7 +96,7 @@ func precedes(a, b progress.Trouble) bool {
 	return slices.Index(progress.Troubles, a) < slices.Index(progress.Troubles, b)
 }
 
-// limits returns the limits of c for the nsqds that report none, such as upstream NSQ and version 0.5.0.
+// limits returns the limits of c for the nsqds that report none, such as upstream NSQ.
 func (e *evaluation) limits(c *clusterinfo.Channel) (limits progress.Limits) {
 	if stored := e.view.Policies(); stored != nil {
 		limits = progress.LimitsOf(stored.Set, c.Topic, c.Name)
@@ -397,7 +397,7 @@ func (s *survey) loss(c *clusterinfo.Channel) string {
 	}
 	add(r.Discarded, "probably discarded at the client library's attempt limit")
 	add(r.Exhausted, "dead-lettered")
-	add(r.Removed-r.Exhausted, otherRemovals(c, r))
+	add(r.Removed-r.Exhausted, otherRemovals(c))
 	text := fmt.Sprintf("%s and %s finished %s, a loss of %.0f%%",
 		strings.Join(parts, ", "), format.Integer(int64(r.Finished-r.Discarded)), period, 100*r.Loss())
 	if s.affected < len(c.Nodes) {
@@ -406,13 +406,10 @@ func (s *survey) loss(c *clusterinfo.Channel) string {
 	return text + fmt.Sprintf(" (limit %d%%)", s.worst.AcceptedLoss())
 }
 
-// otherRemovals names what a policy did to the removed messages of r that are not known to be exhausted.
-func otherRemovals(c *clusterinfo.Channel, r progress.Result) string {
+// otherRemovals names what a policy did to the removed messages of c that had attempts left.
+func otherRemovals(c *clusterinfo.Channel) string {
 	status := cmp.Or(c.Policy, new(policy.Status))
 	var verbs []string
-	if status.DeadLettered.Total > 0 && r.Exhausted == 0 { // version 0.6.0 does not count them separately
-		verbs = append(verbs, "dead-lettered")
-	}
 	if status.Expired.Total > 0 {
 		verbs = append(verbs, "expired")
 	}

@@ -6,7 +6,7 @@ import "nsqraft/internal/api/cluster"
 type Report struct {
 	Ports []Port `json:"ports"`
 
-	// ClientTrust is nil for nsqadmin, for an nsqlookupd without TLS, and for version 0.8.0 and earlier.
+	// ClientTrust is nil for nsqadmin, and for an nsqlookupd without TLS.
 	ClientTrust *cluster.ClientTrust `json:"client_trust,omitempty"`
 
 	// UnappliedFiles is set by nsqadmin. nsqd reports them in /stats, and nsqlookupd in /cluster.

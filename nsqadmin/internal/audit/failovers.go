@@ -16,17 +16,15 @@ func (o *Observer) observeFailovers(v *clusterinfo.View) {
 		return
 	}
 	for _, f := range c.Taken {
-		if f.Completeness != "" && !f.Imported { // wait for the number of messages
+		if !f.Imported { // wait for the number of messages
 			continue
 		}
 		key := fmt.Sprintf("failover %s %d", f.ID, f.Since.Unix())
 		if len(o.activity.Newest(1, func(e *Event) bool { return e.key == key })) > 0 {
 			continue
 		}
-		text := fmt.Sprintf("nsqd %s took over the messages of nsqd %s", f.Keeper, f.NSQD)
-		if f.Imported {
-			text += fmt.Sprintf(" (%s, completeness: %s)", format.Count(f.Messages, "message"), f.Completeness)
-		}
+		text := fmt.Sprintf("nsqd %s took over the messages of nsqd %s (%s, completeness: %s)",
+			f.Keeper, f.NSQD, format.Count(f.Messages, "message"), f.Completeness)
 		o.activity.Add(&Event{Event: cluster.Event{At: f.Since, Kind: "nsqd", Node: f.NSQD, Text: text}, key: key})
 	}
 }

@@ -249,7 +249,7 @@ func TestLatencyTableMergesDifferentPercentiles(t *testing.T) {
 	f := healthyFake()
 	f.v.Topics[3].Nodes[1].Stats.E2ELatency = &clusterinfo.LatencyStats{Percentiles: []map[string]float64{{"quantile": 0.95, "value": 5e6}}}
 	got := newSite(t, f, "").get("/topics/orders")
-	got.want(t, 200, "nsqd p50 p95 p99 p99.9", "max of nsqds 2 ms – 33.5 ms 1m0.3s", "10.0.0.2:4151 – 5 ms – –")
+	got.want(t, 200, "nsqd p50 p95 p99 p99.9", "max of nsqds 2 ms – 34 ms 1m", "10.0.0.2:4151 – 5 ms – –")
 }
 
 // A screen reader must not read out each new number.
