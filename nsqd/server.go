@@ -98,7 +98,7 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger, env nsqdenv.Env
 	fsyncs := metrics.NewFsyncs()
 	s := &Server{
 		opts:     opts,
-		fs:       datadir.NewMeter(fsys, fsyncs.Observe),
+		fs:       datadir.NewMeter(queue.LimitTmpfs(fsys, opts), fsyncs.Observe),
 		fsyncs:   fsyncs,
 		log:      log,
 		instance: rand.Text(),

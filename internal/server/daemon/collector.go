@@ -35,6 +35,9 @@ func installGauge(limit, ballast int64) {
 	}
 	if limit > 0 {
 		gauge := pacing.NewGauge(limit, ballast)
+		if ballast > 0 && MemoryLimit() > 0 && os.Getenv("GOMEMLIMIT") == "" { // tuneCollector has set it
+			gauge.SoftLimit = debug.SetMemoryLimit(-1)
+		}
 		gauge.High = cgroup.MemoryHigh(os.DirFS("/"))
 		pacing.SetProcessGauge(gauge)
 	}

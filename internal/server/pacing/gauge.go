@@ -2,6 +2,7 @@ package pacing
 
 import (
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,9 @@ type Gauge struct {
 	// High is the memory use in bytes above which the kernel throttles the process, or 0. It does not affect
 	// the measurements, and is read-only once the Gauge is shared.
 	High int64
+	// SoftLimit is the collector's memory limit in bytes if SetFiles may lower it, and otherwise 0. It is read-only
+	// once the Gauge is shared.
+	SoftLimit int64
 
 	// Read-only.
 	limit, ballast int64
@@ -24,6 +28,7 @@ type Gauge struct {
 
 	measured atomic.Int64
 	added    atomic.Int64 // since the measurement
+	files    atomic.Int64 // see SetFiles
 	staleAt  atomic.Int64 // when live memory may have become garbage, in nanoseconds since started
 
 	measuring sync.Mutex
@@ -53,8 +58,20 @@ func ProcessGauge() *Gauge { return processGauge.Load() }
 // Limit returns the memory limit in bytes.
 func (g *Gauge) Limit() int64 { return g.limit }
 
-// Used returns the last measurement plus the bytes added since. It does not block.
-func (g *Gauge) Used() int64 { return g.measured.Load() + g.added.Load() }
+// Heap returns the last measurement plus the bytes added since. It does not block.
+func (g *Gauge) Heap() int64 { return g.measured.Load() + g.added.Load() }
+
+// Used returns Heap plus the size of the files in memory. It does not block.
+func (g *Gauge) Used() int64 { return g.Heap() + g.files.Load() }
+
+// SetFiles sets the size in bytes of the process's files on tmpfs, which count towards the same limit. Calls must not
+// overlap.
+func (g *Gauge) SetFiles(n int64) {
+	step := max(1, g.limit/64) // a change of the collector's limit stops the world
+	if old := g.files.Swap(n); g.SoftLimit > 0 && old/step != n/step {
+		debug.SetMemoryLimit(max(g.SoftLimit-n, g.SoftLimit/4))
+	}
+}
 
 // Add reports an allocation of n bytes. It does not block.
 func (g *Gauge) Add(n int64) { g.added.Add(n) }
@@ -90,7 +107,7 @@ func (g *Gauge) stale() bool {
 // after runtime.GC, which waits for the sweep. The Gauge therefore confirms growth with its own collection.
 func (g *Gauge) measure() int64 {
 	marked, allocated := g.read()
-	if allocated < g.limit/2-g.limit/16 { // garbage and added bytes together must not reach the half
+	if allocated+g.files.Load() < g.limit/2-g.limit/16 { // garbage and added bytes together must not reach the half
 		return allocated
 	}
 

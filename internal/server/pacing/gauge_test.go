@@ -86,3 +86,23 @@ func TestGaugeCountsSharedMemoryOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestFilesCountAsUsedMemoryAndLowerTheCollectorsLimit(t *testing.T) {
+	const limit = 64 << 30
+	original := debug.SetMemoryLimit(-1)
+	defer debug.SetMemoryLimit(original)
+
+	g := NewGauge(limit, 0)
+	g.Add(100)
+	g.SetFiles(limit / 8)
+	if g.Heap() != 100 || g.Used() != 100+limit/8 || debug.SetMemoryLimit(-1) != original {
+		t.Errorf("without a SoftLimit: the heap is %d, the use %d, and the collector's limit %d", g.Heap(), g.Used(), debug.SetMemoryLimit(-1))
+	}
+	g.SoftLimit = limit / 4 * 3
+	for _, files := range []int64{limit / 2, 0} {
+		g.SetFiles(files)
+		if got := debug.SetMemoryLimit(-1); got != g.SoftLimit-files {
+			t.Errorf("with %d bytes of files, the collector's limit is %d, want %d", files, got, g.SoftLimit-files)
+		}
+	}
+}

@@ -1,10 +1,17 @@
 package queue
 
 import (
+	"fmt"
 	"path/filepath"
+	"syscall"
+
+	"github.com/dustin/go-humanize"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/internal/server/pacing"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // The channels of a topic share a body in memory, but each needs its own space in a file. On tmpfs that space is
@@ -28,4 +35,22 @@ func examineVolume(fsys datadir.FS, dataPath string, limit int64) dataVolume {
 	}
 	size, err := fsys.TotalSpace(dir) // fails for a tmpfs without a size limit
 	return dataVolume{inMemory: true, large: err != nil || size > limit/smallTmpfsDivisor}
+}
+
+// LimitTmpfs returns fsys, unless the data directory is on tmpfs and receives every message. Its files then count
+// towards the memory limit, so the result is full when they take half of that limit, or all that the heap has left.
+//
+// An nsqd that keeps messages only in memory has no such limit, because its shutdown must be able to write them.
+func LimitTmpfs(fsys datadir.FS, o *options.Options) datadir.FS {
+	gauge, dir := pacing.ProcessGauge(), filepath.Clean(o.DataPath)
+	if gauge == nil || options.KeepsMessagesInMemory(o) || !fsutil.InMemory(dir) {
+		return fsys
+	}
+	limit := gauge.Limit()
+	return datadir.NewQuota(fsys, datadir.QuotaConfig{
+		Dir: dir, Owns: datapath.IsOwnFile, Size: limit / 2, Measured: gauge.SetFiles,
+		Room: func() int64 { return marksFor(limit).transfer - gauge.Heap() },
+		Full: fmt.Errorf("%w: --data-path is on tmpfs, where nsqd's files may take at most half of its memory limit of %s; "+
+			"put --data-path on a disk, or raise the limit", syscall.ENOSPC, humanize.IBytes(uint64(limit))),
+	})
 }

@@ -20,6 +20,12 @@ var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc
 // reused. It is narrow, because the data directory may be the working directory of other programs.
 var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|members\.json|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|diskqueue\.meta|obsolete|read|state)\.dat)\.\d+\.tmp$`)
 
+// ownFileName matches the files and directories of nsqd, including temporary and preserved ones.
+var ownFileName = regexp.MustCompile(`^(nsqd|copies)\.|^replicas$|\.(diskqueue\.|(deferred|origins|read|state)\.dat)`)
+
+// IsOwnFile reports whether an entry of the data directory belongs to nsqd. The directory may be shared, such as /tmp.
+func IsOwnFile(name string) bool { return ownFileName.MatchString(name) }
+
 // legacyBookmarksSuffix names a file of version 0.6.0 with the positions of a channel's ready messages. Their
 // records are in the disk queue, so the file is not needed.
 const legacyBookmarksSuffix = ".bookmarks.dat"
