@@ -244,7 +244,7 @@ groups:
         for: 1m
         labels: {severity: down, problem: nsqd-gone}
         annotations:
-          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ with $value }}{{ . }}{{ else }}Its{{ end }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
+          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ with $value }}{{ . }}{{ else }}Its{{ end }} messages (as last reported) cannot be delivered until it restarts with the same --data-path.{{ with query (printf "last_over_time(nsqd_crash_loses_messages{job=%q,instance=%q}[1d]) == 1" $labels.job $labels.instance) }} If it was killed, messages that were only in memory are lost.{{ end }}
           description: Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.
           manual: docs/reference/health-checks.md#nsqd-gone
 
@@ -317,7 +317,7 @@ groups:
         labels: {severity: down, problem: publishes-refused, reason: not_replicated, cause: not-ready}
         annotations:
           summary: nsqd {{ $labels.instance }} is refusing publishes. It runs with --copies-required=2, and no replica has all of its messages.
-          description: Run `nsqctl nsqd replication` to see why it has no replica in sync. A replica must be another nsqraft nsqd that is reachable and has disk space.
+          description: Run `nsqctl nsqd replication` to see why it has no replica in sync. A replica must be another nsqraft nsqd that is reachable and has disk space. To publish while a replica is down, run a third nsqd, or set --copies-required=1, with which the loss of one host can lose messages.
           manual: docs/reference/health-checks.md#publishes-refused
 
       - alert: NSQDRefusesAllPublishes

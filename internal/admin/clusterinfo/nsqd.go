@@ -38,6 +38,7 @@ type NodeStats struct {
 	Damage   stats.Damage       `json:"damage,omitzero"`
 	DiskHung float64            `json:"disk_hung_seconds,omitempty"`
 
+	Durability        stats.Durability           `json:"durability,omitempty"`
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	UnappliedFiles    []cluster.UnappliedFile    `json:"unapplied_files,omitempty"`
 	ClientAccess      *cluster.ClientAccess      `json:"client_access,omitempty"`
@@ -252,6 +253,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.Copies)
 		case "refusals":
 			err = dec.Decode(&s.Refusals)
+		case "durability":
+			err = dec.Decode(&s.Durability)
 		case "crashes":
 			err = dec.Decode(&s.Crashes)
 		case "disk_hung_seconds":

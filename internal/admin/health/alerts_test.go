@@ -43,7 +43,7 @@ func TestAlertsMatchProblemTexts(t *testing.T) {
 // pattern returns a regular expression that matches every expansion of an annotation's template.
 func pattern(annotation string) string {
 	loops := regexp.MustCompile(`\{\{ range .*\{\{ end \}\}`).ReplaceAllString(annotation, "{{}} ")
-	loops = regexp.MustCompile(`\{\{ with .*\{\{ end \}\}`).ReplaceAllString(loops, "{{}}")
+	loops = regexp.MustCompile(`\{\{ with .*?\{\{ end \}\}`).ReplaceAllString(loops, "{{}}")
 	fixed := regexp.MustCompile(`\{\{.*?\}\}`).Split(loops, -1)
 	for i := range fixed {
 		fixed[i] = regexp.QuoteMeta(fixed[i])

@@ -482,8 +482,10 @@ func (e *evaluation) gone(n *clusterinfo.Node) {
 	case known && left > 0:
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
-		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. " +
-			"If it was killed, messages that were only in memory are lost."
+		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path."
+		if losesAtKill(n.Stats) {
+			p.Why += " If it was killed, messages that were only in memory are lost."
+		}
 		p.Do = "Start it again to deliver its messages. " +
 			"If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	default:

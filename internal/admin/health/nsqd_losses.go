@@ -39,7 +39,8 @@ func (e *evaluation) recordedLosses() map[string]loss {
 // finished no message between its last two responses before the restart. Otherwise consumers may have
 // finished the missing messages. The same holds for messages that a policy removes.
 //
-// The counters of a primary prove nothing, because its replica may have delivered the messages.
+// The counters of a primary prove nothing, because its replica may have delivered the messages. After a crash of an
+// nsqd that synced its publishes, consumers have finished the missing messages since the last response.
 func (e *evaluation) losses() {
 	accounts := make(map[string]nsqdCounters)
 	lost := make(map[string]loss)
@@ -65,7 +66,9 @@ func (e *evaluation) losses() {
 		now.idle = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
 
-		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.idle && missing > 0 {
+		missing := before.left - now.left - now.finished - now.dropped
+		restarted := now.start > before.start
+		if restarted && before.idle && missing > 0 && !n.Stats.Crashes.Synced {
 			lost[n.Address] = loss{time.Unix(now.start, 0), missing}
 		}
 		if other, ok := recorded[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
@@ -73,13 +76,15 @@ func (e *evaluation) losses() {
 		}
 
 		if gone, ok := lost[n.Address]; ok {
+			why := format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing."
+			if losesAtKill(n.Stats) {
+				why += " Messages that are only in memory are lost when nsqd is killed."
+			}
 			e.add(Problem{Kind: KindMessagesLost, Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
-				Why: format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. " +
-					"Messages that are only in memory are lost when nsqd is killed.",
-				Do: "Check that it uses the same --data-path as before. " +
-					"To keep all messages on disk, set --mem-queue-size=0. " +
-					"This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
+				Why:  why,
+				Do: "Check that it uses the same --data-path as before." + syncAdvice(n.Stats) +
+					" This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 		}
 	}
 

@@ -10,6 +10,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/stats"
 )
 
 // A cause explains one reason for refusals.
@@ -24,7 +25,7 @@ var publishCauses = map[string]cause{
 	progress.Unauthorized: {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
 	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands",
 		"Run `nsqctl nsqd replication` to see why it has no replica in sync. " +
-			"A replica must be another nsqraft nsqd that is reachable and has disk space."},
+			"A replica must be another nsqraft nsqd that is reachable and has disk space. " + progress.ReplicaRemedies},
 	progress.WriteFailed: {"the messages could not be written",
 		"Check the free space and the health of the disk that holds its --data-path."},
 }
@@ -108,7 +109,7 @@ func (e *evaluation) refusals(n *clusterinfo.Node) {
 }
 
 // crashes reports an nsqd that restarted without having exited gracefully. Outside a crash loop this is a
-// note, because it is unknown whether any message was lost. There is no note if the loss was counted, or if
+// note, because no message or an unknown number of them was lost. There is no note if the loss was counted, or if
 // the messages are replicated.
 func (e *evaluation) crashes(n *clusterinfo.Node) {
 	if n.Stats == nil || n.Stats.Crashes.Count == 0 {
@@ -120,23 +121,43 @@ func (e *evaluation) crashes(n *clusterinfo.Node) {
 		restart := e.ago(progress.Duration(c.Since))
 		counted := e.checker.lost[n.Address].at.After(restart.Add(-startTolerance))
 		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
-			e.add(Problem{Kind: KindNSQDCrashed, Severity: Note, NSQD: n.Address, Since: restart,
+			p := Problem{Kind: KindNSQDCrashed, Severity: Note, NSQD: n.Address, Since: restart,
 				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),
 				Why:  "Any messages that were only in memory are lost. Their number is unknown.",
-				Do:   "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2."})
+				Do:   "Check its log for the cause." + syncAdvice(n.Stats)}
+			if c.Synced {
+				p.Why = "It had synced every acknowledged message. Recently finished messages can be delivered again."
+			} else if n.Stats.Durability == stats.Written {
+				p.Why = "If its host lost power, the messages that it had not synced yet are lost."
+			}
+			e.add(p)
 		}
 		return
 	}
 
 	why := fmt.Sprintf("It restarted %d times in %s without a graceful exit.",
 		c.Count, format.Span(progress.Duration(c.For).Round(time.Second)))
-	if n.Replication() == nil {
+	if n.Replication() == nil && losesAtKill(n.Stats) {
 		why += " Each crash loses the messages that are only in memory."
 	}
 	e.add(Problem{Kind: KindNSQDCrashes, Severity: Degraded, NSQD: n.Address, Since: e.ago(progress.Duration(c.For)),
 		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
 		Why:  why,
 		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
+}
+
+// losesAtKill reports whether an nsqd may keep acknowledged messages only in memory. That includes one that does not
+// report its durability, such as upstream's. It is false for nil, because the default settings lose nothing.
+func losesAtKill(s *clusterinfo.NodeStats) bool {
+	return s != nil && s.Durability != stats.Synced && s.Durability != stats.Written
+}
+
+// syncAdvice returns a sentence with a leading space for an nsqd that does not sync its publishes, or else "".
+func syncAdvice(s *clusterinfo.NodeStats) string {
+	if s.Durability == stats.Synced {
+		return ""
+	}
+	return " To keep messages across a crash, run nsqraft's nsqd with --sync-every=1, which is its default."
 }
 
 // allDraining reports that every responding nsqd is draining, so that none accepts publishes. An nsqd that

@@ -147,7 +147,13 @@ type Crashes struct {
 	Count int     `json:"count"`
 	For   float64 `json:"ongoing_seconds"`    // since the first restart
 	Since float64 `json:"since_last_seconds"` // since the last restart
+
+	Synced bool `json:"synced,omitempty"` // the process that crashed last had synced every message that it acknowledged
 }
+
+// ReplicaRemedies tells an operator how to avoid the refusals with the reason NotReplicated.
+const ReplicaRemedies = "To publish while a replica is down, run a third nsqd, " +
+	"or set --copies-required=1, with which the loss of one host can lose messages."
 
 // Seconds converts d to seconds with a resolution of one millisecond. A negative d yields 0.
 func Seconds(d time.Duration) float64 { return float64(max(0, d).Milliseconds()) / 1000 }

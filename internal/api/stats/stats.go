@@ -18,6 +18,8 @@ type Stats struct {
 	Memory    *Memory  `json:"memory,omitempty"`
 	Producers []Client `json:"producers"`
 
+	Durability Durability `json:"durability,omitempty"`
+
 	Copies   *cluster.OwnCopies `json:"copies,omitempty"`   // with --copies=2
 	Kept     []cluster.Kept     `json:"kept,omitempty"`     // the copies that this nsqd holds as a replica
 	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
@@ -35,6 +37,17 @@ type Stats struct {
 	// IgnoredFlags are the names of the flags that were given but had no effect.
 	IgnoredFlags []string `json:"ignored_flags,omitempty"`
 }
+
+// Durability says where an nsqd has a message of a durable queue when it acknowledges the publish. It is empty if
+// the nsqd does not report it.
+type Durability string
+
+// The values of Durability.
+const (
+	Synced   Durability = "synced"  // on the disk
+	Written  Durability = "written" // in a file that is not synced yet
+	InMemory Durability = "memory"  // perhaps only in memory
+)
 
 // Damage describes the corruption that an nsqd has found in its data directory.
 type Damage struct {

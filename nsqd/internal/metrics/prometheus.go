@@ -193,6 +193,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g.damage(snapshot.Damage)
 	g.refusals(snapshot.Refusals)
 	g.policies(s.Queues.Policies(), s.Queues)
+	g.gauge(descCrashLoses, boolValue(snapshot.Durability == stats.InMemory))
 	g.gauge(descCrashLoop, boolValue(snapshot.Crashes.Looping()))
 	g.queues(snapshot.Topics, maxMetricQueues)
 }

@@ -15,6 +15,7 @@ var (
 	descRefusing    = describe("publishes_failing", "1 while publishes keep being refused for this reason, 2 if none is accepted meanwhile; otherwise 0.", "reason")
 	descAuthFailed  = describe("auth_failures_total", "Failed authentications and authorizations.", "reason")
 	descAuthFailing = describe("auth_failing", "1 while authentications keep failing for this reason.", "reason")
+	descCrashLoses  = describe("crash_loses_messages", "1 if the flags let acknowledged messages stay only in memory, where a crash loses them.")
 	descCrashLoop   = describe("crash_loop", "1 after three crashes in a row, until nsqd has run for five minutes.")
 
 	descTopicAge      = describe("topic_oldest_message_age_seconds", "Age of the oldest message queued in the topic.", "topic")
@@ -69,7 +70,7 @@ func channelGauge(name, help string) *prometheus.Desc {
 
 func describeProgress(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop,
+		descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoses, descCrashLoop,
 		descChannelProblem, descChannelCondition,
 		descTopicAge, descTopicQueued, descTopicRefusing, descTopicFailing, descChannelDropped,
 	} {

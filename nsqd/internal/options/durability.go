@@ -3,6 +3,8 @@ package options
 import (
 	"cmp"
 	"fmt"
+
+	"nsqraft/internal/api/stats"
 )
 
 // SyncsPublishes reports whether a publish is acknowledged only after an fsync.
@@ -23,6 +25,17 @@ func MemoryLimit(o *Options) int64 {
 // KeepsMessagesInMemory reports whether a durable queue may have memory-only messages.
 func KeepsMessagesInMemory(o *Options) bool {
 	return MemoryLimit(o) > 0
+}
+
+// Durability returns what the options promise for an acknowledged message.
+func Durability(o *Options) stats.Durability {
+	switch {
+	case SyncsPublishes(o):
+		return stats.Synced
+	case KeepsMessagesInMemory(o):
+		return stats.InMemory
+	}
+	return stats.Written
 }
 
 // RequiresReplica reports whether a publish to a durable queue succeeds only if the replica has stored it.

@@ -17,6 +17,8 @@ func TestCheckReportsErrorsAndWarnings(t *testing.T) {
 		want string // part of the error; empty if the options are valid
 	}{
 		{"defaults", func(*Options) {}, ""},
+		{"a required replica without replication", func(o *Options) { o.CopiesRequired = 2 }, "--copies-required=2 requires --copies=2"},
+		{"a negative number of required copies", func(o *Options) { o.CopiesRequired = -1 }, "--copies-required must be from 1 to 2"},
 		{"highest node id", func(o *Options) { o.NodeID = 1023 }, ""},
 		{"node id too high", func(o *Options) { o.NodeID = 1024 }, "--node-id must be [0,1024)"},
 		{"negative node id", func(o *Options) { o.NodeID = -1 }, "--node-id must be [0,1024)"},

@@ -18,7 +18,8 @@ type refusals struct {
 
 	mu               sync.Mutex
 	publishes, auths tallies
-	lastByRole       bool // of the authentications that failed as progress.Unauthorized
+	lastByRole       bool  // of the authentications that failed as progress.Unauthorized
+	adviseAt         int64 // the earliest time for the next log line with progress.ReplicaRemedies
 }
 
 // tallies are keyed by the reasons in package progress.
@@ -59,10 +60,21 @@ func (b *Broker) CountRefusedPublish(reason, topic, client string) {
 	if reason != progress.QueueFull { // says nothing about other queues
 		r.consecutive.Add(1)
 	}
+	now := b.env.clock()
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.publishes.add(b.env.clock(), reason, topic, client)
+	r.publishes.add(now, reason, topic, client)
+	advise := reason == progress.NotReplicated && now >= r.adviseAt
+	if advise {
+		r.adviseAt = now + int64(adviceInterval)
+	}
+	r.mu.Unlock()
+	if advise {
+		b.log.Warn("refusing publishes, because no replica has stored their messages. " + progress.ReplicaRemedies)
+	}
 }
+
+// adviceInterval is the shortest time between two log lines about refusals for lack of a replica.
+const adviceInterval = time.Minute
 
 // RefusedWithin reports whether a publish was refused for the reason within the last d.
 func (b *Broker) RefusedWithin(reason string, d time.Duration) bool {

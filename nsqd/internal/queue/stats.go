@@ -7,6 +7,7 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/options"
 )
 
 // QueueStats returns the statistics that f selects, with topics and channels sorted by name. It leaves
@@ -15,7 +16,7 @@ func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
 	s := stats.Stats{
 		Version: version.Version, Health: "OK", StartTime: b.env.started.Unix(),
 		Topics: b.topics.stats(f), Refusals: b.env.refused(), Damage: b.env.dir.Damage(),
-		Crashes: b.env.dir.Crashes(), UntrustedLookupds: b.env.lookupd.Untrusted(),
+		Crashes: b.env.dir.Crashes(), UntrustedLookupds: b.env.lookupd.Untrusted(), Durability: options.Durability(b.opts),
 	}
 
 	stall := b.DiskStall()

@@ -22,6 +22,10 @@ type crashRecord struct {
 	Count  int   `json:"count"`  // crashes in the current run
 	First  int64 `json:"first"`
 	Last   int64 `json:"last"`
+
+	Syncs bool `json:"syncs,omitempty"` // the process that wrote the file syncs its publishes
+
+	synced bool // the process before it did
 }
 
 func hasCrashFile(fsys datadir.FS, dir string) bool {
@@ -30,18 +34,22 @@ func hasCrashFile(fsys datadir.FS, dir string) bool {
 }
 
 // recordStart updates crashFile in dir for a start at now, and returns its new content. The record is
-// valid even if it could not be written.
-func recordStart(fsys datadir.FS, dir string, now time.Time) (crashRecord, error) {
+// valid even if it could not be written. syncs is the new value of crashRecord.Syncs.
+func recordStart(fsys datadir.FS, dir string, now time.Time, syncs bool) (crashRecord, error) {
 	path := filepath.Join(dir, crashFile)
 	r := crashRecord{Format: 1}
 	if text, err := datadir.ReadFile(fsys, path); err == nil {
 		// A power failure may leave the file empty or damaged, which is still a crash.
-		if json.Unmarshal(text, &r) != nil || r.Format != 1 || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {
+		intact := json.Unmarshal(text, &r) == nil && r.Format == 1
+		synced := intact && r.Syncs
+		if !intact || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {
 			r = crashRecord{Format: 1, First: now.Unix()}
 		}
+		r.synced = synced
 		r.Count++
 		r.Last = now.Unix()
 	}
+	r.Syncs = syncs
 	text, err := json.Marshal(r)
 	if err != nil {
 		return r, err
@@ -66,5 +74,7 @@ func (r crashRecord) measure(now time.Time) progress.Crashes {
 		Count: r.Count,
 		For:   progress.Seconds(now.Sub(time.Unix(r.First, 0))),
 		Since: progress.Seconds(now.Sub(time.Unix(r.Last, 0))),
+
+		Synced: r.synced,
 	}
 }

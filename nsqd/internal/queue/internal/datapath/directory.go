@@ -88,6 +88,7 @@ func (d *Directory) Prepare(redoSize int64) error {
 	if err != nil {
 		return err
 	}
+	d.crashes.synced = d.metadata.claim.needsRecovery() // unlike the crash file, this survives a power failure
 	if err := d.openRedo(redoSize); err != nil {
 		return err
 	}
@@ -145,9 +146,12 @@ func (d *Directory) LoadTopics(open func(SavedTopic) error) error {
 	}
 
 	d.metadata.loaded.Store(true)
-	if d.crashes, err = recordStart(d.fs, d.opts.DataPath, time.Now()); err != nil {
+	crashes, err := recordStart(d.fs, d.opts.DataPath, time.Now(), options.SyncsPublishes(d.opts))
+	if err != nil {
 		d.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
 	}
+	crashes.synced = crashes.synced || d.crashes.synced
+	d.crashes = crashes
 	return nil
 }
 

@@ -27,7 +27,7 @@ func (p pausedTopics) Saved(name string) (SavedTopic, bool) {
 // newTestDirectory returns a directory that saves nothing in the background.
 func newTestDirectory(t *testing.T, topics pausedTopics) *Directory {
 	o, log := options.Default(), hclog.NewNullLogger()
-	o.DataPath, o.MemQueueSize, o.DiskReserve = t.TempDir(), 0, 0
+	o.SyncEvery, o.DataPath, o.MemQueueSize, o.DiskReserve = 2500, t.TempDir(), 0, 0
 	disk := diskspace.New(diskspace.Config{FS: datadir.OS, Options: o, Log: log})
 	return New(Config{FS: datadir.OS, Options: o, Log: log, Disk: disk, Topics: topics})
 }
