@@ -181,8 +181,19 @@ func (a *API) createTopic(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.topic(params)
-	return nil, err
+	topic, err := a.topic(params)
+	if err != nil {
+		return nil, err
+	}
+	return nil, awaitCreation(topic, "")
+}
+
+// awaitCreation is Topic.AwaitCreation with an HTTP error. nsqd has logged the cause.
+func awaitCreation(topic *queue.Topic, channel string) error {
+	if topic.AwaitCreation(channel) != nil {
+		return errNotWritten
+	}
+	return nil
 }
 
 func (a *API) deleteTopic(r *http.Request) (any, error) {
@@ -239,8 +250,10 @@ func (a *API) createChannel(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = topic.Channel(name)
-	return nil, httpError(err)
+	if _, err := topic.Channel(name); err != nil {
+		return nil, httpError(err)
+	}
+	return nil, awaitCreation(topic, name)
 }
 
 func (a *API) deleteChannel(r *http.Request) (any, error) {

@@ -171,7 +171,9 @@ func (tt *topicTable) open(name string, pauses initialPauses, loading bool) (t *
 		return nil, false, err
 	}
 
-	t.noteUnsaved()
+	t.mu.Lock()
+	t.noteCreatedLocked("")
+	t.mu.Unlock()
 	if !loading {
 		t.subscribe(nil)
 	}
@@ -223,7 +225,7 @@ func (tt *topicTable) deleteIfUnused(t *Topic) error {
 
 // detachLocked removes the topic from the table. Its name stays reserved until discard finishes.
 func (tt *topicTable) detachLocked(t *Topic) {
-	t.noteUnsaved()
+	t.noteUnsaved("")
 	delete(tt.topics, t.name)
 	tt.busy[t.name] = struct{}{}
 }

@@ -386,14 +386,14 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused, c.pausedAt = paused, c.pausedAt.after(paused)
-	c.topic.noteUnsaved()
+	c.topic.noteUnsaved(c.name)
 	c.noteServiceLocked()
 	c.wakeForBacklogLocked()
 	c.mu.Unlock()
 	c.topic.mu.Lock()
 	c.topic.reportQueueLocked(c)
 	c.topic.mu.Unlock()
-	return c.env.metadata.PersistSetting()
+	return c.topic.persistSetting(c.name)
 }
 
 // Empty drops all queued, deferred and in-flight messages.

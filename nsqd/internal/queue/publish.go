@@ -80,7 +80,7 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 	t.env.pressure.allocated(b.count, b.size)
 	commit := t.env.dir.BeginCommit()
 
-	receipt, err := t.admitAndStore(b, delay)
+	channels, receipt, err := t.admitAndStore(b, delay)
 	if err != nil {
 		if receipt != nil {
 			receipt.Wait() // the retries of a refused publish must not outrun the replica either
@@ -90,11 +90,12 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 		}
 		return Pending{}, err
 	}
-	return Pending{topic: t, count: b.count, size: b.size, waits: t.awaitsDisk(), commit: commit, receipt: receipt}, nil
+	return Pending{topic: t, count: b.count, size: b.size, waits: t.awaitsDisk(channels), commit: commit, receipt: receipt}, nil
 }
 
-// admitAndStore is the stage "admit". It keeps what the publish was granted until the messages are stored.
-func (t *Topic) admitAndStore(b *Batch, delay time.Duration) (*replication.Receipt, error) {
+// admitAndStore is the stage "admit". It keeps what the publish was granted until the messages are stored, and
+// returns their destinations as beginPublish does.
+func (t *Topic) admitAndStore(b *Batch, delay time.Duration) ([]*Channel, *replication.Receipt, error) {
 	t.backlog.replication.awaitReplica()
 	t.awaitTurn(b)
 
@@ -102,20 +103,20 @@ func (t *Topic) admitAndStore(b *Batch, delay time.Duration) (*replication.Recei
 	defer t.putting.RUnlock()
 	channels, err := t.beginPublish(b)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer t.publishing.Done()
 
 	queues := t.replicatedQueues(channels)
 	if len(queues) > 0 {
 		if err := t.env.replication.Admit(t.name); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 
 	if t.env.policies.Load().Len() > 0 {
 		if err := t.checkPossible(channels, b, delay); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 
@@ -123,12 +124,13 @@ func (t *Topic) admitAndStore(b *Batch, delay time.Duration) (*replication.Recei
 	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
 		granted, err := admitArrival(limited, arrival{size: b.queueSize(), deferred: delay > 0, counted: true, published: true})
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		defer granted.release()
 	}
 
-	return t.storeAdmitted(b, delay, channels, queues)
+	receipt, err := t.storeAdmitted(b, delay, channels, queues)
+	return channels, receipt, err
 }
 
 // beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
@@ -223,24 +225,15 @@ func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i
 	}
 }
 
-// awaitsDisk reports whether a publish needs the stage "sync". With a redo log, that includes a publish to an
-// ephemeral topic with durable channels, because a recovery would otherwise cut the messages off those channels.
-func (t *Topic) awaitsDisk() bool {
-	if !t.ephemeral {
-		return options.WritesPublishes(t.env.opts)
+// awaitsDisk reports whether a publish to the channels, or to the topic if channels is nil, needs the stage "sync".
+// With a redo log, that includes a durable channel of an ephemeral topic, because a recovery would otherwise cut the
+// messages off that channel.
+func (t *Topic) awaitsDisk(channels []*Channel) bool {
+	writes := options.WritesPublishes(t.env.opts)
+	if t.ephemeral {
+		writes = options.SyncsPublishes(t.env.opts)
 	}
-	if !options.SyncsPublishes(t.env.opts) {
-		return false
-	}
-
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range t.channels {
-		if !c.ephemeral {
-			return true
-		}
-	}
-	return false
+	return writes && destinations{t, channels}.Len() > 0
 }
 
 // Waits reports whether the publish needs the disk or the replica. Otherwise it can be acknowledged at once. It is

@@ -1,6 +1,9 @@
 package queue
 
 import (
+	"maps"
+	"slices"
+
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 )
@@ -15,16 +18,8 @@ func (b *Broker) AdvisesBatches(name string) bool {
 	if t == nil {
 		return options.WritesPublishes(b.env.opts) && !wire.Ephemeral(name)
 	}
-	return t.awaitsDisk() && !t.hasEphemeralChannel()
-}
-
-func (t *Topic) hasEphemeralChannel() bool {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range t.channels {
-		if c.ephemeral {
-			return true
-		}
-	}
-	return false
+	channels := slices.Collect(maps.Values(t.channels)) // nil if there is none
+	t.mu.Unlock()
+	return t.awaitsDisk(channels) && !slices.ContainsFunc(channels, func(c *Channel) bool { return c.ephemeral })
 }

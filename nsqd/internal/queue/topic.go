@@ -61,6 +61,8 @@ type Topic struct {
 	receiving    int           // moves into the topic or its channels that are in progress
 	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
+
+	namesListedFrom int64 // the first version of nsqd.dat that lists the topic and all its durable channels
 }
 
 // initialPauses lists the pauses of a new topic and its future channels. The topic stores them, because the
@@ -178,9 +180,9 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.paused, t.pausedAt = paused, t.pausedAt.after(paused)
 	t.reportQueueLocked(nil)
 	t.updateDestinationsLocked()
-	t.noteUnsaved()
+	t.noteUnsaved("")
 	t.mu.Unlock()
-	return t.env.metadata.PersistSetting()
+	return t.persistSetting("")
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.

@@ -16,7 +16,7 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 func (t *Topic) announce(channel string) {
 	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
 	if t.subscription.Withheld(channel) {
-		t.env.metadata.SaveSoon()
+		t.saveSoon(channel)
 		return
 	}
 	t.env.metadata.Changed(t.name, channel, true)
@@ -30,7 +30,7 @@ func (t *Topic) registersLocked(c *Channel) bool {
 // noteRequestLocked registers the named channel, if it exists and was withheld.
 func (t *Topic) noteRequestLocked(name string) {
 	if t.subscription.ChannelRequested(name) && t.channels[name] != nil && !t.closing {
-		t.noteUnsaved()
+		t.noteCreatedLocked(name)
 		t.env.metadata.Changed(t.name, name, true)
 	}
 }
@@ -94,9 +94,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		return nil, false, err
 	}
 
-	if version := t.noteUnsaved(); t.env.metadata.IsLoaded() {
-		c.listedFrom = version
-	}
+	c.listedFrom = t.noteCreatedLocked(name)
 	t.channels[name] = c
 	c.copied = copied
 	delete(t.startPaused, name)
@@ -137,7 +135,7 @@ func (t *Topic) DeleteChannel(name string) error {
 	t.subscription.ChannelDeleted(name)
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
-	if !t.closing && !t.ephemeral {
+	if !t.closing && t.isSaved(name) {
 		defer t.env.metadata.Persist() // persist logs a failure and retries
 	}
 	if ok {
@@ -145,7 +143,7 @@ func (t *Topic) DeleteChannel(name string) error {
 	}
 	t.mu.Unlock()
 	if !ok {
-		t.env.metadata.SaveSoon()
+		t.saveSoon(name)
 		return ErrChannelNotFound
 	}
 	return t.discard(c)
@@ -169,7 +167,7 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 
 // detachLocked removes the channel from the topic's map. Its name stays reserved until discard finishes.
 func (t *Topic) detachLocked(c *Channel) {
-	t.noteUnsaved()
+	t.noteUnsaved(c.name)
 	delete(t.channels, c.name)
 	t.busy[c.name] = struct{}{}
 	t.updateDestinationsLocked()
@@ -185,7 +183,7 @@ func (t *Topic) discard(c *Channel) error {
 	t.busyChanged.Broadcast()
 	t.mu.Unlock()
 	if c.copied { // no longer changes, because c is detached
-		t.env.metadata.SaveSoon()
+		t.saveSoon(c.name)
 		return err
 	}
 	t.env.metadata.Changed(t.name, c.name, false)

@@ -49,7 +49,7 @@ func (t *Topic) receiversLocked(n int) []*Channel {
 // adoptLocked makes a copy an ordinary channel.
 func (t *Topic) adoptLocked(c *Channel) {
 	c.copied = false
-	t.noteUnsaved()
+	t.noteCreatedLocked(c.name)
 	t.subscription.ChannelCreated(c.name, false)
 	t.updateDestinationsLocked()
 }
@@ -130,8 +130,8 @@ func (f follower) Apply(next func() lookup.Update) error {
 	for _, name := range u.Create {
 		errs = append(errs, t.createListed(name))
 	}
-	if !t.ephemeral && (u.Save || len(u.Paused) > 0 || len(u.Create) > 0) {
-		t.env.metadata.SaveSoon()
+	if u.Save || len(u.Paused) > 0 || len(u.Create) > 0 {
+		t.saveSoon("")
 	}
 	return errors.Join(errs...)
 }

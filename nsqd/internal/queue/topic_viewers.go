@@ -48,7 +48,7 @@ func (t *Topic) updateDeadLettersLocked() {
 	marked := t.env.policies.Load().IsDeadLetterTopic(t.name) || (t.deadLetters && (b.depthLocked() > 0 || mayHaveMore))
 	if marked != t.deadLetters {
 		t.deadLetters = marked
-		t.noteUnsaved() // a move writes nsqd.dat before it releases its source
+		t.noteUnsaved("") // a move writes nsqd.dat before it releases its source
 	}
 }
 
@@ -63,7 +63,7 @@ func (t *Topic) beginDeadLetterImport() error {
 	t.receiving++ // keeps the mark while the queue is still empty
 	if !t.deadLetters {
 		t.deadLetters = true
-		t.noteUnsaved()
+		t.noteUnsaved("")
 		t.updateDestinationsLocked()
 	}
 	return nil

@@ -3,14 +3,15 @@ package parallel
 
 import (
 	"errors"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Limit is the usual bound on concurrent calls. Concurrent fsyncs cost little more than one.
 const Limit = 16
 
-// Try calls f for each element of list, up to Limit at a time, and joins
-// the errors.
+// Try calls f for each element of list, up to Limit at a time, and joins the errors. An errgroup alone would
+// keep only the first, and so could hide a loss of messages.
 func Try[T any](list []T, f func(T) error) error {
 	errs := make([]error, len(list))
 	Each(list, Limit, func(i int, element T) { errs[i] = f(element) })
@@ -19,14 +20,13 @@ func Try[T any](list []T, f func(T) error) error {
 
 // Each calls f for each index and element of list, up to limit at a time, and waits for all calls.
 func Each[T any](list []T, limit int, f func(int, T)) {
-	slots := make(chan struct{}, limit)
-	var wg sync.WaitGroup
+	var calls errgroup.Group
+	calls.SetLimit(limit)
 	for i, element := range list {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		calls.Go(func() error {
 			f(i, element)
+			return nil
 		})
 	}
-	wg.Wait()
+	calls.Wait()
 }
