@@ -31,7 +31,7 @@ func startServer(t *testing.T, change func(*Options)) *testkit.Server {
 // goNSQConfig returns go-nsq's defaults, with timeouts that do not expire on a slow machine.
 func goNSQConfig() *nsq.Config {
 	config := nsq.NewConfig()
-	config.DialTimeout, config.WriteTimeout = nsqtest.Timeout, nsqtest.Timeout
+	config.DialTimeout, config.WriteTimeout = time.Minute, nsqtest.Timeout // go-nsq accepts no longer DialTimeout
 	return config
 }
 
@@ -111,8 +111,8 @@ func TestGoNSQPublishesAndConsumes(t *testing.T) {
 		{"TLS and snappy", func(*Options) {}, func(c *nsq.Config) { c.Snappy = true }},
 		{"TLS and deflate", func(*Options) {}, func(c *nsq.Config) { c.Deflate = true }},
 		{"auth", func(o *Options) { o.AuthHTTPAddresses = []string{secrets.URL} }, func(c *nsq.Config) { c.AuthSecret = "open sesame" }},
-		{"all on disk", func(o *Options) { o.MemQueueSize = 0 }, func(*nsq.Config) {}},
-		{"all synced", func(o *Options) { o.SyncEvery = 1 }, func(*nsq.Config) {}},
+		{"unsynced, on disk", func(o *Options) { o.SyncEvery, o.MemQueueSize = 2500, 0 }, func(*nsq.Config) {}},
+		{"in memory", func(o *Options) { o.SyncEvery = 2500 }, func(*nsq.Config) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -221,7 +221,7 @@ func TestGoNSQConsumerReconnectsAfterARestart(t *testing.T) {
 	for _, memory := range []int64{10000, 0} {
 		dir, address := t.TempDir(), nsqtest.FreeAddress(t)
 		start := func() *testkit.Server {
-			return startServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = dir, address, memory })
+			return startServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.SyncEvery, o.MemQueueSize = dir, address, 2500, memory })
 		}
 		s := start()
 		config := goNSQConfig()

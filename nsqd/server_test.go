@@ -126,7 +126,9 @@ func TestExitDelayMakesUpForTheWaitForConsumers(t *testing.T) {
 		"without replication": {1, true, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			configure := func(o *Options) { o.Copies, o.LookupdTCPAddresses = tt.copies, []string{"lookupd:4160"} }
+			configure := func(o *Options) {
+				o.Copies, o.CopiesRequired, o.LookupdTCPAddresses = tt.copies, 1, []string{"lookupd:4160"}
+			}
 			testkit.InLab(t, configure, func(l *testkit.Lab) {
 				consumer := l.Consumer("t", "c", 1)
 				if tt.inFlight {

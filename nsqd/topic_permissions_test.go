@@ -298,8 +298,9 @@ func TestReloadAppliesTopicPermissionsToOpenConnections(t *testing.T) {
 				t.Errorf("HTTPS: got %s, want 403", got)
 			}
 
-			kept.Send(testkit.Pub("orders", "next") + "RDY 10\n")
+			kept.Send(testkit.Pub("orders", "next"))
 			kept.Want("OK")
+			kept.Send("RDY 10\n")
 			kept.WantMessage("next", 1)
 			if n := s.Stats(StatsFilter{}).Topics[0].Channels[0].InFlightCount; n != 2 {
 				t.Errorf("%d messages are in flight, want 2: that of the denied consumer awaits its timeout", n)
@@ -358,7 +359,7 @@ func TestForbiddenTopicDoesNotAffectTheOtherTopicsOfAProducer(t *testing.T) {
 	refused := map[string]string{
 		"PUB": testkit.Pub("secret", allowed), "DPUB": testkit.DPub("secret", "1", allowed), "MPUB": testkit.MPub("secret", allowed, allowed),
 	}
-	for name, change := range map[string]func(*Options){"default": nil, "pipelined": func(o *Options) { o.SyncEvery = 1 }} {
+	for name, change := range map[string]func(*Options){"pipelined": nil, "unsynced": func(o *Options) { o.SyncEvery = 2500 }} {
 		t.Run(name, func(t *testing.T) {
 			s := openTopicServer(t, topicUsers(enforceTopics, shopTopics), change)
 			p := s.dialAs(goNSQ, "shop")

@@ -121,7 +121,7 @@ func listsOnly(ctx context.Context, c *localcluster.Cluster, member *localcluste
 func consumeOne(t *testing.T, lookupd, topic, channel string) string {
 	t.Helper()
 	config := nsq.NewConfig()
-	config.DialTimeout = nsqtest.Timeout
+	config.DialTimeout = time.Minute // the longest that go-nsq accepts
 	config.ReadTimeout = nsqtest.Timeout
 	config.WriteTimeout = nsqtest.Timeout
 	config.LookupdPollInterval = time.Second

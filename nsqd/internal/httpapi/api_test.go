@@ -329,7 +329,7 @@ func TestHTTPReportsTheConnectionLimit(t *testing.T) {
 // HAProxy's check looks for the name of the flag.
 func TestReadyzReportsTheConnectionLimitWhileReplicationIsIncomplete(t *testing.T) {
 	o := testkit.Options(t)
-	o.MaxConnections, o.Copies, o.LookupdTCPAddresses = 1, 2, []string{"127.0.0.1:1"}
+	o.MaxConnections, o.Copies, o.CopiesRequired, o.LookupdTCPAddresses = 1, 2, 1, []string{"127.0.0.1:1"}
 	s := testkit.OpenServer(t, o)
 	testkit.Dial(t, s, testkit.Sub("t", "c")).Want("OK")
 	got := testkit.NewHTTPClient(t, s).Call("GET /readyz?publish=true", nil)

@@ -11,7 +11,7 @@ import (
 
 const testBudget = 2 << 20
 
-func withBudget(o *options.Options) { o.MemQueueBytes = testBudget }
+func withBudget(o *options.Options) { o.SyncEvery, o.MemQueueBytes = 2500, testBudget }
 
 func TestMemoryBudgetBoundsABacklog(t *testing.T) {
 	const n, size = 200, 100_000

@@ -70,7 +70,7 @@ func TestCorruptBodiesAreRestoredFromTheReplica(t *testing.T) {
 		}
 	}
 	simulateEach(t, cases, func(t *testing.T, s scenario) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, _ := r.queue(r.primary, "t", "c")
 		r.must(topic.SetPaused(s.queue == "t"))
 		bodies := r.publishSized(topic, s.messages, s.size, 0)
@@ -86,7 +86,7 @@ func TestCorruptBodiesAreRestoredFromTheReplica(t *testing.T) {
 			hit += int((offset+diskspace.BlockSize-1)/frame - offset/frame + 1)
 		}
 		if s.stopped {
-			r.primary = r.start(withReplica, inDir(dir))
+			r.primary = r.start(withReplica, unsynced, inDir(dir))
 			r.awaitSync()
 		}
 		r.must(r.primary.FindTopic("t").SetPaused(false))
@@ -110,7 +110,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 		}
 	}
 	simulateEach(t, cases, func(t *testing.T, s scenario) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, c := r.queue(r.primary, "t", "c")
 		c.mu.Lock()
 		c.backlog.parkThreshold = 0
@@ -137,7 +137,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 			r.await("the message is restored", func() bool { return c.backlog.onDisk() > 0 })
 			readAll()
 		case "restart":
-			r.primary = r.start(withReplica, inDir(r.crash()))
+			r.primary = r.start(withReplica, unsynced, inDir(r.crash()))
 			r.awaitSync()
 			_, c = r.queue(r.primary, "t", "c")
 		}
@@ -160,7 +160,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 // After a power failure, the last messages lack their checksums, and one of them lacks a part of its body.
 func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
 	simulateEach(t, map[string]bool{"with the replica": true, "only copy": false}, func(t *testing.T, replicaSurvives bool) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, _ := r.queue(r.primary, "t", "c")
 		bodies := r.publishSized(topic, 20, 1000, 0)
 		dir := r.crash()
@@ -176,7 +176,7 @@ func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
 			r.must(r.replica.Close())
 			r.replica = r.start()
 		}
-		r.primary = r.start(withReplica, inDir(dir))
+		r.primary = r.start(withReplica, unsynced, inDir(dir))
 		r.awaitSync()
 		r.wantDelivered(r.primary, "t", "c", bodies)
 		r.wantSettled(restored)
@@ -186,7 +186,7 @@ func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
 // A message in memory outlives its corrupt copy on disk, which must then no longer reduce the depth.
 func TestDamagedUnreadRewriteLeavesTheDepthCorrect(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, c := r.queue(r.primary, "t", "c")
 		bodies := r.publishSized(topic, 2, 1000, time.Hour)
 		var ids []MessageID
@@ -226,7 +226,7 @@ func TestNSQDWithoutReplicationRemovesOrphanedChecksumFilesAndWritesNone(t *test
 				t.Fatal(err)
 			}
 		}
-		s := startServer(t, func(o *options.Options) { o.DataPath, o.MemQueueSize = dir, 0 })
+		s := startServer(t, func(o *options.Options) { o.SyncEvery, o.DataPath, o.MemQueueSize = 2500, dir, 0 })
 		topic, err := s.Topic("t")
 		if err == nil {
 			err = topic.Publish([][]byte{[]byte("body")}, 0)
@@ -240,7 +240,7 @@ func TestNSQDWithoutReplicationRemovesOrphanedChecksumFilesAndWritesNone(t *test
 
 func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, c := r.queue(r.primary, "t", "c")
 		b := &c.backlog
 		c.mu.Lock()

@@ -4,13 +4,11 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"nsqraft/nsqd/internal/options"
 )
 
 // After a crash, a topic passes messages again that its channel already has.
 func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		r := newDeliveryRigOf(l, "t", "c", 1)
 		c, b := r.c, &r.c.backlog
 		l.Publish("t", "repeated")
@@ -46,7 +44,7 @@ func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testin
 }
 
 func TestListingOmitsDeletedMessageWhoseRecordIsReadMeanwhile(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		r := newDeliveryRigOf(l, "t", "c", 10)
 		l.Publish("t", "first", "deleted", "last")
 		r.sleep(time.Second)

@@ -13,7 +13,6 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/internal/testing/seeded"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
@@ -239,7 +238,7 @@ func TestMessageRoundTrip(t *testing.T) {
 
 // With a long backlog, single publishes are packed into chunks. An emptied topic frees the packer's buffer.
 func TestSinglePublishesArePackedBehindABacklog(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 1 << 20 }, func(l *lab) { checkSinglePublishesArePacked(l) })
+	inLab(t, unsyncedWith(1<<20), func(l *lab) { checkSinglePublishesArePacked(l) })
 }
 
 func checkSinglePublishesArePacked(l *lab) {

@@ -30,7 +30,7 @@ func tear(t testing.TB, path string, from int) {
 func TestTornRecordDoesNotSuppressTheMessageThatItsTopicPassesAgain(t *testing.T) {
 	for name, delay := range map[string]time.Duration{"ready": 0, "parked": time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize, o.SyncTimeout = 0, time.Hour }, func(l *lab) {
+			inLab(t, func(o *options.Options) { o.SyncEvery, o.MemQueueSize, o.SyncTimeout = 2500, 0, time.Hour }, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.check(r.c.topic.SetPaused(true))
 				for _, kind := range []byte("abc") {

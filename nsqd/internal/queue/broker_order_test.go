@@ -6,8 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"nsqraft/nsqd/internal/options"
 )
 
 func TestGracefulRestartKeepsTheOrderOfUndeliveredMessages(t *testing.T) {
@@ -29,7 +27,7 @@ func TestGracefulRestartKeepsTheOrderOfUndeliveredMessages(t *testing.T) {
 
 func TestPublishesQueueBehindTheBacklogOfTheirTopic(t *testing.T) {
 	for _, memory := range []int64{0, 10_000} {
-		inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
+		inLab(t, unsyncedWith(memory), func(l *lab) {
 			const backlog = 3000
 			l.Publish("t", numbers(0, backlog)...)
 			r := newDeliveryRig(l, 0)

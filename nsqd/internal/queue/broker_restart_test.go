@@ -17,9 +17,9 @@ import (
 
 // storages has the options of each storage mode.
 var storages = map[string]func(*options.Options){
-	"memory": func(*options.Options) {},
-	"spill":  func(o *options.Options) { o.MemQueueSize = 2 },
-	"disk":   func(o *options.Options) { o.MemQueueSize = 0 },
+	"memory": unsynced,
+	"spill":  unsyncedWith(2),
+	"disk":   unsyncedWith(0),
 	"synced": func(o *options.Options) { o.SyncEvery = 1 },
 }
 

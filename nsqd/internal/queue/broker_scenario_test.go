@@ -111,7 +111,7 @@ func TestRequeueAppliesAndBoundsTheDelay(t *testing.T) {
 
 // A message on disk that is not due yet counts as deferred, not towards the depth.
 func TestMessagesOnDiskCountAsDeferredUntilDue(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		l.Consumer("t", "c", 1).Conn.Close()
 		synctest.Wait() // otherwise the consumer may still receive a message
 		want := func(when string, depth int64, deferred int) {
@@ -130,7 +130,7 @@ func TestMessagesOnDiskCountAsDeferredUntilDue(t *testing.T) {
 		c.Fin(c.WantMessage("soon", 1))
 		want("a minute later", 0, 1)
 	})
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		l.Consumer("t", "c", 1).Conn.Close()
 		synctest.Wait() // otherwise the consumer may still receive a message
 		l.Dial(testkit.DPub("t", "60000", "m")).Want("OK")
@@ -261,7 +261,7 @@ func TestNoMessageFollowsCloseWait(t *testing.T) {
 }
 
 func TestPausedChannelDeliversNothing(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		p := l.Consumer("t", "c", 2)
 		l.Publish("t", "1")
 		one := p.WantMessage("1", 1)
@@ -381,7 +381,7 @@ func TestDeleteDisconnectsConsumers(t *testing.T) {
 }
 
 func TestEphemeralQueuesAreDeletedWhenUnused(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 3 }, func(l *lab) {
+	inLab(t, unsyncedWith(3), func(l *lab) {
 		// An ephemeral channel is deleted with its last consumer, and an ephemeral topic with its last channel.
 		a, b := l.Consumer("t#ephemeral", "c#ephemeral", 0), l.Consumer("t#ephemeral", "c#ephemeral", 0)
 		l.Publish("t#ephemeral", "1", "2", "3", "4", "5") // more than --mem-queue-size

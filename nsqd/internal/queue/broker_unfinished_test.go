@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"nsqraft/internal/api/stats"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -36,7 +35,7 @@ func TestBatchInThePumpIsUnfinished(t *testing.T) {
 }
 
 func TestMovingMessageIsAlwaysUnfinished(t *testing.T) {
-	s := startServer(t, func(o *options.Options) { o.MemQueueSize = 0 })
+	s := startServer(t, unsyncedWith(0))
 	var queues [2]*Channel
 	for i, name := range []string{"a", "z"} {
 		topic, err := s.Topic(name)

@@ -16,7 +16,7 @@ func TestQueuedMessagesCanBeListedAndChanged(t *testing.T) {
 	for _, memory := range []int64{10_000, 0} {
 		simulateSubtest(t, fmt.Sprint("mem-queue-size ", memory), func(t *testing.T) {
 			o := testkit.Options(t)
-			o.MemQueueSize = memory
+			o.SyncEvery, o.MemQueueSize = 2500, memory
 			s := openServer(t, o)
 			c := s.httpClient()
 			topic, err := s.Topic("t")
@@ -108,7 +108,7 @@ func TestListingLargeMessagesLoadsBoundedBytes(t *testing.T) {
 		simulateSubtest(t, query, func(t *testing.T) {
 			const total = 32 // of 1 MiB each
 			o := testkit.Options(t)
-			o.MemQueueSize = 0
+			o.SyncEvery, o.MemQueueSize = 2500, 0
 			s := openServer(t, o)
 			c := s.httpClient()
 			topic, err := s.Topic("t")

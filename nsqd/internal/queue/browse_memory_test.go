@@ -8,7 +8,7 @@ import (
 
 // The search deletes messages as it goes, which would deadlock if it held the mutex.
 func TestSearchReadsMemoryOnceAndReleasesTheMutex(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		c := queueOf(t, l.Broker, "t", "c").channel
 		var bodies [][]byte
 		for i := range 3 * memoryBatch {

@@ -9,7 +9,7 @@ import (
 // BenchmarkDelivery publishes, takes and finishes one message at a time.
 func BenchmarkDelivery(b *testing.B) {
 	for name, change := range map[string]func(*options.Options){
-		"memory": nil, "disk": withoutMemoryQueue, "durable": withSyncedPublishes,
+		"memory": unsynced, "disk": withoutMemoryQueue, "durable": withSyncedPublishes,
 	} {
 		b.Run(name, func(b *testing.B) {
 			r := newDeliveryRig(newLab(b, change), 1)

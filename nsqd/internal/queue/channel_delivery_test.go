@@ -98,12 +98,14 @@ func liveHeapBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-func withoutMemoryQueue(o *options.Options) { o.MemQueueSize, o.MaxBytesPerFile = 0, 1<<20 }
+func withoutMemoryQueue(o *options.Options) {
+	o.SyncEvery, o.MemQueueSize, o.MaxBytesPerFile = 2500, 0, 1<<20
+}
 
 func TestFailingMessagesDoNotStarveTheDisk(t *testing.T) {
 	for mode, change := range map[string]func(*options.Options){
 		"no memory queue": withoutMemoryQueue,
-		"overflow":        func(o *options.Options) { o.MemQueueSize = 100 },
+		"overflow":        unsyncedWith(100),
 		"synced":          func(o *options.Options) { o.SyncEvery = 1 },
 	} {
 		for _, tt := range []struct {
@@ -146,11 +148,11 @@ func TestFailingMessagesDoNotStarveTheDisk(t *testing.T) {
 func TestDiskAndMemoryShareDeliveries(t *testing.T) {
 	for _, queued := range []int{5, 5000} {
 		t.Run(fmt.Sprint(queued, " in memory"), func(t *testing.T) {
-			inLab(t, nil, func(l *lab) {
+			inLab(t, unsynced, func(l *lab) {
 				newDeliveryRig(l, 0).put(3000, 'd', 1, 0)
 				l.Shutdown()
 				time.Sleep(time.Second) // message IDs derive from the clock
-				r := newDeliveryRig(newLab(l.T, func(o *options.Options) { o.DataPath = l.opts.DataPath }), 1)
+				r := newDeliveryRig(newLab(l.T, func(o *options.Options) { o.SyncEvery, o.DataPath = 2500, l.opts.DataPath }), 1)
 				r.put(queued, 'm', 1, 0)
 				got := make(map[byte]int)
 				r.consume(2048, func(d Delivery) {
@@ -168,7 +170,7 @@ func TestDiskAndMemoryShareDeliveries(t *testing.T) {
 
 func TestRequeuingEverythingLeavesTheBacklogOnDisk(t *testing.T) {
 	const total, limit = 5000, 300
-	inLab(t, func(o *options.Options) { o.MemQueueSize = limit }, func(l *lab) {
+	inLab(t, unsyncedWith(limit), func(l *lab) {
 		r := newDeliveryRig(l, 50)
 		r.put(total, 'b', 1, 0)
 		seen := make(map[MessageID]bool)
@@ -232,7 +234,7 @@ func TestSlowMessagesDoNotRetainSharedBuffers(t *testing.T) {
 		"touched":        {1000, 0, func(r *deliveryRig, d Delivery) { r.check(r.c.touch(r.co, d.ID, time.Hour)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+			inLab(t, unsyncedWith(0), func(l *lab) {
 				const slow = 40
 				r := newDeliveryRig(l, 100)
 				before := liveHeapBytes()

@@ -108,7 +108,7 @@ func TestCrashKeepsTheStateOfRandomOperations(t *testing.T) {
 	}
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize, o.MaxBytesPerFile = 0, 4<<10 }, func(l *lab) {
+			inLab(t, func(o *options.Options) { o.SyncEvery, o.MemQueueSize, o.MaxBytesPerFile = 2500, 0, 4<<10 }, func(l *lab) {
 				t, rng, want := l.T.(*testing.T), seeded.Rand(t, seed, 0), make(map[MessageID]expected)
 				var r *deliveryRig
 				finishes := 60

@@ -30,7 +30,7 @@ func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
 		want       time.Duration
 	}{
 		"busy":                  {unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
-		"busy, from disk":       {options: func(o *options.Options) { o.MemQueueSize = 0 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
+		"busy, from disk":       {options: unsyncedWith(0), unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
 		"part of the pause":     {unfinished: coalesceInFlight, ready: 100, pause: minCoalesce / 4, publish: one, want: minCoalesce * 3 / 4},
 		"shorter timeout":       {options: func(o *options.Options) { o.OutputBufferTimeout = minCoalesce / 2 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce / 2},
 		"keeps up":              {unfinished: coalesceInFlight - 1, ready: 100, publish: one},

@@ -24,7 +24,7 @@ func TestOneMessageWakesOneConsumer(t *testing.T) {
 
 func checkOneConsumerIsWoken(t *testing.T, change func(*options.Options)) {
 	o := options.Default()
-	o.DataPath = t.TempDir()
+	o.SyncEvery, o.DataPath = 2500, t.TempDir() // a message on disk also wakes a consumer to read it
 	change(o)
 	s := newServer(o, testkit.Log(t))
 	topic, _, err := s.topics.open("t", initialPauses{}, false)

@@ -20,10 +20,10 @@ func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
 		change func(*options.Options)
 		answer string // to a publish while the directory is missing
 	}{
-		"in memory":          {func(*options.Options) {}, "200 OK"},
+		"in memory":          {unsynced, "200 OK"},
 		"--sync-every=1":     {func(o *options.Options) { o.SyncEvery = 1 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
-		"--mem-queue-size=0": {func(o *options.Options) { o.MemQueueSize = 0 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
-		"memory is full":     {func(o *options.Options) { o.MemQueueSize = 1 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
+		"--mem-queue-size=0": {unsyncedWith(0), "503 " + testkit.ErrorBody("WRITE_FAILED")},
+		"memory is full":     {unsyncedWith(1), "503 " + testkit.ErrorBody("WRITE_FAILED")},
 	} {
 		simulateSubtest(t, name, func(t *testing.T) {
 			o := testkit.Options(t)

@@ -37,7 +37,7 @@ func (r *replicationRig) runWithoutReplication(dir, body string, older bool) {
 		}
 	}
 	o := testkit.Options(r.t)
-	o.MemQueueSize = 0
+	o.SyncEvery, o.MemQueueSize = 2500, 0
 	copyFiles(o.DataPath, dir, "nsqd.dat")
 	copyFiles(o.DataPath, dir, "t:c.*.dat")
 	if !older {
@@ -70,7 +70,7 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 		"0.5.0 extends a segment but cannot write nsqd.dat": {older: true, fullDisk: true},
 		"0.5.0 starts a segment but cannot write nsqd.dat":  {older: true, newSegment: true, fullDisk: true},
 	}, func(t *testing.T, s scenario) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		topic, _ := r.queue(r.primary, "t", "c")
 		bodies := []string{strings.Repeat("\x00", 2000)}
 		if !s.newSegment {
@@ -90,14 +90,14 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 
 		// The second start follows a crash before the periodic write of the positions.
 		noSync := func(o *options.Options) { o.SyncTimeout = 1 << 50 }
-		r.primary = r.start(withReplica, inDir(dir), noSync)
+		r.primary = r.start(withReplica, unsynced, inDir(dir), noSync)
 		if _, err := os.Stat(filepath.Join(dir, "t:c.diskqueue.000000.crc")); (err == nil) == s.older {
 			t.Errorf("the first checksum file: %v, want it removed: %t", err, s.older)
 		}
 		dir = r.crash()
 		r.wantChecksumsKey(dir, "true")
 		r.must(r.replica.Close())
-		r.primary = r.start(withReplica, inDir(dir))
+		r.primary = r.start(withReplica, unsynced, inDir(dir))
 		if !r.primary.env.dir.SkipsTorn() {
 			t.Fatal("the primary has forgotten its replica")
 		}
@@ -108,15 +108,15 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 
 func TestZeroFilledMessageSurvivesInAQueueThatWasNotListed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r := newReplicatedPair(t)
+		r := newReplicatedPair(t, unsynced)
 		dir, body := r.primary.opts.DataPath, strings.Repeat("\x00", 2000)
 		r.must(r.primary.Close())
 		r.runWithoutReplication(dir, body, false)
 		r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[]}`), 0o600)) // killed before the write
 
-		r.must(r.start(withReplica, inDir(dir)).Close())
+		r.must(r.start(withReplica, unsynced, inDir(dir)).Close())
 		r.wantChecksumsKey(dir, "true")
-		r.primary = r.start(withReplica, inDir(dir))
+		r.primary = r.start(withReplica, unsynced, inDir(dir))
 		if !r.primary.env.dir.SkipsTorn() {
 			t.Fatal("the primary has forgotten its replica")
 		}

@@ -45,7 +45,7 @@ func (l *lab) wantSteadyHealth(when string, want error) {
 
 func TestHealthRecoversWhenPermissionsAreRepaired(t *testing.T) {
 	for name, change := range map[string]func(*options.Options){
-		"--mem-queue-size=0": func(o *options.Options) { o.MemQueueSize = 0 },
+		"--mem-queue-size=0": unsyncedWith(0),
 		"--sync-every=1":     func(o *options.Options) { o.SyncEvery = 1 },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -41,7 +41,7 @@ func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
 			var budget options.Size
 			small := func(o *options.Options) {
 				volume(o)
-				o.MemQueueSize, o.MemQueueBytes = 100, budget
+				o.SyncEvery, o.MemQueueSize, o.MemQueueBytes = 2500, 100, budget
 			}
 			inLab(t, small, func(l *lab) {
 				dir := l.opts.DataPath

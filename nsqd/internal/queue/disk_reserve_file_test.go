@@ -20,7 +20,7 @@ func (l *lab) reserveFileSize() int64 {
 func TestModesWithoutAReserveRemoveItsFile(t *testing.T) {
 	for name, mode := range map[string]func(*options.Options){
 		"--disk-reserve=0":   func(o *options.Options) { o.DiskReserve = 0 },
-		"--mem-queue-size=0": func(o *options.Options) { o.MemQueueSize = 0 },
+		"--mem-queue-size=0": unsyncedWith(0),
 		"--sync-every=1":     func(o *options.Options) { o.SyncEvery = 1 },
 	} {
 		t.Run(name, func(t *testing.T) {

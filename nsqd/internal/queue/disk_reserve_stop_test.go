@@ -52,7 +52,7 @@ func newStopRig(t *testing.T, rng *rand.Rand, channels int, slots int64) *stopRi
 func (r *stopRig) start(t testing.TB) {
 	mount := r.disk.Mount(context.Background()) // the lab closes after the test's context has ended
 	r.lab = labWithBroker(testkit.NewLabOn(t, mount, hclog.NewNullLogger(), func(o *options.Options) {
-		o.DataPath, o.DiskReserve, o.MemQueueSize = simdisk.Root, 256<<10, r.slots
+		o.SyncEvery, o.DataPath, o.DiskReserve, o.MemQueueSize = 2500, simdisk.Root, 256<<10, r.slots
 	}))
 	r.channels = nil
 	for i := range r.owed {

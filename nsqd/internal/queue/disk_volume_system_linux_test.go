@@ -75,7 +75,9 @@ func onVolume(t *testing.T, size int, memQueueSize int64) func(*options.Options)
 			t.Logf("the volume after the test:\n%s", describeVolume(dir))
 		}
 	})
-	return func(o *options.Options) { o.DataPath, o.MemQueueSize, o.DiskReserve = dir, memQueueSize, 64<<10 }
+	return func(o *options.Options) {
+		o.SyncEvery, o.DataPath, o.MemQueueSize, o.DiskReserve = 2500, dir, memQueueSize, 64<<10
+	}
 }
 
 func mountTmpfs(t *testing.T, size int) string {

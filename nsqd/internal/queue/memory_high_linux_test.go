@@ -50,7 +50,7 @@ func (tt memoryHighCase) check(t *testing.T, dir string) {
 	pacing.SetProcessGauge(gauge)
 	defer pacing.SetProcessGauge(nil)
 
-	inLab(t, func(o *options.Options) { o.DataPath, o.MemQueueBytes = dir, tt.flag }, func(l *lab) {
+	inLab(t, func(o *options.Options) { o.SyncEvery, o.DataPath, o.MemQueueBytes = 2500, dir, tt.flag }, func(l *lab) {
 		l.useMemory(tt.use)
 		r := newDeliveryRigOf(l, "t", tt.channel, 0)
 		for range memoryHighMessages {

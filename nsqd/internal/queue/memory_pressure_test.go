@@ -54,7 +54,7 @@ func TestMemoryUseDecidesOverflowAndDrops(t *testing.T) {
 		{channel: "c#ephemeral", use: fullUse, budget: 1 << 30, inMemory: 3},
 		{channel: "c#ephemeral", use: fullUse, delay: time.Minute, inMemory: 3},
 	} {
-		inLab(t, func(o *options.Options) { o.MemQueueBytes = tt.budget }, func(l *lab) {
+		inLab(t, func(o *options.Options) { o.SyncEvery, o.MemQueueBytes = 2500, tt.budget }, func(l *lab) {
 			l.useMemory(tt.use)
 			r := newDeliveryRigOf(l, "t", tt.channel, 0)
 			for range 10 {

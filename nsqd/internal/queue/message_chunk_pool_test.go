@@ -6,8 +6,6 @@ import (
 	"runtime"
 	"testing"
 	"testing/synctest"
-
-	"nsqraft/nsqd/internal/options"
 )
 
 func TestReusedBuffersDoNotOverwriteQueuedMessages(t *testing.T) {
@@ -39,7 +37,7 @@ func (r *deliveryRig) publishAndOverwrite(n int, body []byte) (released bool) {
 // order is random.
 func testReusedBuffers(t *testing.T, fastIndex int) {
 	const batches, perBatch, size = 8, 50, 200
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 2*perBatch + 1 }, func(l *lab) {
+	inLab(t, unsyncedWith(2*perBatch+1), func(l *lab) {
 		fast, slow := newDeliveryRigOf(l, "t", "a", 100), newDeliveryRigOf(l, "t", "b", 100)
 		synctest.Wait()
 		topic := fast.c.topic

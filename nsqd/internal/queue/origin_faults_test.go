@@ -105,7 +105,7 @@ func TestPumpWaitsWhileOriginsCannotBeRead(t *testing.T) {
 }
 
 func TestRedriveEmptiesAQueueThatEndsWithDamage(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		l.badDeploy(30)
 		path := filepath.Join(l.opts.DataPath, "dead.diskqueue.000000.dat")
 		content, err := os.ReadFile(path)

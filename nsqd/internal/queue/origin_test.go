@@ -170,7 +170,7 @@ func inEachDeadLetterQueue(t *testing.T, scenario func(l *lab, channel string)) 
 }
 
 func TestDeadLetterRecordsItsOrigin(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		p := sharedDeadLetters
 		p.MaxAge = policy.Duration(time.Minute)
 		l.setPolicies(p)
@@ -230,7 +230,7 @@ func TestRedriveReturnsEachDeadLetterToItsSource(t *testing.T) {
 }
 
 func TestDeadLetterFilterSelects(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		l.badDeploy(6)
 		between := time.Now()
 		failInChannels(t, l.Broker, 12, 13, map[string]int{"billing": 3, "email": 2})

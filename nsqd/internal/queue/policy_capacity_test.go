@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -123,7 +122,7 @@ func TestDelayBeyondMaxAgeIsRefusedIfNoChannelKeepsTheMessage(t *testing.T) {
 }
 
 func TestExpiryOnDiskCountsFromThePublishOfADeferredMessage(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(20 * time.Second)})
 		var bodies [][]byte
 		for i := range 2 * readMessages {

@@ -69,10 +69,11 @@ func runPolicyModel(t *testing.T, rt *rapid.T, crashing bool) {
 	m := &policyModel{t: t, rt: rt, opts: options.Default(), settled: make(map[int]int), gone: make(map[int]bool), fresh: make(map[int]bool)}
 	m.opts.DataPath = t.TempDir()
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")
+	m.opts.SyncEvery = rapid.SampledFrom([]int64{1, 2500, 2500, 2500}).Draw(rt, "sync-every")
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{500, 1 << 20}).Draw(rt, "max-bytes-per-file")
 	m.crashing = crashing
 	if crashing {
-		m.opts.MemQueueSize = 0
+		m.opts.SyncEvery, m.opts.MemQueueSize = 2500, 0
 	}
 	m.start()
 	defer func() { m.stop() }()
@@ -399,7 +400,7 @@ func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(9) {
 		rng := seeded.Rand(t, seed, 0)
-		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{0, 7, 1000}[seed%3] }, func(l *lab) {
+		inLab(t, unsyncedWith([]int64{0, 7, 1000}[seed%3]), func(l *lab) {
 			p := attemptsPolicy(1 + rng.IntN(5))
 			l.setPolicies(p)
 			source := queueOf(t, l.Broker, "t", "c")
@@ -435,7 +436,7 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(48) {
 		rng := seeded.Rand(t, seed, 1)
-		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{10_000, 3, 0}[seed%3] }, func(l *lab) {
+		inLab(t, unsyncedWith([]int64{10_000, 3, 0}[seed%3]), func(l *lab) {
 			depth, overflow := 1+rng.IntN(12), []policy.Overflow{policy.Reject, policy.DropOldest, policy.DropOldest, policy.DropOldest}[seed%4]
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: int64(depth), Overflow: overflow})
 			co, next := l.subscribe(0), 0

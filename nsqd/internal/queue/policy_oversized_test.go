@@ -41,7 +41,7 @@ func TestOversizedMessageFromATopicEvictsNothing(t *testing.T) {
 }
 
 func TestOversizedLentMessageEvictsNothing(t *testing.T) {
-	inLab(t, nil, func(l *lab) {
+	inLab(t, unsynced, func(l *lab) {
 		c := queueOf(t, l.Broker, "t", "c").channel
 		kept := l.publishEach("t", 0, 10)
 		c.topic.SetPaused(true)

@@ -31,7 +31,7 @@ func underEachLimit(t *testing.T, scenario func(l *lab, p policy.Policy)) {
 	for name, p := range crashLimits {
 		for _, p.Overflow = range []policy.Overflow{policy.DropOldest, policy.Reject} {
 			t.Run(name+"/"+string(p.Overflow), func(t *testing.T) {
-				inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+				inLab(t, unsyncedWith(0), func(l *lab) {
 					l.setPolicies(p)
 					scenario(l, p)
 				})
@@ -46,7 +46,9 @@ func (l *lab) restarted(how string, policies ...policy.Policy) (next *lab) {
 		next = l.killed()
 	} else {
 		l.Shutdown()
-		next = newLab(l.T, func(o *options.Options) { o.DataPath, o.MemQueueSize = l.opts.DataPath, l.opts.MemQueueSize })
+		next = newLab(l.T, func(o *options.Options) {
+			o.SyncEvery, o.DataPath, o.MemQueueSize = 2500, l.opts.DataPath, l.opts.MemQueueSize
+		})
 	}
 	next.setPolicies(policies...)
 	time.Sleep(2 * readRetry)
@@ -171,7 +173,7 @@ func TestTopicLimitIgnoresRedrivenMessagesAfterACrash(t *testing.T) {
 }
 
 func TestExpiredDuplicatesDisplaceNoDeadLetters(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		policies := []policy.Policy{
 			{Selector: testkit.On("t", ""), MaxAge: policy.Duration(15 * time.Second), DeadLetterTopic: "dead"},
 			{Selector: testkit.On("dead", ""), MaxDepth: crashLimit, Overflow: policy.DropOldest},

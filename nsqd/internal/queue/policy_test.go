@@ -94,7 +94,7 @@ func (l *lab) wantBodies(topic, channel string, want ...string) {
 func inEachStorage(t *testing.T, scenario func(l *lab)) {
 	for _, memory := range []int64{10_000, 7, 0} {
 		t.Run(fmt.Sprint("mem-queue-size=", memory), func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize, o.MaxBytesPerFile = memory, 8<<10 }, scenario)
+			inLab(t, func(o *options.Options) { o.SyncEvery, o.MemQueueSize, o.MaxBytesPerFile = 2500, memory, 8<<10 }, scenario)
 		})
 	}
 }
@@ -265,7 +265,7 @@ func TestLimitAppliesToATopicWithoutChannelsButNotToEphemeralChannels(t *testing
 func TestConcurrentPublishersFillTheLimitExactly(t *testing.T) {
 	const limit = 400
 	o := testkit.Options(t)
-	o.MemQueueSize = 50
+	o.SyncEvery, o.MemQueueSize = 2500, 50
 	s := openServer(t, o)
 	setPolicies(t, s.Broker, policy.Policy{Selector: testkit.On("t", ""), MaxDepth: limit})
 	a, b := queueOf(t, s.Broker, "t", "a"), queueOf(t, s.Broker, "t", "b")
@@ -446,7 +446,7 @@ func TestDeadLettersSurviveAFailover(t *testing.T) {
 func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	const total = 1500
 	o := testkit.Options(t)
-	o.MemQueueSize, o.MaxBytesPerFile = 20, 16<<10
+	o.SyncEvery, o.MemQueueSize, o.MaxBytesPerFile = 2500, 20, 16<<10
 	s := openServer(t, o)
 	source, dead := queueOf(t, s.Broker, "t", "c"), queueOf(t, s.Broker, "dead", "")
 	c := source.channel
@@ -519,7 +519,7 @@ func TestPoliciesFreeDiskSpaceWithinAFile(t *testing.T) {
 		"burst":       {policy.Policy{Selector: testkit.On("t", ""), MaxBytes: 1 << 20, Overflow: policy.DropOldest}, 4 << 20, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+			inLab(t, unsyncedWith(0), func(l *lab) {
 				l.setPolicies(tt.policy)
 				q := queueOf(t, l.Broker, "t", "c")
 				for range 24 {

@@ -183,7 +183,7 @@ func checkUnfinishedMessageRetainsFewOthers(t *testing.T) {
 // A publish that races with the deletion of a channel skips that channel without an error.
 func TestPublishToADeletedChannelIsNoHealthProblem(t *testing.T) {
 	o := options.Default()
-	o.DataPath, o.MemQueueSize = t.TempDir(), 0
+	o.SyncEvery, o.DataPath, o.MemQueueSize = 2500, t.TempDir(), 0
 	s := newServer(o, hclog.NewNullLogger())
 	topic, _, err := s.topics.open("t", initialPauses{}, false)
 	if err != nil {
@@ -306,7 +306,9 @@ func (l *lab) killed() *lab {
 	if err := os.CopyFS(dir, os.DirFS(l.opts.DataPath)); err != nil {
 		l.T.Fatal(err)
 	}
-	return newLab(l.T, func(o *options.Options) { o.DataPath, o.MemQueueSize = dir, l.opts.MemQueueSize })
+	return newLab(l.T, func(o *options.Options) {
+		o.SyncEvery, o.DataPath, o.MemQueueSize = l.opts.SyncEvery, dir, l.opts.MemQueueSize
+	})
 }
 
 // bodies consumes the channel and returns the bodies of its messages.
@@ -337,7 +339,7 @@ func numbers(from, to int) (all []string) {
 
 // After a kill, exactly the unfinished messages on disk are delivered, including read-ahead messages.
 func TestReadAheadIsNotLost(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		c := l.Consumer("t", "c", 1)
 		l.Publish("t", numbers(0, 1000)...)
 		for range 30 {
@@ -353,7 +355,7 @@ func TestReadAheadIsNotLost(t *testing.T) {
 
 // A topic's messages on disk move to its channels' disk queues, not to their memory.
 func TestTopicMovesItsDiskBacklogToDisk(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
+	inLab(t, unsyncedWith(10), func(l *lab) {
 		l.Publish("t", numbers(0, 100)...)
 		topic := l.FindTopic("t")
 		for _, name := range []string{"a", "b"} { // the first channel receives the whole backlog
@@ -435,7 +437,7 @@ func TestEphemeralChannelDropsOnlyBeyondItsCapacity(t *testing.T) {
 		{"t#ephemeral", "c", 0, 20}, {"t#ephemeral", "c", 2, 20},
 	} {
 		t.Run(fmt.Sprint(tt.topic, " ", tt.channel, " ", tt.memory), func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize = tt.memory }, func(l *lab) {
+			inLab(t, unsyncedWith(tt.memory), func(l *lab) {
 				c := l.Consumer(tt.topic, tt.channel, 5)
 				for range 3 {
 					l.Publish(tt.topic, "alone")
@@ -454,7 +456,7 @@ func TestEphemeralChannelDropsOnlyBeyondItsCapacity(t *testing.T) {
 
 // Messages published while a new topic waits for the nsqlookupds also reach its channels.
 func TestStartingEphemeralTopicKeepsItsMessages(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		topic, _, err := l.topics.open("t#ephemeral", initialPauses{}, true)
 		if err != nil {
 			t.Fatal(err)
@@ -473,7 +475,7 @@ func TestStartingEphemeralTopicKeepsItsMessages(t *testing.T) {
 func TestTopicBacklogWaitsForEphemeralCapacity(t *testing.T) {
 	for _, memory := range []int64{0, 3, 10_000} {
 		t.Run(fmt.Sprint(memory), func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
+			inLab(t, unsyncedWith(memory), func(l *lab) {
 				l.Publish("t", numbers(0, 1000)...)
 				c := l.Consumer("t", "c#ephemeral", 5)
 				for i := range 1000 {
@@ -484,7 +486,7 @@ func TestTopicBacklogWaitsForEphemeralCapacity(t *testing.T) {
 		})
 	}
 	t.Run("short subscription", func(t *testing.T) {
-		inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		inLab(t, unsyncedWith(0), func(l *lab) {
 			l.Publish("t", numbers(0, 1000)...)
 			c := l.Consumer("t", "c#ephemeral", 5)
 			for i := range 500 {
@@ -504,7 +506,7 @@ func TestTopicBacklogWaitsForEphemeralCapacity(t *testing.T) {
 
 // Sampling and emptying the channel also free capacity.
 func TestEphemeralCapacityIsFreedWithoutAFIN(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		l.Publish("t", numbers(0, 5000)...)
 		c := l.Dial(testkit.Identify(`"sample_rate":10,"msg_timeout":900000`), testkit.Sub("t", "c#ephemeral"), "RDY 1000\n")
 		c.Want("OK", "OK")
@@ -513,7 +515,7 @@ func TestEphemeralCapacityIsFreedWithoutAFIN(t *testing.T) {
 			t.Errorf("%d messages are still in the topic of a sampling consumer, want 0", depth)
 		}
 	})
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
+	inLab(t, unsyncedWith(10), func(l *lab) {
 		l.Publish("t", numbers(0, 25)...)
 		channel, err := l.FindTopic("t").Channel("c#ephemeral")
 		if err != nil {

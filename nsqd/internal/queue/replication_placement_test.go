@@ -32,7 +32,7 @@ func TestPrimaryChoosesTheBestPlacedReplica(t *testing.T) {
 		r := newReplicationRig(t)
 		for i, c := range candidates {
 			r.replica = r.start(func(o *options.Options) {
-				o.Copies = max(1, c.copies)
+				o.Copies, o.CopiesRequired = max(1, c.copies), 1
 				o.TopologyZone, o.FailureDomain = c.zone, c.domain
 				if c.unreachable {
 					address, err := net.ResolveTCPAddr("tcp", r.machine.newAddress())

@@ -49,7 +49,7 @@ func newReplicatedPair(t *testing.T, changes ...func(*options.Options)) *replica
 }
 
 // withReplica enables replication without automatic failover.
-func withReplica(o *options.Options) { o.Copies, o.TakeoverAfter = 2, time.Hour }
+func withReplica(o *options.Options) { o.Copies, o.CopiesRequired, o.TakeoverAfter = 2, 1, time.Hour }
 
 func inDir(dir string) func(*options.Options) { return func(o *options.Options) { o.DataPath = dir } }
 

@@ -38,7 +38,9 @@ func TestShutdownWaitsOnlyForMessagesThatConsumersCanFinish(t *testing.T) {
 		"without replication": {1, "c", nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = tt.copies, []string{"lookupd:4160"} }
+			configure := func(o *options.Options) {
+				o.Copies, o.CopiesRequired, o.LookupdTCPAddresses = tt.copies, 1, []string{"lookupd:4160"}
+			}
 			testkit.InLab(t, configure, func(l *testkit.Lab) {
 				consumer := l.Consumer("t", tt.channel, 1)
 				l.Publish("t", "in flight", "queued")
@@ -66,7 +68,9 @@ func TestShutdownWaitsOnlyForMessagesThatConsumersCanFinish(t *testing.T) {
 func TestShutdownAcceptsPublishesLongerThanFinishes(t *testing.T) {
 	for name, finishes := range map[string]bool{"finished": true, "hung": false} {
 		t.Run(name, func(t *testing.T) {
-			configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
+			configure := func(o *options.Options) {
+				o.Copies, o.CopiesRequired, o.LookupdTCPAddresses = 2, 1, []string{"lookupd:4160"}
+			}
 			testkit.InLab(t, configure, func(l *testkit.Lab) {
 				consumer, publisher, web := l.Consumer("t", "c", 1), l.Dial(), l.HTTPClient()
 				tail := l.Consumer("results", "tail#ephemeral", 10)
@@ -118,7 +122,9 @@ func TestShutdownOfADrainingNSQDWaitsForConsumersUnlessItRefusesPublishes(t *tes
 		"a refusal during a wait": {stopAt + time.Second - time.Millisecond, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			configure := func(o *options.Options) { o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"} }
+			configure := func(o *options.Options) {
+				o.Copies, o.CopiesRequired, o.LookupdTCPAddresses = 2, 1, []string{"lookupd:4160"}
+			}
 			testkit.InLab(t, configure, func(l *testkit.Lab) {
 				consumer, web := l.Consumer("t", "c", 1), l.HTTPClient()
 				l.Publish("t", "job")

@@ -19,7 +19,7 @@ import (
 
 func TestFailoverDeliversUnfinishedMessagesPerChannel(t *testing.T) {
 	simulateEach(t, map[string]int64{"no memory": 0, "little memory": 100, "much memory": 1 << 20}, func(t *testing.T, memory int64) {
-		r := newReplicatedPair(t, func(o *options.Options) { o.MemQueueSize = memory })
+		r := newReplicatedPair(t, unsyncedWith(memory))
 		topic, one := r.queue(r.primary, "t", "one")
 		_, two := r.queue(r.primary, "t", "two")
 		r.publish(topic, 0, 3000, 0)
@@ -40,7 +40,7 @@ func TestFailoverDeliversUnfinishedMessagesPerChannel(t *testing.T) {
 func TestNewReplicaReceivesTheBacklog(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newReplicationRig(t)
-		r.primary = r.start(withReplica, func(o *options.Options) { o.MemQueueSize = 500 })
+		r.primary = r.start(withReplica, unsyncedWith(500))
 		topic, c := r.queue(r.primary, "t", "c")
 		r.publish(topic, 0, 2000, 0)
 		r.consume(c, 2000, shorterThan(4))

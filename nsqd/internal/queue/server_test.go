@@ -26,6 +26,14 @@ func withBroker(s *testkit.Server) *testServer {
 	return &testServer{Server: s, Broker: s.Queues.(*Broker)}
 }
 
+// unsynced opts out of the fsync before each OK, so that messages can stay in memory.
+func unsynced(o *options.Options) { o.SyncEvery = 2500 }
+
+// unsyncedWith is unsynced with a --mem-queue-size.
+func unsyncedWith(memQueueSize int64) func(*options.Options) {
+	return func(o *options.Options) { o.SyncEvery, o.MemQueueSize = 2500, memQueueSize }
+}
+
 // usesXFS reports whether TestXFS runs t.
 func usesXFS(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestXFS/") }
 
@@ -74,6 +82,13 @@ func newLab(t testing.TB, change func(*options.Options)) *lab {
 func inLab(t *testing.T, change func(*options.Options), scenario func(l *lab)) {
 	t.Helper()
 	inLabOn(t, diskOf(t), change, scenario)
+}
+
+// inBothModes runs a scenario with the default options, and with messages in memory.
+func inBothModes(t *testing.T, scenario func(l *lab)) {
+	t.Helper()
+	t.Run("synced", func(t *testing.T) { inLab(t, nil, scenario) })
+	t.Run("unsynced", func(t *testing.T) { inLab(t, unsynced, scenario) })
 }
 
 // inLabOn is inLab with the given file system.

@@ -17,7 +17,7 @@ import (
 
 func TestChannelProgressFollowsItsMessages(t *testing.T) {
 	for _, memory := range []int64{0, 100} {
-		inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
+		inLab(t, unsyncedWith(memory), func(l *lab) {
 			co := l.Consumer("t", "c", 0)
 			l.Publish("t", "one", "two")
 			time.Sleep(10 * time.Second)
@@ -106,7 +106,7 @@ func TestRetriesKeepTheOldestMessages(t *testing.T) {
 }
 
 func TestEphemeralOverflowCountsAsDropped(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 2 }, func(l *lab) {
+	inLab(t, unsyncedWith(2), func(l *lab) {
 		l.Consumer("t", "c#ephemeral", 0)
 		l.Publish("t", "1", "2", "3", "4", "5")
 		if p := l.Channel("t", "c#ephemeral").Progress; p.Dropped != 3 || p.Finished != 0 {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/options"
 )
 
 // loseWrites redirects the open file at path to /dev/null. Its writes then succeed and vanish, and
@@ -37,7 +36,7 @@ func loseWrites(t testing.TB, path string) {
 }
 
 func TestTopicKeepsMessagesThatAChannelFailedToSync(t *testing.T) {
-	inLabOn(t, datadir.OS, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLabOn(t, datadir.OS, unsyncedWith(0), func(l *lab) {
 		r := newDeliveryRig(l, 0)
 		l.Publish("t", "first")
 		r.check(r.c.topic.SetPaused(true))
@@ -60,7 +59,7 @@ func TestTopicKeepsMessagesThatAChannelFailedToSync(t *testing.T) {
 }
 
 func TestTopicKeepsMessagesOfAChannelThatMetadataDoesNotList(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		l.Publish("t", "a", "b")
 		obstacle := filepath.Join(l.opts.DataPath, "nsqd.dat")
 		saved, err := os.ReadFile(obstacle)
@@ -87,7 +86,7 @@ func TestTopicKeepsMessagesOfAChannelThatMetadataDoesNotList(t *testing.T) {
 }
 
 func TestFailingChannelDoesNotRepeatMessagesInTheOthers(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+	inLab(t, unsyncedWith(0), func(l *lab) {
 		r := newDeliveryRig(l, 0)
 		_, err := r.c.topic.Channel("failing")
 		r.check(err)

@@ -141,8 +141,8 @@ func (h *host) newProcess() *process {
 	if h.replicates {
 		o.Copies, o.TakeoverAfter, o.TakeoverAfterStop = 2, w.TakeoverAfter, w.AfterStop
 	}
-	if h.replicates && w.Required {
-		o.CopiesRequired = 2
+	if !w.Required {
+		o.CopiesRequired = 1
 	}
 	env := nsqdenv.Env{Hostname: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial}
 	p.server = nsqd.NewParts(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p}, env)

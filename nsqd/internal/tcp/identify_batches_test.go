@@ -37,7 +37,7 @@ func wantAdvice(p *testkit.Peer, topic, want string) {
 }
 
 func TestIdentifyAdvisesBatchesOnlyWhereTheyShareAnFsyncAndLoseNothing(t *testing.T) {
-	wantAdvice(testkit.Dial(t, startServer(t, nil)), "t", "")
+	wantAdvice(testkit.Dial(t, startServer(t, unsynced)), "t", "")
 
 	s := startServer(t, func(o *options.Options) { o.SyncEvery = 1 })
 	for _, sub := range [][2]string{{"durable", "c"}, {"tailed", "c"}, {"tailed", "c#ephemeral"}, {"stored#ephemeral", "c"}} {

@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -95,7 +97,8 @@ func TestResponsePrecedesTheMessageThatALaterCommandCauses(t *testing.T) {
 		"REQ": func(held protocol.MessageID) string { return fmt.Sprintf("REQ %s 60000\n", held) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			testkit.InLab(t, nil, func(l *testkit.Lab) {
+			synctest.Test(t, func(t *testing.T) {
+				l := testkit.NewLabOn(t, slowOpeningFS{testkit.Disk(t)}, testkit.Log(t), unsynced)
 				c := l.Dial(testkit.Sub("t", "c"), "RDY 1\n")
 				c.Want("OK")
 				l.Publish("t", "held")
@@ -106,4 +109,12 @@ func TestResponsePrecedesTheMessageThatALaterCommandCauses(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slowOpeningFS takes a millisecond of the simulated clock to open a file, so all other goroutines run first.
+type slowOpeningFS struct{ datadir.FS }
+
+func (s slowOpeningFS) OpenFile(path string, flag int) (datadir.File, error) {
+	time.Sleep(time.Millisecond)
+	return s.FS.OpenFile(path, flag)
 }

@@ -31,7 +31,7 @@ func inAdmissionRig(t *testing.T, scenario func(*testing.T, *admissionRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := &admissionRig{disk: simdisk.New(simdisk.Config{Size: 8 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})}
 		opts := options.Default()
-		opts.DataPath, opts.DiskReserve = simdisk.Root, 256<<10
+		opts.SyncEvery, opts.DataPath, opts.DiskReserve = 2500, simdisk.Root, 256<<10
 		ctx, cancel := context.WithCancel(t.Context())
 		m := New(Config{
 			FS: allocationHookFS{rig.disk.Mount(t.Context()), rig}, Options: opts, Log: hclog.NewNullLogger(), Stopping: ctx,

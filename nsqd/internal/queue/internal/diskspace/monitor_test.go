@@ -20,7 +20,7 @@ func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options.Default()
 		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
-		o.MemQueueSize = 0 // with a disk reserve, only a refused publish is a failure
+		o.SyncEvery, o.MemQueueSize = 2500, 0 // with a disk reserve, only a refused publish is a failure
 		s := New(Config{FS: datadir.OS, Options: o, Log: hclog.NewNullLogger()})
 		go s.watchHealth(t.Context())
 		s.health.Failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})

@@ -17,6 +17,7 @@ import (
 func TestReserveFileCoversAcceptedMessagesOnANearlyFullDisk(t *testing.T) {
 	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
 	opts := options.Default()
+	opts.SyncEvery = 2500 // only messages in memory need a reserve
 	opts.DataPath = simdisk.Root
 	fsys := disk.Mount(t.Context())
 	r := New(Config{FS: fsys, Options: opts, Log: hclog.NewNullLogger()}).reserve
@@ -57,6 +58,7 @@ func TestPublishWaitsForTheReserveWhenSpaceHasJustReturned(t *testing.T) {
 
 		disk := simdisk.New(simdisk.Config{Size: 4 << 20, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
 		opts := options.Default()
+		opts.SyncEvery = 2500 // only messages in memory need a reserve
 		opts.DataPath = simdisk.Root
 		d := New(Config{
 			FS: disk.Mount(t.Context()), Options: opts, Log: hclog.NewNullLogger(), Stopping: ctx,

@@ -18,12 +18,12 @@ func TestHungDiskFailsWhenPublishesDependOnIt(t *testing.T) {
 		blocked bool // a message waits for the disk
 		from    time.Duration
 	}{
-		"memory":                   {func(*options.Options) {}, false, never},
-		"memory overflows":         {func(*options.Options) {}, true, datadir.HangTime},
+		"memory":                   {func(o *options.Options) { o.SyncEvery = 2500 }, false, never},
+		"memory overflows":         {func(o *options.Options) { o.SyncEvery = 2500 }, true, datadir.HangTime},
 		"fsync":                    {func(o *options.Options) { o.SyncEvery = 1 }, false, datadir.HangTime},
-		"page cache":               {func(o *options.Options) { o.MemQueueSize = 0 }, false, datadir.LongHangTime},
-		"replicated page cache":    {func(o *options.Options) { o.Copies = 2 }, false, datadir.LongHangTime},
-		"replicated, writes block": {func(o *options.Options) { o.Copies = 2 }, true, datadir.HangTime},
+		"page cache":               {func(o *options.Options) { o.SyncEvery, o.MemQueueSize = 2500, 0 }, false, datadir.LongHangTime},
+		"replicated page cache":    {func(o *options.Options) { o.SyncEvery, o.Copies = 2500, 2 }, false, datadir.LongHangTime},
+		"replicated, writes block": {func(o *options.Options) { o.SyncEvery, o.Copies = 2500, 2 }, true, datadir.HangTime},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			o := options.Default()
