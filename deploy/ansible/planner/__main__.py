@@ -43,7 +43,6 @@ class Plan:
     control_host: str  # the name of the host that runs the playbook, if the inventory has it
     changes: list[str] = field(default_factory=list)  # to the CA's directory
     warnings: list[str] = field(default_factory=list)
-    access_last: bool = False
     set_policies: bool = False
     retirement: Retirement = Retirement()
 
@@ -59,7 +58,6 @@ def describe(cluster: Cluster) -> Plan:
 def plan_changes(cluster: Cluster, scratch: Path) -> Plan:
     """Updates the CA's directory, and returns the changes to the hosts."""
     plan = describe(cluster)
-    plan.access_last = converge.access_last(cluster)
     converge.issue_certificates(cluster)
     plan.hosts = {name: converge.plan_host(cluster, Staging(scratch), host) for name, host in cluster.inventory.hosts.items()}
     plan.set_policies = cluster.authority.policies_pending.exists()

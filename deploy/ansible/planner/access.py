@@ -22,7 +22,7 @@ class AuthFile:
     def parse(text: str) -> AuthFile:
         """Returns an empty file for invalid text, which no daemon loads."""
         try:
-            settings = tomllib.loads(text.removeprefix("\ufeff"))
+            settings = tomllib.loads(text.encode().decode("utf-8-sig"))
         except tomllib.TOMLDecodeError:
             settings = {}
         users = settings.pop("users", {})

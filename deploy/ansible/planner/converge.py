@@ -13,7 +13,6 @@ from authority import LOOPBACK
 from cluster import Cluster
 from daemons import DaemonPlan
 from inventory import CLUSTER_DAEMONS, GROUPS, Host
-from refusal import Refusal
 from staging import Copy, Staging, Wanted
 
 ROLES = {"nsqlookupd": "member", "nsqd": "nsqd"}
@@ -84,18 +83,6 @@ def warnings(cluster: Cluster, hosts: dict[str, HostPlan]) -> list[str]:
     if cluster.authority.policies_pending.exists() and inventory.alertmanagers is None:
         found.append("no alert reaches anyone until you install an Alertmanager, and name it in nsqraft_alertmanagers")
     return found
-
-
-def access_last(cluster: Cluster) -> bool:
-    """Reports whether a daemon may run 0.7.0, which cannot read an auth file with topic permissions."""
-    def outdated(host: Host, daemon: str) -> bool:
-        unit = host.state.units[daemon]
-        return unit.running and (unit.replaced or not host.state.has_playbook)
-
-    last = any(outdated(host, daemon) for daemon in CLUSTER_DAEMONS for host in cluster.inventory.units(daemon))
-    if last and cluster.added:
-        raise Refusal(f"cannot add {cluster.added[0]} before the running daemons are upgraded; run the playbook once without that host")
-    return last
 
 
 def plan_host(cluster: Cluster, staging: Staging, host: Host) -> HostPlan:

@@ -45,7 +45,6 @@ class State:
     architecture: str
     packages: dict[str, dict[str, str]]  # dpkg's status and version, by name
     build: str  # identifies the contents of the installed nsqraft package
-    has_playbook: bool  # false for 0.7.0 and earlier
     users: list[str]
     files: dict[str, File]
     units: dict[str, Unit]
@@ -55,7 +54,7 @@ class State:
         if not report["supported"]:
             raise Refusal(f"{host} lacks dpkg or systemd; the playbook requires Debian")
         return State(
-            report["machine"], report["architecture"], report["packages"], report["build"], report["has_playbook"], report["users"],
+            report["machine"], report["architecture"], report["packages"], report["build"], report["users"],
             {path: File(**file) for path, file in report["files"].items()},
             {name: Unit(**unit) for name, unit in report["units"].items()},
         )

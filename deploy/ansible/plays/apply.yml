@@ -29,7 +29,6 @@
 
     - name: Give the clients access
       ansible.builtin.import_tasks: tasks/access.yml
-      when: not plan.access_last
 
     # This comes after the certificates that replace the revoked ones.
     - name: Install the CA and its revocations
@@ -93,12 +92,6 @@
     - name: Skip the retired hosts
       ansible.builtin.meta: end_host
       when: ansible_check_mode or inventory_hostname not in plan.hosts
-
-    - name: Give the clients access after an upgrade from 0.7.0
-      when: plan.access_last
-      block:
-        - name: Give the clients access
-          ansible.builtin.import_tasks: tasks/access.yml
 
     - name: Start nsqadmin
       ansible.builtin.import_tasks: tasks/daemon.yml

@@ -148,7 +148,7 @@ class Site:
                 self.start(host, daemon)
 
     def _install(self, host):
-        self.state(host).update(build=hashlib.sha256(self.release.encode()).hexdigest(), has_playbook=True)
+        self.state(host).update(build=hashlib.sha256(self.release.encode()).hexdigest())
         self.state(host)["packages"]["nsqraft"] = {"status": "installed", "version": VERSION}
 
     def _apply(self, host, plan):

@@ -345,6 +345,15 @@ class AccessTest(Scenario):
         outdated.converge()
         self.assertIn("[users.web]", site.text("nsq1.test", "/etc/nsq/users.toml"))
 
+    def test_an_auth_file_with_a_byte_order_mark_keeps_its_users(self):
+        site = installed()
+        outdated = site.second_operator()
+        self.add_web(site)
+        site.converge()
+        (site.tls / "users.toml").write_text((site.tls / "users.toml").read_text(), encoding="utf-8-sig")
+        self.assertEqual(warnings(site.converge()), "")
+        self.assert_refused(outdated, "is outdated.*would remove the user web")
+
     def test_an_outdated_directory_removes_no_ca(self):
         site = installed()
         outdated = site.second_operator()

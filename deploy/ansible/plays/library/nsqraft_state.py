@@ -139,7 +139,6 @@ def main() -> None:
         "architecture": output("dpkg", "--print-architecture").strip(),
         "packages": packages(),
         "build": hashlib.sha256(read(manifest)).hexdigest() if os.path.exists(manifest) else "",
-        "has_playbook": os.path.isdir("/usr/share/nsqraft/ansible"),
         "users": [user.pw_name for user in pwd.getpwall()],
         "files": files(),
         "units": {name: unit(name) for name in ("nsqlookupd", "nsqd", "nsqadmin", "haproxy", "prometheus")},
