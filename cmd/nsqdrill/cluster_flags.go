@@ -53,7 +53,8 @@ type clusterFlags struct {
 
 	grace, inactive, tombstone time.Duration
 
-	say func(string) // prints a notice to the user
+	say        func(string)  // prints a notice to the user
+	minTimeout time.Duration // see env.Node.Limit
 }
 
 func (cf *clusterFlags) flags(cmd *cobra.Command) {
@@ -129,12 +130,14 @@ func (cf *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		if err != nil {
 			return nil, err
 		}
-		return env.OpenCompose(ctx, env.ComposeOptions{File: cf.compose, Project: cf.composeProject, Shown: shown, Dir: dir})
+		return env.OpenCompose(ctx, env.ComposeOptions{
+			File: cf.compose, Project: cf.composeProject, Shown: shown, Dir: dir, MinTimeout: cf.minTimeout,
+		})
 	}
 
 	opts := env.ProcessesOptions{
 		Dir: dir, NSQDs: cf.nsqds, BinDir: cf.binDir, Stock: stock, Seed: seed, NoDisks: cf.noDisks, OlderBinDir: cf.olderBinDir,
-		Programs: map[string]localcluster.Program{},
+		Programs: map[string]localcluster.Program{}, MinTimeout: cf.minTimeout,
 	}
 	args := []string{"--inactive-producer-timeout=" + cf.inactive.String(), "--tombstone-lifetime=" + cf.tombstone.String()}
 	if stock {
@@ -202,7 +205,9 @@ func (cf *clusterFlags) openRunning(ctx context.Context, dir string) (env.Env, e
 	if err != nil {
 		return nil, err
 	}
-	return env.OpenHooks(ctx, env.HooksOptions{Lookupds: cf.lookupds, NSQDs: cf.nsqdHTTP, Shown: shown, Begin: begin, End: end, Dir: dir})
+	return env.OpenHooks(ctx, env.HooksOptions{
+		Lookupds: cf.lookupds, NSQDs: cf.nsqdHTTP, Shown: shown, Begin: begin, End: end, Dir: dir, MinTimeout: cf.minTimeout,
+	})
 }
 
 func commands(flag string, words []string) (map[env.Kind]string, error) {

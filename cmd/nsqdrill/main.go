@@ -37,11 +37,15 @@ const (
 )
 
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
-	p := &program{stdout: stdout, stderr: stderr}
+	return (&program{stdout: stdout, stderr: stderr}).run(ctx, args)
+}
+
+// run executes the command in args, and returns the exit code.
+func (p *program) run(ctx context.Context, args []string) int {
 	root := newRootCommand(p)
 	root.SetArgs(args)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
+	root.SetOut(p.stdout)
+	root.SetErr(p.stderr)
 	if err := root.ExecuteContext(ctx); err != nil {
 		return p.failed(ctx, err)
 	}

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"nsqraft/internal/drill/report"
-	"nsqraft/internal/drill/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
@@ -85,7 +84,6 @@ func TestExplain(t *testing.T) {
 }
 
 func TestListShowsOnlyTheDrillsThatWouldRun(t *testing.T) {
-	ctx := timelimit.WithMinimum(t.Context(), nsqtest.Timeout)
 	member := lookupdtest.Start(t)
 	live := []string{"list", "--lookupd-http-address=" + member.HTTP, "--exec-begin=kill,stop,pause=true", "--exec-end=kill,stop,pause=true"}
 	withNSQD := append(slices.Clone(live), "--nsqd-http-address="+nsqdtest.Start(t, member.TCP).HTTP)
@@ -97,7 +95,9 @@ func TestListShowsOnlyTheDrillsThatWouldRun(t *testing.T) {
 		{withNSQD, "nsqd-crash poison-message", "nsqd-pause single-address owner-crash owner-back nsqd-rolling-restart"},
 		{[]string{"list", "--env=processes", "--no-disks", binDir(t)}, "nsqd-pause single-address owner-crash", "rolling-upgrade"},
 	} {
-		code, stdout, stderr := call(ctx, tt.args...)
+		var out, errs bytes.Buffer
+		code := (&program{stdout: &out, stderr: &errs, minTimeout: nsqtest.Timeout}).run(t.Context(), tt.args)
+		stdout, stderr := out.String(), errs.String()
 		for _, name := range strings.Fields(tt.available + " " + tt.unavailable) {
 			row := regexp.MustCompile(`(?m)^` + name + ` +(\S+)`).FindStringSubmatch(stdout)
 			if code != 0 || row == nil || (row[1] == "unavailable:") != strings.Contains(tt.unavailable, name) {
@@ -159,13 +159,13 @@ func checkAndRecheckReports(t *testing.T, dir string, code int) report.JSON {
 }
 
 func TestInterruptedRunWritesAReport(t *testing.T) {
-	ctx, cancel := context.WithCancel(timelimit.WithMinimum(t.Context(), nsqtest.Timeout))
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	dir := nsqtest.DrillDir(t)
 	seen := &interrupter{at: "kill n", interrupt: cancel}
 	var out bytes.Buffer
 	args := []string{"run", "leader-kill", "--times=100", "--env=processes", "--no-disks", "--seed=3", binDir(t), "--out=" + dir}
-	code := run(ctx, args, strings.NewReader(""), &out, seen)
+	code := (&program{stdout: &out, stderr: seen, minTimeout: nsqtest.Timeout}).run(ctx, args)
 	if code != exitInterrupted || !strings.Contains(seen.text.String(), "undone") {
 		t.Errorf("exit code %d, want %d\n%s", code, exitInterrupted, seen.text.String())
 	}

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +24,8 @@ import (
 // A program holds the state of one nsqdrill invocation.
 type program struct {
 	stdout, stderr io.Writer
-	code           int // exit code of the verdict
+	code           int           // exit code of the verdict
+	minTimeout     time.Duration // see env.Node.Limit
 }
 
 func (p *program) say(text string) {
@@ -83,7 +85,7 @@ clients received against a set of invariants. A drill is one fault scenario.`,
 }
 
 func (p *program) listCommand() *cobra.Command {
-	where := clusterFlags{say: p.say}
+	where := clusterFlags{say: p.say, minTimeout: p.minTimeout}
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the drills and show which are unavailable",

@@ -36,7 +36,7 @@ type runFlags struct {
 }
 
 func (p *program) runCommand() *cobra.Command {
-	t := &runFlags{place: clusterFlags{say: p.say}}
+	t := &runFlags{place: clusterFlags{say: p.say, minTimeout: p.minTimeout}}
 	cmd := &cobra.Command{
 		Use:   "run [DRILL...]",
 		Short: "Run drills against a cluster and write a report",

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"nsqraft/internal/drill/timelimit"
+	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/workload"
 )
 
@@ -30,8 +30,8 @@ type exemption interface {
 }
 
 // removeExemption deletes the workload's policy, even if ctx is canceled. The workload must have no topics.
-func removeExemption(ctx context.Context, x exemption) error {
-	ctx, cancel := timelimit.Context(context.WithoutCancel(ctx), removeWithin)
+func removeExemption(ctx context.Context, e env.Env, x exemption) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit(e, removeWithin))
 	defer cancel()
 	if err := x.Remove(ctx); err != nil {
 		return fmt.Errorf("delete the workload's policy: %w", err)
@@ -58,13 +58,13 @@ func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string
 
 	var errs []error
 	if inj.undoFailed { // a daemon that is still down would keep its topics
-		limited, cancel := timelimit.Context(ctx, cleanWithin)
+		limited, cancel := context.WithTimeout(ctx, limit(inj.env, cleanWithin))
 		errs = append(errs, inj.env.Heal(limited))
 		cancel()
 	}
 
 	if interrupted { // a supervisor may kill the process before the cluster has recovered
-		limited, cancel := timelimit.Context(ctx, removeEarlyWithin)
+		limited, cancel := context.WithTimeout(ctx, limit(inj.env, removeEarlyWithin))
 		_ = inj.load.Remove(limited) // removeWorkload repeats the deletions, and reports their errors
 		cancel()
 	}
@@ -87,11 +87,11 @@ func (inj *injector) cleanUp(ctx context.Context, x exemption, before map[string
 // removeWorkload deletes the workload's topics, and then its policy. If a topic remains, it keeps the
 // policy, because the topic's messages could otherwise become the applications' dead letters.
 func (inj *injector) removeWorkload(ctx context.Context, x exemption) error {
-	limited, cancel := timelimit.Context(ctx, removeWithin)
+	limited, cancel := context.WithTimeout(ctx, limit(inj.env, removeWithin))
 	defer cancel()
 	err := inj.load.Remove(limited)
 	if err == nil {
-		return removeExemption(ctx, x)
+		return removeExemption(ctx, inj.env, x)
 	}
 
 	err = fmt.Errorf("the workload's topics remain: %w", err)

@@ -1,7 +1,5 @@
 // Package drill injects faults into a cluster under load, and records the clients' calls.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // A Drill is a fault scenario, such as "kill the leader, wait, restart it". Run starts a
 // workload and runs the drills in order, waiting for the cluster to recover after each.
 // It returns the history, which package history checks and package report presents.

@@ -16,7 +16,6 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 	"nsqraft/internal/drill/workload"
 )
 
@@ -90,7 +89,7 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 		}
 	}
 	shown := e.Nodes()[0].Shown
-	timeout := timelimit.Of(ctx, statusTimeout)
+	timeout := limit(e, statusTimeout)
 	client := clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: timeout, RequestTimeout: timeout, UserAgent: "nsqdrill",
 		TLS: shown.TLS, LookupdToken: shown.LookupdToken,
@@ -102,6 +101,9 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	o.exemption = workload.NewExemption(e, o.Load.Tag)
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
+
+// limit is like env.Node.Limit, for an operation on the whole of e.
+func limit(e env.Env, timeout time.Duration) time.Duration { return e.Nodes()[0].Limit(timeout) }
 
 // withVersions returns known plus the version of each daemon of e that responds, by name.
 func withVersions(ctx context.Context, known map[string]string, e env.Env, client *clusterinfo.Client) map[string]string {
@@ -117,7 +119,7 @@ func withVersions(ctx context.Context, known map[string]string, e env.Env, clien
 
 // ready waits until all processes of e respond. Its error names the process that does not.
 func ready(ctx context.Context, e env.Env) error {
-	within, cancel := timelimit.Context(ctx, readyWithin)
+	within, cancel := context.WithTimeout(ctx, limit(e, readyWithin))
 	defer cancel()
 	err := env.Started(within, e)
 	switch {
@@ -199,7 +201,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	if _, local := e.(localCluster); !local && !o.Watch {
 		h.noteNSQDs(ctx)
 	}
-	if !await(ctx, timelimit.Of(ctx, readyWithin), h.healthy) {
+	if !await(ctx, limit(e, readyWithin), h.healthy) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -218,13 +220,13 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	if o.notExempt != nil { // most drills do not depend on the exemption, so only the others are skipped
 		p, err = newPlan(o, rng, func(d *Drill) string { return missing(breakable, d, o) })
 		if err := cmp.Or(ctx.Err(), err); err != nil {
-			return nil, errors.Join(err, leftBy(removeExemption(ctx, o.exemption)))
+			return nil, errors.Join(err, leftBy(removeExemption(ctx, e, o.exemption)))
 		}
 	}
 
 	rec, err := history.NewRecorder(o.Dir)
 	if err != nil {
-		return nil, errors.Join(err, leftBy(removeExemption(ctx, o.exemption)))
+		return nil, errors.Join(err, leftBy(removeExemption(ctx, e, o.exemption)))
 	}
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)

@@ -168,10 +168,6 @@ func (m *fakeCluster) SnapshotMember(context.Context, string) error {
 
 func (m *fakeCluster) Topics(context.Context, []string) ([]string, error) { return nil, nil }
 
-func (m *fakeCluster) Producers(context.Context, []string) ([]*clusterinfo.Producer, error) {
-	return nil, nil
-}
-
 func (m *fakeCluster) Copies(context.Context, string) (*cluster.Copies, error) {
 	return &cluster.Copies{Own: &cluster.OwnCopies{Complete: true}}, nil
 }

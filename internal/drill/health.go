@@ -10,7 +10,6 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/drill/env"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -35,7 +34,6 @@ type asker interface {
 	Cluster(ctx context.Context, lookupd string) (*clusterinfo.Cluster, error)
 	SnapshotMember(ctx context.Context, lookupd string) error
 	Topics(ctx context.Context, lookupds []string) ([]string, error)
-	Producers(ctx context.Context, lookupds []string) ([]*clusterinfo.Producer, error)
 	Copies(ctx context.Context, nsqd string) (*cluster.Copies, error)
 }
 
@@ -176,7 +174,7 @@ func (h *health) membersHealthy(ctx context.Context) bool {
 // awaitApplied reports whether all members apply the entry at index within statusTimeout. A member
 // that is several seconds behind still reports that it is ready.
 func (h *health) awaitApplied(ctx context.Context, index uint64) bool {
-	return await(ctx, timelimit.Of(ctx, statusTimeout), func(ctx context.Context) bool {
+	return await(ctx, limit(h.env, statusTimeout), func(ctx context.Context) bool {
 		for _, c := range h.ask(ctx) {
 			if c == nil || c.AppliedIndex < index {
 				return false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -23,11 +22,9 @@ const (
 // preflight returns an error if it is not safe to inject faults into a cluster that is in use.
 // simulates reports whether the workload will register simulated nsqds.
 func (h *health) preflight(ctx context.Context, simulates bool) error {
-	var addrs []string
 	var errs []error
 	of := ""
 	for _, n := range h.env.Nodes() {
-		addrs = append(addrs, n.HTTP)
 		c, err := h.nodes.Cluster(ctx, n.HTTP)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s at %s: %w", n.Name, n.HTTP, err))
@@ -47,10 +44,7 @@ func (h *health) preflight(ctx context.Context, simulates bool) error {
 		errs = append(errs, h.checkPreconditions(n.Name, c))
 	}
 
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	return h.checkNoOtherDrill(ctx, addrs)
+	return errors.Join(errs...)
 }
 
 // checkPreconditions returns an error if c, the named member's view of the cluster, fails a preflight
@@ -74,21 +68,6 @@ func (h *health) checkPreconditions(name string, c *clusterinfo.Cluster) error {
 		if m.Lag > maxLag || time.Duration(m.LastContactMS)*time.Millisecond > maxSilence {
 			return fmt.Errorf("%s is lagging: it is %d log entries behind, and its last contact with the leader was %d ms ago",
 				m.ID, m.Lag, m.LastContactMS)
-		}
-	}
-	return nil
-}
-
-// checkNoOtherDrill returns an error if an older nsqdrill, whose simulated nsqds are listed as real
-// ones, is testing the same cluster.
-func (h *health) checkNoOtherDrill(ctx context.Context, addrs []string) error {
-	producers, err := h.nodes.Producers(ctx, addrs)
-	if err != nil {
-		return fmt.Errorf("list the registered nsqds: %w", err)
-	}
-	for _, p := range producers {
-		if strings.HasPrefix(p.BroadcastAddress, workload.Prefix) {
-			return fmt.Errorf("another nsqdrill is testing this cluster: its simulated nsqd %s is registered", p.BroadcastAddress)
 		}
 	}
 	return nil

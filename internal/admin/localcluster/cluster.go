@@ -193,6 +193,7 @@ func (c *Cluster) prepare(secure *tls.Config) error {
 
 func (c *Cluster) add(role Role, name string) {
 	p := &Process{Name: name, Role: role, Log: filepath.Join(c.cfg.Dir, name+".log"), ended: c.exits, begin: (*exec.Cmd).Start}
+	p.MinTimeout = c.cfg.MinTimeout
 	if host, ok := c.cfg.Hosts[name]; ok {
 		p.begin = host.Start
 	}

@@ -53,7 +53,9 @@ type Process struct {
 	HTTP string // address
 	Raft string // address for the other members; only for a replicated nsqlookupd
 	Log  string // log file; each start appends to it
-	Data string // data directory; "" for nsqadmin and unreplicated nsqlookupds
+
+	MinTimeout time.Duration // Config.MinTimeout
+	Data       string        // data directory; "" for nsqadmin and unreplicated nsqlookupds
 
 	DirectTCP string // where the process itself listens; it differs from TCP with Config.ClientProxies
 

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/credentials"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // ComposeOptions select the Docker Compose project to test.
@@ -33,6 +32,8 @@ type ComposeOptions struct {
 	// Dir is an existing directory for the script that undoes faults if this process is
 	// killed.
 	Dir string
+	// MinTimeout raises the timeouts of the environment and of its clients; see Node.Limit.
+	MinTimeout time.Duration
 }
 
 const (
@@ -209,7 +210,7 @@ func (c *Compose) addContainer(ctr container) error {
 		return nil
 	}
 
-	n := Node{Name: ctr.service()}
+	n := Node{Name: ctr.service(), MinTimeout: c.opts.MinTimeout}
 	list, tcp, http := &c.nodes, "4160", "4161"
 	switch slashed.Base(command[0]) {
 	case "nsqlookupd":
@@ -330,7 +331,7 @@ func (c *Compose) Begin(ctx context.Context, f Fault) (verified bool, err error)
 			c.breakages.take(f)
 			return false, fmt.Errorf("%s: %w", f, errors.Join(err, c.setNetwork()))
 		}
-		return seen(ctx, c.net, f, namesOf(c.nodes)), nil
+		return seen(ctx, c.net, f, namesOf(c.nodes), c.opts.MinTimeout), nil
 	}
 	u, verified, err := each(ctx, f.Targets, func(target string) (undo, bool, error) {
 		return c.begin(ctx, f.Kind, target)
@@ -525,7 +526,7 @@ func (c *Compose) docker(ctx context.Context, limit time.Duration, args ...strin
 // program runs a command with the given timeout and returns its standard output. If this
 // process is killed meanwhile, the guardian waits for the command to exit.
 func (c *Compose) program(ctx context.Context, limit time.Duration, words ...string) (string, error) {
-	ctx, cancel := timelimit.Context(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, max(limit, c.opts.MinTimeout))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	if c.guard != nil {
@@ -533,7 +534,7 @@ func (c *Compose) program(ctx context.Context, limit time.Duration, words ...str
 	}
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	cmd.WaitDelay = timelimit.Of(ctx, time.Second)
+	cmd.WaitDelay = max(time.Second, c.opts.MinTimeout)
 	if err := cmd.Run(); err != nil {
 		said := bytes.TrimSpace(stderr.Bytes())
 		return "", fmt.Errorf("%s %s: %w: %s", words[0], words[1], err, said[max(0, len(said)-500):])

@@ -25,7 +25,7 @@ func TestCompose(t *testing.T) {
 			t.Setenv(fmt.Sprintf("%s_%s_PORT", name, kind), port)
 		}
 	}
-	e, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), File: "../../../deploy/compose/compose.yaml"})
+	e, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), File: "../../../deploy/compose/compose.yaml", MinTimeout: nsqtest.Timeout})
 	manage(t, e, err)
 	if got := fmt.Sprint(namesOf(e.Nodes()), namesOf(e.NSQDs())); got != "[n1 n2 n3] [nsqd1 nsqd2]" {
 		t.Fatalf("services %s, want [n1 n2 n3] [nsqd1 nsqd2]", got)
@@ -57,7 +57,7 @@ func TestOpenComposeRejectsUnknownProject(t *testing.T) {
 	bin := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(bin, "docker"), []byte("#!/bin/sh\n"), 0o700))
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
-	_, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), Project: "nsqdrill-nothing"})
+	_, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), Project: "nsqdrill-nothing", MinTimeout: nsqtest.Timeout})
 	if want := "no container of project nsqdrill-nothing"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("OpenCompose = %v, want %q", err, want)
 	}

@@ -1,8 +1,6 @@
 // Package env provides the clusters that drills run against. An Env injects a fault,
 // verifies that it is in effect, and undoes it.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // There are four environments:
 //
 //   - Processes starts real processes on loopback, with TCP proxies between them. It needs

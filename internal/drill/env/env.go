@@ -87,7 +87,15 @@ type Node struct {
 	// nsqlookupd whose HTTP address is an https URL, and with an nsqd that offers TLS if Shown
 	// has a TLS configuration.
 	Shown credentials.Credentials
+
+	// MinTimeout is the option of the same name with which the environment was opened; see Limit.
+	MinTimeout time.Duration
 }
+
+// Limit returns timeout, raised to n.MinTimeout. Tests set that minimum, so that no timeout expires on a
+// slow machine. Use Limit for a timeout whose expiry is a failure, and not for a duration that must pass,
+// such as the time after which a node counts as silent.
+func (n Node) Limit(timeout time.Duration) time.Duration { return max(timeout, n.MinTimeout) }
 
 // URL returns the base URL of the node's HTTP API, without a trailing slash.
 func (n Node) URL() string {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/localcluster"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // stopWithin is the timeout for a process to exit after SIGTERM.
@@ -55,7 +54,7 @@ const (
 // settled returns true once p has been ready for settledFor, and false if p exits. After
 // settleWithin, it reports whether p is still running.
 func settled(ctx context.Context, p *localcluster.Process) bool {
-	limit := timelimit.Of(ctx, settleWithin)
+	limit := max(settleWithin, p.MinTimeout)
 	begun := time.Now()
 	for ready := begun; time.Since(begun) < limit && ctx.Err() == nil; time.Sleep(readyPause) {
 		if p.State() == localcluster.Down {
@@ -82,7 +81,7 @@ func (p *Processes) kill(ctx context.Context, proc *localcluster.Process) (undo,
 
 func (p *Processes) stop(ctx context.Context, proc *localcluster.Process) (undo, bool, error) {
 	pid := proc.PID()
-	ctx, cancel := timelimit.Context(ctx, stopWithin)
+	ctx, cancel := context.WithTimeout(ctx, max(stopWithin, proc.MinTimeout))
 	defer cancel()
 	if err := proc.Stop(ctx); err != nil && !errors.Is(err, localcluster.ErrDown) {
 		return start(proc), false, err

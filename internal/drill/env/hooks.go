@@ -33,6 +33,8 @@ type HooksOptions struct {
 	// Dir is an existing directory for the script that undoes faults if this process is
 	// killed.
 	Dir string
+	// MinTimeout raises the timeouts of the environment and of its clients; see Node.Limit.
+	MinTimeout time.Duration
 }
 
 // commandWithin is the timeout of one fault command.
@@ -78,7 +80,7 @@ func (e *Hooks) find(ctx context.Context) error {
 	}
 
 	for i, addr := range o.Lookupds {
-		self, err := describeMember(ctx, Node{HTTP: addr, Shown: o.Shown})
+		self, err := describeMember(ctx, Node{HTTP: addr, Shown: o.Shown, MinTimeout: o.MinTimeout})
 		if err != nil {
 			return err
 		}
@@ -126,7 +128,7 @@ func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentia
 		return fmt.Errorf("HTTP address of %s: invalid port %q", name, port)
 	}
 	tcp := net.JoinHostPort(host, strconv.Itoa(number-1)) // the default ports differ by one
-	*list = append(*list, Node{Name: name, TCP: tcp, HTTP: addr, Shown: shown})
+	*list = append(*list, Node{Name: name, TCP: tcp, HTTP: addr, Shown: shown, MinTimeout: e.opts.MinTimeout})
 	return nil
 }
 

@@ -35,7 +35,7 @@ func (e *Hooks) seen(ctx context.Context, f Fault, n Node) bool {
 
 // stalls reports whether a request to n takes at least d, within seenWithin.
 func stalls(ctx context.Context, n Node, d time.Duration) bool {
-	return becomes(ctx, seenWithin, func() bool {
+	return becomes(ctx, n.Limit(seenWithin), func() bool {
 		begun := time.Now()
 		ping(ctx, n) // only its duration matters
 		return time.Since(begun) >= min(d, unreachableAfter)
@@ -46,7 +46,7 @@ func stalls(ctx context.Context, n Node, d time.Duration) bool {
 // leader and a follower that is as long as a retransmission, or no leader at all.
 func losesContact(ctx context.Context, n Node) bool {
 	late := func(m *cluster.Member) bool { return m.LastContactMS >= retransmitAfter.Milliseconds() }
-	return becomes(ctx, leaderlessWithin, func() bool {
+	return becomes(ctx, n.Limit(leaderlessWithin), func() bool {
 		var c cluster.Status
 		status, err := askJSON(ctx, n, "/cluster", &c)
 		return err == nil && status == http.StatusOK && (c.Leader == "" || slices.ContainsFunc(c.Members, late))

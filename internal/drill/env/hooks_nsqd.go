@@ -9,7 +9,6 @@ import (
 	"strconv"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // locateNSQD returns n with the addresses that the nsqd reports. HTTP becomes the HTTPS address
@@ -48,7 +47,7 @@ type nsqdInfo struct {
 
 // infoOf returns n's response to /info, or the zero value if there is no valid response.
 func infoOf(ctx context.Context, n Node) (info nsqdInfo) {
-	ctx, cancel := timelimit.Context(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, n.Limit(askWithin))
 	defer cancel()
 	a, err := ask(ctx, askWithin, http.MethodGet, n, "/info")
 	if err != nil || json.Unmarshal(a.Body, &info) != nil {

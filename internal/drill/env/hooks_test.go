@@ -29,7 +29,8 @@ func TestHooksInjectAndUndoFaults(t *testing.T) {
 	}
 	pid := "$(cat " + dir + "/{node}.pid)"
 	e, err := OpenHooks(waitContext(t), HooksOptions{
-		Dir: dir, Lookupds: lookupds, NSQDs: []string{under.NSQDs()[0].HTTP},
+		MinTimeout: nsqtest.Timeout,
+		Dir:        dir, Lookupds: lookupds, NSQDs: []string{under.NSQDs()[0].HTTP},
 		Begin: map[Kind]string{Pause: "kill -STOP " + pid, Delay: "false"},
 		End:   map[Kind]string{Pause: "kill -CONT " + pid, Delay: "echo {http} >> " + dir + "/ended"},
 	})
@@ -66,9 +67,10 @@ func TestHealRetriesFailedEndCommand(t *testing.T) {
 	n := under.Nodes()[0]
 	cured := filepath.Join(t.TempDir(), "cured")
 	e, err := OpenHooks(waitContext(t), HooksOptions{
-		Dir:      t.TempDir(),
-		Lookupds: []string{n.HTTP},
-		Begin:    map[Kind]string{Delay: "false"}, End: map[Kind]string{Delay: "test -e " + cured},
+		MinTimeout: nsqtest.Timeout,
+		Dir:        t.TempDir(),
+		Lookupds:   []string{n.HTTP},
+		Begin:      map[Kind]string{Delay: "false"}, End: map[Kind]string{Delay: "test -e " + cured},
 	})
 	must(t, err)
 	if _, err := e.Begin(waitContext(t), Fault{Kind: Delay, Targets: []string{n.Name}, Amount: 1}); err == nil {
@@ -95,10 +97,11 @@ func TestCommandsReceiveTheHostAndDaemonOfTheirTarget(t *testing.T) {
 	dir := t.TempDir()
 	command := "echo ${host}{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms} >>" + quote(dir+"/log")
 	e, err := OpenHooks(waitContext(t), HooksOptions{
-		Dir:      dir,
-		Lookupds: []string{fakeNode(t, fixed(`{"node_id":"nsqd9"}`))},
-		NSQDs:    []string{fakeNode(t, fixed(`{}`))},
-		Begin:    map[Kind]string{Reorder: command, Drain: command}, End: map[Kind]string{Reorder: "true", Drain: "true"},
+		MinTimeout: nsqtest.Timeout,
+		Dir:        dir,
+		Lookupds:   []string{fakeNode(t, fixed(`{"node_id":"nsqd9"}`))},
+		NSQDs:      []string{fakeNode(t, fixed(`{}`))},
+		Begin:      map[Kind]string{Reorder: command, Drain: command}, End: map[Kind]string{Reorder: "true", Drain: "true"},
 	})
 	must(t, err)
 	for _, f := range []Fault{
@@ -149,7 +152,7 @@ func TestMemberReportsItsTCPPortUnlessItIsForwarded(t *testing.T) {
 	member := fakeNode(t, func(address string) string {
 		return `{"node_id":"b","members":[{"id":"a"},{"id":"b","http_address":"` + address + `","tcp_address":"b:7"}]}`
 	})
-	e, err := OpenHooks(waitContext(t), HooksOptions{Dir: t.TempDir(), Lookupds: []string{member}})
+	e, err := OpenHooks(waitContext(t), HooksOptions{Dir: t.TempDir(), Lookupds: []string{member}, MinTimeout: nsqtest.Timeout})
 	must(t, err)
 	if got := e.Nodes()[0].TCP; got != "127.0.0.1:7" {
 		t.Errorf("the TCP address is %s, want 127.0.0.1:7", got)
@@ -173,7 +176,7 @@ func TestHooksVerifyAFaultByItsEffect(t *testing.T) {
 		t.Run(string(tt.kind), func(t *testing.T) {
 			t.Parallel()
 			seen := func(ctx context.Context, body string) bool {
-				n := Node{Name: "n1", HTTP: fakeNode(t, fixed(body))}
+				n := Node{Name: "n1", HTTP: fakeNode(t, fixed(body)), MinTimeout: nsqtest.Timeout}
 				return (&Hooks{nodes: []Node{n}}).seen(ctx, Fault{Kind: tt.kind}, n)
 			}
 			if !seen(waitContext(t), tt.affected) {
@@ -205,6 +208,7 @@ func TestOpenHooksRejectsInvalidOptions(t *testing.T) {
 		"not closed":                {Lookupds: closed, Begin: map[Kind]string{Kill: "x"}, End: map[Kind]string{Kill: "'x"}},
 		"get the node ID":           {Lookupds: closed},
 	} {
+		o.MinTimeout = nsqtest.Timeout
 		if _, err := OpenHooks(waitContext(t), o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
 		}

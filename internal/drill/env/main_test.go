@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/drill/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -22,10 +21,9 @@ func TestMain(m *testing.M) {
 // programs returns the directory of the binaries that the tests start.
 func programs(t testing.TB) string { return nsqtest.Programs(t, "nsqlookupd", "nsqd", "nsqctl") }
 
-// waitContext returns a context for one wait. Neither it nor the environment's own timeouts expire
-// unless the cluster is broken.
+// waitContext returns a context for one wait. It does not expire unless the cluster is broken.
 func waitContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(timelimit.WithMinimum(context.Background(), nsqtest.Timeout), nsqtest.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), nsqtest.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }

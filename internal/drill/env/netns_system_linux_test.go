@@ -11,11 +11,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // openNetns skips the test if network namespaces are not available.
 func openNetns(t *testing.T, o ProcessesOptions) *Processes {
 	t.Helper()
+	o.MinTimeout = nsqtest.Timeout
 	if why := NetnsMissing(); why != "" {
 		t.Skip(why)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // A network carries the traffic between members, and between members and clients.
@@ -37,10 +36,10 @@ const (
 	unreachableAfter = 250 * time.Millisecond // a local node responds within this time
 )
 
-// seen waits up to seenWithin for the effect of f to appear in the counters of its paths, and
-// reports whether it did. For a partition, traffic must have been blocked, and none may have
-// passed for quietFor.
-func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
+// seen waits up to seenWithin, raised to minTimeout, for the effect of f to appear in the counters
+// of its paths, and reports whether it did. For a partition, traffic must have been blocked, and
+// none may have passed for quietFor.
+func seen(ctx context.Context, n network, f Fault, nodes []string, minTimeout time.Duration) bool {
 	var paths []path
 	for _, p := range pathsOf(f, nodes) {
 		if p.From != clients && p.To != clients {
@@ -63,7 +62,7 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 		return sum
 	}
 
-	limit := timelimit.Of(ctx, seenWithin)
+	limit := max(seenWithin, minTimeout)
 	first := total()
 	passed, since := first.Passed, time.Now()
 	for begun := since; ctx.Err() == nil && time.Since(begun) < limit; time.Sleep(2 * time.Millisecond) {
@@ -108,12 +107,12 @@ func silent(ctx context.Context, n Node) bool {
 // fallsSilent reports whether n becomes silent within seenWithin. On a busy machine, a node
 // may still respond just after it was told to stop.
 func fallsSilent(ctx context.Context, n Node) bool {
-	return becomes(ctx, seenWithin, func() bool { return silent(ctx, n) })
+	return becomes(ctx, n.Limit(seenWithin), func() bool { return silent(ctx, n) })
 }
 
 // losesLeader reports whether a member reports no leader within leaderlessWithin.
 func losesLeader(ctx context.Context, n Node) bool {
-	return becomes(ctx, leaderlessWithin, func() bool {
+	return becomes(ctx, n.Limit(leaderlessWithin), func() bool {
 		var c struct {
 			Leader string `json:"leader"`
 		}
@@ -125,7 +124,7 @@ func losesLeader(ctx context.Context, n Node) bool {
 // reportsBrokenLink reports whether one of members reports a broken link from or to node within
 // leaderlessWithin plus seenWithin.
 func reportsBrokenLink(ctx context.Context, members []Node, node string) bool {
-	return becomes(ctx, leaderlessWithin+seenWithin, func() bool {
+	return becomes(ctx, members[0].Limit(leaderlessWithin+seenWithin), func() bool {
 		for _, n := range members {
 			var c cluster.Status
 			if _, err := askJSON(ctx, n, "/cluster", &c); err != nil {
@@ -143,7 +142,6 @@ func reportsBrokenLink(ctx context.Context, members []Node, node string) bool {
 
 // becomes polls so for at most d, and reports whether it returned true.
 func becomes(ctx context.Context, d time.Duration, so func() bool) bool {
-	d = timelimit.Of(ctx, d)
 	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < d; time.Sleep(2 * time.Millisecond) {
 		if so() {
 			return true

@@ -34,6 +34,8 @@ type ProcessesOptions struct {
 	// NoDisks disables per-process file systems, even if the machine permits them. Disks can
 	// then not be filled, frozen or powered off.
 	NoDisks bool
+	// MinTimeout raises the timeouts of the environment and of its clients; see Node.Limit.
+	MinTimeout time.Duration
 }
 
 // Processes is an Env that runs a cluster as local processes.
@@ -75,7 +77,7 @@ func newProcesses(name string, o ProcessesOptions) (*Processes, localcluster.Con
 	}
 	return e, localcluster.Config{
 		Dir: o.Dir, Lookupds: o.Lookupds, NSQDs: o.NSQDs, BinDir: o.BinDir,
-		Unreplicated: o.Stock, Programs: o.Programs,
+		Unreplicated: o.Stock, Programs: o.Programs, MinTimeout: o.MinTimeout,
 	}
 }
 
@@ -163,7 +165,7 @@ func nodesOf(processes []*localcluster.Process) []Node {
 }
 
 func nodeOf(p *localcluster.Process) Node {
-	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, DirectTCP: p.DirectTCP, Log: p.Log, PID: p.PID()}
+	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, DirectTCP: p.DirectTCP, Log: p.Log, PID: p.PID(), MinTimeout: p.MinTimeout}
 }
 
 // BytesSent returns the number of bytes that have crossed the link from one member to another.
@@ -263,7 +265,7 @@ func (p *Processes) beginNetwork(ctx context.Context, f Fault) (verified bool, e
 		p.breakages.take(f)
 		return false, fmt.Errorf("%s: %w", f, errors.Join(err, p.net.set(effects(p.breakages.faults(), p.nodes))))
 	}
-	verified = seen(ctx, p.net, f, p.nodes)
+	verified = seen(ctx, p.net, f, p.nodes, p.opts.MinTimeout)
 	if f.Kind == Unreach {
 		for _, t := range f.Targets {
 			verified = verified && silent(ctx, nodeOf(p.cluster.Process(t)))

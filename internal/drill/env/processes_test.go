@@ -15,7 +15,7 @@ import (
 
 func startProcesses(t *testing.T, change func(*ProcessesOptions)) *Processes {
 	t.Helper()
-	o := ProcessesOptions{Dir: t.TempDir(), NSQDs: 1, BinDir: programs(t), NoDisks: true, Seed: 1}
+	o := ProcessesOptions{Dir: t.TempDir(), NSQDs: 1, BinDir: programs(t), NoDisks: true, Seed: 1, MinTimeout: nsqtest.Timeout}
 	if change != nil {
 		change(&o)
 	}
@@ -222,7 +222,7 @@ func TestCloseSucceedsWithActiveFaults(t *testing.T) {
 }
 
 func TestBeginRejectsInvalidFaults(t *testing.T) {
-	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), NSQDs: 1, NoDisks: true})
+	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), NSQDs: 1, NoDisks: true, MinTimeout: nsqtest.Timeout})
 	e.cluster = localcluster.New(cfg)
 	e.net, e.noDisks = proxies{e.cluster, false}, "none"
 	for want, f := range map[string]Fault{
@@ -278,7 +278,7 @@ func TestNetworkFaultEffects(t *testing.T) {
 
 // Upstream nsqlookupds have no links to each other and no data on disk.
 func TestFaultsAvailableForUpstream(t *testing.T) {
-	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), Stock: true})
+	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), Stock: true, MinTimeout: nsqtest.Timeout})
 	e.cluster = localcluster.New(cfg)
 	e.net = proxies{e.cluster, true}
 	can := []Kind{Kill, Stop, Unreach, Wipe}
@@ -314,7 +314,7 @@ func injectStockFaults(t *testing.T, e Env) {
 func TestStartedReportsExitedProcess(t *testing.T) {
 	bad := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(bad, "nsqlookupd"), []byte("#!/bin/sh\necho no such flag\nexit 2\n"), 0o700))
-	e, err := OpenProcesses(ProcessesOptions{Dir: t.TempDir(), Lookupds: 1, BinDir: bad, NoDisks: true, Seed: 1})
+	e, err := OpenProcesses(ProcessesOptions{Dir: t.TempDir(), Lookupds: 1, BinDir: bad, NoDisks: true, Seed: 1, MinTimeout: nsqtest.Timeout})
 	must(t, err)
 	defer e.Close()
 	err = Started(waitContext(t), e)

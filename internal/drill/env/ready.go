@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/httpclient"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -52,11 +51,10 @@ func firstEnded(e Env) (x Exit, ok bool) {
 }
 
 func ready(ctx context.Context, e Env) error {
-	limit := timelimit.Of(ctx, askWithin)
 	for _, n := range e.Nodes() {
-		status, err := statusOf(ctx, n, "/readyz", limit)
+		status, err := statusOf(ctx, n, "/readyz", n.Limit(askWithin))
 		if err == nil && status == http.StatusNotFound { // upstream NSQ has no /readyz
-			status, err = statusOf(ctx, n, "/ping", limit)
+			status, err = statusOf(ctx, n, "/ping", n.Limit(askWithin))
 		}
 		if err != nil || status != http.StatusOK {
 			return unready(n, status, err)
@@ -73,7 +71,7 @@ func ready(ctx context.Context, e Env) error {
 	}
 
 	for _, n := range e.NSQDs() {
-		if status, err := statusOf(ctx, n, "/ping", limit); err != nil || status != http.StatusOK {
+		if status, err := statusOf(ctx, n, "/ping", n.Limit(askWithin)); err != nil || status != http.StatusOK {
 			return unready(n, status, err)
 		}
 	}
@@ -95,7 +93,7 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 	}
 	n.Shown.Authorize(req)
 	alone := &http.Transport{
-		DialContext:       (&net.Dialer{Timeout: timelimit.Of(ctx, dial)}).DialContext,
+		DialContext:       (&net.Dialer{Timeout: n.Limit(dial)}).DialContext,
 		TLSClientConfig:   n.Shown.TLS.Clone(),
 		DisableKeepAlives: true,
 	}
@@ -127,7 +125,7 @@ func send(ctx context.Context, method string, n Node, target string) error {
 // askJSON sends a GET request and decodes the response if its status is 200. Of the other
 // statuses, only 401 and 403 are errors.
 func askJSON(ctx context.Context, n Node, target string, into any) (status int, err error) {
-	ctx, cancel := timelimit.Context(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, n.Limit(askWithin))
 	defer cancel()
 	a, err := ask(ctx, askWithin, http.MethodGet, n, target)
 	switch {

@@ -1,14 +1,24 @@
 package history
 
-import "slices"
+import (
+	"slices"
+
+	"nsqraft/internal/version"
+)
+
+// firstWithFences is the first version whose members guarantee overlay/stays-deleted.
+const firstWithFences = "1.3.0+raft.0.6.0"
 
 // checkFences checks that committing a PENDING registration never undoes a later deletion. The
 // linearizability check cannot show this, because it lets a PENDING command apply at any later time.
 func checkFences(e *evidence) []*finding {
 	f := newFinding("overlay/stays-deleted", true,
 		"A topic or channel that is deleted after a PENDING registration stays deleted until a client creates it again.")
-	if slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return f.Kind == "upgrade" }) {
-		f.untested = "a cluster with a member of version 0.5.0 or earlier does not guarantee this, so upgrades are not checked"
+	// A stored history may have an upgrade from an earlier version, or lack the members' versions.
+	h := &e.run.Header
+	lacksFences := func(member string) bool { return version.Compare(h.Versions[member], firstWithFences) < 0 }
+	if slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return f.Kind == "upgrade" }) && slices.ContainsFunc(h.Nodes, lacksFences) {
+		f.untested = "a member of version 0.5.0 or earlier does not guarantee this, and the upgrade may have started from one"
 		return []*finding{f}
 	}
 	for _, t := range e.topics {

@@ -57,6 +57,10 @@ func overlayHistories() []smallHistory {
 	deleted := func(at int, outcome Outcome) *script {
 		return added().op(at, at+10, Op{Kind: DeleteTopic, Node: "n2", Topic: "t", Outcome: outcome})
 	}
+	returnsInUpgradeFrom := func(version string) *script {
+		return deleted(3_000, Done).see("n2", true, 12_000, 12_010).fault("upgrade", "n3", "rolling-upgrade", 13_000, 13_500).
+			header(func(h *Header) { h.Versions = map[string]string{"n1": version, "n2": version, "n3": version} })
+	}
 	channelDeleted := func(listed ...string) *script {
 		return partitioned().op(2_000, 2_010, channel(Register)).op(3_000, 3_010, Op{Kind: DeleteChannel, Node: "n2", Topic: "t", Channel: "c"}).
 			op(12_000, 12_010, Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{Known: true, Channels: listed}})
@@ -64,6 +68,9 @@ func overlayHistories() []smallHistory {
 	return []smallHistory{
 		{"pending topic stays deleted", deleted(3_000, Done).op(12_000, 12_010, absent), "overlay/stays-deleted", Holds, ""},
 		{"pending topic returns", deleted(3_000, Done).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", Violated, "deletion undone"},
+		{"pending topic returns in an upgrade", returnsInUpgradeFrom("1.3.0+raft.0.12.0"), "overlay/stays-deleted", Violated, "deletion undone"},
+		{"pending topic returns in an upgrade from 0.5.0", returnsInUpgradeFrom("1.3.0+raft.0.5.0"), "overlay/stays-deleted", NotTested, ""},
+		{"pending topic returns in an upgrade from an unknown version", returnsInUpgradeFrom(""), "overlay/stays-deleted", NotTested, ""},
 		{"pending topic outlasts a concurrent deletion", deleted(2_005, Done).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},
 		{"pending topic outlasts an unanswered deletion", deleted(3_000, Unknown).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},
 		{"deleted topic is registered again", deleted(3_000, Done).pending(Register, 4_000).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},

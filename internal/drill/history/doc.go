@@ -1,7 +1,5 @@
 // Package history records the events of a drill and checks them against nsqraft's invariants.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // A Recorder collects every client call, periodic status samples of the members, and the
 // injected faults. Together they form a Run, which is stored in a file. Check is a pure
 // function of a Run and needs no cluster, so a Run can be checked again on any machine. The

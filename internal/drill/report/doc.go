@@ -1,8 +1,6 @@
 // Package report writes the result of a run: a verdict that can be quoted, and all the evidence
 // for it.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // report.html is self-contained. It embeds its styles and images and has no scripts, and its
 // Content-Security-Policy forbids scripts and external resources. The report of a ten-minute
 // run is at most 2 MB, because calls are drawn in columns of 100 ms or more and curves have a

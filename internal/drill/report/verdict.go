@@ -329,12 +329,8 @@ func lost(r *Report, id string, n int, things string) []string {
 
 // toleratedLosses names the cause and the number of each loss that c tolerates.
 func toleratedLosses(c history.Claim) string {
-	losses := c.Losses
-	if len(losses) == 0 { // older checkers tolerated only this cause
-		losses = []history.Loss{{From: history.LostMemory, Deliveries: c.Stated}}
-	}
 	var phrases []string
-	for _, l := range losses {
+	for _, l := range c.Losses {
 		phrases = append(phrases, fmt.Sprintf("from %s (%s)", oneLine(l.From), plural(l.Deliveries, "delivery", "deliveries")))
 	}
 	return strings.Join(phrases, " and ")

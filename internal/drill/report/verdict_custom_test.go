@@ -44,7 +44,7 @@ func TestVerdictNamesALateCommit(t *testing.T) {
 }
 
 func TestLostMessagesCardCountsToleratedLosses(t *testing.T) {
-	r := reportOf(history.Claim{ID: "messages/delivered", Status: history.Holds, Stated: 7})
+	r := reportOf(history.Claim{ID: "messages/delivered", Status: history.Holds, Stated: 7, Losses: []history.Loss{{From: history.LostMemory, Deliveries: 7}}})
 	r.Run.Ops = []history.Op{{Kind: history.Publish, Node: "nsqd1", Outcome: history.Done}}
 	all := cards(r.document(), nil)
 	if !slices.ContainsFunc(all, func(c card) bool { return c.Label == "Messages lost" && c.Value == "7" }) {

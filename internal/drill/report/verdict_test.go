@@ -130,6 +130,7 @@ func TestVerdictSentence(t *testing.T) {
 	published := leaderKill(1)
 	published.Ops = append(published.Ops, history.Op{Kind: history.Publish, Client: 3, Node: "nsqd1", Call: ms, Return: 2 * ms, Outcome: history.Done, Topic: "m", Message: "a-1"})
 	stated := history.Claim{ID: "messages/delivered", Title: "Every acknowledged message is delivered.", Status: history.Holds, Stated: 1}
+	stated.Losses = []history.Loss{{From: history.LostMemory, Deliveries: 1}}
 	onDisk := stated
 	onDisk.Losses, onDisk.NoBacklog = []history.Loss{{From: "the destroyed disk of an nsqd", Deliveries: 148}}, []string{"custom"}
 	missing := stated

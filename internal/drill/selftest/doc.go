@@ -4,7 +4,5 @@
 // drills and contain no defect code. The leader that ignores broken links violates no invariant,
 // and must miss its drill's bound instead.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // The drills take minutes, so only make drill-selftest runs them.
 package selftest

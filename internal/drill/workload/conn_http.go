@@ -14,7 +14,6 @@ import (
 	"nsqraft/internal/admin/httpclient"
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -39,7 +38,7 @@ type api struct {
 func newAPI(n env.Node) *api {
 	return &api{node: n, client: &http.Client{
 		Transport: &http.Transport{
-			DialContext:         dial,
+			DialContext:         (&net.Dialer{Timeout: n.Limit(dialTimeout)}).DialContext,
 			TLSClientConfig:     n.Shown.TLS.Clone(),
 			MaxIdleConnsPerHost: 16,
 			IdleConnTimeout:     10 * time.Second,
@@ -48,12 +47,6 @@ func newAPI(n env.Node) *api {
 		// Do not follow redirects: the response must come from this daemon.
 		CheckRedirect: httpclient.NoRedirect,
 	}}
-}
-
-// dial connects to addr within dialTimeout.
-func dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: timelimit.Of(ctx, dialTimeout)}
-	return dialer.DialContext(ctx, network, addr)
 }
 
 func (a *api) close() { a.client.CloseIdleConnections() }
@@ -79,7 +72,7 @@ func (a *api) getJSON(ctx context.Context, path string, limit int64, into any) e
 
 // doUpTo is like do, for a response of up to limit bytes.
 func (a *api) doUpTo(ctx context.Context, method, path, body string, limit int64) (*httpclient.Response, error) {
-	ctx, cancel := timelimit.Context(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.node.Limit(requestTimeout))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, a.node.URL()+path, strings.NewReader(body))
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -71,7 +70,7 @@ type session struct {
 // returns nil on failure.
 func (w *Workload) connect(ctx context.Context, client int, n *daemon, host string, timeout time.Duration) *session {
 	s := &session{w: w, id: w.rec.Session(), node: n, client: client, producer: producerName(host)}
-	s.timeout = timelimit.Of(ctx, timeout)
+	s.timeout = n.Limit(timeout)
 	s.ours = timeout == ourTimeout
 	op := s.op(history.Connect)
 	err := s.dial(ctx, &op, host)
@@ -108,7 +107,7 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 
 // dialLookupd connects to the nsqlookupd's TCP port. It uses TLS if the HTTP address does.
 func (d *daemon) dialLookupd(ctx context.Context) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: timelimit.Of(ctx, stockTimeout)}
+	dialer := net.Dialer{Timeout: d.Limit(stockTimeout)}
 	if d.Secure() {
 		return (&tls.Dialer{NetDialer: &dialer, Config: d.Shown.TLS.Clone()}).DialContext(ctx, "tcp", d.TCP)
 	}

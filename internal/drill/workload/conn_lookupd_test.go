@@ -24,7 +24,7 @@ func TestPendingIsNotAnAcknowledgement(t *testing.T) {
 	w := newWorkload(o.env(t), l, noClients)
 	run(t, w)
 	<-w.started
-	leave, err := w.Storm(withoutTimeouts(t), 1, 1)
+	leave, err := w.Storm(t.Context(), 1, 1)
 	defer leave()
 	ops := l.filter(ofKind(history.Connect, history.Register, history.Lost))
 	if err != nil || len(ops) != 3 {

@@ -15,7 +15,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -30,9 +29,9 @@ const (
 	maxFrame = 1 << 20
 )
 
-// heartbeatOf returns the heartbeat interval for a connection made with ctx. It is half of the read
-// timeout.
-func heartbeatOf(ctx context.Context) time.Duration { return timelimit.Of(ctx, 2*heartbeat) / 2 }
+// heartbeatInterval returns the heartbeat interval of the workload's connections. It is half of the
+// read timeout.
+func (w *Workload) heartbeatInterval() time.Duration { return w.limit(2*heartbeat) / 2 }
 
 // A queueConn is a TCP connection to an nsqd. It uses go-nsq's commands but not its
 // connections, which do not report whether a FIN was written and cannot be closed while an
@@ -47,15 +46,16 @@ type queueConn struct {
 // dialQueue connects to an nsqd and sends IDENTIFY. The connection closes when ctx is done.
 // beat enables heartbeats; publishers disable them because they do not read between publishes.
 // If secure is not nil, the connection uses TLS if the nsqd offers it.
-func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) (*queueConn, error) {
-	conn, err := dial(ctx, "tcp", addr)
+func (w *Workload) dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) (*queueConn, error) {
+	dialer := net.Dialer{Timeout: w.limit(dialTimeout)}
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	q := &queueConn{conn: conn, r: bufio.NewReaderSize(conn, 8<<10), timeout: timelimit.Of(ctx, queueTimeout)}
+	q := &queueConn{conn: conn, r: bufio.NewReaderSize(conn, 8<<10), timeout: w.limit(queueTimeout)}
 	q.release = context.AfterFunc(ctx, func() { conn.Close() })
 
-	interval := heartbeatOf(ctx).Milliseconds()
+	interval := w.heartbeatInterval().Milliseconds()
 	if !beat {
 		interval = -1
 	}

@@ -15,7 +15,7 @@ import (
 func TestIdlePublisherStaysConnected(t *testing.T) {
 	t.Parallel()
 	n := nsqdtest.Start(t)
-	q, err := dialQueue(t.Context(), n.TCP, false, nil)
+	q, err := new(Workload).dialQueue(t.Context(), n.TCP, false, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

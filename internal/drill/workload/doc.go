@@ -2,8 +2,6 @@
 // history, with its start time, its return time and the outcome known to the client. It
 // neither checks the history nor injects faults.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // Names are chosen so that each topic has a short but informative history. All names of a
 // Workload share a unique prefix. Topics are grouped in generations: clients use the
 // topics of the current generation and never use them again, except for clients that stay

@@ -15,7 +15,6 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/drill/env"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // enforcedWithin is the timeout for the nsqds to receive a policy. An nsqd that polls needs up to 15 s.
@@ -120,7 +119,7 @@ func (x *Exemption) checkNSQDsFollow(ctx context.Context, stored policy.Document
 
 // policyStateAt returns the state of the nsqd that advertises the HTTP address addr.
 func (x *Exemption) policyStateAt(ctx context.Context, addr string) (policyState, error) {
-	n := env.Node{Name: addr, HTTP: addr}
+	n := env.Node{Name: addr, HTTP: addr, MinTimeout: x.members[0].MinTimeout}
 	n.Shown.TLS = x.members[0].Shown.TLS
 	if len(x.nsqds) > 0 {
 		n.Shown = x.nsqds[0].Shown
@@ -146,7 +145,7 @@ func (x *Exemption) policyStateOf(ctx context.Context, n *daemon) (policyState, 
 
 func (x *Exemption) awaitEnforced(ctx context.Context) error {
 	for _, n := range x.nsqds {
-		err := retry(ctx, timelimit.Of(ctx, enforcedWithin), func() error {
+		err := retry(ctx, n.Limit(enforcedWithin), func() error {
 			enforced, err := policiesOf(ctx, n, "")
 			if err == nil && x.affectedBy(enforced) {
 				return fmt.Errorf("%s did not receive the policy %s within %s", n.Name, x.Pattern(), enforcedWithin)
@@ -175,7 +174,7 @@ func (x *Exemption) Remove(ctx context.Context) error {
 		return nil
 	}
 	defer closeIdle(x.members)
-	err := retry(ctx, timelimit.Of(ctx, removeRetries), func() error {
+	err := retry(ctx, x.members[0].Limit(removeRetries), func() error {
 		return postDeletion(ctx, x.members, "/policy/delete?user=nsqdrill&topic="+url.QueryEscape(x.Pattern()))
 	})
 	if err != nil {

@@ -9,5 +9,5 @@ import (
 
 func TestRunStopsWithinASecond(t *testing.T) {
 	t.Parallel()
-	checkRunStops(t.Context(), t, time.Second)
+	checkRunStops(t, true, time.Second)
 }

@@ -127,8 +127,10 @@ func TestUnansweredRegisterLosesTheSession(t *testing.T) {
 		return acceptAll(line)
 	})
 	l := newMemoryRecorder()
-	w := newWorkload(o.env(t), l, Options{Sessions: 1, Unique: -1, Readers: -1, Mutators: -1, TimeScale: 100})
-	runIn(t.Context(), t, w)
+	c := o.env(t)
+	c.realTimeouts = true
+	w := newWorkload(c, l, Options{Sessions: 1, Unique: -1, Readers: -1, Mutators: -1, TimeScale: 100})
+	run(t, w)
 	// On a slow machine, an IDENTIFY can also time out. It opens no session.
 	connects := l.await(t, 2, func(op history.Op) bool { return op.Kind == history.Connect && op.Outcome == history.Done })
 	register := l.filter(ofKind(history.Register))[0]
@@ -233,11 +235,11 @@ func TestVanishedNSQDKeepsItsConnectionOpen(t *testing.T) {
 // After cancellation, Run does not wait for a timeout, even if daemons hang or are unreachable.
 func TestRunStopsPromptly(t *testing.T) {
 	t.Parallel()
-	checkRunStops(withoutTimeouts(t), t, nsqtest.Timeout/2)
+	checkRunStops(t, false, nsqtest.Timeout/2)
 }
 
-// checkRunStops checks that a Run with the timeouts of ctx returns within limit of its cancellation.
-func checkRunStops(ctx context.Context, t *testing.T, limit time.Duration) {
+// checkRunStops checks that Run returns within limit of its cancellation. See faultFreeEnv for realTimeouts.
+func checkRunStops(t *testing.T, realTimeouts bool, limit time.Duration) {
 	silent := func(t *testing.T) string { // accepts connections and never responds
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -272,8 +274,9 @@ func checkRunStops(ctx context.Context, t *testing.T, limit time.Duration) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			c := tt.c(t)
+			c.realTimeouts = realTimeouts
 			l := newMemoryRecorder()
-			end := runIn(ctx, t, newWorkload(c, l, Options{}))
+			end := run(t, newWorkload(c, l, Options{}))
 			time.Sleep(1500 * time.Millisecond) // the clients start within a second
 			begun := time.Now()
 			end()
@@ -306,7 +309,7 @@ func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 	l.await(t, 1, func(op history.Op) bool { return op.Kind == history.Publish && op.Outcome == history.Refused })
 	nsqdtest.StartIn(t, data, n.TCP, n.HTTP, lookup.TCP)
 	l.await(t, before+50, published)
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	end()
@@ -316,7 +319,7 @@ func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 func TestStormBypassesTheClientProxies(t *testing.T) {
 	c := &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: "proxy:1", DirectTCP: "member:1"}}}
 	w := newWorkload(c, newMemoryRecorder(), noClients)
-	if storm, others := w.stormNSQD(withoutTimeouts(t), 1, 0, 1).nodes[0].TCP, w.nodes[0].TCP; storm != "member:1" || others != "proxy:1" {
+	if storm, others := w.stormNSQD(t.Context(), 1, 0, 1).nodes[0].TCP, w.nodes[0].TCP; storm != "member:1" || others != "proxy:1" {
 		t.Errorf("the storm connects to %s and other clients to %s, want the member and its proxy", storm, others)
 	}
 }
@@ -325,12 +328,12 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 	c := clusterOf(t, 1, 0)
 	l := newMemoryRecorder()
 	w := newWorkload(c, l, noClients)
-	if _, err := w.Storm(withoutTimeouts(t), 1, 1); !errors.Is(err, ErrNotRunning) {
+	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("Storm before Run = %v, want ErrNotRunning", err)
 	}
 	end := run(t, w)
 	const n, topics = 200, 3
-	leave, err := w.Storm(withoutTimeouts(t), n, topics)
+	leave, err := w.Storm(t.Context(), n, topics)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,7 +357,7 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 			t.Errorf("%s has the topics %q, want %d", producer, topicsOf, topics)
 		}
 	}
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	seen := 0
@@ -370,7 +373,7 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 	if left, closed := w.Progress().Sessions, len(l.filter(ofKind(history.Disconnect))); left != 0 || closed != n {
 		t.Errorf("%d sessions are left, %d were closed, want none and %d", left, closed, n)
 	}
-	ctx, cancel := context.WithCancel(withoutTimeouts(t))
+	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := w.Storm(ctx, 1000, 1); err == nil {
 		t.Log("the storm completed before it noticed the cancellation")
@@ -378,10 +381,10 @@ func TestStormRegistersAllNSQDs(t *testing.T) {
 		t.Errorf("canceled Storm = %v, want context.Canceled", err)
 	}
 	end()
-	if _, err := w.Storm(withoutTimeouts(t), 1, 1); !errors.Is(err, ErrNotRunning) {
+	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("Storm after Run = %v, want ErrNotRunning", err)
 	}
-	if err := w.LastReads(withoutTimeouts(t)); !errors.Is(err, ErrNotRunning) {
+	if err := w.LastReads(t.Context()); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("LastReads after Run = %v, want ErrNotRunning", err)
 	}
 	if left := w.Progress().Sessions; left != 0 {
@@ -396,7 +399,7 @@ func TestUpstreamWorkloadUsesOnlyUpstreamFeatures(t *testing.T) {
 	w := newWorkload(c, l, Options{Stock: true, Messages: -1})
 	run(t, w)
 	l.await(t, 50, ofKind(history.Lookup))
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if ops := l.filter(func(op history.Op) bool { return op.Consistent }); len(ops) > 0 {
@@ -422,14 +425,14 @@ func TestRunRejectsInvalidOptionsAndReuse(t *testing.T) {
 		{at("a:1", "a:1"), Options{Grace: 30 * time.Second}, "31s"},
 		{at("a:1", "a:1"), Options{Grace: 3 * time.Second, TimeScale: 10}, "4s"},
 	} {
-		if err := newWorkload(tt.c, newMemoryRecorder(), tt.opts).Run(withoutTimeouts(t)); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := newWorkload(tt.c, newMemoryRecorder(), tt.opts).Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v, want %q", tt.opts, err, tt.want)
 		}
 	}
 	w := newWorkload(clusterOf(t, 1, 0), newMemoryRecorder(), noClients)
 	end := run(t, w)
 	end()
-	if err := w.Run(withoutTimeouts(t)); err == nil {
+	if err := w.Run(t.Context()); err == nil {
 		t.Error("second Run succeeded, want an error")
 	}
 }
@@ -458,11 +461,11 @@ func TestRemoveDeletesTheWorkloadsTopics(t *testing.T) {
 	// A registration that is still in transit would create its topic again.
 	awaitComplete(t, w)
 	l.await(t, 1, ofKind(history.Finish))
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	end()
-	if err := w.Remove(withoutTimeouts(t)); err != nil {
+	if err := w.Remove(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range append(w.nodes, w.nsqds...) {
@@ -471,7 +474,7 @@ func TestRemoveDeletesTheWorkloadsTopics(t *testing.T) {
 			if n.Name == "nsqd1" {
 				path = "/stats?format=json"
 			}
-			r, err := n.api.do(withoutTimeouts(t), http.MethodGet, path, "")
+			r, err := n.api.do(t.Context(), http.MethodGet, path, "")
 			if err == nil && strings.Contains(string(r.Body), w.names.tag) {
 				err = fmt.Errorf("%s has %s", n.Name, r.Body)
 			}

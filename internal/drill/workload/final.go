@@ -16,7 +16,6 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -116,7 +115,7 @@ func (w *Workload) drain(ctx context.Context) error {
 	if w.opts.Messages == 0 {
 		return nil
 	}
-	ctx, cancel := timelimit.Context(ctx, drainTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.limit(drainTimeout))
 	defer cancel()
 	errs := make([]error, len(w.nsqds))
 	var all sync.WaitGroup

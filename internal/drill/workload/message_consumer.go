@@ -23,7 +23,6 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -131,7 +130,7 @@ func (m *addressMap) learn(ctx context.Context, n *daemon) error {
 func (w *Workload) consumeFrom(addr string) {
 	client := w.rec.Client()
 	for w.run.Err() == nil {
-		if q, err := dialQueue(w.run, addr, true, w.consumerTLS()); err == nil {
+		if q, err := w.dialQueue(w.run, addr, true, w.consumerTLS()); err == nil {
 			w.consumeOver(q, client)
 			q.close()
 		}
@@ -203,9 +202,9 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.UserAgent = "nsqdrill"
 	config.MaxInFlight = maxInFlight
 	config.LookupdPollInterval = findInterval
-	config.LookupdPollTimeout = timelimit.Of(w.run, requestTimeout)
-	config.DialTimeout = timelimit.Of(w.run, dialTimeout)
-	interval := heartbeatOf(w.run)
+	config.LookupdPollTimeout = w.limit(requestTimeout)
+	config.DialTimeout = w.limit(dialTimeout)
+	interval := w.heartbeatInterval()
 	config.HeartbeatInterval = interval
 	config.ReadTimeout = interval * 3 / 2
 	config.WriteTimeout = interval
@@ -285,8 +284,8 @@ func (d *discoveredNSQDs) disconnect(c *nsq.Consumer) {
 // untilEnd returns an HTTP client whose connections close when Run ends, for callers that send
 // requests without a context.
 func (w *Workload) untilEnd() *http.Client {
-	dialer := net.Dialer{Timeout: timelimit.Of(w.run, dialTimeout)}
-	return &http.Client{Timeout: timelimit.Of(w.run, requestTimeout), Transport: authorized{w.credentials(), &http.Transport{
+	dialer := net.Dialer{Timeout: w.limit(dialTimeout)}
+	return &http.Client{Timeout: w.limit(requestTimeout), Transport: authorized{w.credentials(), &http.Transport{
 		DisableKeepAlives: true,
 		TLSClientConfig:   w.credentials().TLS.Clone(),
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {

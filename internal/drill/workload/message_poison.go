@@ -49,7 +49,7 @@ func (w *Workload) Poison(ctx context.Context, nsqd string) (_ history.Probe, er
 
 // publishBacklog returns the set of healthy bodies that it has published.
 func (w *Workload) publishBacklog(ctx context.Context, d *daemon, topic string) (map[string]bool, error) {
-	q, err := dialQueue(ctx, d.TCP, false, d.Shown.TLS)
+	q, err := w.dialQueue(ctx, d.TCP, false, d.Shown.TLS)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (w *Workload) consumeBacklog(ctx context.Context, d *daemon, topic string, 
 	probe := history.Probe{Name: "longest wait for a healthy message", Delivery: true, Bound: fairWithin}
 	consuming, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	q, err := dialQueue(consuming, d.TCP, true, d.Shown.TLS)
+	q, err := w.dialQueue(consuming, d.TCP, true, d.Shown.TLS)
 	if err != nil {
 		return probe, fmt.Errorf("connect to %s: %w", d.Name, err)
 	}

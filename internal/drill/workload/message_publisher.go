@@ -192,7 +192,7 @@ func (p *publisher) byTCP(op *history.Op, bodies [][]byte) {
 
 func (p *publisher) dial() (err error) {
 	if p.queue == nil {
-		p.queue, err = dialQueue(p.w.run, p.nsqd.TCP, false, p.nsqd.Shown.TLS)
+		p.queue, err = p.w.dialQueue(p.w.run, p.nsqd.TCP, false, p.nsqd.Shown.TLS)
 	}
 	return err
 }

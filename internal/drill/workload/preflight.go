@@ -14,7 +14,6 @@ import (
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 // preflightWithin is the timeout for the preflight check of one nsqd.
@@ -55,7 +54,7 @@ func (noRecorder) Now() time.Duration { return 0 }
 
 // checkRegistration connects a simulated nsqd to member, and disconnects it.
 func (w *Workload) checkRegistration(ctx context.Context, member *daemon) error {
-	s := &session{w: w, node: member, ours: true, timeout: timelimit.Of(ctx, ourTimeout)}
+	s := &session{w: w, node: member, ours: true, timeout: w.limit(ourTimeout)}
 	err := s.dial(ctx, new(history.Op), w.names.tag+member.Name)
 	if s.conn != nil {
 		s.conn.Close()
@@ -64,7 +63,7 @@ func (w *Workload) checkRegistration(ctx context.Context, member *daemon) error 
 }
 
 func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
-	ctx, cancel := timelimit.Context(ctx, preflightWithin)
+	ctx, cancel := context.WithTimeout(ctx, w.limit(preflightWithin))
 	defer cancel()
 
 	topic := w.names.messages()
@@ -101,7 +100,7 @@ func (w *Workload) preflight(ctx context.Context, n *daemon) (err error) {
 func (w *Workload) roundTrip(ctx context.Context, n *daemon) error {
 	topic := w.names.messages()
 	body := messageBody("preflight")
-	q, err := dialQueue(ctx, n.TCP, true, w.consumerTLS())
+	q, err := w.dialQueue(ctx, n.TCP, true, w.consumerTLS())
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w; %s", n.TCP, err, fixTCP)
 	}
@@ -142,7 +141,7 @@ func (w *Workload) removePreflightTopic(ctx context.Context, n *daemon) error {
 // awaitListed waits up to listedWithin until the members list n for the message topic, or, if want
 // is false, until none does. It reports whether that happened.
 func (w *Workload) awaitListed(ctx context.Context, n *daemon, want bool) bool {
-	ctx, cancel := timelimit.Context(ctx, listedWithin)
+	ctx, cancel := context.WithTimeout(ctx, w.limit(listedWithin))
 	defer cancel()
 	lists := func(member *daemon) bool { return slices.Contains(w.find(ctx, member), n.TCP) }
 	for slices.ContainsFunc(w.nodes, lists) != want {

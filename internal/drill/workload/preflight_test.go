@@ -41,7 +41,9 @@ func tlsCluster(t *testing.T, required string) (*faultFreeEnv, *nsqdtest.NSQD, c
 // locate sets c's nsqd as --nsqd-http-address=addr does.
 func locate(t *testing.T, c *faultFreeEnv, addr string, creds credentials.Credentials) {
 	t.Helper()
-	e, err := env.OpenHooks(withoutTimeouts(t), env.HooksOptions{Dir: t.TempDir(), Lookupds: []string{c.nodes[0].HTTP}, NSQDs: []string{addr}, Shown: creds})
+	e, err := env.OpenHooks(t.Context(), env.HooksOptions{
+		Dir: t.TempDir(), Lookupds: []string{c.nodes[0].HTTP}, NSQDs: []string{addr}, Shown: creds, MinTimeout: nsqtest.Timeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,9 +55,9 @@ func locate(t *testing.T, c *faultFreeEnv, addr string, creds credentials.Creden
 
 func checkNoTopics(t *testing.T, c *faultFreeEnv) {
 	t.Helper()
-	a := newAPI(c.nodes[0])
+	a := newAPI(c.Nodes()[0])
 	defer a.close()
-	if r, err := a.do(withoutTimeouts(t), http.MethodGet, "/topics", ""); err != nil {
+	if r, err := a.do(t.Context(), http.MethodGet, "/topics", ""); err != nil {
 		t.Error(err)
 	} else if strings.Contains(string(r.Body), Prefix) {
 		t.Errorf("the preflight check left a topic: %s", r.Body)
@@ -74,7 +76,7 @@ func TestMessagesFlowThroughAnNSQDThatRequiresTLS(t *testing.T) {
 	if c.nsqds[0].TCP != queue.TCP {
 		t.Fatalf("with the HTTPS address, the TCP address is %s, want %s", c.nsqds[0].TCP, queue.TCP)
 	}
-	if err := Preflight(withoutTimeouts(t), c); err != nil {
+	if err := Preflight(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
 	checkNoTopics(t, c)
@@ -84,12 +86,12 @@ func TestMessagesFlowThroughAnNSQDThatRequiresTLS(t *testing.T) {
 	w := newWorkload(c, l, opts)
 	end := run(t, w)
 	l.await(t, 1, ofKind(history.Finish))
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	end()
 	checkMessages(t, l)
-	if err := w.Remove(withoutTimeouts(t)); err != nil {
+	if err := w.Remove(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -99,7 +101,7 @@ func TestPreflightNamesTheFixForMissingTLSFlags(t *testing.T) {
 		t.Run(required, func(t *testing.T) {
 			c, queue, _ := tlsCluster(t, required)
 			locate(t, c, queue.HTTP, credentials.Credentials{})
-			err := Preflight(withoutTimeouts(t), c)
+			err := Preflight(t.Context(), c)
 			if err == nil || !strings.Contains(err.Error(), step) || !strings.Contains(err.Error(), "--tls-root-ca-file") {
 				t.Errorf("got %v, want %q and the fix", err, step)
 			}
@@ -115,13 +117,13 @@ func TestBacklogReportsQueuedMessagesAndUnreadableNSQDs(t *testing.T) {
 	defer w.closeIdle()
 	topic := w.names.messages()
 	for _, path := range []string{"/topic/create?", "/channel/create?channel=c&", "/pub?"} {
-		if err := postOK(withoutTimeouts(t), w.nsqds[0], path+"topic="+topic, "x"); err != nil {
+		if err := postOK(t.Context(), w.nsqds[0], path+"topic="+topic, "x"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	want := history.Backlog{Node: "nsqd1", Topic: topic, Channel: "c", Messages: 1}
 	eventually(t, func() error {
-		if got := w.Backlog(withoutTimeouts(t)); len(got) != 2 || got[0] != want || got[1].Error == "" {
+		if got := w.Backlog(t.Context()); len(got) != 2 || got[0] != want || got[1].Error == "" {
 			return fmt.Errorf("the backlog is %+v", got)
 		}
 		return nil

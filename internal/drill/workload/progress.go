@@ -9,9 +9,6 @@ import (
 	"nsqraft/internal/drill/history"
 )
 
-// ProgressSpan is the time window that a Progress covers.
-const ProgressSpan = progressSpan * time.Second
-
 const (
 	progressSpan = 5 // seconds
 	maxLatencies = 1000

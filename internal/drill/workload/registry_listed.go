@@ -45,8 +45,8 @@ func (w *Workload) Complete(ctx context.Context) bool {
 	return true
 }
 
-// countRealNSQDs returns the number of real nsqds that n lists. Upstream and older nsqlookupds
-// also list the simulated ones.
+// countRealNSQDs returns the number of real nsqds that n lists. An upstream nsqlookupd
+// also lists the simulated ones.
 func (w *Workload) countRealNSQDs(ctx context.Context, n *daemon) (int, error) {
 	r, err := n.api.do(ctx, http.MethodGet, "/nodes", "")
 	if err != nil {

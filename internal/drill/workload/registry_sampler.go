@@ -1,13 +1,13 @@
 package workload
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"time"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -29,7 +29,7 @@ func (w *Workload) sample(n *daemon) {
 // ask takes one sample, timestamped when the response arrives. ok is false if Run has ended.
 // For upstream NSQ, a sample shows only whether the node responded.
 func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
-	ctx, cancel := timelimit.Context(w.run, sampleTimeout)
+	ctx, cancel := context.WithTimeout(w.run, w.limit(sampleTimeout))
 	defer cancel()
 	path := "/cluster"
 	if w.opts.Stock {

@@ -11,7 +11,6 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/drill/timelimit"
 )
 
 const (
@@ -25,7 +24,7 @@ const (
 // the command that deletes the remaining topics.
 func (w *Workload) Remove(ctx context.Context) error {
 	defer w.closeIdle()
-	limit := timelimit.Of(ctx, removeRetries)
+	limit := w.limit(removeRetries)
 	real := w.names.onNSQDs()
 	nsqdErr := retry(ctx, limit, func() error { return w.removeFromNSQDs(ctx, real) })
 

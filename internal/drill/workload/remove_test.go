@@ -20,7 +20,7 @@ import (
 func wantTopics(t *testing.T, d *daemon, want ...string) {
 	t.Helper()
 	defer d.api.close()
-	stats, err := statsOf(withoutTimeouts(t), d, "")
+	stats, err := statsOf(t.Context(), d, "")
 	var got []string
 	for _, topic := range stats {
 		got = append(got, topic.Name)
@@ -32,7 +32,7 @@ func wantTopics(t *testing.T, d *daemon, want ...string) {
 
 func TestRemoveDeletesOnlyTheWorkloadsTopicsFromEveryNSQD(t *testing.T) {
 	t.Parallel()
-	ctx, c := withoutTimeouts(t), clusterOf(t, 1, 2)
+	ctx, c := t.Context(), clusterOf(t, 1, 2)
 	unnamed := daemonsOf(c.nsqds[1:])[0]
 	c.nsqds = c.nsqds[:1]
 	w := newWorkload(c, newMemoryRecorder(), noClients)
@@ -66,7 +66,7 @@ func TestRemoveDeletesOnlyTheWorkloadsTopicsFromEveryNSQD(t *testing.T) {
 
 func TestExemptionKeepsThePoisonMessageOutOfDeadLetters(t *testing.T) {
 	t.Parallel()
-	ctx, c := withoutTimeouts(t), clusterOf(t, 1, 1)
+	ctx, c := t.Context(), clusterOf(t, 1, 1)
 	w := newWorkload(c, newMemoryRecorder(), noClients)
 	defer w.closeIdle()
 	member, x := w.nodes[0], NewExemption(c, w.names.tag)
@@ -144,7 +144,7 @@ func TestExemptionLeavesTheRegistryAloneIfAnUnnamedNSQDDoesNotFollowIt(t *testin
 			defer member.Close()
 
 			x := NewExemption(&faultFreeEnv{nodes: []env.Node{{Name: "n1", HTTP: member.URL}}}, NewTag())
-			if err := x.Set(withoutTimeouts(t)); err == nil || !strings.Contains(err.Error(), addr+" "+want) {
+			if err := x.Set(t.Context()); err == nil || !strings.Contains(err.Error(), addr+" "+want) {
 				t.Errorf("got %v, want the error that %s %s", err, addr, want)
 			}
 		})
@@ -181,7 +181,7 @@ func TestReadDurability(t *testing.T) {
 		want[n.HTTP] = d
 		c.nsqds = append(c.nsqds, env.Node{Name: n.HTTP, HTTP: n.HTTP})
 	}
-	got, err := ReadDurability(withoutTimeouts(t), c)
+	got, err := ReadDurability(t.Context(), c)
 	if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
@@ -189,7 +189,7 @@ func TestReadDurability(t *testing.T) {
 	w := newWorkload(c, newMemoryRecorder(), noClients)
 	defer w.closeIdle()
 	for _, n := range c.nsqds[1:] {
-		if id, err := w.DataID(withoutTimeouts(t), n.Name); id == "" {
+		if id, err := w.DataID(t.Context(), n.Name); id == "" {
 			t.Errorf("the nsqd with %+v reports no data directory: %v", want[n.Name], err)
 		}
 	}
@@ -199,7 +199,7 @@ func TestPreflightNamesAnUnreachableTCPPortOfAMember(t *testing.T) {
 	t.Parallel()
 	c := clusterOf(t, 1, 0)
 	c.nodes[0].TCP = nsqtest.FreeAddress(t)
-	err := Preflight(withoutTimeouts(t), c)
+	err := Preflight(t.Context(), c)
 	if err == nil || !strings.Contains(err.Error(), "n1: register a simulated nsqd at "+c.nodes[0].TCP) {
 		t.Errorf("got %v, want an error that names the member's TCP address", err)
 	}

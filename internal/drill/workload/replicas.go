@@ -63,7 +63,7 @@ func (w *Workload) unnamedHolders(ctx context.Context) (all []*daemon) {
 	w.unnamed.mu.Unlock()
 
 	for _, addr := range addresses {
-		n := env.LocateNSQD(ctx, env.Node{Name: addr, HTTP: addr, Shown: w.nsqds[0].Shown})
+		n := env.LocateNSQD(ctx, env.Node{Name: addr, HTTP: addr, Shown: w.nsqds[0].Shown, MinTimeout: w.minTimeout})
 		all = append(all, &daemon{n, newAPI(n)})
 	}
 	return all

@@ -79,7 +79,8 @@ type Workload struct {
 	nsqds []*daemon // the real nsqds, not the simulated ones
 	names *names
 	// reconnect has a channel of capacity 1 for each long-lived simulated nsqd.
-	reconnect []chan struct{}
+	reconnect  []chan struct{}
+	minTimeout time.Duration // the highest MinTimeout of the daemons
 
 	// Read-only once Run has begun.
 	run      context.Context // done when all clients must stop
@@ -131,8 +132,14 @@ func newWorkload(e env.Env, r recorder, opts Options) *Workload {
 	}
 	w.nodes = daemonsOf(e.Nodes())
 	w.nsqds = daemonsOf(e.NSQDs())
+	for _, d := range slices.Concat(w.nodes, w.nsqds) {
+		w.minTimeout = max(w.minTimeout, d.MinTimeout)
+	}
 	return w
 }
+
+// limit is like env.Node.Limit, for an operation on any of the daemons.
+func (w *Workload) limit(timeout time.Duration) time.Duration { return max(timeout, w.minTimeout) }
 
 func daemonsOf(nodes []env.Node) (all []*daemon) {
 	for _, n := range nodes {

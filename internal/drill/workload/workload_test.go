@@ -13,18 +13,12 @@ import (
 
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
-	"nsqraft/internal/drill/timelimit"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// withoutTimeouts returns a context in which the clients' timeouts do not expire on a slow machine.
-func withoutTimeouts(t *testing.T) context.Context {
-	return timelimit.WithMinimum(t.Context(), nsqtest.Timeout)
-}
 
 // A memoryRecorder is a recorder that keeps the history in memory.
 type memoryRecorder struct {
@@ -109,10 +103,22 @@ var eventually = nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 5 * time.Milli
 type faultFreeEnv struct {
 	env.Env
 	nodes, nsqds []env.Node
+	realTimeouts bool // by default, the clients' timeouts do not expire on a slow machine
 }
 
-func (c *faultFreeEnv) Nodes() []env.Node { return c.nodes }
-func (c *faultFreeEnv) NSQDs() []env.Node { return c.nsqds }
+func (c *faultFreeEnv) Nodes() []env.Node { return c.withMinTimeout(c.nodes) }
+func (c *faultFreeEnv) NSQDs() []env.Node { return c.withMinTimeout(c.nsqds) }
+
+func (c *faultFreeEnv) withMinTimeout(nodes []env.Node) []env.Node {
+	if c.realTimeouts {
+		return nodes
+	}
+	nodes = slices.Clone(nodes)
+	for i := range nodes {
+		nodes[i].MinTimeout = nsqtest.Timeout
+	}
+	return nodes
+}
 
 // clusterOf starts the members n1, n2, ..., and nsqds that register with them.
 func clusterOf(t *testing.T, nodes, nsqds int) *faultFreeEnv {
@@ -136,16 +142,10 @@ func clusterOf(t *testing.T, nodes, nsqds int) *faultFreeEnv {
 	return c
 }
 
-// run runs w without timeouts until end is called or the test ends.
+// run runs w until end is called or the test ends.
 func run(t *testing.T, w *Workload) (end func()) {
 	t.Helper()
-	return runIn(withoutTimeouts(t), t, w)
-}
-
-// runIn is like run, with the timeouts of ctx.
-func runIn(ctx context.Context, t *testing.T, w *Workload) (end func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	done := make(chan error, 1)
 	go func() { done <- w.Run(ctx) }()
 	eventually(t, func() error {
@@ -170,7 +170,7 @@ func runIn(ctx context.Context, t *testing.T, w *Workload) (end func()) {
 func awaitComplete(t *testing.T, w *Workload) {
 	t.Helper()
 	poll := nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 50 * time.Millisecond}
-	poll.Until(t, "all nsqds are listed", func() bool { return w.Complete(withoutTimeouts(t)) })
+	poll.Until(t, "all nsqds are listed", func() bool { return w.Complete(t.Context()) })
 }
 
 // firstSample waits for the first sample and returns it.
@@ -210,7 +210,7 @@ func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
 		t.Errorf("sample %+v, want a response with a role and a hash", s)
 	}
 	awaitComplete(t, w)
-	if err := w.LastReads(withoutTimeouts(t)); err != nil {
+	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
 	quiet := l.Now()
