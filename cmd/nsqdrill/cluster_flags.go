@@ -152,6 +152,7 @@ func (cf *clusterFlags) open(ctx context.Context, dir string, stock bool, seed u
 		if cf.copies {
 			opts.NSQDs = max(opts.NSQDs, minReplicationNSQDs)
 			opts.Programs["nsqd"] = localcluster.Program{
+				// --copies-required is explicit, because --bin-dir may have an nsqd of 0.12.0.
 				Args: []string{"--copies=2", "--copies-required=2", "--takeover-after=" + drill.TakeoverAfter.String()},
 			}
 		}

@@ -130,7 +130,8 @@ func riskOf(d history.Durability) string {
 	case !d.Known:
 		return "the settings are unknown, so the applications' messages in memory may be at risk"
 	case !d.Written:
-		return "the applications' messages in memory are at risk, because a kill destroys them; --mem-queue-size=0 prevents that"
+		return "the applications' messages in memory are at risk, because a kill destroys them; " +
+			"the default --sync-every=1 prevents that"
 	case d.Synced && d.ReplicaRequired:
 		return "messages are synced and replicated" + ephemeral
 	}

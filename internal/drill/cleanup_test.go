@@ -220,6 +220,7 @@ func TestLiveRunAnnouncesWhatItDestroys(t *testing.T) {
 			"this run will stop an nsqd: deleted-topics\n",
 			"may make nsqctl status report a degraded cluster for up to 10 minutes",
 			"nsqd1: the applications' messages in memory are at risk",
+			"the default --sync-every=1 prevents that",
 			"nsqd2: messages are synced and replicated",
 		}},
 		{Options{Drills: []string{"kill-all"}, Watch: true}, []string{

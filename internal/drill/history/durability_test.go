@@ -40,10 +40,10 @@ func TestLossIsJudgedByTheGuaranteeOfItsNSQD(t *testing.T) {
 		lostData      bool
 		from          string
 	}{
-		{"default, killed", inMemory, "kill", "nsqd1", memory, false, LostMemory},
-		{"default, killed with the message on disk", inMemory, "kill", "nsqd1", disk, false, violation},
-		{"default, wiped with the message in memory", inMemory, custom, "nsqd1", memory, true, LostMemory},
-		{"default, wiped with the message on disk", inMemory, custom, "nsqd1", disk, true, lostDisk},
+		{"memory mode, killed", inMemory, "kill", "nsqd1", memory, false, LostMemory},
+		{"memory mode, killed with the message on disk", inMemory, "kill", "nsqd1", disk, false, violation},
+		{"memory mode, wiped with the message in memory", inMemory, custom, "nsqd1", memory, true, LostMemory},
+		{"memory mode, wiped with the message on disk", inMemory, custom, "nsqd1", disk, true, lostDisk},
 		{"unknown, killed", Durability{}, "kill", "nsqd1", memory, false, LostMemory},
 		{"unknown, killed with the message on disk", Durability{}, "kill", "nsqd1", disk, false, lostUnsynced},
 		{"unknown, killed without the message", Durability{}, "kill", "nsqd1", Held{}, false, violation},

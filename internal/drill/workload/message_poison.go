@@ -17,7 +17,8 @@ const (
 	poisonBody = "poison"
 	// diskBacklog is how many messages must be on disk before the consumer starts.
 	diskBacklog = 1000
-	// maxBacklog bounds the messages that are published to overflow --mem-queue-size.
+	// maxBacklog bounds the messages that are published to overflow the --mem-queue-size of an nsqd
+	// that queues in memory.
 	maxBacklog = 200_000
 
 	// fairWithin is the longest acceptable time between two healthy messages.
@@ -27,7 +28,7 @@ const (
 )
 
 // Poison publishes a poison message to a new topic of nsqd, followed by a backlog that
-// overflows to disk. It consumes with RDY 1, always requeues the poison message, and then
+// is at least partly on disk. It consumes with RDY 1, always requeues the poison message, and then
 // deletes the topic. The probe is the longest wait for a healthy message. An error means
 // that the scenario could not be set up or cleaned up.
 func (w *Workload) Poison(ctx context.Context, nsqd string) (_ history.Probe, err error) {

@@ -154,13 +154,12 @@ func TestExemptionLeavesTheRegistryAloneIfAnUnnamedNSQDDoesNotFollowIt(t *testin
 func TestReadDurability(t *testing.T) {
 	t.Parallel()
 	settings := map[history.Durability]func(*nsqd.Options){
-		{Known: true}:                                  func(*nsqd.Options) {},
-		{Known: true, Written: true}:                   func(o *nsqd.Options) { o.MemQueueSize = 0 },
-		{Known: true, Written: true, Synced: true}:     func(o *nsqd.Options) { o.SyncEvery = 1 },
-		{Known: true, Written: true, Replicated: true}: func(o *nsqd.Options) { o.Copies = 2 },
-		{Known: true, Written: true, Synced: true, Replicated: true, ReplicaRequired: true}: func(o *nsqd.Options) {
-			o.SyncEvery, o.Copies, o.CopiesRequired = 1, 2, 2
-		},
+		{Known: true, Written: true, Synced: true}:                                          func(*nsqd.Options) {},
+		{Known: true, Written: true, Synced: true, Replicated: true, ReplicaRequired: true}: func(o *nsqd.Options) { o.Copies = 2 },
+
+		{Known: true}:                                  func(o *nsqd.Options) { o.SyncEvery = 2500 },
+		{Known: true, Written: true}:                   func(o *nsqd.Options) { o.SyncEvery, o.MemQueueSize = 2500, 0 },
+		{Known: true, Written: true, Replicated: true}: func(o *nsqd.Options) { o.SyncEvery, o.Copies, o.CopiesRequired = 2500, 2, 1 },
 	}
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "copies") {
