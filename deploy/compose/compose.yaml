@@ -36,7 +36,7 @@ x-nsqlookupd: &nsqlookupd
 
 x-nsqd: &nsqd
   <<: *any
-  # nsqd needs time to write its in-memory messages to disk.
+  # nsqd needs time to save the state of its queues, so that no finished message is delivered again.
   stop_grace_period: 60s
 
 # The health checks use /livez, which only tests that the process is running. A member
@@ -109,7 +109,8 @@ services:
       - --lookupd-tcp-address=nsqlookupd1:${N1_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd2:${N2_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
-      # Sync each message to disk before acknowledging it. This reduces throughput.
+      # Sync each message to disk before acknowledging it. This is the default, and the flag
+      # keeps it in effect after a rollback to 0.12.0.
       - --sync-every=1
       - --drain-timeout=30s
       - --allow-config-from-cidr=${ADMIN_NETWORKS}
@@ -128,7 +129,8 @@ services:
       - --lookupd-tcp-address=nsqlookupd1:${N1_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd2:${N2_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
-      # Sync each message to disk before acknowledging it. This reduces throughput.
+      # Sync each message to disk before acknowledging it. This is the default, and the flag
+      # keeps it in effect after a rollback to 0.12.0.
       - --sync-every=1
       - --drain-timeout=30s
       - --allow-config-from-cidr=${ADMIN_NETWORKS}

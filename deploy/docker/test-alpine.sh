@@ -164,7 +164,7 @@ reaches nsqd ExitCode 0
 
 say "checking users"
 # serve starts an nsqd in the current directory, publishes a message and prints its file's owner.
-serve='nsqd --mem-queue-size=0 2>/dev/null & for try in $(seq 100); do nc -z localhost 4151 && break; sleep 0.1; done
+serve='nsqd 2>/dev/null & for try in $(seq 100); do nc -z localhost 4151 && break; sleep 0.1; done
     wget -qO /dev/null --post-data=m "localhost:4151/pub?topic=t" && kill $! && wait $! && stat -c %u:%g nsqd.dat'
 alone 0 'uid=0(root) gid=0(root) groups=0(root),*10(wheel)* /root /data' 'echo $(id) $HOME $PWD'
 alone 0 'uid=65534(nobody) gid=65534(nobody)* /' 'echo $(id) $HOME' --user nobody

@@ -57,7 +57,8 @@ nsqlookupd:
 
 nsqd:
   enabled: true # disable it if all nsqds run elsewhere, for example as sidecars
-  replicaCount: 2
+  # The default is 2, or 3 with replication, so that two nsqds can replicate while the third restarts.
+  # replicaCount: 3
   # How long a pod drains on scale-down. Its remaining messages then stay on its volume until you
   # scale up. With replication, replication.handOverTimeoutSeconds applies instead.
   drainTimeoutSeconds: 60
@@ -71,7 +72,7 @@ nsqd:
     accessModes: [ReadWriteOnce]
   podDisruptionBudget:
     enabled: true
-    maxUnavailable: 1
+    maxUnavailable: 1 # with replication.required, publishes need two running nsqds
   service: # the Service PREFIX-publish
     type: ClusterIP
     annotations: {}
@@ -123,12 +124,13 @@ nsqadmin:
   affinity: {}
 
 # Message replication stores each message on two nsqds. A pod's node is its --failure-domain, so run
-# the nsqds on at least two nodes.
+# the nsqds on three nodes. With two nodes, both copies of a message can be on one while a pod restarts.
 replication:
   enabled: false
   # Fail a publish that cannot be replicated (--copies-required=2). With only two nsqds, all
-  # publishes then fail while one restarts.
-  required: false
+  # publishes fail while one restarts. false sets --copies-required=1: an nsqd without a replica then
+  # acknowledges messages, which are lost if its volume is lost.
+  required: true
   # How long after a crash or partition the replica delivers the messages (--takeover-after).
   # "0" disables automatic failover, also after a stop.
   failoverDelay: 5s

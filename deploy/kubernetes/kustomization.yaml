@@ -6,9 +6,10 @@ images:
   - name: nsqraft # set newName and newTag to an image that your nodes can pull
     newName: nsqraft
     newTag: latest
-replicas:
-  - name: nsqd
-    count: 2
+# The default is two nsqds, or three with the component copies. That component needs at least three,
+# because two nsqds refuse all publishes while one restarts.
+# replicas:
+#   - {name: nsqd, count: 4}
 resources:
   - nsqlookupd.yaml
   - nsqd.yaml

@@ -38,6 +38,7 @@ metadata:
   name: nsqd
 spec:
   serviceName: nsqd
+  replicas: 2
   podManagementPolicy: Parallel # the nsqds do not depend on each other
   selector:
     matchLabels: {app: nsqd}
@@ -72,7 +73,9 @@ spec:
             - --lookupd-tcp-address=nsqlookupd-0.nsqlookupd:4160
             - --lookupd-tcp-address=nsqlookupd-1.nsqlookupd:4160
             - --lookupd-tcp-address=nsqlookupd-2.nsqlookupd:4160
-            - --sync-every=1 # sync each message to disk before acknowledging it
+            # Sync each message to disk before acknowledging it. This is the default, and the flag
+            # keeps it in effect after a rollback to 0.12.0.
+            - --sync-every=1
             - --drain-timeout=60s
             - --failure-domain=$(NODE_NAME) # with message replication, place the replica on another node
             # nsqadmin drains nsqds and browses messages from the pod network. Replace the private

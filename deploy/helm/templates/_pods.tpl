@@ -79,3 +79,8 @@ securityContext:
     resources:
       requests: {storage: {{ quote .size }}}
 {{- end -}}
+
+{{/* nsqraft.nsqdCount is the number of nsqd pods. */}}
+{{- define "nsqraft.nsqdCount" -}}
+{{- .Values.nsqd.replicaCount | default (.Values.replication.enabled | ternary 3 2) | int -}}
+{{- end -}}

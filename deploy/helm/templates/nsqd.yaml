@@ -71,11 +71,8 @@ kind: StatefulSet
 metadata: {{- include "nsqraft.metadata" $this | nindent 2 }}
 spec:
   serviceName: {{ $name }}
-  replicas: {{ int $values.replicaCount }}
+  replicas: {{ include "nsqraft.nsqdCount" . }}
   podManagementPolicy: Parallel
-  {{- if .Values.replication.enabled }}
-  minReadySeconds: 30
-  {{- end }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:
@@ -105,9 +102,7 @@ spec:
             - --allow-config-from-cidr={{ prepend $values.allowConfigFromCIDRs "127.0.0.0/8" | join "," }}
             {{- if $replication.enabled }}
             - --copies=2
-            {{- if $replication.required }}
-            - --copies-required=2
-            {{- end }}
+            - --copies-required={{ $replication.required | ternary 2 1 }}
             - --takeover-after={{ $replication.failoverDelay }}
             - --takeover-after-stop={{ $replication.failoverDelayAfterStop | default $replication.failoverDelay }}
             {{- end }}

@@ -5,6 +5,8 @@
 {{- $nsqd := .Values.nsqd }}
 {{- $nsqadmin := .Values.nsqadmin }}
 {{- $tls := .Values.tls }}
+{{- $replication := .Values.replication }}
+{{- $nsqds := include "nsqraft.nsqdCount" . | int }}
 
 {{- /* The quorum. */}}
 {{- if eq (mod $members 2) 0 }}
@@ -34,20 +36,23 @@
 {{- fail (printf "adding or removing tls.nsqlookupdSecret interrupts lookups, because members with and without TLS cannot communicate; set tls.acceptDowntime=true, and after the upgrade run: %s" (include "nsqraft.restartAll" $)) }}
 {{- end }}
 {{- end }}
-{{- if and .Values.replication.required (not $tls.acceptDowntime) }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-nsqd" (include "nsqraft.prefix" .)) }}
-{{- if eq (has "--tls-cert=/tls/tls.crt" (first .spec.template.spec.containers).args) (empty $tls.nsqdSecret) }}
+{{- $args := (first .spec.template.spec.containers).args }}
+{{- $required := and $replication.enabled $replication.required }}
+{{- if and $required (not $tls.acceptDowntime) (eq (has "--tls-cert=/tls/tls.crt" $args) (empty $tls.nsqdSecret)) }}
 {{- fail (printf "adding or removing tls.nsqdSecret with replication.required interrupts publishes, because nsqds with and without TLS cannot replicate; set tls.acceptDowntime=true, and after the upgrade run: %s" (include "nsqraft.restartAll" $)) }}
 {{- end }}
+{{- if and $required (eq $nsqds 2) (not (has "--copies-required=2" $args)) }}
+{{- fail "with replication.required, which is true by default, two nsqds refuse all publishes while one restarts, also during this upgrade; set nsqd.replicaCount=3, or set replication.required=false to acknowledge messages that have no replica" }}
+{{- end }}
+{{- if and $nsqd.enabled (not $nsqd.replicaCount) (not $replication.enabled) (has "--copies=2" $args) }}
+{{- fail (printf "disabling replication lowers the default number of nsqds, and a removed pod's messages could stay on its volume; set nsqd.replicaCount=%d, and scale down in a later upgrade" (int .spec.replicas)) }}
 {{- end }}
 {{- end }}
 
 {{- /* Message replication. */}}
-{{- if and .Values.replication.enabled (or (not $nsqd.enabled) (lt (int $nsqd.replicaCount) 2)) }}
+{{- if and $replication.enabled (or (not $nsqd.enabled) (lt $nsqds 2)) }}
 {{- fail "replication.enabled stores each message on two nsqds; it requires nsqd.enabled and an nsqd.replicaCount of at least 2" }}
-{{- end }}
-{{- if and .Values.replication.required (not .Values.replication.enabled) }}
-{{- fail "replication.required has no effect without replication.enabled" }}
 {{- end }}
 
 {{- /* TLS. */}}

@@ -211,7 +211,8 @@ func TestChartRefusesInvalidValues(t *testing.T) {
 		{"replicas: 3", "'replicas' not allowed"},
 		{"nsqd: {persistence: {sise: 1Gi}}", "'sise' not allowed"},
 		{"nsqd: {replicaCount: two}", "/nsqd/replicaCount"},
-		{"nsqd: {replicaCount: null}", "replicaCount"},
+		{"nsqd: {replicaCount: 0}", "/nsqd/replicaCount"},
+		{"nsqlookupd: {replicaCount: null}", "replicaCount"},
 		{"nsqd: {persistence: {size: 10}}", "/nsqd/persistence/size"},
 		{"nsqd: {persistence: {size: 10GB}}", "/nsqd/persistence/size"},
 		{"nsqd: {allowConfigFromCIDRs: [10.0.0.0]}", "/nsqd/allowConfigFromCIDRs/0"},
@@ -227,7 +228,6 @@ func TestChartRefusesInvalidValues(t *testing.T) {
 		{"nsqlookupd: {podDisruptionBudget: {maxUnavailable: 2}}", "set it to at most 1"},
 		{"nsqlookupd: {shrinkFrom: 3}", "shrinkFrom must exceed"},
 		{"replication: {failoverDelay: 30}", "/replication/failoverDelay"},
-		{"replication: {required: true}", "without replication.enabled"},
 		{"{replication: {enabled: true}, nsqd: {replicaCount: 1}}", "at least 2"},
 		{"{replication: {enabled: true}, nsqd: {enabled: false}}", "requires nsqd.enabled"},
 		{"tls: {nsqlookupdSecret: a}", "requires tls.nsqdSecret"},
@@ -263,7 +263,34 @@ func serveStatefulSets(t *testing.T, sets map[string]*appsv1.StatefulSet) string
 	return server.URL
 }
 
-const requiredReplication = "replication: {enabled: true, required: true}\n---\n"
+const (
+	requiredReplication = "replication: {enabled: true}\n---\n"
+	optionalReplication = "replication: {enabled: true, required: false}\n---\n"
+	twoNSQDs            = "nsqd: {replicaCount: 2}\n---\n"
+)
+
+// The chart names both flags, because the image may be of a release with other defaults.
+func TestChartRequiresAReplicaAndRunsThreeNSQDsByDefault(t *testing.T) {
+	for _, tt := range []struct {
+		values string
+		nsqds  int32
+		flags  string
+	}{
+		{"", 2, "--sync-every=1"},
+		{"nsqd: {replicaCount: 4}", 4, "--sync-every=1"},
+		{requiredReplication, 3, "--sync-every=1 --copies=2 --copies-required=2"},
+		{requiredReplication + twoNSQDs, 2, "--sync-every=1 --copies=2 --copies-required=2"},
+		{optionalReplication, 3, "--sync-every=1 --copies=2 --copies-required=1"},
+	} {
+		set := decode(t, chart.prefix, render(t, tt.values)).statefulSets["nsqd"]
+		flags := slices.DeleteFunc(set.Spec.Template.Spec.Containers[0].Args, func(arg string) bool {
+			return !strings.HasPrefix(arg, "--sync-every") && !strings.HasPrefix(arg, "--copies")
+		})
+		if got := strings.Join(flags, " "); *set.Spec.Replicas != tt.nsqds || got != tt.flags {
+			t.Errorf("%q: got %d nsqds with %s, want %d with %s", tt.values, *set.Spec.Replicas, got, tt.nsqds, tt.flags)
+		}
+	}
+}
 
 func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 	const five = "nsqlookupd: {replicaCount: 5}"
@@ -283,6 +310,15 @@ func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 		{name: "add TLS to the nsqds", to: valuesOf(t, "tls")},
 		{name: "add TLS to nsqds that require a replica", from: requiredReplication, to: requiredReplication + valuesOf(t, "tls"), refusal: "tls.nsqdSecret with replication.required"},
 		{name: "unchanged with required replication", from: requiredReplication + secured, to: requiredReplication + secured},
+		{name: "add TLS to nsqds with an optional replica", from: optionalReplication, to: optionalReplication + valuesOf(t, "tls")},
+		{name: "add TLS with required replication and downtime", from: requiredReplication, to: requiredReplication + secured + "tls: {acceptDowntime: true}"},
+		{name: "require a replica and add an nsqd", from: optionalReplication + twoNSQDs, to: requiredReplication},
+		{name: "require a replica with two nsqds", from: optionalReplication + twoNSQDs, to: requiredReplication + twoNSQDs, refusal: "set nsqd.replicaCount=3, or set replication.required=false"},
+		{name: "keep two nsqds with an optional replica", from: optionalReplication + twoNSQDs, to: optionalReplication + twoNSQDs},
+		{name: "keep two nsqds that require a replica", from: requiredReplication + twoNSQDs, to: requiredReplication + twoNSQDs},
+		{name: "disable replication", from: requiredReplication, refusal: "set nsqd.replicaCount=3, and scale down"},
+		{name: "disable replication and keep the nsqds", from: requiredReplication, to: "nsqd: {replicaCount: 3}"},
+		{name: "disable the nsqds", from: requiredReplication, to: "nsqd: {enabled: false}"},
 		{name: "add TLS with downtime", to: secured + "tls: {acceptDowntime: true}"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -300,11 +336,27 @@ func TestChartNotesWarnOfRisks(t *testing.T) {
 	if text := renderFiles(t, valuesOf(t, "roles"))[notes]; strings.Contains(text, "WARNING") || !strings.Contains(text, "STATEFULSET=nsq-nsqlookupd ") {
 		t.Errorf("the notes of a secured release are:\n%s", text)
 	}
-	risky := "{nsqlookupd: {replicaCount: 1}, nsqd: {persistence: {enabled: false}}, replication: {enabled: true, required: true}}"
+	risky := "{nsqlookupd: {replicaCount: 1}, nsqd: {replicaCount: 2, persistence: {enabled: false}}, replication: {enabled: true}}"
 	text := renderFiles(t, risky)[notes]
 	for _, want := range []string{"no volumes", "all publishes fail", "with one member", "has full access"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the notes lack %q:\n%s", want, text)
+		}
+	}
+}
+
+func TestChartNotesWarnIfOneNSQDMayBeLeftWithoutAReplica(t *testing.T) {
+	const twoEvictions = "nsqd: {podDisruptionBudget: {maxUnavailable: 2}}\n---\n"
+	for values, want := range map[string]bool{
+		requiredReplication:                                            false,
+		requiredReplication + twoNSQDs:                                 true,
+		requiredReplication + twoEvictions:                             true,
+		requiredReplication + twoEvictions + "nsqd: {replicaCount: 4}": false,
+		requiredReplication + twoEvictions + "nsqd: {podDisruptionBudget: {enabled: false}}": false,
+		optionalReplication + twoNSQDs: false,
+	} {
+		if text := renderFiles(t, values)["nsqraft/templates/NOTES.txt"]; strings.Contains(text, "all publishes") != want {
+			t.Errorf("%q: want a warning about publishes: %t; the notes are:\n%s", values, want, text)
 		}
 	}
 }

@@ -306,5 +306,5 @@ func (h *host) handOver() {
 	if err := h.exec(last, strings.Fields(hook)...); err != nil {
 		h.t.Fatal(err)
 	}
-	h.eventually("the other nsqd has the message", h.nsqds[0].holdsMessage)
+	h.eventually("another nsqd has the message", func() error { return anyHoldsMessage(h.nsqds[0], h.nsqds[2]) })
 }

@@ -212,12 +212,24 @@ func (s *scenario) scaleIn() {
 	s.eventually("the replica is in sync again", last.inSync)
 	*set.Spec.Replicas--
 	last.stop(func() {})
-	s.eventually("another nsqd has the message of "+last.name, rest[0].holdsMessage)
+	s.eventually("another nsqd has the message of "+last.name, func() error { return anyHoldsMessage(rest...) })
 }
 
 // holdsMessage returns an error unless the channel kept/archive of p has one message.
 func (p *pod) holdsMessage() error {
 	return hasMessage(p.send("GET", "/stats?format=json&topic=kept&channel=archive", ""))
+}
+
+// anyHoldsMessage returns an error unless holdsMessage succeeds for one of pods.
+func anyHoldsMessage(pods ...*pod) (errs error) {
+	for _, p := range pods {
+		err := p.holdsMessage()
+		if err == nil {
+			return nil
+		}
+		errs = errors.Join(errs, err)
+	}
+	return errs
 }
 
 // hasMessage returns an error unless a channel's statistics have a depth of 1.

@@ -6,13 +6,15 @@ kind: Component
 patches:
   - target: {kind: StatefulSet, name: nsqd}
     patch: |-
+      # A publish needs two running nsqds, so a third one lets a pod restart. Run them on three nodes.
+      - {op: replace, path: /spec/replicas, value: 3}
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies=2}
+      # This is the default, and the flag keeps it in effect after a rollback to 0.12.0. With 1, an nsqd
+      # without a replica acknowledges messages, which are lost if its volume is lost.
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies-required=2}
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=5s}
       # After SIGTERM, messages wait for the pod to return, because a failover moves them permanently.
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=10m}
-      # A restarted pod is ready before it is in sync. The preStop hook of the next pod waits for that,
-      # but the hook of version 0.9.0 or earlier does not. This delay protects the rollouts of such pods.
-      - {op: add, path: /spec/minReadySeconds, value: 30}
       # On scale-down, hand the remaining messages over to another nsqd.
       - {op: add, path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command/-, value: --hand-over}
       # A hand-over lasts until the replica has imported and replicated the messages. This
