@@ -20,6 +20,9 @@ test write is committed and replicated to every member.
 The first daemon of each kind uses the standard NSQ ports, so clients work with
 their default settings. If a port is in use, a free port is chosen instead.
 
+Two or more nsqds replicate their messages. A publish then needs two running
+nsqds, so only a cluster with three accepts publishes while one is down.
+
 On a terminal, single keys control the cluster. Otherwise, commands are read
 from stdin, one per line:
 
@@ -39,7 +42,7 @@ leader, the time until the next committed write, and the number of failed lookup
 
 	flags := cmd.Flags()
 	flags.IntVar(&o.Lookupds, "lookupds", 3, "`number` of nsqlookupds, 1 to 9")
-	flags.IntVar(&o.NSQDs, "nsqds", 2, "`number` of nsqds, 0 to 9")
+	flags.IntVar(&o.NSQDs, "nsqds", 3, "`number` of nsqds, 0 to 9")
 	flags.BoolVar(&o.NoAdmin, "no-admin", false, "do not start nsqadmin")
 	flags.StringVar(&o.DataDir, "data-dir", "",
 		"`directory` for data and logs, which is kept and reused (default: a temporary directory, deleted on exit)")

@@ -70,7 +70,7 @@ func TestDevMeasuresFailovers(t *testing.T) {
 		d.expect(`no stopped process to restart`)
 
 		d.send("s")
-		d.expect(`stop requires a process name: n1, n2, n3, nsqd1 and nsqd2$`)
+		d.expect(`stop requires a process name: n1, n2, n3, nsqd1, nsqd2 and nsqd3$`)
 		d.send("s n3")
 		d.expect(`stopped n3 \((leader|follower)\) -> `)
 		d.send("s n2")
@@ -83,7 +83,7 @@ func TestDevMeasuresFailovers(t *testing.T) {
 		d.send("dance")
 		d.expect(`unknown command "dance"; \? lists the commands`)
 		d.send("kill n7")
-		d.expect(`unknown process "n7"; the processes are n1, n2, n3, nsqd1 and nsqd2`)
+		d.expect(`unknown process "n7"; the processes are n1, n2, n3, nsqd1, nsqd2 and nsqd3`)
 		d.send("p nsqd2")
 		d.expect(`only nsqlookupd members can be partitioned`)
 		d.send("?")
