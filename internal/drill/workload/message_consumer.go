@@ -203,7 +203,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.MaxInFlight = maxInFlight
 	config.LookupdPollInterval = findInterval
 	config.LookupdPollTimeout = w.limit(requestTimeout)
-	config.DialTimeout = w.limit(dialTimeout)
+	config.DialTimeout = min(w.limit(dialTimeout), time.Minute) // the maximum of go-nsq
 	interval := w.heartbeatInterval()
 	config.HeartbeatInterval = interval
 	config.ReadTimeout = interval * 3 / 2
