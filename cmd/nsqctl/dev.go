@@ -15,7 +15,8 @@ func newDevCommand(con *console, minTimeout time.Duration) *cobra.Command {
 		Short: "Run a local cluster for development and failure testing",
 		Long: `Runs an nsqlookupd cluster, nsqds and nsqadmin as separate processes on the
 loopback interface, until q, Ctrl-C or SIGTERM. The cluster is ready when a
-test write is committed and replicated to every member.
+test write is committed and replicated to every member, and every nsqd accepts
+publishes.
 
 The first daemon of each kind uses the standard NSQ ports, so clients work with
 their default settings. If a port is in use, a free port is chosen instead.

@@ -3,10 +3,16 @@
 package main
 
 import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -97,5 +103,70 @@ func TestDevMeasuresFailovers(t *testing.T) {
 		if _, err := os.Stat(dir); !os.IsNotExist(err) {
 			t.Errorf("the data directory still exists: %v", err)
 		}
+	})
+}
+
+// The first publish follows the banner at once, so it also fails if that comes before a replica is linked.
+func TestDevLosesNoMessageIfAPrimaryIsWipedAfterItsReplicaRestarts(t *testing.T) {
+	d := startDev(t, "--no-admin", "--bin-dir", nsqtest.Programs(t, "nsqlookupd", "nsqd"))
+	names := make(map[string]string) // by HTTP address
+	var nsqds []string
+	for range 3 {
+		m := d.expect(`(nsqd\d) +publish at http://(\S+)`)
+		names[m[2]] = m[1]
+		nsqds = append(nsqds, m[2])
+	}
+	defer http.DefaultClient.CloseIdleConnections()
+	read := func(resp *http.Response, err error) []byte {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s %s: %v", resp.Request.URL, resp.Status, body, err)
+		}
+		return body
+	}
+	const batch = 100
+	publish := func(topic string) {
+		t.Helper()
+		read(http.Post("http://"+nsqds[0]+"/mpub?topic="+topic, "", strings.NewReader(strings.Repeat("m\n", batch))))
+	}
+
+	publish("before")
+	var copies cluster.Copies
+	if err := json.Unmarshal(read(http.Get("http://"+nsqds[0]+"/copies")), &copies); err != nil {
+		t.Fatal(err)
+	}
+	d.send("stop " + names[copies.Own.Keeper])
+	d.expect(`stopped nsqd\d`)
+	publish("during")
+	d.send("restart")
+	d.expect(`started nsqd\d`)
+	d.send("wipe nsqd1")
+	d.expect(`wiped nsqd1 -> nsqd\d now delivers its messages`)
+
+	nsqtest.Poll{Timeout: nsqtest.Timeout}.NoError(t, func() error {
+		depths := make(map[string]int)
+		for _, addr := range nsqds[1:] {
+			var stats struct {
+				Topics []struct {
+					Name  string `json:"topic_name"`
+					Depth int    `json:"depth"`
+				} `json:"topics"`
+			}
+			if err := json.Unmarshal(read(http.Get("http://"+addr+"/stats?format=json")), &stats); err != nil {
+				t.Fatal(err)
+			}
+			for _, topic := range stats.Topics {
+				depths[topic.Name] += topic.Depth
+			}
+		}
+		if depths["before"] != batch || depths["during"] != batch {
+			return fmt.Errorf("the remaining nsqds have %v, want %d in each topic", depths, batch)
+		}
+		return nil
 	})
 }

@@ -149,8 +149,8 @@ func (e *EndedError) Error() string {
 }
 
 // Ready waits until a write is committed and replicated to every member, every member lists
-// every nsqd, and every daemon is healthy. If ctx expires first, it returns the unmet
-// condition. It returns an EndedError as soon as a process exits.
+// every nsqd, every nsqd accepts publishes, and every daemon is healthy. If ctx expires first,
+// it returns the unmet condition. It returns an EndedError as soon as a process exits.
 func (c *Cluster) Ready(ctx context.Context) error {
 	var why error // latest error that was not caused by the expiry of ctx
 	for {
@@ -183,10 +183,12 @@ func (c *Cluster) ready(ctx context.Context) error {
 	}
 	for _, p := range c.processes {
 		var err error
-		switch p.Role {
-		case Lookupd:
+		switch {
+		case p.Role == Lookupd:
 			err = c.ReadyMember(ctx, p)
-		case NSQD, Admin:
+		case p.Role == NSQD && !c.cfg.Unreplicated: // upstream nsqd lacks this route
+			_, err = c.ok(ctx, p, http.MethodGet, "/readyz?publish=true")
+		default:
 			_, err = c.ok(ctx, p, http.MethodGet, "/ping")
 		}
 		if err != nil {
