@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/testing/nsqtest"
@@ -148,7 +149,7 @@ func TestDevLosesNoMessageIfAPrimaryIsWipedAfterItsReplicaRestarts(t *testing.T)
 	d.send("wipe nsqd1")
 	d.expect(`wiped nsqd1 -> nsqd\d now delivers its messages`)
 
-	nsqtest.Poll{Timeout: nsqtest.Timeout}.NoError(t, func() error {
+	nsqtest.Poll{Timeout: nsqtest.Timeout, Interval: 100 * time.Millisecond}.NoError(t, func() error {
 		depths := make(map[string]int)
 		for _, addr := range nsqds[1:] {
 			var stats struct {

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill"
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
 	"nsqraft/internal/drill/report"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/version"
 )
 
@@ -360,7 +360,7 @@ func (t *runFlags) repeatCommand(cmd *cobra.Command) string {
 		for _, v := range values {
 			// The token is a secret and must not appear in the report.
 			if f.Name != "seed" && f.Name != "out" && f.Name != "lookupd-token" {
-				words = append(words, format.Word("--"+f.Name+"="+v))
+				words = append(words, escape.ShellWord("--"+f.Name+"="+v))
 			}
 		}
 	})

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/escape"
 )
 
 // ComposeOptions select the Docker Compose project to test.
@@ -96,7 +97,7 @@ func (c *Compose) up(ctx context.Context) (err error) {
 		return err
 	}
 	for i, w := range words {
-		words[i] = quote(w)
+		words[i] = escape.Shell(w)
 	}
 	c.down = fmt.Sprintf("ids=$(docker ps --quiet --filter status=paused --filter label=%s=%s)\n[ -z \"$ids\" ] || docker unpause $ids\n%s",
 		labelProject, c.opts.Project, strings.Join(words, " "))

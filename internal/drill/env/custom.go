@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"nsqraft/internal/escape"
 )
 
 const (
@@ -114,7 +116,7 @@ func (c *CustomEnv) commandsFor(target string) (Commands, error) {
 		if err != nil {
 			return Commands{}, err
 		}
-		local = append(local, dataPlaceholder, quote(dir))
+		local = append(local, dataPlaceholder, escape.Shell(dir))
 	}
 	s := subject{fault: Fault{Kind: Custom}, node: n, daemon: daemonOf(c, target)}
 	return Commands{s.fill(c.commands.Begin, local...), s.fill(c.commands.End, local...)}, nil

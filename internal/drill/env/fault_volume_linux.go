@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"nsqraft/internal/escape"
 )
 
 const (
@@ -41,7 +43,7 @@ func newVolume(dir, name string, guard *guardian) (*volume, error) {
 		return nil, err
 	}
 	v := &volume{dir: filepath.Join(dir, name), image: filepath.Join(dir, name+".disk"), guard: guard}
-	v.undo = fmt.Sprintf("umount --lazy %s; rm -f %s %s", quote(v.dir), quote(v.image), quote(v.image+copySuffix))
+	v.undo = fmt.Sprintf("umount --lazy %s; rm -f %s %s", escape.Shell(v.dir), escape.Shell(v.image), escape.Shell(v.image+copySuffix))
 
 	if entries, err := os.ReadDir(v.dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("directory %s is not empty", v.dir)

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"nsqraft/internal/escape"
+	"nsqraft/internal/fsutil"
 )
 
 // Files in the guardian's directory: the shell script that undoes the active faults, and the
@@ -97,11 +100,7 @@ func (g *guardian) write() error {
 		fmt.Fprintf(&b, "(\n%s\n) || status=$?\n", l)
 	}
 	b.WriteString("exit $status\n")
-	next := g.script + ".next"
-	if err := os.WriteFile(next, []byte(b.String()), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(next, g.script)
+	return fsutil.WriteFile(g.script, []byte(b.String()))
 }
 
 // explain adds the command that runs the script to err, which is a failure to undo the faults. It returns err
@@ -112,7 +111,7 @@ func (g *guardian) explain(err error) error {
 	if err == nil || len(g.lines) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\na fault may still be active; fix the cause, and then run: sh %s", err, quote(g.script))
+	return fmt.Errorf("%w\na fault may still be active; fix the cause, and then run: sh %s", err, escape.Shell(g.script))
 }
 
 // close stops the guardian without running the script. Commands that are still registered stay

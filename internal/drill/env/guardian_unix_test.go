@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"nsqraft/internal/escape"
 )
 
 // If its parent exits without closing it, a guardian runs the remaining commands in reverse order,
@@ -22,7 +24,7 @@ func TestGuardianRunsCommandsOnlyIfNotClosed(t *testing.T) {
 		g, err := newGuardian(dir)
 		must(t, err)
 		output := filepath.Join(dir, "output")
-		echo := func(word string) string { return "printf '%s ' " + word + " >>" + quote(output) }
+		echo := func(word string) string { return "printf '%s ' " + word + " >>" + escape.Shell(output) }
 		must(t, g.expect(echo("first")))
 		must(t, g.expect(echo("second")))
 		must(t, g.expect("exit 3"))

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"nsqraft/internal/escape"
 )
 
 // placeholders lists the placeholders that a command may contain. A new one needs a hyphen, so that it
@@ -36,14 +38,14 @@ func daemonOf(e Env, name string) string {
 // placeholder and its replacement.
 func (s subject) fill(command string, more ...string) string {
 	pairs := []string{
-		"{node}", quote(s.node.Name),
-		"{http}", quote(s.node.HTTP),
-		"{tcp}", quote(s.node.TCP),
-		"{other}", quote(s.other.Name),
-		"{node-host}", quote(hostOf(s.node)),
-		"{node-daemon}", quote(s.daemon),
-		"{other-host}", quote(hostOf(s.other)),
-		"{fault-kind}", quote(string(s.fault.Kind)),
+		"{node}", escape.Shell(s.node.Name),
+		"{http}", escape.Shell(s.node.HTTP),
+		"{tcp}", escape.Shell(s.node.TCP),
+		"{other}", escape.Shell(s.other.Name),
+		"{node-host}", escape.Shell(hostOf(s.node)),
+		"{node-daemon}", escape.Shell(s.daemon),
+		"{other-host}", escape.Shell(hostOf(s.other)),
+		"{fault-kind}", escape.Shell(string(s.fault.Kind)),
 		"{fault-percent}", strconv.Itoa(s.fault.Percent),
 		"{fault-ms}", strconv.FormatInt(s.fault.Amount.Milliseconds(), 10),
 	}
@@ -58,9 +60,6 @@ func hostOf(n Node) string {
 	}
 	return u.Hostname()
 }
-
-// quote returns s as a single-quoted shell word.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // checkCommand rejects an empty command, an unclosed quote, and a placeholder inside quotes,
 // which quoting cannot make safe. more are placeholders besides the common ones.

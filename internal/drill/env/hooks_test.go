@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/admin/credentials"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -95,7 +96,7 @@ func fixed(body string) func(string) string { return func(string) string { retur
 
 func TestCommandsReceiveTheHostAndDaemonOfTheirTarget(t *testing.T) {
 	dir := t.TempDir()
-	command := "echo ${host}{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms} >>" + quote(dir+"/log")
+	command := "echo ${host}{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms} >>" + escape.Shell(dir+"/log")
 	e, err := OpenHooks(waitContext(t), HooksOptions{
 		MinTimeout: nsqtest.Timeout,
 		Dir:        dir,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/escape"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -118,7 +119,7 @@ func TestRemovalSucceedsIfNSQCtlFailsAfterItTookEffect(t *testing.T) {
 	// Not parallel: a process that another test forks would keep the script open for writing.
 	e := startProcesses(t, withoutNSQDs)
 	must(t, e.ctl(waitContext(t), "", "wait", "--members=3"))
-	script := "#!/bin/sh\n" + quote(filepath.Join(programs(t), "nsqctl")) + ` "$@"` + "\nexit 1\n"
+	script := "#!/bin/sh\n" + escape.Shell(filepath.Join(programs(t), "nsqctl")) + ` "$@"` + "\nexit 1\n"
 	e.opts.BinDir = t.TempDir()
 	must(t, os.WriteFile(filepath.Join(e.opts.BinDir, "nsqctl"), []byte(script), 0o700))
 	if e.isRemoved(waitContext(t), "n2") {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/internal/admin/format"
@@ -235,16 +234,8 @@ func (e *evidence) sampled(ep *episode) bool {
 	return slices.ContainsFunc(e.run.Samples, func(s Sample) bool { return s.Answered && ep.begin <= s.At && s.At <= ep.over })
 }
 
-// numbered formats a count with its noun: "1 time", "2 times", "2 deliveries".
-func numbered(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	if stem, ok := strings.CutSuffix(what, "ry"); ok {
-		what = stem + "rie"
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
+// numbered is like format.Count, without thousands separators, which package report adds for display.
+func numbered(n int, what string) string { return fmt.Sprintf("%d %s", n, format.Verb(n, what, "")) }
 
 func bound(d time.Duration) string { return "≤ " + seconds(d) }
 

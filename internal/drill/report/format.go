@@ -1,58 +1,24 @@
 package report
 
 import (
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
-	"unicode"
 
-	"github.com/dustin/go-humanize"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/escape"
 )
 
 // noValue is the placeholder for a missing number.
 const noValue = "–"
 
-// count writes 10206 as "10,206".
-func count(n int) string { return humanize.Comma(int64(n)) }
-
-// plural writes "1 fault", "2 faults".
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return count(n) + " " + many
+// counted is like format.Count, for a phrase with a verb: "1 invariant was", "2 invariants were".
+func counted(n int, one, many string) string {
+	return format.Integer(n) + " " + format.Verb(n, one, many)
 }
 
-// short formats seconds compactly: 0.64 s, 12 ms, 2m5s, 3h20m.
-func short(seconds float64) string {
-	d := dur(seconds)
-	switch {
-	case d < 0:
-		return "−" + short(-seconds)
-	case d == 0:
-		return "0 s"
-	case d < time.Millisecond:
-		return strconv.FormatInt(d.Microseconds(), 10) + " µs"
-	case d < 100*time.Millisecond:
-		return strconv.FormatFloat(seconds*1000, 'f', 0, 64) + " ms"
-	case d < 10*time.Second:
-		return strconv.FormatFloat(seconds, 'f', 2, 64) + " s"
-	case d < time.Minute:
-		return strconv.FormatFloat(seconds, 'f', 1, 64) + " s"
-	}
-
-	s := int(d.Round(time.Second).Seconds())
-	switch hours, minutes, rest := s/3600, s/60%60, s%60; {
-	case hours > 0:
-		return fmt.Sprintf("%dh%dm", hours, minutes)
-	case rest == 0:
-		return fmt.Sprintf("%dm", minutes)
-	default:
-		return fmt.Sprintf("%dm%ds", minutes, rest)
-	}
-}
+// short is format.Span for a number of seconds.
+func short(seconds float64) string { return format.Span(dur(seconds)) }
 
 // known is like short, but returns the placeholder noValue for 0.
 func known(seconds float64) string {
@@ -75,22 +41,14 @@ func plain(s string) string { return plainUpTo(s, longestText) }
 
 // plainUpTo is like plain, but truncates the text after limit runes.
 func plainUpTo(s string, limit int) string {
-	var b strings.Builder
-	n := 0
-	for _, r := range strings.ToValidUTF8(s, "\ufffd") {
-		n++
-		if n > limit {
-			b.WriteString("…")
-			break
-		}
-		if r == '\n' || unicode.IsPrint(r) {
-			b.WriteRune(r)
-			continue
-		}
-		q := strconv.QuoteRuneToASCII(r)
-		b.WriteString(q[1 : len(q)-1])
+	if runes := []rune(s); len(runes) > limit {
+		s = string(runes[:limit]) + "…"
 	}
-	return b.String()
+	lines := strings.Split(strings.ToValidUTF8(s, "\ufffd"), "\n")
+	for i, line := range lines {
+		lines[i] = escape.Unprintable(line)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // shellCommand is like plain, but keeps the whole text and its tabs, so that the command can be copied.
@@ -115,7 +73,7 @@ var (
 )
 
 // formatMeasurement reformats the durations and numbers in text from package history for display: "≤
-// 0.250s" becomes "≤ 0.25 s".
+// 0.250s" becomes "≤ 250 ms".
 func formatMeasurement(s string) string {
 	s = single.ReplaceAllString(oneLine(s), "$1")
 	return formatCounts(seconds.ReplaceAllStringFunc(s, func(d string) string {
@@ -136,6 +94,6 @@ func formatCounts(s string) string {
 		if err != nil {
 			return n
 		}
-		return strings.TrimSuffix(n, digits) + count(v)
+		return strings.TrimSuffix(n, digits) + format.Integer(v)
 	})
 }

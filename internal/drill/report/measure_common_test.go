@@ -87,7 +87,7 @@ func TestFiguresOfTheManualCompareTheSameDrills(t *testing.T) {
 	for _, want := range []string{
 		"`nsqdrill run --against=both` with nsqraft 0.9.0 on",
 		"| Drills | 2 | 2 |",
-		"| Longest write outage | 1.50 s (leader-kill) | 1.50 s (leader-kill) |",
+		"| Longest write outage | 1.5 s (leader-kill) | 1.5 s (leader-kill) |",
 		"| Failed lookups | 0 of 4 lookups failed on members that were up | 0 of 4 lookups",
 		"| Lost messages | none of 2 acknowledged messages was lost | none of 2 acknowledged",
 		"nsqraft ran 3 drills in all. The only tested invariant holds.",

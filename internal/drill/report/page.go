@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill/history"
 )
 
@@ -164,7 +165,7 @@ func closeups(s *scene) []closeup {
 		ep := worst[name]
 		what := fmt.Sprintf("%s %s at %s: write outage of %s", oneLine(ep.Kind), oneLine(ep.Target), at(ep.Begin), short(ep.WriteGap))
 		if ep.LookupsFailed > 0 {
-			what += fmt.Sprintf(", %s failed", plural(ep.LookupsFailed, "lookup", "lookups"))
+			what += fmt.Sprintf(", %s failed", format.Count(ep.LookupsFailed, "lookup"))
 		}
 		all = append(all, closeup{Drill: oneLine(name), What: what, Picture: s.closeup(ep)})
 	}
@@ -200,23 +201,25 @@ func omissionsInDrillsOf(j, other *JSON) (n int) {
 func cards(j *JSON, noLeader []window) []card {
 	made, failed := lookups(j)
 	cards := []card{
-		{Label: "Fault episodes", Value: count(len(j.Episodes)), Note: fmt.Sprintf("in %s", plural(len(j.Drills), "drill", "drills"))},
-		{Label: "Failed lookups", Value: count(failed), Note: fmt.Sprintf("of %s on members that were up", count(made)),
+		{Label: "Fault episodes", Value: format.Integer(len(j.Episodes)), Note: fmt.Sprintf("in %s", format.Count(len(j.Drills), "drill"))},
+		{Label: "Failed lookups", Value: format.Integer(failed), Note: fmt.Sprintf("of %s on members that were up", format.Integer(made)),
 			Class: ifBad(failed > 0, "warn")},
 	}
 
-	lacking := card{Label: "Incomplete lookups", Value: count(j.Missing.Lookups), Note: "omitted a live nsqd"}
+	lacking := card{Label: "Incomplete lookups", Value: format.Integer(j.Missing.Lookups), Note: "omitted a live nsqd"}
 	if j.Missing.Lookups > 0 {
 		lacking.Class, lacking.Note = "warn", lacking.Note+", for up to "+short(j.Missing.Longest)
 	}
 	cards = append(cards, lacking)
 
 	if b := j.Baseline; b != nil {
-		stock := card{Label: "Incomplete in upstream NSQ", Value: count(b.Missing.Lookups), Note: "in " + plural(len(b.Drills), "drill", "drills")}
+		stock := card{
+			Label: "Incomplete in upstream NSQ", Value: format.Integer(b.Missing.Lookups), Note: "in " + format.Count(len(b.Drills), "drill"),
+		}
 		if b.Missing.Lookups > 0 {
 			stock.Note += ", for up to " + short(b.Missing.Longest)
 		}
-		stock.Note += "; nsqraft in the same drills: " + count(omissionsInDrillsOf(j, b))
+		stock.Note += "; nsqraft in the same drills: " + format.Integer(omissionsInDrillsOf(j, b))
 		cards = append(cards, stock)
 	}
 
@@ -249,15 +252,15 @@ func cards(j *JSON, noLeader []window) []card {
 			if c.ID != x.id || n == 0 {
 				continue
 			}
-			card := card{Label: x.label, Value: "0", Note: fmt.Sprintf("of %s acknowledged", count(n))}
+			card := card{Label: x.label, Value: "0", Note: fmt.Sprintf("of %s acknowledged", format.Integer(n))}
 			switch c.Status {
 			case history.Holds:
 				if c.Stated > 0 {
-					card.Value, card.Class = count(c.Stated), "warn"
-					card.Note = fmt.Sprintf("tolerated: %s; %s messages acknowledged", toleratedLosses(c), count(n))
+					card.Value, card.Class = format.Integer(c.Stated), "warn"
+					card.Note = fmt.Sprintf("tolerated: %s; %s messages acknowledged", toleratedLosses(c), format.Integer(n))
 				}
 			case history.Violated:
-				card.Value, card.Class = count(len(c.Violations)), "bad"
+				card.Value, card.Class = format.Integer(len(c.Violations)), "bad"
 				if len(c.Violations) >= 20 {
 					card.Value += " +"
 				}
@@ -317,7 +320,7 @@ func conditionPairs(j *JSON) []pair {
 	system := map[string]string{"stock": "upstream NSQ", "ours": "nsqraft"}[c.Against]
 	all := []pair{
 		{"Cluster", fmt.Sprintf("%s, %s, %s",
-			system, plural(len(c.Nodes), "nsqlookupd", "nsqlookupds"), plural(len(c.NSQDs), "nsqd", "nsqds"))},
+			system, format.Count(len(c.Nodes), "nsqlookupd"), format.Count(len(c.NSQDs), "nsqd"))},
 		{"Environment", oneLine(c.Env)},
 		{"Profile", cmp.Or(oneLine(c.Profile), "none (drills selected by name)")},
 		{"Seed", fmt.Sprint(c.Seed)},
@@ -330,7 +333,7 @@ func conditionPairs(j *JSON) []pair {
 	}
 
 	if c.Dropped > 0 {
-		all = append(all, pair{"Not recorded", count(int(c.Dropped)) + " operations"})
+		all = append(all, pair{"Not recorded", format.Integer(int(c.Dropped)) + " operations"})
 	}
 	for _, p := range pairs(c.Versions) {
 		all = append(all, pair{"Version of " + p.Name, p.Value})

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"nsqraft/internal/admin/format"
 )
 
 // A comparison holds the effects of one drill on clients of nsqraft and of upstream NSQ.
@@ -45,8 +47,8 @@ func comparisons(j *JSON) []comparison {
 
 func side(d Drill) compared {
 	return compared{
-		Lacking: count(d.LookupsLacking), LackingFor: known(d.LackingFor), Empty: count(d.LookupsEmpty),
-		Lookups: fmt.Sprintf("%s of %s", count(d.LookupsFailed), count(d.Lookups)),
+		Lacking: format.Integer(d.LookupsLacking), LackingFor: known(d.LackingFor), Empty: format.Integer(d.LookupsEmpty),
+		Lookups: fmt.Sprintf("%s of %s", format.Integer(d.LookupsFailed), format.Integer(d.Lookups)),
 		Writes:  short(d.WriteGap.Max), Bad: d.LookupsLacking > 0,
 	}
 }

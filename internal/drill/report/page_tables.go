@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill/history"
 )
 
@@ -45,18 +46,19 @@ func drillRows(j *JSON) []drillRow {
 
 		row := drillRow{
 			Name: oneLine(d.Name), Times: d.Times, NoLeader: d.NoLeader, Healing: d.Healing,
-			StaleLookups: count(d.StaleLookups), LookupsLacking: count(d.LookupsLacking), SessionsLost: count(d.SessionsLost),
+			StaleLookups: format.Integer(d.StaleLookups), LookupsLacking: format.Integer(d.LookupsLacking),
+			SessionsLost: format.Integer(d.SessionsLost),
 		}
 		row.Writes = durations(d.WriteGap)
 		row.Writes.mark, row.Writes.Bound = of("writes")
 		row.Recovery = durations(d.Recovery)
 		row.Recovery.mark, row.Recovery.Bound = of("recovery")
-		row.Leaders = cell{Value: count(d.LeaderChanges)}
+		row.Leaders = cell{Value: format.Integer(d.LeaderChanges)}
 		row.Leaders.mark, row.Leaders.Bound = of("leaders")
 		if b, _ := history.BoundOf(d.Name); row.Leaders.mark == statusMark(history.Holds) && d.LeaderChanges > b.LeaderChanges {
 			row.Leaders.More = "explained by the machine"
 		}
-		row.Lookups = cell{Value: count(d.LookupsFailed), More: "of " + count(d.Lookups)}
+		row.Lookups = cell{Value: format.Integer(d.LookupsFailed), More: "of " + format.Integer(d.Lookups)}
 		row.Lookups.mark, _ = of("lookups")
 		rows = append(rows, row)
 	}
@@ -139,7 +141,7 @@ func groups(j *JSON) []group {
 			m := statusMark(s.Status)
 			row.Stock, row.StockNote = &m, formatMeasurement(s.Observed)
 			if n := len(s.Violations); n > 0 && s.Observed == "" {
-				row.StockNote = plural(n, "violation listed", "violations listed")
+				row.StockNote = counted(n, "violation listed", "violations listed")
 			}
 		}
 		all[i].Rows = append(all[i].Rows, row)
@@ -173,8 +175,8 @@ func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
 			Fault: ep.Fault, Drill: oneLine(ep.Drill), What: oneLine(ep.Kind + " " + ep.Target),
 			Begin: at(ep.Begin), Lasted: "until the run ended",
 			Detected: known(ep.Detected), NoLeader: known(ep.NoLeader), NewLeader: known(ep.NewLeader), WriteGap: short(ep.WriteGap),
-			Writes:   fmt.Sprintf("%s of %s", count(ep.WritesFailed), count(ep.Writes)),
-			Lookups:  fmt.Sprintf("%s of %s", count(ep.LookupsFailed), count(ep.Lookups)),
+			Writes:   fmt.Sprintf("%s of %s", format.Integer(ep.WritesFailed), format.Integer(ep.Writes)),
+			Lookups:  fmt.Sprintf("%s of %s", format.Integer(ep.LookupsFailed), format.Integer(ep.Lookups)),
 			Recovery: known(ep.Recovery), Healed: "did not recover",
 			Stale: ep.StaleLookups, Lacking: ep.LookupsLacking, Sessions: ep.SessionsLost, Verified: ep.Verified, Note: oneLine(ep.Note),
 		}
@@ -206,8 +208,8 @@ func callRows(j *JSON) []callRow {
 	for _, c := range j.Calls {
 		rows = append(rows, callRow{
 			Node: oneLine(c.Node), Class: oneLine(c.Class),
-			Count: count(c.Count), OK: count(c.OK), Refused: count(c.Refused), Unknown: count(c.Unknown),
-			Failed: count(c.Reachable), P50: known(c.Took.P50), P99: known(c.Took.P99), Max: known(c.Took.Max),
+			Count: format.Integer(c.Count), OK: format.Integer(c.OK), Refused: format.Integer(c.Refused), Unknown: format.Integer(c.Unknown),
+			Failed: format.Integer(c.Reachable), P50: known(c.Took.P50), P99: known(c.Took.P99), Max: known(c.Took.Max),
 		})
 	}
 	return rows

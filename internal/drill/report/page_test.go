@@ -18,8 +18,8 @@ func TestLeaderlessCardCoversTheWholeRun(t *testing.T) {
 		value, note string
 	}{
 		{"always a leader", nil, short(0), "in the whole run"},
-		{"during the drill", []window{inDrill}, "0.57 s", "during leader-kill"},
-		{"after the drill", []window{inDrill, {8 * time.Second, 10900 * time.Millisecond}}, "2.90 s", "while no fault was active"},
+		{"during the drill", []window{inDrill}, "570 ms", "during leader-kill"},
+		{"after the drill", []window{inDrill, {8 * time.Second, 10900 * time.Millisecond}}, "2.9 s", "while no fault was active"},
 	} {
 		if c := leaderlessCard(j, tt.periods); strings.Join(strings.Fields(c.Value), " ") != strings.Join(strings.Fields(tt.value), " ") || !strings.Contains(c.Note, tt.note) {
 			t.Errorf("%s: %q, %q; want %q, %q", tt.name, c.Value, c.Note, tt.value, tt.note)

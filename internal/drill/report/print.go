@@ -60,7 +60,7 @@ func (p printer) claims() {
 	}
 	p.table(rows)
 	if n := len(p.Claims) - len(rows); n > 0 {
-		p.line("", plural(n, "invariant was", "invariants were")+" not tested; the report gives the reasons.")
+		p.line("", counted(n, "invariant was", "invariants were")+" not tested; the report gives the reasons.")
 	}
 	for i, skipped := range pairs(p.Run.Header.Skipped) {
 		if i == 0 {

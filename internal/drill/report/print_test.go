@@ -23,7 +23,7 @@ func TestTerminalShowsDrillsThenFailuresThenTheVerdict(t *testing.T) {
 	out := b.String()
 
 	want := regexp.MustCompile(`(?ms)^missed +bridge +drill/bridge/writes$.*` +
-		`^holds +leader-kill +write outage [\d.]+ m?s \(≤ 1.00 s\)$.*^inconclusive +soup +did not complete$.*^skipped +power-cut .*` +
+		`^holds +leader-kill +write outage [\d.]+ m?s \(≤ 1 s\)$.*^inconclusive +soup +did not complete$.*^skipped +power-cut .*` +
 		`^missed: drill/bridge/writes$.*^inconclusive: faults/made$.*^  1 drill did not complete$.*^No safety invariant is violated`)
 	if !want.MatchString(out) || strings.Contains(out, "record/complete") {
 		t.Errorf("want a match for %s, and no invariant that holds:\n%s", want, out)
@@ -51,9 +51,9 @@ func TestPassingDrillFitsOneScreen(t *testing.T) {
 
 func TestObservationFormatsNumbersAndPlacesTheBound(t *testing.T) {
 	for observed, want := range map[string]string{
-		"at most 1 change; time to a new leader: 0.500s": "at most 1 change (≤ 1); time to a new leader: 0.50 s",
+		"at most 1 change; time to a new leader: 0.500s": "at most 1 change (≤ 1); time to a new leader: 500 ms",
 		"1881 lost (1881 on nsqd1:4150)":                 "1,881 lost (1,881 on nsqd1:4150) (≤ 1)",
-		"p50 0.100s, p99 0.100s, max 0.100s of 1":        "0.10 s (≤ 1)",
+		"p50 0.100s, p99 0.100s, max 0.100s of 1":        "100 ms (≤ 1)",
 	} {
 		if got := observation(history.Claim{Observed: observed, Bound: "≤ 1"}); got != want {
 			t.Errorf("%q is printed as %q, want %q", observed, got, want)

@@ -462,9 +462,9 @@ func TestCommandIsNeverCut(t *testing.T) {
 // Numbers from package history are formatted like the rest of the report.
 func TestFormatMeasurement(t *testing.T) {
 	for got, want := range map[string]string{
-		formatMeasurement("≤ 0.250s"):                                                                 "≤ 0.25 s",
-		formatMeasurement("p50 0.478s, p99 0.516s, max 1.516s of 12345"):                              "p50 0.48 s, p99 0.52 s, max 1.52 s of 12,345",
-		formatMeasurement("at most 1; time to a new leader: p50 0.862s, p99 0.862s, max 0.862s of 1"): "at most 1; time to a new leader: 0.86 s",
+		formatMeasurement("≤ 0.250s"):                                                                 "≤ 250 ms",
+		formatMeasurement("p50 0.478s, p99 0.516s, max 1.516s of 12345"):                              "p50 478 ms, p99 516 ms, max 1.5 s of 12,345",
+		formatMeasurement("at most 1; time to a new leader: p50 0.862s, p99 0.862s, max 0.862s of 1"): "at most 1; time to a new leader: 862 ms",
 		formatMeasurement("longest 0.003s for topic drill-12345-s13"):                                 "longest 3 ms for topic drill-12345-s13",
 		formatCounts("158546 producers in 33183 lookups of 12345-a"):                                  "158,546 producers in 33,183 lookups of 12,345-a",
 	} {

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill/history"
 )
 
@@ -321,7 +322,7 @@ func (t *timeline) messages() {
 	}
 	top := roundUp(max(slices.Max(t.columns.published), slices.Max(t.columns.received)))
 	t.text("node", "start", 0, t.y+curveHeight/2+3, "messages")
-	t.text("tick", "end", plotLeft-8, t.y+8, count(int(top))+" /s")
+	t.text("tick", "end", plotLeft-8, t.y+8, format.Integer(int(top))+" /s")
 	t.text("tick", "end", plotLeft-8, t.y+curveHeight, "0")
 	t.path("grid", fmt.Sprintf("M%d %sH%[3]dM%[1]d %[4]sH%[3]d", plotLeft, coordinate(t.y), plotRight, coordinate(t.y+curveHeight)))
 	t.path("curve pub", curve(t.columns.published, plotLeft, t.y, plotWidth, curveHeight, linear(top)))

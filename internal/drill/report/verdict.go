@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill/history"
 )
 
@@ -59,7 +60,7 @@ func overloadText(run *history.Run) string {
 	}
 	return fmt.Sprintf("The machine was overloaded: other programs used %.0f %% of its %s, "+
 		"and an average of %.1f threads were runnable; this can cause missed bounds and timeouts.",
-		100*share, plural(h.Cores, "core", "cores"), h.Runnable)
+		100*share, format.Count(h.Cores, "core"), h.Runnable)
 }
 
 // naming returns a clause that names the first of headlines, which must not be empty.
@@ -87,7 +88,7 @@ func verdictText(r *Report) string {
 	case exitViolated:
 		n := len(byStatus[history.Violated])
 		return fmt.Sprintf("%s is violated: of %d tested invariants, %s%s.",
-			r.violatedProperty(), tested, plural(n, "does not hold", "do not hold"), naming(byStatus[history.Violated]))
+			r.violatedProperty(), tested, counted(n, "does not hold", "do not hold"), naming(byStatus[history.Violated]))
 	case exitMissed:
 		return fmt.Sprintf("No safety invariant is violated, but %s.", missed(byStatus[history.Missed]))
 	case exitInconclusive:
@@ -98,7 +99,7 @@ func verdictText(r *Report) string {
 	}
 
 	if r.Run.Header.Against == "stock" {
-		return fmt.Sprintf("The guarantees of upstream NSQ hold (%s tested).", plural(tested, "invariant", "invariants"))
+		return fmt.Sprintf("The guarantees of upstream NSQ hold (%s tested).", format.Count(tested, "invariant"))
 	}
 	if tested == 1 {
 		return "The only tested invariant holds."
@@ -116,7 +117,7 @@ func rank(c history.Claim) int {
 
 // missed describes the missed bounds. bounds must not be empty.
 func missed(bounds []string) string {
-	return fmt.Sprintf("%s missed%s", plural(len(bounds), "availability bound was", "availability bounds were"), naming(bounds))
+	return fmt.Sprintf("%s missed%s", counted(len(bounds), "availability bound was", "availability bounds were"), naming(bounds))
 }
 
 // undecided explains an inconclusive verdict. claims are the headlines of the inconclusive
@@ -136,7 +137,7 @@ func undecided(r *Report, claims []string) string {
 		return "Inconclusive: no invariant was tested."
 	}
 	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified%s.",
-		plural(len(claims), "invariant", "invariants"), naming(claims))
+		format.Count(len(claims), "invariant"), naming(claims))
 }
 
 // headline returns the title of c without its final period and without any details after a
@@ -176,7 +177,7 @@ func factParts(r *Report, j *JSON) (what string, seen []string) {
 	seen = gaps(j)
 	if made, failed := lookups(j); made > 0 {
 		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up%s",
-			count(failed), count(made), failedLookupShares(j, failed)))
+			format.Integer(failed), format.Integer(made), failedLookupShares(j, failed)))
 		seen = append(seen, omissions(j))
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
@@ -185,13 +186,13 @@ func factParts(r *Report, j *JSON) (what string, seen []string) {
 	seen = append(seen, duplicatesPhrase(r)...)
 
 	what = fmt.Sprintf("%s injected faults %s in %s",
-		plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
+		format.Count(len(j.Drills), "drill"), format.Count(len(j.Episodes), "time"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
 		d := j.Drills[0]
 		times := cmp.Or(r.Run.Header.Ran[d.Name], d.Times)
-		what = fmt.Sprintf("%s, %s", oneLine(d.Name), plural(times, "time", "times"))
+		what = fmt.Sprintf("%s, %s", oneLine(d.Name), format.Count(times, "time"))
 		if times != d.Times {
-			what += ", with " + plural(d.Times, "episode", "episodes")
+			what += ", with " + format.Count(d.Times, "episode")
 		}
 	}
 	return what, seen
@@ -206,12 +207,12 @@ func failedLookupShares(j *JSON, total int) string {
 	var shares []string
 	for _, d := range j.Drills {
 		if d.LookupsFailed > 0 {
-			shares = append(shares, count(d.LookupsFailed)+" in "+oneLine(d.Name))
+			shares = append(shares, format.Integer(d.LookupsFailed)+" in "+oneLine(d.Name))
 			total -= d.LookupsFailed
 		}
 	}
 	if total > 0 {
-		shares = append(shares, count(total)+" on the target of a fault or between drills")
+		shares = append(shares, format.Integer(total)+" on the target of a fault or between drills")
 	}
 	return " (" + strings.Join(shares, ", ") + ")"
 }
@@ -223,14 +224,14 @@ func omissions(j *JSON) string {
 	if m.Lookups == 0 {
 		return "none omitted a live nsqd"
 	}
-	text := fmt.Sprintf("%s a live nsqd, for up to %s", plural(m.Lookups, "response omitted", "responses omitted"), short(m.Longest))
+	text := fmt.Sprintf("%s a live nsqd, for up to %s", counted(m.Lookups, "response omitted", "responses omitted"), short(m.Longest))
 	if m.Empty > 0 {
-		text += fmt.Sprintf(", and %s of them listed no nsqd at all", count(m.Empty))
+		text += fmt.Sprintf(", and %s of them listed no nsqd at all", format.Integer(m.Empty))
 	}
 	if m.AfterRollback == 0 {
 		return text
 	}
-	share := count(m.AfterRollback)
+	share := format.Integer(m.AfterRollback)
 	if m.AfterRollback == m.Lookups {
 		share = "all"
 	}
@@ -314,14 +315,14 @@ func lost(r *Report, id string, n int, things string) []string {
 		switch {
 		case c.ID != id || n == 0:
 		case c.Status == history.Holds && c.Stated > 0:
-			return []string{fmt.Sprintf("none of %s %s was lost, except %s", count(n), things, toleratedLosses(c))}
+			return []string{fmt.Sprintf("none of %s %s was lost, except %s", format.Integer(n), things, toleratedLosses(c))}
 		case c.Status == history.Holds:
-			return []string{fmt.Sprintf("none of %s %s was lost", count(n), things)}
+			return []string{fmt.Sprintf("none of %s %s was lost", format.Integer(n), things)}
 		case c.Status == history.Violated && id == "messages/delivered":
 			missing := len(c.Violations) + c.Unlisted + c.Stated
-			return []string{fmt.Sprintf("some of %s %s were lost (%s)", count(n), things, plural(missing, "delivery", "deliveries"))}
+			return []string{fmt.Sprintf("some of %s %s were lost (%s)", format.Integer(n), things, format.Count(missing, "delivery"))}
 		case c.Status == history.Violated:
-			return []string{fmt.Sprintf("some of %s %s were lost", count(n), things)}
+			return []string{fmt.Sprintf("some of %s %s were lost", format.Integer(n), things)}
 		}
 	}
 	return nil
@@ -331,7 +332,7 @@ func lost(r *Report, id string, n int, things string) []string {
 func toleratedLosses(c history.Claim) string {
 	var phrases []string
 	for _, l := range c.Losses {
-		phrases = append(phrases, fmt.Sprintf("from %s (%s)", oneLine(l.From), plural(l.Deliveries, "delivery", "deliveries")))
+		phrases = append(phrases, fmt.Sprintf("from %s (%s)", oneLine(l.From), format.Count(l.Deliveries, "delivery")))
 	}
 	return strings.Join(phrases, " and ")
 }

@@ -17,8 +17,8 @@ func TestVerdictNamesASlowDisk(t *testing.T) {
 	}{
 		{0, 0.5, ""},
 		{5 * ms, 0.5, ""},
-		{19 * ms, 0.5, disk + "0.36 s instead of 0.15 s for leader-stop."},
-		{19 * ms, 1.1, disk + "1.21 s instead of 1.00 s for leader-kill."},
+		{19 * ms, 0.5, disk + "359 ms instead of 150 ms for leader-stop."},
+		{19 * ms, 1.1, disk + "1.2 s instead of 1 s for leader-kill."},
 	} {
 		r := &Report{Run: &history.Run{Header: history.Header{Disk: "/data", Fsync: tt.fsync}}}
 		j := &JSON{Drills: []Drill{{Name: "leader-kill", WriteGap: Spread{Max: tt.kill}}, {Name: "leader-stop"}, {Name: "rebuilt"}}}

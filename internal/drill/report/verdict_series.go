@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"nsqraft/internal/admin/format"
 )
 
 // A SeriesRun is the verdict of one run of a series.
@@ -59,5 +61,5 @@ func seriesText(r *Report) string {
 		}
 	}
 	return fmt.Sprintf("%s from the older version, each of a new cluster: %s. This report shows %s.",
-		plural(len(r.series), "upgrade", "upgrades"), strings.Join(outcomes, ", "), filepath.Base(r.Dir))
+		format.Count(len(r.series), "upgrade"), strings.Join(outcomes, ", "), filepath.Base(r.Dir))
 }

@@ -144,17 +144,17 @@ func TestVerdictSentence(t *testing.T) {
 		want   string
 	}{
 		{"one drill, repeated", Report{Run: leaderKill(3), Claims: []history.Claim{kept}},
-			"The only tested invariant holds. leader-kill, 3 times: the median write outage was 0.70 s and the longest 0.80 s; 0 of 3 lookups failed on members that were up; none omitted a live nsqd; none of 3 acknowledged registrations was lost."},
+			"The only tested invariant holds. leader-kill, 3 times: the median write outage was 700 ms and the longest 800 ms; 0 of 3 lookups failed on members that were up; none omitted a live nsqd; none of 3 acknowledged registrations was lost."},
 		{"once", Report{Run: leaderKill(1), Claims: []history.Claim{lost}},
-			"Safety is violated: of 1 tested invariants, 1 does not hold: “No acknowledged registration is lost”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged registrations were lost."},
+			"Safety is violated: of 1 tested invariants, 1 does not hold: “No acknowledged registration is lost”. leader-kill, 1 time: the longest write outage was 600 ms (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged registrations were lost."},
 		{"permitted losses", Report{Run: published, Claims: []history.Claim{stated}},
-			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the memory of a killed nsqd (1 delivery)."},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 600 ms (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the memory of a killed nsqd (1 delivery)."},
 		{"losses from a disk", Report{Run: published, Claims: []history.Claim{onDisk}},
-			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the destroyed disk of an nsqd (148 deliveries); no backlog on a killed nsqd was tested in custom."},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 600 ms (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the destroyed disk of an nsqd (148 deliveries); no backlog on a killed nsqd was tested in custom."},
 		{"forbidden losses", Report{Run: published, Claims: []history.Claim{missing}},
-			"Availability is violated: of 1 tested invariants, 1 does not hold: “Every acknowledged message is delivered”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged messages were lost (1,220 deliveries)."},
+			"Availability is violated: of 1 tested invariants, 1 does not hold: “Every acknowledged message is delivered”. leader-kill, 1 time: the longest write outage was 600 ms (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged messages were lost (1,220 deliveries)."},
 		{"with replication", Report{Run: copied, Claims: []history.Claim{again}},
-			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; 2 duplicates, 0.5000 % of the deliveries."},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 600 ms (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; 2 duplicates, 0.5000 % of the deliveries."},
 		{"no faults", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Missed)}},
 			"No safety invariant is violated, but 1 availability bound was missed: “It is missed”. No fault was injected."},
 		{"inconclusive", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), claim(history.Holds)}},
@@ -221,17 +221,9 @@ func TestChangesSincePreviousRun(t *testing.T) {
 		Drills: []Drill{{Name: "same", WriteGap: Spread{Max: 0.6}}, {Name: "worse", WriteGap: Spread{Max: 0.6}}}}
 	after := &JSON{Claims: []history.Claim{{ID: "a", Status: history.Holds}, {ID: "b", Status: history.Missed}, {ID: "c", Status: history.Holds}, {ID: "new"}},
 		Drills: []Drill{{Name: "same", WriteGap: Spread{Max: 0.64}}, {Name: "worse", WriteGap: Spread{Max: 0.9}}, {Name: "new", WriteGap: Spread{Max: 3}}}}
-	want := []Change{{"a", "violated", "holds", false}, {"b", "holds", "missed", true}, {"worse", "0.60 s without a write", "0.90 s without a write", true}}
+	want := []Change{{"a", "violated", "holds", false}, {"b", "holds", "missed", true}, {"worse", "600 ms without a write", "900 ms without a write", true}}
 	if got := changes(before, after); !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
-	}
-}
-
-func TestShortFormatsDurations(t *testing.T) {
-	for seconds, want := range map[float64]string{0: "0 s", 0.00042: "420 µs", 0.0124: "12 ms", 0.64: "0.64 s", 12.04: "12.0 s", 59.97: "60.0 s", 74: "1m14s", 100: "1m40s", 3720.4: "1h2m", 120: "2m", 3600: "1h0m", -1: "−1.00 s"} {
-		if got := short(seconds); got != want {
-			t.Errorf("short(%v) = %q, want %q", seconds, got, want)
-		}
 	}
 }
 

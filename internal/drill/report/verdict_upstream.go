@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/drill/history"
 )
 
@@ -40,7 +41,7 @@ func versus(r *Report, j *JSON) (all []Result) {
 		}
 
 		counts := func(measure string, ours, stock int) Result {
-			return Result{name, measure, count(ours), count(stock), ours > stock}
+			return Result{name, measure, format.Integer(ours), format.Integer(stock), ours > stock}
 		}
 		all = append(all,
 			counts("failed lookups", d.LookupsFailed, s.LookupsFailed),

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/escape"
 )
 
 // readyTimeout is the minimum time that nsqctl dev waits for the cluster to become ready. It is
@@ -136,7 +136,7 @@ func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Clu
 		case time.Since(begun) > timeout:
 			return err
 		}
-		fmt.Fprintln(stderr, "waiting: "+render.Escape(err.Error()))
+		fmt.Fprintln(stderr, "waiting: "+escape.Unprintable(err.Error()))
 	}
 }
 

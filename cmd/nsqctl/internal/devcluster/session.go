@@ -13,11 +13,11 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/localcluster"
 	"nsqraft/internal/cli/wrap"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/escape"
 )
 
 // A session is an interactive session with a running development cluster.
@@ -72,7 +72,7 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	}
 	fmt.Fprintf(s.out, "Try in another terminal:\n  export NSQ_LOOKUPD_HTTP_ADDRESSES=%s\n", strings.Join(all, ","))
 	if s.secrets != "" {
-		file := func(name string) string { return format.Word(filepath.Join(s.secrets, name)) }
+		file := func(name string) string { return escape.ShellWord(filepath.Join(s.secrets, name)) }
 		fmt.Fprintf(s.out, "  export NSQ_TLS_ROOT_CA_FILE=%s\n  export NSQ_TLS_CERT=%s\n  export NSQ_TLS_KEY=%s\n",
 			file("ca.pem"), file(localcluster.OperatorName+".pem"), file(localcluster.OperatorName+".key"))
 	}
@@ -466,7 +466,7 @@ func (s *session) logs(p *localcluster.Process) {
 func indent(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		lines[i] = "    " + render.Escape(strings.ReplaceAll(line, "\t", "    "))
+		lines[i] = "    " + escape.Unprintable(strings.ReplaceAll(line, "\t", "    "))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -477,10 +477,8 @@ func names(processes []*localcluster.Process) string {
 	for _, p := range processes {
 		all = append(all, p.Name)
 	}
-	if len(all) < 2 {
-		return strings.Join(all, "")
-	}
-	return strings.Join(all[:len(all)-1], ", ") + " and " + all[len(all)-1]
+	return format.FullList(all)
 }
 
+// milliseconds formats d in one fixed unit, so that the times of a session are easy to compare.
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + " ms" }
