@@ -36,8 +36,13 @@ func (s *session) wipe(ctx context.Context, p *localcluster.Process) {
 		return
 	}
 
-	if copies == nil {
-		s.report("wiped %s -> its messages are lost: no other nsqd had a complete replica", p.Name)
+	if len(s.cluster.NSQDs()) == 1 {
+		s.report("wiped %s -> its messages are lost: a single nsqd has no replica", p.Name)
+		return
+	}
+	if copies == nil { // each acknowledged message is still on the nsqd that was the replica at that time
+		s.report("wiped %s -> its replica was down or catching up; its current and previous replicas deliver "+
+			"its messages after a failover; r restarts the stopped nsqds", p.Name)
 		return
 	}
 
