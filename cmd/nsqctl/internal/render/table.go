@@ -146,9 +146,6 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 	}
 }
 
-// Escape is escape.Unprintable.
-func Escape(s string) string { return escape.Unprintable(s) }
-
 // IsTerminal reports whether stream, a reader or a writer, is a terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(interface{ Fd() uintptr })
