@@ -67,7 +67,13 @@ func TestOldCopiesAreQueuedAtTheFirstStart(t *testing.T) {
 
 func TestOldPrimaryIsAskedToUpgrade(t *testing.T) {
 	const hello = "\x01\x00\x00\x00\x00\x00\x00\x00\x01" + `{"primary":"A","key":"k","address":"peer:4151","revision":1}`
-	for _, command := range []string{"KEEP A\n" + testkit.Sized("records"), "LINEAGE A\n", "TAKE A\n", "TAKEN A\n", "REPLICATE\n" + testkit.Sized(hello)} {
+	for command, name := range map[string]string{
+		"KEEP A\n" + testkit.Sized("records"): "peer (copies.id A)",
+		"LINEAGE A\n":                         "peer (copies.id A)",
+		"TAKE\n":                              "peer",
+		"TAKEN ../x\n":                        "peer",
+		"REPLICATE\n" + testkit.Sized(hello):  "peer:4151",
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log testkit.LogBuffer
 			l := testkit.NewLabLogging(t, hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}), nil)
@@ -78,7 +84,7 @@ func TestOldPrimaryIsAskedToUpgrade(t *testing.T) {
 			}
 			synctest.Wait()
 			for _, text := range []string{string(response), log.String()} {
-				for _, want := range []string{"E_REPLICATE_FAILED", "the nsqd at peer:", "upgrade it to version " + Version, "0.12.0"} {
+				for _, want := range []string{"E_REPLICATE_FAILED", "the nsqd at " + name + " uses", "upgrade it to version " + Version, "0.12.0"} {
 					if !strings.Contains(text, want) {
 						t.Errorf("after %q, the response or log is %q, want it to contain %q", command, text, want)
 					}

@@ -11,7 +11,7 @@ import (
 )
 
 // The routes under /dead-letters work on one durable queue, which the parameters topic and channel name as in
-// GET /messages. They are separate from /messages, because an older nsqd would ignore the selection there.
+// GET /messages.
 
 var (
 	errDeleteAll = invalidParameter("INVALID_FILTER", "select the dead letters to delete, or set all=true")

@@ -12,7 +12,7 @@ import (
 const (
 	// hintFile is the name of the file in the data directory that stores the hints.
 	hintFile = "nsqd.members.json"
-	// hintFormat is the format version of hintFile. Upstream nsqd and older versions ignore the file.
+	// hintFormat is the format version of hintFile. Upstream nsqd ignores the file.
 	hintFormat = 1
 	// maxHintFile is the maximum size of hintFile in bytes.
 	maxHintFile = 1 << 20

@@ -185,7 +185,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	case "LOAD":
 		return c.load(params)
 	case "KEEP", "LINEAGE", "TAKE", "TAKEN":
-		return nil, c.refuseOldPeer(string(params[0]))
+		return nil, c.refuseOldPeer(params)
 	case "CLS":
 		return c.startClose()
 	case "AUTH":

@@ -2,10 +2,12 @@ package tcp
 
 import (
 	"io"
+	"net"
 	"strconv"
 	"sync"
 	"time"
 
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -118,9 +120,19 @@ func (c *client) load(params [][]byte) ([]byte, error) {
 }
 
 // refuseOldPeer returns the error for a command of the first replication protocol, which version 0.4.0 uses.
-func (c *client) refuseOldPeer(command string) error {
+// The command's parameter is the primary's ID.
+func (c *client) refuseOldPeer(params [][]byte) error {
+	command := string(params[0])
 	if err := c.authorizePeer(command); err != nil {
 		return err
 	}
-	return protocol.Errorf(replication.CodeFailed, "%s failed: %v", command, replication.TooOld(c.conn.RemoteAddr().String()))
+	// The text omits the port, because the primary logs each text that differs from the previous one.
+	primary := c.conn.RemoteAddr().String()
+	if host, _, err := net.SplitHostPort(primary); err == nil {
+		primary = host
+	}
+	if len(params) > 1 && replicaset.ValidID(string(params[1])) {
+		primary += " (copies.id " + string(params[1]) + ")"
+	}
+	return protocol.Errorf(replication.CodeFailed, "%s failed: %v", command, replication.TooOld(primary))
 }

@@ -63,7 +63,7 @@ type SavedTopic struct {
 	Paused   bool           `json:"paused"`
 	Channels []SavedChannel `json:"channels"`
 
-	// These are optional. Upstream nsqd and older versions ignore and drop them.
+	// These are optional. Upstream nsqd ignores and drops them.
 	PausedAt     int64         `json:"paused_ts,omitempty"`    // in Unix seconds
 	DeadLetters  bool          `json:"dead_letters,omitempty"` // it is a dead-letter topic
 	Subscription *lookup.State `json:"subscription,omitempty"`

@@ -14,7 +14,7 @@ import (
 
 const (
 	// policyFormat is the format version of the policy file. It is independent of dataFormat, because
-	// upstream nsqd and older versions can ignore the file.
+	// upstream nsqd can ignore the file.
 	policyFormat = 1
 	// maxPolicyFile is the maximum size of the policy file in bytes.
 	maxPolicyFile = 2 * wire.MaxSubscriptionEvent
