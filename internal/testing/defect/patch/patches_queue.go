@@ -2,7 +2,7 @@ package patch
 
 // queuePatches holds the defects of nsqd's topics, channels and clients.
 var queuePatches = []patch{
-	before("nsqd/internal/queue", `receipt, err := t.admitAndStore(b, delay)`,
+	before("nsqd/internal/queue", `channels, receipt, err := t.admitAndStore(b, delay)`,
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
 		if defect.OneIn(100, defect.CorruptMessages) { b.chunks[0].frames[frameHeader] ^= 1 }`),
 
