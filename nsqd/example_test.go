@@ -43,11 +43,11 @@ func Example() {
 
 	config := nsq.NewConfig()
 	config.DialTimeout, config.WriteTimeout = time.Minute, time.Minute // the defaults are 1 s
+	config.Logger = nil
 	consumer, err := nsq.NewConsumer("greetings", "printer", config)
 	if err != nil {
 		log.Fatal(err)
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelError)
 	received := make(chan string, 1)
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		received <- string(m.Body)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -31,6 +30,7 @@ func startServer(t *testing.T, change func(*Options)) *testkit.Server {
 // goNSQConfig returns go-nsq's defaults, with timeouts that do not expire on a slow machine.
 func goNSQConfig() *nsq.Config {
 	config := nsq.NewConfig()
+	config.Logger = nil
 	config.DialTimeout, config.WriteTimeout = time.Minute, nsqtest.Timeout // go-nsq accepts no longer DialTimeout
 	return config
 }
@@ -42,7 +42,6 @@ func goNSQProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Pro
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelError)
 	t.Cleanup(p.Stop)
 	return p
 }
@@ -53,7 +52,6 @@ func goNSQConsumer(t *testing.T, s *testkit.Server, config *nsq.Config, topic, c
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelError)
 	c.AddConcurrentHandlers(handle, 4)
 	if err := c.ConnectToNSQD(s.TCPAddr().String()); err != nil {
 		t.Fatal(err)

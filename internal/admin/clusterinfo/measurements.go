@@ -62,7 +62,7 @@ func (c *Channel) Backlog() (b Backlog) {
 func (c *Channel) Delay() (delay time.Duration) {
 	for _, on := range c.Nodes {
 		if p := on.Stats.Progress; p != nil && !on.Node.failedOver {
-			delay = max(delay, p.KnownDelay())
+			delay = max(delay, p.DelayDuration())
 		}
 	}
 	return delay

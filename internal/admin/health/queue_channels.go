@@ -75,7 +75,7 @@ func (s *survey) add(d diagnosis) {
 	case d.trouble == s.worst.trouble:
 		s.affected++
 		if cmp.Or(cmp.Compare(s.worst.rank(), d.rank()),
-			cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
+			cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.DelayDuration(), s.worst.DelayDuration())) > 0 {
 			s.worst = d
 		}
 	case s.affected == 0 || d.rank() < s.worst.rank():
@@ -332,14 +332,14 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		word = "growing"
 		p.What = "Channel " + name + " has a growing backlog."
 		p.Why = fmt.Sprintf("%s, growing by %.*f per second; %s", queued(p.Size, 0), decimals(d.Growth), d.Growth, d.delay())
-		p.Age = max(p.Age, d.KnownDelay())
+		p.Age = max(p.Age, d.DelayDuration())
 		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
 	case progress.Delayed:
 		word = "delayed"
 		p.What = "Messages of channel " + name + " are delayed."
 		p.Why = fmt.Sprintf("%s; %s, %s in flight and %s deferred",
 			d.delay(), queued(p.Size, 0), format.Integer(c.InFlight), format.Integer(c.Deferred))
-		p.Age = max(p.Age, d.KnownDelay())
+		p.Age = max(p.Age, d.DelayDuration())
 		p.Size = p.Size + c.InFlight + c.Deferred
 		p.Do = "If messages are queued, add consumers. " +
 			"If they are deferred or in flight, check the consumers' logs for messages that keep failing. " +
@@ -379,7 +379,7 @@ func (d *diagnosis) delay() string {
 	if d.nsqd == "" {
 		due += "at least "
 	}
-	return due + format.Span(d.KnownDelay().Round(time.Second)) + " (limit " + format.Span(d.AcceptedDelay()) + ")"
+	return due + format.Span(d.DelayDuration().Round(time.Second)) + " (limit " + format.Span(d.AcceptedDelay()) + ")"
 }
 
 // loss describes the result of c on all of its nsqds.

@@ -68,12 +68,7 @@ type State struct {
 
 // SetPolicy completes the state from the channel's policy status, which may be nil. now is in Unix seconds
 // of nsqd's clock.
-func (s *State) SetPolicy(status *policy.Status, now int64) {
-	s.Capped = Capped(status, now)
-	if status != nil && s.Result == (Result{}) {
-		s.Result = legacyResult(&s.Channel, status, now)
-	}
-}
+func (s *State) SetPolicy(status *policy.Status, now int64) { s.Capped = Capped(status, now) }
 
 // Capped reports whether a policy currently keeps a queue from growing, by rejecting, dropping or
 // expiring messages. s may be nil. now is in Unix seconds of nsqd's clock.
@@ -114,7 +109,7 @@ func (s *State) BlocksTopic(status *policy.Status, now int64) bool {
 	if status == nil || !status.Full || s.FinishRate+s.DropRate > 0 {
 		return false
 	}
-	return s.Consumers == 0 || s.Paused || max(s.KnownDelay(), time.Duration(now-status.Rejected.Since)*time.Second) >= Window
+	return s.Consumers == 0 || s.Paused || max(s.DelayDuration(), time.Duration(now-status.Rejected.Since)*time.Second) >= Window
 }
 
 // KeepsRejecting reports whether publishers keep sending to a full queue. now is in Unix seconds of nsqd's
@@ -268,7 +263,7 @@ func (s *State) heldFor() float64 {
 // delayed reports whether the channel's delay is a problem.
 func (s *State) delayed() bool {
 	limit := s.AcceptedDelay()
-	return limit > 0 && !s.TopicPaused && (s.Overdue || s.KnownDelay() > limit)
+	return limit > 0 && !s.TopicPaused && (s.Overdue || s.DelayDuration() > limit)
 }
 
 // UnattendedFor returns for how many seconds messages have been ready without a consumer.

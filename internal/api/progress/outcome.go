@@ -108,27 +108,8 @@ func (r Result) exceeds(percent int) bool {
 	return (r.Lost() >= manyRemovals || percent == 0) && 100*r.Lost() > uint64(percent)*(r.Finished+r.Removed)
 }
 
-// legacyResult derives the result of a channel on nsqd 0.5.0, which reports none, from the last minute or
-// else from the totals. It is zero unless the policy has removed messages recently. now is in Unix seconds.
-func legacyResult(c *Channel, s *policy.Status, now int64) Result {
-	last := max(s.DeadLettered.Last, s.Expired.Last, s.Dropped.Last)
-	total := s.DeadLettered.Total + s.Expired.Total + s.Dropped.Total
-	recent := uint64(c.Recent(c.DropRate))
-	switch {
-	case total == 0 || now-last >= int64(shortWindow/time.Second):
-		return Result{}
-	case min(recent, total) >= manyRemovals:
-		return Result{Finished: uint64(c.Recent(c.FinishRate)), Removed: min(recent, total), Span: c.Span}
-	case last > c.LastFinish:
-		return Result{Finished: c.Finished, Removed: total}
-	}
-	return Result{}
-}
-
-// KnownDelay returns Delay, or a lower bound if the nsqd is of version 0.5.0, which does not report it.
-func (c *Channel) KnownDelay() time.Duration {
-	return Duration(cmp.Or(c.Delay, max(c.OldestAge, c.OldestInFlight)))
-}
+// DelayDuration returns Delay as a duration.
+func (c *Channel) DelayDuration() time.Duration { return Duration(c.Delay) }
 
 // results holds the outcomes of the latest periods in which messages left a channel, oldest first.
 type results []periodResult
@@ -195,7 +176,7 @@ func (h results) read(now, at time.Duration, current *counts, delayLimit time.Du
 func (m *Meter) readResult(now time.Duration, c *Channel) Result {
 	at := m.next - step
 	r := m.results.read(now, at, m.now, c.AcceptedDelay())
-	if c.exceededBy(r) && c.AcceptedLoss() > 0 && m.now.result().Lost() == 0 && m.successes.repaired(now, c.KnownDelay()) {
+	if c.exceededBy(r) && c.AcceptedLoss() > 0 && m.now.result().Lost() == 0 && m.successes.repaired(now, c.DelayDuration()) {
 		m.results = results{{m.successes.began, Result{Finished: m.successes.finished}}}
 		return m.results.read(now, at, m.now, c.AcceptedDelay())
 	}
@@ -231,7 +212,7 @@ func (m *Meter) Redriven(n int) {
 
 // ReadOverdue sets c.Overdue. c must hold the current delay and limits.
 func (m *Meter) ReadOverdue(now time.Duration, c *Channel) {
-	switch delay, limit := c.KnownDelay(), c.AcceptedDelay(); {
+	switch delay, limit := c.DelayDuration(), c.AcceptedDelay(); {
 	case limit > 0 && delay > limit:
 		m.exceededLimit, m.exceededAt = limit, now
 	case limit != m.exceededLimit || delay <= limit/2 || now-m.exceededAt >= overdueHold:

@@ -262,7 +262,7 @@ func FuzzReplicationRecords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, records []byte) {
 		session := replica.NewSession(func(string) error { return nil })
 		defer session.Close(true)
-		if _, err := session.Handle([]byte("\x01\x00\x00\x00\x00\x00\x00\x00\x01" + `{"primary":"A","key":"k"}`)); err != nil {
+		if _, err := session.Handle([]byte("\x01\x00\x00\x00\x00\x00\x00\x00\x01" + `{"primary":"A","key":"k","revision":2}`)); err != nil {
 			t.Fatal(err)
 		}
 		session.Handle(append([]byte("\x02\x00\x00\x00\x00\x00\x00\x00\x02"), records...)) // most are refused

@@ -84,6 +84,7 @@ func TestRescueIsDurableAfterTheFailedFsyncOfAnEarlierOne(t *testing.T) {
 
 func TestFailedStartKeepsTheRescueFile(t *testing.T) {
 	opts := testkit.Options(t)
+	opts.SyncEvery = 2500 // only messages in memory need a rescue
 	d := New(Config{FS: datadir.OS, Options: opts, Log: hclog.NewNullLogger()})
 	stored, err := os.ReadFile("testdata/rescued-1.dat")
 	if err != nil {
@@ -125,7 +126,7 @@ func (fullDirectory) Rename(string, string) error { return syscall.ENOSPC }
 func TestRescuedMessagesAreLoadedOnceIfTheFileCannotBeRenamed(t *testing.T) {
 	for _, laterReserve := range []bool{true, false} {
 		opts := testkit.Options(t)
-		opts.DiskReserve = 64 << 10
+		opts.SyncEvery, opts.DiskReserve = 2500, 64<<10
 		start := func(reserve bool) *Monitor {
 			d := New(Config{
 				FS: fullDirectory{datadir.OS}, Options: opts, Log: hclog.NewNullLogger(), NoReserve: !reserve,
