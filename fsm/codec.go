@@ -17,7 +17,7 @@ import (
 //	2  OpenBeside, SetAside, Withdraw, EndProducer
 //	3  Record, Acknowledge
 //	4  SetState, SetPaused
-//	5  no new kinds; members can read data directories of format 2, see lookupd/internal/replica
+//	5  no new kinds; members can read data directories of format 2
 //	6  SetCopy
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
 //	8  UpdatePolicies
@@ -38,8 +38,7 @@ func CommandSetOf(m *fsmpb.Mutation) uint32 {
 		return 1
 	}
 	if update := m.GetUpdatePolicies(); update != nil {
-		set, _ := policyFormat(update.Set)
-		return set
+		return policyCommandSet(update.Set)
 	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {

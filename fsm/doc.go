@@ -1,8 +1,6 @@
 // Package fsm implements the replicated registry: a deterministic state machine that
 // records which nsqds have which topics and channels.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // It provides three guarantees:
 //
 //   - Replicas that have applied the same log return identical results, byte for byte, and
@@ -38,8 +36,9 @@
 //	owned        describes an object that the current batch has copied and may modify; see state
 //
 // There are two rules for the expiry of channels. After the mutation EnableAbandonment, only an abandoned
-// channel expires. Before it, the legacy rule applies: a channel can expire if it has no registration and no
-// absent holder. An absent holder is an nsqd that had the channel when it disconnected.
+// channel expires. Before it, a channel can expire if it has no registration and no absent holder. An absent
+// holder is an nsqd that had the channel when it disconnected. Stored logs need that rule to replay to the same
+// state, and the files that begin with replay serve only such logs.
 //
 // # Structure
 //
@@ -49,8 +48,7 @@
 //
 // Each subject of the state, such as sessions, topics, policies or the audit log, has a file of its
 // own with its mutations. Log entries and snapshots are stored formats, which command.proto and
-// snapshot.proto define. Every version must read what earlier versions wrote. A snapshot has the
-// lowest version that can hold its state, which allows a downgrade until a newer feature is used.
+// snapshot.proto define. Every version must read what earlier versions wrote.
 //
 // # Adding a mutation
 //
@@ -63,8 +61,9 @@
 //     it in restore.go. Increment snapshotVersion if the rule in snapshot.proto requires it.
 //  6. Run go test ./fsm ./lookupd/..., which reports the test cases that are still missing.
 //  7. If nsqds send it on port 4160, add the command to package lookupd/internal/session.
-//  8. lookupd/internal/replica rejects the mutation until all members support its CommandSet. Code
-//     that has a fallback must check lookupd's Registry.CommandSet first.
+//  8. lookupd/internal/replica rejects the mutation until all members support its CommandSet. If it
+//     needs a new snapshot version, write that version only once the state requires it, so that a
+//     rolling upgrade can be rolled back.
 //
 // A new field of /nodes or /lookup is declared in package internal/api/cluster, written in
 // lookupd/internal/api and read in internal/admin/clusterinfo. The tests of nsqlookupd's HTTP API

@@ -14,11 +14,10 @@ import (
 // expires, and time counts against it only while an nsqd has the topic, because its consumers cannot
 // subscribe otherwise. The proposer of ExpireChannel decides how long that time must be.
 //
-// expiry_legacy.go has the rule that applies before EnableAbandonment.
+// replay_absent_holders.go has the rule that applies before EnableAbandonment.
 
 // TopicDeletionTime is how long after the UNREGISTER of a channel the UNREGISTER of its topic counts as part
-// of the same deletion. When a topic is deleted, upstream nsqd sends these commands in any order, and nsqd
-// 0.6.0 and earlier sends that of the topic last.
+// of the same deletion. When a topic is deleted, upstream nsqd sends these commands in any order.
 const TopicDeletionTime = 10 * time.Second
 
 // A usage is the state of a channel that can expire. It is immutable.
@@ -94,7 +93,7 @@ func (r *Registry) enableAbandonment() Result {
 // because an nsqd that creates the topic again must start with the topic's channels.
 func (r *Registry) reviewAbandonment(producer string, n queue, before []holding) {
 	if !r.abandonment {
-		return // the legacy expiry rule applies, which abandons no channel
+		return // the rule of absent holders applies, which abandons no channel
 	}
 	if !slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) }) {
 		return // the producer had not registered n, so the command has deleted nothing

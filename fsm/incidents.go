@@ -12,8 +12,7 @@ import (
 )
 
 // An incident is the latest absence or message loss of an nsqd. An absence ends when the nsqd opens
-// a session. Incidents exist only once all members support command set 7, so that rule cannot make
-// an older member diverge.
+// a session.
 
 const (
 	// maxIncidents is the number of incidents that the registry keeps. It evicts the one that was

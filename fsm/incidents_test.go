@@ -26,8 +26,8 @@ func TestOlderMembersHashTheSameProducer(t *testing.T) {
 		return r.View()
 	}
 	a, b := viewOf(older), viewOf(newer)
-	if a.Hash() != b.Hash() || !bytes.Equal(snapshotOf(t, a), snapshotOf(t, b)) || b.snapshotVersion() != 1 {
-		t.Errorf("hashes %x and %x, snapshot version %d; want equal hashes and snapshots of version 1", a.Hash(), b.Hash(), b.snapshotVersion())
+	if a.Hash() != b.Hash() || !bytes.Equal(snapshotOf(t, a), snapshotOf(t, b)) {
+		t.Errorf("hashes %x and %x; want equal hashes and snapshots", a.Hash(), b.Hash())
 	}
 }
 

@@ -42,20 +42,6 @@ func (v *View) JournalChanged() uint64 {
 	return v.journal[len(v.journal)-1].Index
 }
 
-// JournalFading returns the index of the newest entry that is evicted once another half of the
-// journal's capacity has been written, or 0 if there is none.
-func (v *View) JournalFading() uint64 {
-	count, size := 0, 0
-	for _, n := range slices.Backward(v.journal) {
-		count++
-		size += n.size()
-		if count > maxJournalEntries/2 || size > maxJournalBytes/2 {
-			return n.Index
-		}
-	}
-	return 0
-}
-
 // Notices returns the notice of each acknowledged problem, oldest first.
 func (v *View) Notices() []Note { return v.notices }
 

@@ -7,9 +7,8 @@ import (
 )
 
 // The life cycle of names comprises fences (fences.go), the expiry of channels (expiry.go) and
-// dormant topics. It changes the effect of mutations that older versions also apply. All of it is
-// therefore off until EnableLifeCycle, which no older member can apply. That prevents a downgrade, so
-// members propose it only when a mutation needs it.
+// dormant topics. It changes the effect of other mutations, and all members must change their rules at
+// the same log index. It is therefore off until EnableLifeCycle or EnableAbandonment.
 //
 // A dormant topic is an ephemeral topic that has lost its last registration and still has durable
 // channels. As in upstream NSQ, lookups do not find the topic, but an nsqd that creates it again
@@ -17,27 +16,6 @@ import (
 
 // LifeCycleEnabled reports whether EnableLifeCycle has been applied.
 func (v *View) LifeCycleEnabled() bool { return v.lifeCycleSince > 0 }
-
-// NeedsLifeCycle reports whether EnableLifeCycle should be proposed before m: the life cycle is off,
-// and m deletes a name, registers a channel that could expire or outlive its topic, or declares a
-// registered channel.
-func (v *View) NeedsLifeCycle(m *fsmpb.Mutation) bool {
-	if v.LifeCycleEnabled() {
-		return false
-	}
-	switch k := m.GetKind().(type) {
-	case *fsmpb.Mutation_Register:
-		topic, channel := k.Register.GetTopic(), k.Register.GetChannel()
-		durableChannel := channel != "" && !ephemeral(channel)
-		return durableChannel && (ephemeral(topic) || !v.exists(topic, channel))
-	case *fsmpb.Mutation_CreateChannel:
-		topic, channel := k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()
-		return v.exists(topic, channel) && v.TopicOrDormant(topic).Declared(channel) == 0
-	case *fsmpb.Mutation_DeleteTopic, *fsmpb.Mutation_DeleteChannel:
-		return true
-	}
-	return false
-}
 
 // TopicOrDormant is like Topic, but also returns an ephemeral topic of which only the durable
 // channels remain.
@@ -127,13 +105,13 @@ func (r *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	r.deleted.evicted = rec.Evicted
 	r.facts += r.lifeCycleFact()
 
-	// Abandonment selects the current expiry rule instead of the legacy one.
+	// Abandonment selects the expiry rule.
 	r.abandonment = rec.Abandonment
 	var fitsRule bool
 	if r.abandonment {
 		fitsRule = r.version >= 10 && r.absent.Len() == 0 // the current rule came with version 10, and has no absent holders
 	} else {
-		fitsRule = !r.needsAbandonment // the legacy rule has no abandoned channels
+		fitsRule = !r.needsAbandonment // the rule of absent holders has no abandoned channels
 	}
 	if !fitsRule {
 		return errors.New("the expiry rule does not match the channels or the snapshot's version")

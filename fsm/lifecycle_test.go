@@ -95,25 +95,6 @@ func TestCreateChannelDeclaresARegisteredChannelOnce(t *testing.T) {
 	}
 }
 
-func TestOnlySomeMutationsNeedTheLifeCycle(t *testing.T) {
-	r := New()
-	r.Apply(1, 1, &fsmpb.Batch{Writer: "a", Epoch: 1, Sequence: 1, Mutations: []*fsmpb.Mutation{
-		OpenSession(1, &fsmpb.Producer{BroadcastAddress: "nsqd"}), Register(1, "t", "old"), Register(1, "e#ephemeral", "old"), CreateChannel("t", "declared"),
-	}})
-	enabled, _ := lifeCycleRegistry()
-	for want, mutations := range map[bool][]*fsmpb.Mutation{
-		true: {Register(1, "t", "new"), Register(1, "e#ephemeral", "old"), CreateChannel("t", "old"), DeleteTopic("u"), DeleteChannel("t", "old")},
-		false: {Register(1, "t", "old"), Register(1, "new", ""), Register(1, "t", "new#ephemeral"), Withdraw(1, "t", "old"), EndSession(1),
-			CreateTopic("new"), CreateChannel("t", "new"), CreateChannel("t", "declared")},
-	} {
-		for _, m := range mutations {
-			if got := r.View().NeedsLifeCycle(m); got != want || enabled.View().NeedsLifeCycle(m) {
-				t.Errorf("%v needs the life cycle: %t, want %t, and false once it is enabled", m, got, want)
-			}
-		}
-	}
-}
-
 func TestNameFromBeforeAnUnrecordedDeletionIsNotKept(t *testing.T) {
 	r := New()
 	for _, m := range []*fsmpb.Mutation{CreateTopic("existing"), DeleteTopic("t"), CreateTopic("u"), EnableLifeCycle()} {

@@ -110,26 +110,16 @@ func withIdleCheck(t testing.TB) *Registry {
 	return r
 }
 
-// An older member would keep the setting in its log, but neither serve nor enforce it.
-func TestMaxIdleRequiresTheNewFormats(t *testing.T) {
-	for _, tt := range []struct {
-		maxIdle      int64
-		set, version uint32
-	}{{0, 8, 7}, {60e9, 10, 9}} {
-		m, r := UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{Topic: "t", MaxDepth: 1, MaxIdle: tt.maxIdle}}}), New()
-		r.Apply(1, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{m}})
-		if set, version := CommandSetOf(m), r.View().snapshotVersion(); set != tt.set || version != tt.version {
-			t.Errorf("max-idle %d: command set %d and snapshot version %d, want %d and %d", tt.maxIdle, set, version, tt.set, tt.version)
-		}
-	}
-}
-
-func TestHealthLimitsRequireTheNewFormats(t *testing.T) {
-	for _, p := range []*fsmpb.Policy{{Topic: "t", DelayLimit: 60e9}, {Topic: "t", LossLimit: 50}} {
-		m, r := UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{p}}), New()
-		r.Apply(1, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{m}})
-		if set, version := CommandSetOf(m), r.View().snapshotVersion(); set != 10 || version != 9 {
-			t.Errorf("%v: command set %d and snapshot version %d, want 10 and 9", p, set, version)
+// An older member would keep these settings in its log, but neither serve nor enforce them.
+func TestMaxIdleAndHealthLimitsRequireCommandSet10(t *testing.T) {
+	for p, want := range map[*fsmpb.Policy]uint32{
+		{Topic: "t", MaxDepth: 1}:                8,
+		{Topic: "t", MaxDepth: 1, MaxIdle: 60e9}: 10,
+		{Topic: "t", DelayLimit: 60e9}:           10,
+		{Topic: "t", LossLimit: 50}:              10,
+	} {
+		if set := commandSetOfPolicies(p); set != want {
+			t.Errorf("%v: command set %d, want %d", p, set, want)
 		}
 	}
 }

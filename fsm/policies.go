@@ -60,18 +60,18 @@ func (r *Registry) updatePolicies(b *fsmpb.Batch, u *fsmpb.UpdatePolicies) Resul
 	return ResultOK
 }
 
-// policyFormat returns the oldest command set and snapshot version that have all settings of the policies.
-func policyFormat(policies []*fsmpb.Policy) (set, version uint32) {
-	set, version = 8, 7
+// policyCommandSet returns the oldest command set that has all settings of the policies.
+func policyCommandSet(policies []*fsmpb.Policy) uint32 {
+	set := uint32(8)
 	for _, p := range policies {
-		switch { // the newest format comes first
+		switch { // the newest set comes first
 		case p.GetLossLimit() == math.MaxUint32: // the stored form of 0 percent
-			set, version = max(set, 11), max(version, 10)
+			set = max(set, 11)
 		case p.GetMaxIdle() != 0 || p.GetDelayLimit() != 0 || p.GetLossLimit() != 0:
-			set, version = max(set, 10), max(version, 9)
+			set = max(set, 10)
 		}
 	}
-	return set, version
+	return set
 }
 
 func comparePolicies(a, b *fsmpb.Policy) int {

@@ -44,14 +44,14 @@ func TestEveryPolicyFieldHasACommandSetAndSnapshotVersion(t *testing.T) {
 		}
 
 		p, want := policyWith(t, field), formats[row]
-		if set, version := formatOf(p); set != want.set || version != want.version {
-			t.Errorf("%s has command set %d and snapshot version %d, want %d and %d; see policyFormat", field.Name(), set, version, want.set, want.version)
+		if set := commandSetOfPolicies(p); set != want.set {
+			t.Errorf("%s has command set %d, want %d; see policyCommandSet", field.Name(), set, want.set)
 		}
 
 		// The newest setting decides, within a policy and among several.
 		p.LossLimit = math.MaxUint32
-		if set, version := formatOf(p, &fsmpb.Policy{Topic: "z", MaxIdle: 1}); set != max(want.set, 11) || version != max(want.version, 10) {
-			t.Errorf("%s with other settings has command set %d and snapshot version %d", field.Name(), set, version)
+		if set := commandSetOfPolicies(p, &fsmpb.Policy{Topic: "z", MaxIdle: 1}); set != max(want.set, 11) {
+			t.Errorf("%s with other settings has command set %d", field.Name(), set)
 		}
 	}
 }
@@ -70,10 +70,7 @@ func policyWith(t *testing.T, field protoreflect.FieldDescriptor) *fsmpb.Policy 
 	return p
 }
 
-// formatOf returns the command set of the mutation that sets the policies, and the snapshot version after it.
-func formatOf(policies ...*fsmpb.Policy) (set, version uint32) {
-	m := UpdatePolicies(&fsmpb.UpdatePolicies{Set: policies})
-	r := New()
-	r.Apply(1, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{m}})
-	return CommandSetOf(m), r.View().snapshotVersion()
+// commandSetOfPolicies returns the command set of the mutation that sets the policies.
+func commandSetOfPolicies(policies ...*fsmpb.Policy) uint32 {
+	return CommandSetOf(UpdatePolicies(&fsmpb.UpdatePolicies{Set: policies}))
 }

@@ -59,7 +59,7 @@ func (r *Registry) declare(n queue, fence uint64) Result {
 		return ResultOK // only the first declaration of a channel is recorded
 	}
 	if existed && r.lifeCycleSince == 0 {
-		return ResultOK // older members ignore the declaration of an existing channel
+		return ResultOK // stored logs rely on this: before the life cycle, the declaration has no effect
 	}
 
 	r.pinChannel(n)

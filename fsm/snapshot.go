@@ -25,8 +25,18 @@ import (
 
 const (
 	snapshotMagic = "NSQRAFT1"
-	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
-	// can represent it; see View.snapshotVersion.
+	// snapshotVersion is the format version that WriteSnapshot writes. Restore also reads all earlier ones.
+	// Each version has added this state:
+	//
+	//	2  set-aside registrations, and several sessions of one producer in one incarnation
+	//	3  the audit log and silences
+	//	4  pauses and nsqd states
+	//	5  replica assignments
+	//	6  replica sets and incidents
+	//	7  queue policies and their revision
+	//	8  the life cycle of names
+	//	9  max-idle, its checks and the health limits
+	//	10 abandoned channels, exits and the loss limit of 0 percent
 	snapshotVersion = 10
 
 	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
@@ -53,7 +63,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	sw := &snapshotWriter{w: bufio.NewWriterSize(w, snapshotBuffer)}
 	sw.writeMagic()
 	sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{
-		Version: v.snapshotVersion(),
+		Version: snapshotVersion,
 		Index:   v.index,
 		Term:    v.term,
 	}}})
@@ -95,64 +105,6 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		Exits:           v.exits,
 	}}})
 	return sw.flush()
-}
-
-// snapshotVersion returns the oldest format version that can represent v. Version 2 adds
-// set-aside registrations and several sessions of one producer in one incarnation. Version 3 adds the
-// audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
-// assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
-// revision, which remains after the last policy is removed. Version 8 adds the life cycle of names.
-// Version 9 adds max-idle, its checks and the health limits. Version 10 adds abandoned channels, exits
-// and the loss limit of 0 percent.
-func (v *View) snapshotVersion() uint32 {
-	if v.policies == nil {
-		return v.versionWithoutPolicies()
-	}
-	_, version := policyFormat(v.Policies())
-	return max(version, v.versionWithoutPolicies())
-}
-
-// versionWithoutPolicies returns the oldest format version that can hold the state of v other than its policies. An
-// older release can thus read the snapshot until a newer feature is used.
-//
-// Each condition tests for the state that its version added to the format. A version includes all earlier ones, so the
-// newest version is tested first. Version 7 is missing, because it added only policies.
-func (v *View) versionWithoutPolicies() uint32 {
-	if v.abandonment || len(v.exits) > 0 { // the current expiry rule, and the graceful exits of nsqds
-		return 10
-	}
-	if v.idleCheck != nil {
-		return 9
-	}
-	if v.lifeCycleSince > 0 {
-		return 8
-	}
-	// importedThrough records how much of the audit log has been converted to incidents.
-	if v.replicaSets.Len() > 0 || len(v.incidents) > 0 || v.importedThrough > 0 {
-		return 6
-	}
-	if v.copies.Len() > 0 { // the older records of message replication, which preceded replica sets
-		return 5
-	}
-	if v.paused.Len() > 0 || len(stateRecords(v)) > 0 { // pauses, and the states that nsqds report, such as draining
-		return 4
-	}
-	if len(v.journal)+len(v.notices) > 0 { // the audit log and the silences
-		return 3
-	}
-
-	// Version 1 has no set-aside registrations, and allows a producer only one session in each incarnation.
-	version := uint32(1)
-	v.producers.Scan(func(_ string, p *producer) bool {
-		for i, id := range p.sessions {
-			sharesIncarnation := slices.ContainsFunc(p.sessions[:i], func(other *SessionID) bool { return sameIncarnation(id, other) })
-			if sharesIncarnation || v.session(*id).aside.len() > 0 {
-				version = 2
-			}
-		}
-		return version == 1 // the scan ends once version 2 is needed
-	})
-	return version
 }
 
 func stateRecords(v *View) (records []*fsmpb.SnapshotState) {

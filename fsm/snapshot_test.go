@@ -160,25 +160,24 @@ func withAbandonment(t testing.TB) *Registry {
 	return r
 }
 
-// The format must not change, so that snapshots of earlier versions stay readable.
-func TestSnapshotsMatchTheGoldenFiles(t *testing.T) {
+// The golden files are snapshots that the releases have written. They are never written again. A snapshot of the
+// current version must also equal the file.
+func TestSnapshotsOfAllVersionsAreRestored(t *testing.T) {
 	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t), "testdata/snapshot-9.golden": withIdleCheck(t), "testdata/snapshot-10.golden": withAbandonment(t)} {
 		written := snapshotOf(t, r.View())
-		if *update {
-			if err := os.WriteFile(path, written, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
 		golden, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(written, golden) {
+		if path == fmt.Sprintf("testdata/snapshot-%d.golden", snapshotVersion) && !bytes.Equal(written, golden) {
 			t.Errorf("the snapshot of %d bytes differs from the %d bytes of %s", len(written), len(golden), path)
 		}
 		restored := New()
 		if err := restored.Restore(bytes.NewReader(golden)); err != nil {
 			t.Fatal(err)
+		}
+		if !bytes.Equal(snapshotOf(t, restored.View()), written) {
+			t.Errorf("%s: the restored registry writes another snapshot than the original", path)
 		}
 		if got, want := dumpOf(restored.View()), dumpOf(r.View()); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: restored\n%vwant\n%v", path, got, want)

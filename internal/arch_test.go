@@ -77,7 +77,7 @@ var layers = map[string][][]string{
 		{".", "internal/testkit/simcluster"},
 		{"internal/api", "internal/session"},
 		{"internal/maintenance", "internal/overlay"},
-		{"internal/commandset", "internal/metrics", "internal/security", "internal/testkit"},
+		{"internal/metrics", "internal/security", "internal/testkit"},
 		{"internal/replica"},
 		{"internal/replica/internal/storage"},
 		{"internal/replica/internal/peernet", "internal/presence", "internal/wal"},

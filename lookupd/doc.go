@@ -14,20 +14,20 @@
 // # Components
 //
 // This package has the options and the exported API. Server binds the ports, loads the certificates,
-// creates the other components, and starts and stops them. Package replica is the Raft member. The
-// other components are in the packages below internal:
+// creates the other components, and starts and stops them. The components are in the packages below
+// internal:
 //
+//	replica      the Raft member
 //	session      the TCP connections of nsqds
 //	api          the HTTP API
 //	overlay      uncommitted registrations, which a member serves while it cannot commit
-//	maintenance  the periodic import, renewal and expiry of records
+//	maintenance  the periodic import and expiry of records
 //	security     roles, and TLS for clients
 //	metrics      Prometheus metrics
 //	presence     running and absent nsqds, losses and failovers, as the registry shows them
 //	policies     the conversion of queue policies from and to their stored form
 //	liveness     the rules that decide whether an nsqd is gone
 //	cadence      the alignment of periodic timers, so that they share wake-ups
-//	commandset   the features that depend on the versions of the other members
 //
 // The front ends, session and api, do not import each other. They use the Raft member through
 // replica.Registry, and never use hashicorp/raft directly.

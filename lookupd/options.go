@@ -97,7 +97,7 @@ func DefaultOptions() *Options {
 		LogFormat:               "stock",
 		NodeID:                  host,
 		RaftAddress:             "0.0.0.0:4162",
-		RaftLogStore:            string(replica.LogStoreWAL),
+		RaftLogStore:            member.RaftLogStore,
 		RaftTiming:              member.RaftTiming,
 		SessionGrace:            member.SessionGrace,
 		ServeStaleAfter:         member.ServeStaleAfter,
@@ -175,7 +175,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 func (o *Options) member() *replica.Options {
 	return &replica.Options{
 		DataPath: o.DataPath, NodeID: o.NodeID, InitialCluster: o.InitialCluster, Join: o.Join, RaftAdvertise: o.RaftAdvertise,
-		RaftTiming: o.RaftTiming, HeartbeatTimeout: o.HeartbeatTimeout,
+		RaftLogStore: o.RaftLogStore, RaftTiming: o.RaftTiming, HeartbeatTimeout: o.HeartbeatTimeout,
 		ElectionTimeout: o.ElectionTimeout, LeaderLeaseTimeout: o.LeaderLeaseTimeout,
 		SessionGrace: o.SessionGrace, ServeStaleAfter: o.ServeStaleAfter, TombstoneLifetime: o.TombstoneLifetime,
 	}
@@ -184,9 +184,6 @@ func (o *Options) member() *replica.Options {
 // validateMember validates the cluster options. It also sets those that the user may omit: NodeID, RaftAdvertise
 // and the Raft timeouts.
 func (o *Options) validateMember() error {
-	if err := replica.LogStore(o.RaftLogStore).Validate(); err != nil {
-		return err
-	}
 	if o.defaultNodeID {
 		// Without --node-id, NodeID is the host name. A member must keep its stored ID if the host name changes.
 		o.NodeID = replica.DefaultNodeID(o.DataPath, o.NodeID, o.InitialCluster)

@@ -119,6 +119,7 @@ func (s *Server) Open() error {
 	for _, open := range []func() error{
 		s.loadSecurity,
 		s.listen,
+		s.prepareMember,
 		s.openStorage,
 		s.openPort,
 		s.openReplica,
@@ -175,10 +176,7 @@ func (s *Server) openStorage() (err error) {
 		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil
 	}
-	s.env.Store, err = replica.OpenStorageWith(
-		replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.Raft().Fsync, s.log,
-	)
-	if err != nil {
+	if s.env.Store, err = replica.OpenStorage(s.opts.member(), s.env, s.log); err != nil {
 		return err
 	}
 	s.cleanups = append(s.cleanups, s.env.Store.Close)
@@ -197,17 +195,10 @@ func (s *Server) openPort() (err error) {
 	return nil
 }
 
-// openReplica starts the Raft member, which has a copy of the registry.
-func (s *Server) openReplica() (err error) {
+// prepareMember sets the dependencies that both the storage and the Raft member need.
+func (s *Server) prepareMember() error {
 	s.env.Fatal = s.fail
 	s.env.Metrics = s.metrics.Raft()
-	s.env.CloseTimeout = s.minTimeout
-	s.env.HTTP = s.operatorAddress()
-	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
-	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
-		s.env.HTTP = "https://" + s.env.HTTP
-	}
-
 	s.cleanups = append(s.cleanups, s.dialer.Close)
 	s.env.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
@@ -215,6 +206,17 @@ func (s *Server) openReplica() (err error) {
 	if s.tls != nil {
 		s.env.TLS = s.raftTLS
 		s.env.AllowPlaintext = s.opts.RaftAllowPlaintext
+	}
+	return nil
+}
+
+// openReplica starts the Raft member, which has a copy of the registry.
+func (s *Server) openReplica() (err error) {
+	s.env.CloseTimeout = s.minTimeout
+	s.env.HTTP = s.operatorAddress()
+	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
+	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
+		s.env.HTTP = "https://" + s.env.HTTP
 	}
 	s.env.Expiry = s.expiry
 	s.env.UnappliedFiles = s.reloads.Unapplied

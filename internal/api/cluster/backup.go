@@ -64,7 +64,7 @@ type Skipped struct {
 	Journal int `json:"journal"` // audit log entries
 	Notices int `json:"notices"`
 	Pauses  int `json:"pauses"`
-	Copies  int `json:"copies"` // replica assignments of older nsqds
+	Copies  int `json:"copies"` // replica assignments from stored data of version 0.4.0
 
 	ReplicaSets int `json:"replica_sets,omitempty"`
 	Incidents   int `json:"incidents,omitempty"`

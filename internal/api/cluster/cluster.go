@@ -61,14 +61,14 @@ type Status struct {
 	// Disconnected is like Kept, for primaries that disconnected unexpectedly and are not Absent yet.
 	Disconnected []Copy `json:"disconnected,omitempty"`
 	// Unrecovered lists the data directories whose messages may be lost, oldest first. It omits those that are
-	// written off, and an Absent nsqd that is still the latest at its address. Versions up to 0.9.0 omit it.
+	// written off, and an Absent nsqd that is still the latest at its address.
 	Unrecovered []Unrecovered `json:"unrecovered,omitempty"`
 	// Strays has the sorted addresses of Orphans that expired in the last 30 days and have not returned.
 	// They may be running but undiscoverable.
 	Strays []string `json:"strays,omitempty"`
 
 	// NSQDIDs has the data directory ID of the latest nsqd at each address in Absent, Taken, Kept and
-	// Disconnected. A record with another ID concerns a predecessor. Versions up to 0.7.0 omit it.
+	// Disconnected. A record with another ID concerns a predecessor.
 	NSQDIDs map[string]string `json:"nsqd_ids,omitempty"`
 
 	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").
@@ -85,7 +85,7 @@ type Status struct {
 	// UnplannedElections counts the leaders of the last ElectionSpan that no leadership transfer appointed.
 	UnplannedElections int `json:"unplanned_elections,omitempty"`
 	// TimeoutBackoff is true while the queried member extends its Raft timeouts because its process was delayed
-	// repeatedly. A failover can then take longer. Versions up to 0.11.0 omit it.
+	// repeatedly. A failover can then take longer.
 	TimeoutBackoff bool `json:"timeout_backoff,omitempty"`
 }
 
@@ -168,7 +168,6 @@ type Member struct {
 	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
 
 	// Dependents lists the nsqds that are connected only to this member and cannot fall back to another.
-	// Versions up to 0.10.0 do not report it.
 	Dependents NSQDList `json:"dependents,omitzero"`
 
 	// Behind is set by clients that request the status repeatedly. It is true if the member has still
@@ -176,7 +175,7 @@ type Member struct {
 	Behind bool `json:"behind,omitempty"`
 
 	IgnoredFlags []string `json:"ignored_flags,omitempty"`  // the names of the flags that had no effect
-	DataPathLost bool     `json:"data_path_lost,omitempty"` // see Status.DataPathLost; 0.7.0 and earlier do not report it
+	DataPathLost bool     `json:"data_path_lost,omitempty"` // see Status.DataPathLost
 }
 
 // WaitingPrefix begins Status.Waits if the member waits for other members or for an operator. Any other value

@@ -2,17 +2,14 @@ package cluster
 
 import "time"
 
-// A Copy is the registry's record of the replica of one primary nsqd, as GET /cluster and
-// GET /copies report it. The audit log also holds the failovers of older nsqds in this form.
+// A Copy is the registry's record of the replica of one primary nsqd, as GET /cluster reports it.
 type Copy struct {
 	ID     string    `json:"id"`              // identifies the primary and its data path
 	NSQD   string    `json:"nsqd"`            // the primary's HTTP address
 	Keeper string    `json:"keeper"`          // the replica's HTTP address
-	Since  time.Time `json:"since"`           // when the replica became complete; in a journal entry with Taken, the time of the failover
+	Since  time.Time `json:"since"`           // when the replica became complete; with Taken, the time of the failover
 	Taken  bool      `json:"taken,omitempty"` // the replica has taken over because the primary is down
-	Owner  string    `json:"owner,omitempty"` // in GET /copies, one of the Owner constants; empty from older nsqlookupds
 
-	// The remaining fields are empty for a primary of version 0.4.0 or earlier.
 	KeeperID string `json:"keeper_id,omitempty"` // the ID of the replica's data directory
 	// Completeness is "complete", "incomplete" or "unknown". With Taken, it states whether the
 	// replica had all unfinished messages. Before a failover, it reflects the registry's record.
@@ -27,23 +24,12 @@ type Copy struct {
 	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`
 }
 
-// States of a primary in the registry.
-const (
-	OwnerThere    = "there"
-	OwnerGone     = "gone"
-	OwnerReplaced = "replaced" // an nsqd with a different data path now uses its address
-)
-
-// CopyPrefix is the ID prefix of audit log entries that hold a Copy.
-const CopyPrefix = "nsqd-copies/"
-
 // Copies is the response of an nsqd to GET /copies.
 type Copies struct {
-	ID   string     `json:"id,omitempty"` // of the nsqd's data directory; empty for version 0.4.0 and earlier
+	ID   string     `json:"id,omitempty"` // of the nsqd's data directory
 	Own  *OwnCopies `json:"own"`          // replication of its own messages; null with --copies=1
 	Kept []Kept     `json:"kept"`         // messages that it stores as a replica, by primary
 
-	// The remaining fields are empty in the responses of version 0.10.0 and earlier.
 	FailureDomain string `json:"failure_domain,omitempty"`
 	StoresNone    bool   `json:"stores_no_copies,omitempty"` // it runs with --copies-disk-percent=0
 }
@@ -54,7 +40,6 @@ type OwnCopies struct {
 	Complete bool   `json:"complete"`          // every message is replicated
 	Problem  string `json:"problem,omitempty"` // why replication is incomplete
 
-	// The remaining fields are empty in the responses of version 0.4.0 and earlier.
 	ID       string `json:"id,omitempty"`        // the ID of this nsqd's data directory
 	KeeperID string `json:"keeper_id,omitempty"` // the ID of the replica's data directory
 	State    string `json:"state,omitempty"`     // one of the Replication constants
@@ -116,7 +101,6 @@ type Kept struct {
 
 	Epoch uint64 `json:"epoch,omitempty"` // of the replication record that the primary last presented
 
-	// The remaining fields are empty in the responses of version 0.5.0 and earlier.
 	Bytes int64 `json:"bytes,omitempty"` // disk space of the copy
 	// PrimaryDown is set while the primary is disconnected and the registry does not confirm that it works.
 	PrimaryDown bool `json:"primary_down,omitempty"`

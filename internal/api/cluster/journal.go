@@ -25,7 +25,7 @@ type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`
 	Over  bool      `json:"over,omitempty"`
-	// ID identifies the nsqd's data directory; empty for version 0.4.0 and earlier.
+	// ID identifies the nsqd's data directory; empty if it is unknown.
 	// The entry may also hold an Event, which has the key "id".
 	ID string `json:"nsqd_id,omitempty"`
 
@@ -49,7 +49,7 @@ type Loss struct {
 // LossPrefix is the ID prefix of audit log entries that hold a Loss.
 const LossPrefix = "nsqd-loss/"
 
-// Renewed marks the ID of an entry that nsqlookupds rewrote because it was still relevant and about to
+// Renewed marks the ID of a stored entry that was written again because it was still relevant and about to
 // be evicted from the audit log. Such an ID consists of the original ID, Renewed, the index at which
 // the entry was first recorded, and the index of the entry that it renews.
 const Renewed = "/renewed/"

@@ -16,7 +16,7 @@ type UnregisteredChannel struct {
 	Declared bool   `json:"declared,omitempty"` // /channel/create or a restore requested it
 	Paused   bool   `json:"paused,omitempty"`
 	// Absent is the number of nsqds that had the channel when they disconnected, as far as the
-	// registry has recorded them. It records them only while a member runs version 0.6.0.
+	// registry has recorded them. Only stored data of version 0.6.0 has them.
 	Absent int `json:"absent,omitempty"`
 	// Expires is the earliest time at which the registry removes the channel. It is zero if the
 	// channel is not expiring, for example because no nsqd has its topic.

@@ -15,7 +15,6 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/replica"
 )
 
@@ -75,27 +74,13 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 
-	// Plan as if all members supported fsm.CommandSet, the newest version of the mutations. Then wait until they are
-	// known to support the planned mutations, which a new cluster needs a moment to learn.
-	otherCluster := about.ClusterID != own
-	plan := planRestore(current, backup, otherCluster, fsm.CommandSet)
-	for s.reg.CommandSet() < plan.commandSet() && ctx.Err() == nil {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-		}
-	}
-	// With an older member, the wait has lasted until ctx ended. Plan again without the data that it cannot store.
-	if known := s.reg.CommandSet(); known < plan.commandSet() {
-		plan = planRestore(current, backup, otherCluster, known)
-	}
+	plan := planRestore(current, backup, about.ClusterID != own)
 	plan.Backup = *about
 
 	if params.Get("dry_run") == "true" {
 		return plan.Restored, nil
 	}
-	// Each batch has its own timeout, because the wait above may have used up ctx. A restore that fails partway can be
-	// repeated, because its next plan omits the data that was committed.
+	// A restore that fails partway can be repeated, because its next plan omits the data that was committed.
 	for batch := range slices.Chunk(plan.mutations, restoreBatchSize) {
 		if err := commitAll(r.Context(), s.reg, batch); err != nil {
 			return nil, err
@@ -125,37 +110,23 @@ type restorePlan struct {
 	mutations []*fsmpb.Mutation // restore that data
 }
 
-// commandSet returns the oldest command set that includes all of the plan's mutations.
-func (plan *restorePlan) commandSet() (set uint32) {
-	for _, m := range plan.mutations {
-		set = max(set, fsm.CommandSetOf(m))
-	}
-	return set
-}
-
 // planRestore returns the data that backup has and current, the registry, lacks: durable topics and channels,
 // their pauses, queue policies, the audit log, silences, replication records and incidents. Registrations are
 // omitted, because the nsqds send them again.
 //
 // otherCluster is true if the backup is from another cluster. In its own cluster, some data may be missing because
-// an operator has removed it since, so each kind of data has a rule for that case. commandSet is the newest command
-// set that all members support. Data that needs a newer one is counted as skipped.
-func planRestore(current, backup *fsm.View, otherCluster bool, commandSet uint32) *restorePlan {
+// an operator has removed it since, so each kind of data has a rule for that case.
+func planRestore(current, backup *fsm.View, otherCluster bool) *restorePlan {
 	plan := &restorePlan{
 		Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}},
 	}
-	plan.restoreNames(current, backup, otherCluster, commandSet)
-	if commandSet >= commandset.AuditLog {
-		plan.restoreNotes(current, backup, otherCluster)
-	} else {
-		plan.Skipped.Journal, plan.Skipped.Notices = len(backup.Journal()), len(backup.Notices())
-	}
-	plan.restorePolicies(current, backup, otherCluster, commandSet)
-	plan.restoreReplicaSets(current, backup, commandSet)
-	plan.restoreIncidents(current, backup, otherCluster, commandSet)
+	plan.restoreNames(current, backup, otherCluster)
+	plan.restoreNotes(current, backup, otherCluster)
+	plan.restorePolicies(current, backup, otherCluster)
+	plan.restoreReplicaSets(current, backup)
+	plan.restoreIncidents(current, backup, otherCluster)
 
-	// The assignments of older nsqds are never restored. An outdated one could make the replica
-	// delete its messages, and running primaries report theirs again.
+	// Replica assignments are never restored, because no program reads them.
 	for c := range backup.Copies() {
 		if current.Copy(c.Owner).Index == 0 {
 			plan.Skipped.Copies++
@@ -166,8 +137,8 @@ func planRestore(current, backup *fsm.View, otherCluster bool, commandSet uint32
 
 // restoreNames adds the durable topics and channels of backup that current, the registry, lacks. It also pauses those
 // that are paused in backup. It omits ephemeral names, which exist only while an nsqd registers them. otherCluster is
-// true if the backup is from another cluster. commandSet is the newest command set that all members support.
-func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
+// true if the backup is from another cluster.
+func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bool) {
 	unpaused := unpausedSince(current, backup) // the names that the audit log shows as unpaused after the backup
 	for _, name := range backup.TopicNames() {
 		if wire.Ephemeral(name) {
@@ -183,18 +154,16 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			if !slices.Contains(pausedInBackup, channel) || slices.Contains(pausedNow, channel) {
 				return
 			}
-			m := fsm.SetPaused(name, channel, true)
 			queue := strings.TrimSuffix(name+"/"+channel, "/")
 			// The restore must not undo an operator's unpause. In the backup's own cluster, there may have been one if
 			// the name exists without its pause, or if the audit log shows one for a name that was deleted since. In
 			// another cluster, a name may exist merely because an nsqd has registered it.
 			mayHaveBeenUnpaused := !otherCluster && (exists || unpaused[queue])
-			// A pause is also skipped if an older member could not apply its mutation.
-			if fsm.CommandSetOf(m) > commandSet || mayHaveBeenUnpaused {
+			if mayHaveBeenUnpaused {
 				plan.Skipped.Pauses++
 				return
 			}
-			plan.mutations = append(plan.mutations, m)
+			plan.mutations = append(plan.mutations, fsm.SetPaused(name, channel, true))
 			if exists {
 				plan.Paused = append(plan.Paused, queue)
 			} else {

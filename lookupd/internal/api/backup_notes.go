@@ -11,8 +11,8 @@ import (
 	"nsqraft/lookupd/internal/presence"
 )
 
-// Most audit log entries are events, which readers order by their timestamps. Absences,
-// losses and failovers are state: the last entry about a subject is the valid one. A restore
+// Most audit log entries are events, which readers order by their timestamps. Absences and
+// losses are state: the last entry about a subject is the valid one. A restore
 // can only append, so it must not put old state behind newer state.
 
 // stateSubject returns a key that is equal for entries that supersede each other, or "" for
@@ -29,23 +29,17 @@ func stateSubject(n fsm.Note) string {
 			return prefix + state.NSQD
 		}
 	}
-	var c cluster.Copy
-	if strings.HasPrefix(n.ID, cluster.CopyPrefix) && json.Unmarshal(n.Text, &c) == nil {
-		return cluster.CopyPrefix + c.ID
-	}
 	return ""
 }
 
 // restoredID returns the ID under which an entry is restored. A renewed entry loses the log
-// indexes in its ID, which would rank it above newer entries of a younger cluster. An entry
-// about a replica is marked as renewed, so that status shows it but no failover or deletion
-// is decided by it: it may be outdated.
+// indexes in its ID, which would rank it above newer entries of a younger cluster.
 func restoredID(id string) string {
 	if strings.HasSuffix(id, presence.History) {
 		return id
 	}
 	base, _, renewed := strings.Cut(id, cluster.Renewed)
-	if renewed || (strings.HasPrefix(id, cluster.CopyPrefix) && len(base+cluster.Renewed) <= fsm.MaxNoteID) {
+	if renewed {
 		return base + cluster.Renewed
 	}
 	return id

@@ -48,12 +48,12 @@ func TestRestoreMergesTheAuditLogAndSilences(t *testing.T) {
 			journal: 2, skipped: cluster.Skipped{Journal: 1}},
 		{name: "nothing is evicted, and state is preferred", backup: append(list{absence("1", false)}, events("old", 10)...), target: events("new", 1997),
 			journal: 3, absent: 1, skipped: cluster.Skipped{Journal: 8}},
-		{name: "an old failover decides nothing", backup: list{fsm.Record(cluster.CopyPrefix+"owner/5/taken", failover),
+		{name: "an old failover decides nothing", backup: list{fsm.Record("nsqd-copies/owner/5/taken", failover),
 			fsm.SetCopy(&fsmpb.Copy{Owner: "owner", Nsqd: "a:4151", Keeper: "b:4151"}, 0)}, journal: 1, skipped: cluster.Skipped{Copies: 1}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
-			plan := planRestore(target.View(), backup, true, fsm.CommandSet)
+			plan := planRestore(target.View(), backup, true)
 			if plan.Journal != tt.journal || plan.Notices != tt.notices {
 				t.Errorf("restores %d entries and %d silences, want %d and %d", plan.Journal, plan.Notices, tt.journal, tt.notices)
 			}
@@ -64,10 +64,10 @@ func TestRestoreMergesTheAuditLogAndSilences(t *testing.T) {
 			if absent := presence.Absences(view, time.Now()); len(absent) != tt.absent {
 				t.Errorf("absent: %v, want %d", absent, tt.absent)
 			}
-			if c, index := lastCopy(view, "owner"); index != 0 {
+			if c := view.Copy("owner"); c.Index != 0 {
 				t.Errorf("the restore assigned the replica %+v, want none", c)
 			}
-			if again := planRestore(view, backup, true, fsm.CommandSet); len(again.mutations) > 0 {
+			if again := planRestore(view, backup, true); len(again.mutations) > 0 {
 				t.Errorf("a second restore applies %v, want nothing", again.mutations)
 			}
 		})

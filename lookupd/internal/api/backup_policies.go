@@ -10,12 +10,12 @@ import (
 )
 
 // restorePolicies adds the policies of backup whose selectors current, the registry, lacks. otherCluster is true if
-// the backup is from another cluster. commandSet is the newest command set that all members support.
+// the backup is from another cluster.
 //
 // It restores all missing policies or none, in one mutation. A policy for a pattern could otherwise discard the
 // messages of a queue that a more specific policy exempts. A policy that current has with other settings is reported,
 // and not changed.
-func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
+func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster bool) {
 	existing := policies.Of(current) // sorted by selector
 	var missing []policy.Policy
 	for _, p := range policies.Of(backup) {
@@ -35,10 +35,9 @@ func (plan *restorePlan) restorePolicies(current, backup *fsm.View, otherCluster
 	// an operator has deleted them. The rule has one exception: a cluster that has no policy at all gets the backup's
 	// policies, even if an operator has deleted them all.
 	deleted := !otherCluster && len(existing) > 0 && current.PoliciesChanged() >= backup.PoliciesChanged()
-	unsupported := commandSet < policies.CommandSet(missing...) // an older member could not apply them
 	// Two valid sets can be invalid together, for example if they form a dead-letter cycle.
 	_, invalid := policy.NewSet(slices.Concat(existing, missing))
-	if invalid != nil || deleted || unsupported {
+	if invalid != nil || deleted {
 		plan.Skipped.Policies = len(missing)
 		return
 	}

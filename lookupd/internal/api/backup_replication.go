@@ -5,19 +5,18 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
 )
 
 // restoreReplicaSets adds the replication records of backup that current lacks. It replaces a record only
 // with a later epoch of the same record. A record that was created separately belongs to a process
 // that the restore must not fence.
-func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View, commandSet uint32) {
+func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View) {
 	for s := range backup.ReplicaSets() {
 		existing := current.ReplicaSet(s.Primary.Id)
 		switch {
 		case existing.GetEpoch() >= s.Epoch:
-		case commandSet < commandset.Replication, existing != nil && existing.GetCreated() != s.GetCreated():
+		case existing != nil && existing.GetCreated() != s.GetCreated():
 			plan.Skipped.ReplicaSets++
 		default:
 			plan.ReplicaSets++
@@ -28,8 +27,8 @@ func (plan *restorePlan) restoreReplicaSets(current, backup *fsm.View, commandSe
 
 // restoreIncidents adds the incidents of backup, unless current, the registry, has its own information about the
 // nsqd. An incident records that an nsqd is absent, or that it has lost messages. otherCluster is true if the backup
-// is from another cluster. commandSet is the newest command set that all members support.
-func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluster bool, commandSet uint32) {
+// is from another cluster.
+func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluster bool) {
 	roster := presence.RosterOf(current) // the registered nsqds
 	// The backup's own cluster has had all these incidents if its log has reached the backup's index. An incident
 	// that such a cluster lacks has ended, and must not return.
@@ -50,8 +49,7 @@ func (plan *restorePlan) restoreIncidents(current, backup *fsm.View, otherCluste
 		switch {
 		case slices.ContainsFunc(current.Incidents(), sameKindAndNSQD): // the registry keeps its own incident
 		case i.Kind == fsmpb.Incident_ABSENCE && roster.Has(i.DataId, i.Address): // the nsqd has returned
-		case commandSet < commandset.Replication, continued:
-			// Either an older member cannot store incidents, or the incident has ended.
+		case continued: // the incident has ended
 			plan.Skipped.Incidents++
 		default:
 			plan.Incidents++

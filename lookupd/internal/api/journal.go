@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -24,11 +23,6 @@ var (
 	errInvalidAfter = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_AFTER")
 	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be a JSON object")
 	errNoteEncoding = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be valid UTF-8")
-	errOlderMember  = &httpapi.Error{
-		Status: http.StatusServiceUnavailable,
-		Text:   "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members",
-		Header: retrySoon,
-	}
 )
 
 // journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
@@ -147,19 +141,8 @@ func (s *Server) withdrawNotice(r *http.Request) (any, error) {
 }
 
 func (s *Server) commitNote(r *http.Request, m *fsmpb.Mutation) error {
-	_, err := s.commitNew(r, m)
+	_, err := s.commit(r, m)
 	return err
-}
-
-// commitNew is commit for a mutation that earlier versions do not support. If there is a leader
-// but some member is too old or has not reported its command set yet, it returns errOlderMember
-// instead of errNoLeader.
-func (s *Server) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
-	result, err := s.commit(r, m)
-	if errors.Is(err, errNoLeader) && s.reg.Freshness().LeaderKnown && s.reg.CommandSet() < fsm.CommandSetOf(m) {
-		return 0, errOlderMember
-	}
-	return result, err
 }
 
 // noteArgs returns the id parameter and the compacted request body, which must be a JSON object

@@ -41,7 +41,7 @@ func (au author) identity(claimed string) cluster.Event {
 }
 
 // signEntry returns an audit log entry, a JSON object, with the author's identity. With an --auth-file, its
-// text begins with the author too, because that is all that older versions display.
+// text begins with the author too, for the readers that display only the text.
 func (au author) signEntry(entry []byte) ([]byte, error) {
 	return au.sign(entry, fsm.MaxEntry, "text", func(n note) {
 		claimed := n.take("user")

@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
-	"time"
 
-	"nsqraft/fsm"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
@@ -15,7 +13,6 @@ func TestAuditLogIsReplicatedToEveryMember(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		c.Leader()
 		for i, id := range c.IDs {
-			c.Eventually(5*time.Second, id+" knows that all members support the audit log", func() bool { return c.Members[id].CommandSet() == fsm.CommandSet })
 			if w := testkit.RequestWithBody(c.Members[id].API, fmt.Sprintf("POST /journal?id=e%d", i), `{}`); w.Code != 200 {
 				t.Errorf("%s: %d %s, want 200", id, w.Code, w.Body)
 			}

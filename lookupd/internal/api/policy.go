@@ -22,7 +22,6 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/policies"
 )
 
@@ -251,7 +250,7 @@ func (s *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 			update.Remove = []*fsmpb.Policy{policies.Stored(policy.Policy{Selector: c.selector})}
 		}
 
-		result, err := s.commitNew(r, fsm.UpdatePolicies(update))
+		result, err := s.commit(r, fsm.UpdatePolicies(update))
 		if err != nil {
 			return nil, err
 		}
@@ -271,9 +270,6 @@ func (s *Server) planPolicyChange(
 	if err := s.awaitConsistent(ctx); err != nil {
 		return nil, nil, nil, err
 	}
-	if !s.awaitCommandSet(ctx, c.commandSet()) {
-		return nil, nil, nil, errOlderMember
-	}
 	view = s.reg.View()
 	if c.ifRevision != nil && *c.ifRevision != view.PolicyRevision() {
 		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf(
@@ -292,29 +288,6 @@ func (s *Server) planPolicyChange(
 	}
 	after, err = policy.NewSet(all)
 	return view, previous, after, policyError(err)
-}
-
-// commandSet returns the command set that c requires.
-func (c policyChange) commandSet() uint32 {
-	if c.next != nil {
-		return policies.CommandSet(*c.next)
-	}
-	return commandset.Policies
-}
-
-// awaitCommandSet reports whether all members support the command set. It waits briefly, because a
-// member that has just started does not know the command sets of the others.
-func (s *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
-	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
-	defer cancel()
-	for s.reg.CommandSet() < commandSet {
-		select {
-		case <-time.After(readyPoll):
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
 }
 
 // policiesAfter returns the policy.Document once this member has applied a revision after before.

@@ -6,7 +6,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -15,10 +14,10 @@ func TestMaxIdleRequiresCurrentMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
-		reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle - 1 })
+		reg.Set(func(f *testkit.Registry) { f.Supported = 9 })
 		testkit.WantResponse(t, testkit.Post(h, "/policy/set", `{"topic":"t","max_idle":"7d"}`), 503, "OLDER_MEMBER")
 		testkit.WantResponse(t, testkit.Post(h, "/policy/set", `{"topic":"t","max_depth":1}`), 200, `"max_depth":1`)
-		reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle })
+		reg.Set(func(f *testkit.Registry) { f.Supported = 10 })
 		testkit.WantResponse(t, testkit.Post(h, "/policy/set", `{"topic":"t","max_idle":"1ms"}`), 400, "max-idle must be between 1s and 100 years")
 		testkit.WantResponse(t, testkit.Post(h, "/policy/set", `{"topic":"t","max_idle":"7d"}`), 200, `[{"topic":"t","max_idle":"168h"}]`)
 	})
@@ -29,9 +28,9 @@ func TestHealthLimitsRequireCurrentMembers(t *testing.T) {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
 		for body, set := range map[string]uint32{
-			`{"topic":"t","delay_limit":"6h"}`: commandset.MaxIdle,
-			`{"topic":"t","loss_limit":50}`:    commandset.MaxIdle,
-			`{"topic":"t","loss_limit":-1}`:    commandset.Exits,
+			`{"topic":"t","delay_limit":"6h"}`: 10,
+			`{"topic":"t","loss_limit":50}`:    10,
+			`{"topic":"t","loss_limit":-1}`:    11,
 		} {
 			reg.Set(func(f *testkit.Registry) { f.Supported = set - 1 })
 			testkit.WantResponse(t, testkit.Post(h, "/policy/set", body), 503, "OLDER_MEMBER")
@@ -66,6 +65,8 @@ func TestIdleRouteRecordsAnswersAndReportsTheDecision(t *testing.T) {
 			t.Errorf("the log ends at %d, want 5: a repeated answer needs no entry", index)
 		}
 
+		reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("A", "a", "I"))) // a channel expires only while an nsqd has its topic
+		reg.Apply(t, fsm.Register(1, "t", ""))
 		audit := &fsmpb.Record{Id: "e", Entry: []byte("{}")}
 		reg.Apply(t, fsm.FinishIdleCheck(1, []*fsmpb.FinishIdleCheck_Expiry{{Channel: 0, Audit: audit}, {Channel: 1, Audit: audit}}))
 		want(idle, 200, `"finished":true,"channels":[{"topic":"t","channel":"c","expired":true},{"topic":"t","channel":"d"}]}`)

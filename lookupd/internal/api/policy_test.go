@@ -12,7 +12,6 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/policy"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -90,11 +89,11 @@ func TestPolicyChangeNeedsAQuorumOfCurrentMembers(t *testing.T) {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
 		for _, path := range []string{"/policy/set", "/policy/set?dry_run=true", "/policy/delete?topic=t"} {
-			reg.Set(func(f *testkit.Registry) { f.Supported, f.Err = commandset.Policies-1, nil })
-			testkit.WantResponse(t, testkit.Post(h, path, `{"topic":"t","exempt":true}`), 503, "OLDER_MEMBER")
-			reg.Set(func(f *testkit.Registry) { f.Supported, f.Err = commandset.Policies, replica.ErrUnavailable })
+			reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
 			testkit.WantResponse(t, testkit.Post(h, path, `{"topic":"t","exempt":true}`), 503, "NO_QUORUM")
 		}
+		reg.Set(func(f *testkit.Registry) { f.Supported, f.Err = 7, nil })
+		testkit.WantResponse(t, testkit.Post(h, "/policy/set", `{"topic":"t","exempt":true}`), 503, "OLDER_MEMBER")
 		testkit.WantResponse(t, testkit.Request(h, "GET /policies"), 200, `{"revision":0,"policies":[]}`)
 	})
 }
@@ -131,23 +130,21 @@ func TestRestoreAddsAllMissingPoliciesOrNone(t *testing.T) {
 	}
 	backup := viewOf(5, "a>b c")
 	for _, tt := range []struct {
-		name       string
-		now        *fsm.View
-		elsewhere  bool
-		commandSet uint32
-		restored   string
-		skipped    int
+		name      string
+		now       *fsm.View
+		elsewhere bool
+		restored  string
+		skipped   int
 	}{
-		{"new cluster", fsm.New().View(), true, 8, "a c", 0},
-		{"existing policies remain", viewOf(9, "a x"), true, 8, "c", 0},
-		{"nothing is missing", viewOf(9, "a c"), false, 8, "", 0},
-		{"cycle", viewOf(9, "b>a"), true, 8, "", 2},
-		{"older member", fsm.New().View(), true, 7, "", 2},
-		{"deleted since", viewOf(9, "c"), false, 8, "", 1},
-		{"all deleted since", viewOf(9, ""), false, 8, "a c", 0},
-		{"data directories from before the backup", viewOf(3, "c"), false, 8, "a", 0},
+		{"new cluster", fsm.New().View(), true, "a c", 0},
+		{"existing policies remain", viewOf(9, "a x"), true, "c", 0},
+		{"nothing is missing", viewOf(9, "a c"), false, "", 0},
+		{"cycle", viewOf(9, "b>a"), true, "", 2},
+		{"deleted since", viewOf(9, "c"), false, "", 1},
+		{"all deleted since", viewOf(9, ""), false, "a c", 0},
+		{"data directories from before the backup", viewOf(3, "c"), false, "a", 0},
 	} {
-		plan := planRestore(tt.now, backup, tt.elsewhere, tt.commandSet)
+		plan := planRestore(tt.now, backup, tt.elsewhere)
 		if got := strings.Join(plan.Policies, " "); got != tt.restored || plan.Skipped.Policies != tt.skipped || len(plan.mutations) != min(1, len(got)) {
 			t.Errorf("%s: restores %q in %d mutations and skips %d; want %q in at most one, and %d skipped", tt.name, got, len(plan.mutations), plan.Skipped.Policies, tt.restored, tt.skipped)
 		}

@@ -16,7 +16,6 @@ import (
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
 )
 
@@ -34,8 +33,6 @@ var (
 	errInvalidDataID  = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to 64 upper-case letters and digits")
 	errProposalTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge,
 		"BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxProposal)+" bytes")
-	errUnsupported = httpapi.NewError(http.StatusNotImplemented,
-		"UNSUPPORTED: not all members have confirmed support for replication records; upgrade the older members")
 	errTooManyRecords = httpapi.NewError(http.StatusInsufficientStorage,
 		"TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
 )
@@ -44,7 +41,6 @@ func (s *Server) replicationRoutes(rt *httpapi.Router) {
 	rt.V1("GET", "/replication", s.metrics.Timed("/replication", "GET", s.getReplication))
 	rt.V1("GET", "/replication/nodes", s.metrics.Timed("/replication/nodes", "GET", s.listReplicationNodes))
 	rt.V1Body("POST", "/replication", s.metrics.Timed("/replication", "POST", s.proposeReplication))
-	s.legacyCopyRoutes(rt)
 }
 
 // getReplication serves GET /replication?id=: the replicaset.Status of a primary.
@@ -60,10 +56,10 @@ func (s *Server) getReplication(r *http.Request) (any, error) {
 	case !replicaset.ValidID(id):
 		return nil, errInvalidDataID
 	}
-	view, err := s.replicationView(r)
-	if err != nil {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
+	view := s.reg.View()
 	c := stored.Load(view, id)
 	facts := s.replicationFacts(view, id, c)
 	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced, ReplicaOf: primariesOf(view, id)}, nil
@@ -88,10 +84,6 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchNodes)
 	if err != nil {
 		return nil, err
-	}
-	// A member that has restarted without a quorum does not know the command sets of the others.
-	if s.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
-		return nil, errUnsupported
 	}
 	nodes := []replicaset.Node{}
 	for p := range view.Producers() {
@@ -122,10 +114,10 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.replicationView(r)
-	if err != nil {
+	if err := s.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
+	view := s.reg.View()
 
 	id := p.Primary.ID
 	c := stored.Load(view, id)
@@ -140,7 +132,7 @@ func (s *Server) proposeReplication(r *http.Request) (any, error) {
 	}
 
 	// The mutation compares the epoch, so it has no effect if another proposal was committed since the read.
-	result, err := s.commitNew(r, stored.Mutation(id, c.Epoch, next))
+	result, err := s.commit(r, stored.Mutation(id, c.Epoch, next))
 	switch {
 	case err != nil:
 		return nil, err
@@ -196,24 +188,6 @@ func refusalResponse(r replicaset.Refusal) error {
 		status = http.StatusBadRequest
 	}
 	return httpapi.NewError(status, string(r)+": "+r.Error())
-}
-
-// replicationView performs a linearizable read. It fails with errUnsupported if a member is too old
-// for replication records. An existing record proves that none is, even if this member has just
-// started and does not know the command sets of the others.
-func (s *Server) replicationView(r *http.Request) (*fsm.View, error) {
-	if err := s.awaitConsistent(r.Context()); err != nil {
-		return nil, err
-	}
-	// Directly after an election, the members have not reported their command sets, which then count as 1.
-	if s.reg.View().ReplicaSetCount() == 0 {
-		s.awaitCommandSet(r.Context(), 2)
-	}
-	view := s.reg.View()
-	if s.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
-		return nil, errUnsupported
-	}
-	return view, nil
 }
 
 // replicationFacts returns the observations about the primary id, whose record is c.

@@ -7,16 +7,12 @@ import (
 
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/lookupd/internal/api"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
 func TestReplicationRecordFromStartToFailoverAndRelease(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
-		for _, n := range c.Members {
-			c.Eventually(10*time.Second, "the command sets are known", func() bool { return n.CommandSet() >= commandset.Replication })
-		}
 		one, two := c.Members["n1"].API, c.Members["n2"].API
 		start := replicaset.Proposal{Kind: replicaset.Start, Primary: api.PrimaryA, Instance: "a1"}
 		testkit.WantResponse(t, testkit.Request(one, "GET /replication?id=A"), 200, `"epoch":0`)

@@ -15,7 +15,6 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -44,23 +43,14 @@ func TestReplicationRejectsBadRequests(t *testing.T) {
 		testkit.WantResponse(t, testkit.Post(h, "/replication", "{"), 400, "INVALID_PROPOSAL: ")
 		testkit.WantResponse(t, testkit.Post(h, "/replication", "{}"), 400, "INVALID_PROPOSAL: ")
 		testkit.WantResponse(t, testkit.Post(h, "/replication", strings.Repeat(" ", maxProposal+1)), 413, "BODY_TOO_BIG")
-		reg.Set(func(f *testkit.Registry) { f.Supported = commandset.Replication - 1 })
-		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 501, "UNSUPPORTED: ")
-		testkit.WantResponse(t, testkit.Request(h, "GET /replication/nodes"), 501, "UNSUPPORTED: ")
-		testkit.WantResponse(t, proposeTo(h, failOverToB(0)), 501, "UNSUPPORTED: ")
 	})
 }
 
-func TestReplicationWaitsForTheCommandSetsAfterAnElection(t *testing.T) {
+// An nsqd of version 0.12.0 asks for the assignments of earlier versions, and accepts only this error.
+func TestCopiesRouteIsNotFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reg := testkit.NewRegistry()
-		_, h := newTestAPI(reg)
-		reg.Set(func(f *testkit.Registry) { f.Supported = 1 })
-		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 501, "UNSUPPORTED: ")
-		time.AfterFunc(consistentTimeout/2, func() {
-			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.Replication })
-		})
-		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 200, `"running":false`)
+		_, h := newTestAPI(testkit.NewRegistry())
+		testkit.WantResponse(t, testkit.Request(h, "GET /copies?id=A&consistent=true"), 404, testkit.ErrorBody("NOT_FOUND"))
 	})
 }
 
@@ -75,7 +65,6 @@ func TestFailoverDecisionsAreLinearizable(t *testing.T) {
 		}{
 			{"GET /replication?id=A", "", 200, `"running":true`},
 			{"POST /replication", string(body), 409, "PRIMARY_RUNNING"},
-			{"POST /copies/take?id=A&keeper=b:4151", "", 409, "OWNER_REGISTERED"},
 		} {
 			reg := testkit.NewRegistry()
 			_, h := newTestAPI(reg)
@@ -95,9 +84,6 @@ func TestLostCompareAndSetIsReported(t *testing.T) {
 	body, _ := json.Marshal(failOverToB(3))
 	changed := inSyncAB
 	changed.Epoch++
-	assign := func(keeper string, after uint64) *fsmpb.Mutation {
-		return fsm.SetCopy(&fsmpb.Copy{Owner: "A", Nsqd: "a:4151", Keeper: keeper}, after)
-	}
 	for _, tt := range []struct {
 		first, rival  *fsmpb.Mutation
 		request, body string
@@ -105,7 +91,6 @@ func TestLostCompareAndSetIsReported(t *testing.T) {
 		want          string
 	}{
 		{stored.Mutation("A", 0, inSyncAB), stored.Mutation("A", 3, changed), "POST /replication", string(body), 409, "EPOCH_CHANGED"},
-		{assign("b:4151", 0), assign("c:4151", 1), "POST /copies/take?id=A&keeper=b:4151", "", 503, "COPIES_CHANGED"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			reg := testkit.NewRegistry()
@@ -163,14 +148,14 @@ func TestRestoreMergesReplicationRecordsAndIncidents(t *testing.T) {
 		{name: "the audit log entry of an ended absence", backup: ended},
 	} {
 		backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
-		plan := planRestore(target.View(), backup, !tt.sameCluster, fsm.CommandSet)
+		plan := planRestore(target.View(), backup, !tt.sameCluster)
 		view := applyEach(target, plan.mutations...).View()
 		st := new(cluster.Status)
 		presence.Fill(st, view, presence.Missing(view, time.Now()), time.Now())
 		if epoch := stored.Load(view, "A").Epoch; epoch != tt.epoch || len(st.Absent) != tt.absent || plan.Skipped != tt.skipped {
 			t.Errorf("%s: epoch %d, absent %v, skipped %+v; want %d, %d, %+v", tt.name, epoch, st.Absent, plan.Skipped, tt.epoch, tt.absent, tt.skipped)
 		}
-		if again := planRestore(view, backup, !tt.sameCluster, fsm.CommandSet); len(again.mutations) > 0 || len(view.Journal()) != len(backup.Journal()) {
+		if again := planRestore(view, backup, !tt.sameCluster); len(again.mutations) > 0 || len(view.Journal()) != len(backup.Journal()) {
 			t.Errorf("%s: a second restore applies %v, and the audit log is %v; want nothing, and the backup's entries", tt.name, again.mutations, view.Journal())
 		}
 	}

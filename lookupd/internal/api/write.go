@@ -17,7 +17,6 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/replica"
 )
@@ -126,12 +125,20 @@ func (s *Server) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
 	}
 }
 
+var errOlderMember = &httpapi.Error{
+	Status: http.StatusServiceUnavailable,
+	Text:   "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members",
+	Header: retrySoon,
+}
+
 // commit returns the result of m once it is committed.
 func (s *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
 	defer cancel()
-	result, err := commandset.Submit(ctx, s.reg, m).Wait()
+	result, err := s.reg.Submit(ctx, m).Wait()
 	switch {
+	case errors.Is(err, replica.ErrOlderMember):
+		return 0, errOlderMember
 	case errors.Is(err, replica.ErrUnavailable):
 		return 0, errNoLeader
 	case errors.Is(err, replica.ErrUnknown):

@@ -27,7 +27,7 @@ func (s *Server) pauseChannel(paused bool) func(r *http.Request, topic, channel 
 }
 
 func (s *Server) setPaused(r *http.Request, topic, channel string, paused bool, notFound error) error {
-	result, err := s.commitNew(r, fsm.SetPaused(topic, channel, paused))
+	result, err := s.commit(r, fsm.SetPaused(topic, channel, paused))
 	if err != nil {
 		return err
 	}

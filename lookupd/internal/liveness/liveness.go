@@ -131,7 +131,6 @@ type Facts struct {
 	Grace        time.Duration // --session-grace
 	NotCommitted bool          // this member closed the connection because it could not commit a command
 	ResponseTime time.Duration // of the last commands; 0 if the nsqd caused the close by an error or a stall
-	GotPending   bool          // a command after IDENTIFY was answered with PENDING
 	Fenced       bool          // the overlay cannot commit a registration, for example because of a deletion
 
 	// Interrupted and Exited.
@@ -308,12 +307,8 @@ func Decide(f Facts) (d Decision) {
 // still running, and must stay listed for as long as it may need to reconnect.
 func decideClosed(f Facts) (d Decision) {
 	upstreamTimedOut := !f.Nsqraft && f.ResponseTime >= upstreamTimeout
-	rejectedPending := f.GotPending && f.Nsqraft && !f.AcceptsPending // versions 0.1.0 to 0.4.0 reconnect after PENDING
-	switch {
-	case f.NotCommitted, upstreamTimedOut:
+	if f.NotCommitted || upstreamTimedOut {
 		d.KeepFor = f.Grace
-	case rejectedPending:
-		d.KeepFor = NsqraftReconnectTime
 	}
 	if f.Fenced { // this member closed the connection so that the nsqd registers again
 		d.KeepFor = max(d.KeepFor, ReconnectTime(f.Nsqraft, f.Grace))

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/testing/seeded"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
@@ -178,18 +178,17 @@ func TestOnlyADeletionStartsTheExpiry(t *testing.T) {
 func TestUpgradedMemberExpiresNothingByTheOldRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
-		reg.Supported = commandset.MaxIdle
+		reg.ApplyBatch(&fsmpb.Batch{Writer: "old", Epoch: 1, Sequence: 1, Time: time.Now().UnixNano(), Mutations: []*fsmpb.Mutation{
+			fsm.EnableLifeCycle(), fsm.OpenSession(1, testkit.Producer(0)), fsm.Register(1, "t", "c"), fsm.Withdraw(1, "t", ""), fsm.Register(1, "t", ""),
+		}})
 		f := simcluster.NewFrontEnds(t, reg)
-		c := f.Identified(0)
-		c.Want(c.Send("REGISTER t c\nUNREGISTER t\n"), "OK", "OK")
-		holdTopic(t, reg)
-		for _, upgraded := range []bool{false, true} {
+		for _, enabled := range []bool{false, true} {
 			sweepFor(t, f, 2*maintenance.ChannelRetention)
 			f.API.WantChannels("t", "c")
-			if reg.View().AbandonmentEnabled() != upgraded {
-				t.Errorf("abandonment is enabled: %t, want %t", !upgraded, upgraded)
+			if reg.View().AbandonmentEnabled() != enabled {
+				t.Errorf("abandonment is enabled: %t, want %t", !enabled, enabled)
 			}
-			reg.Set(func(r *testkit.Registry) { r.Supported = fsm.CommandSet })
+			reg.Apply(t, fsm.CreateTopic("other"))
 		}
 	})
 }

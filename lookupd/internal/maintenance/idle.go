@@ -14,7 +14,6 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/policies"
 	"nsqraft/lookupd/internal/presence"
 )
@@ -89,7 +88,7 @@ func (w *Worker) checkIdleChannels(ctx context.Context) {
 	// An outdated view could lack an nsqd with a consumer. A negative Stale means that the lag is unknown.
 	stale := w.reg.Freshness().Stale
 	viewIsCurrent := stale >= 0 && stale <= maxStale
-	if !viewIsCurrent || w.reg.CommandSet() < commandset.MaxIdle { // all members must support checks
+	if !viewIsCurrent {
 		return
 	}
 	t.observe(view, now)
@@ -244,8 +243,7 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 		for _, channel := range v.Topic(topic).Channels() {
 			maxIdle := t.set.MaxIdle(topic, channel)
 			// The channel cannot expire without a max-idle, or while the registry keeps it. The registry keeps a
-			// channel that is paused or whose topic is paused. Under the expiry rule of older versions, it also keeps
-			// a channel that a disconnected nsqd has left behind.
+			// channel that is paused or whose topic is paused.
 			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
 				continue
 			}

@@ -248,26 +248,6 @@ func TestDroppedSessionDoesNotHideARunningNSQD(t *testing.T) {
 	}
 }
 
-// The nsqds of 0.1.0 to 0.4.0 reconnect when they read PENDING.
-func TestLegacyNSQDStaysListedWhileItReconnects(t *testing.T) {
-	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
-		n := c.Members["n1"]
-		conn, d := n.NSQD("a", simcluster.LegacyNSQD, "t"), n.API
-		c.KillOthers(n)
-		conn.Command("REGISTER new\n")
-		for range 5 {
-			conn.Close()
-			d.WantHostsFor(5*time.Second, "new", "a")
-			conn = n.Dial()
-			conn.Exchange(simcluster.Handshake("a", simcluster.LegacyNSQD)+"REGISTER t\nREGISTER new\nPING\n", 4)
-		}
-		conn.Close()
-		d.WantHosts("t", "a")
-		time.Sleep(liveness.NsqraftReconnectTime + 2*time.Second)
-		d.WantHosts("t", "")
-	})
-}
-
 // TestOverlayInvariants compares one member with a model of an upstream nsqlookupd while the
 // quorum is repeatedly lost and restored:
 //

@@ -1,14 +1,12 @@
 package overlay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/replica"
 )
 
@@ -38,7 +36,6 @@ type pass struct {
 	names       map[keptName]uint64 // the entries of Overlay.names that the mutations include
 	disconnects []*disconnect       // those that the pass completes
 	lost        []*Session          // the registry has ended them, and the Overlay cannot restore them
-	enable      bool                // EnableLifeCycle must precede the mutations
 	current     bool                // the view of the plan includes the probes
 }
 
@@ -80,17 +77,12 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	// planPass needs to know which nsqds the other members have recorded as absent. Readable waits briefly until the
 	// local registry has applied the entries before the probes.
 	o.member.Readable(ctx) // planPass itself checks whether the view is current
-	p := o.planPass(sessions, found[1:], o.member.CommandSet())
+	p := o.planPass(sessions, found[1:])
 	for _, s := range p.lost { // these cannot be restored, so their nsqds must reconnect and register again
 		s.dropped.Store(true)
 		s.hangUp()
 	}
 
-	if p.enable {
-		// The result needs no check. If this fails, the mutations still apply, under the rules without the life
-		// cycle.
-		o.member.Submit(ctx, commandset.EnableLifeCycle(o.member.CommandSet()))
-	}
 	results, err := o.submit(ctx, p.mutations)
 	if err != nil {
 		return false
@@ -147,9 +139,8 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 }
 
 // planPass selects the next mutations to commit. It selects the backlogs of sessions first, and then the effects of
-// the closed sessions. found[i] is the probe result of sessions[i]. commandSet is the newest command set that all
-// members support.
-func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
+// the closed sessions. found[i] is the probe result of sessions[i].
+func (o *Overlay) planPass(sessions []*Session, found []fsm.Result) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Unapplied is read before View. In the other order, a batch that is applied in between would make an outdated
@@ -161,13 +152,8 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	reviewDoubts(sessions, found, view, current)
 
 	p := &pass{current: current}
-	planned := p.addBacklogs(o, sessions, found, view, commandSet)
-	p.addRemovals(o, o.unplanned(planned), view, commandSet)
-
-	// An older version cannot read a registry with the life cycle enabled, so the life cycle is enabled only when a
-	// mutation needs it. Committing the names of closed sessions, o.names, always needs it.
-	mayEnable := commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled()
-	p.enable = mayEnable && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
+	planned := p.addBacklogs(o, sessions, found, view)
+	p.addRemovals(o, o.unplanned(planned), view)
 
 	// addSession has dropped from the backlogs the mutations whose direct proposals succeeded late. Merged views must
 	// still show those mutations until the local registry has applied them.
@@ -196,7 +182,7 @@ func reviewDoubts(sessions []*Session, found []fsm.Result, view *fsm.View, curre
 // addBacklogs appends the backlogs of the sessions that can be committed now, and adds the sessions that cannot be
 // restored to p.lost. found[i] is the probe result of sessions[i]. The result has the sessions that need not delay the
 // removals. The caller holds o.mu.
-func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, view *fsm.View, commandSet uint32) map[*Session]bool {
+func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, view *fsm.View) map[*Session]bool {
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		if !o.backlogged[s] { // the connection has closed during the probes
@@ -211,7 +197,7 @@ func (p *pass) addBacklogs(o *Overlay, sessions []*Session, found []fsm.Result, 
 
 		exists := found[i] != fsm.ResultNoSession
 		if exists || s.unopened { // addSession opens a session that does not exist yet
-			p.addSession(s, exists, view, commandSet)
+			p.addSession(s, exists, view)
 			planned[s] = true
 			continue
 		}
@@ -244,10 +230,10 @@ func (o *Overlay) unplanned(planned map[*Session]bool) map[string]bool {
 
 // addSession appends as much of the session's backlog as fits. It first opens the session, unless that exists in
 // the registry.
-func (p *pass) addSession(s *Session, exists bool, view *fsm.View, commandSet uint32) {
+func (p *pass) addSession(s *Session, exists bool, view *fsm.View) {
 	from := len(p.mutations)
 	if !exists {
-		p.add(fsm.OpenBeside(s.id.Serial, s.info), commandSet)
+		p.mutations = append(p.mutations, fsm.OpenBeside(s.id.Serial, s.info))
 	}
 	s.dropCommittedAttempts(exists)
 	if len(s.sent) < maxPassMutations {
@@ -263,11 +249,7 @@ func (p *pass) addSession(s *Session, exists bool, view *fsm.View, commandSet ui
 		if u := m.GetUnregister(); u != nil && mayHaveOrphans {
 			m = fsm.Withdraw(u.Session, u.Topic, u.Channel)
 		}
-		if m.GetSetState() != nil && fsm.CommandSetOf(m) > commandSet {
-			s.state = cmp.Or(s.state, m)
-			s.overlay.postponed[s] = true
-		}
-		p.add(m, commandSet)
+		p.mutations = append(p.mutations, m)
 	}
 	p.shares = append(p.shares, share{s, s.restores, sent, from, len(p.mutations)})
 }
@@ -294,42 +276,26 @@ func (s *Session) dropCommittedAttempts(exists bool) {
 	s.attempts = nil
 }
 
-// add appends m, or its closest equivalent in the command set that all members know. A
-// SetState has none; see state.go.
-func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
-	if fsm.CommandSetOf(m) <= commandSet {
-		p.mutations = append(p.mutations, m)
-	} else if open := m.GetOpenBeside(); open != nil {
-		p.mutations = append(p.mutations, fsm.OpenSession(open.Session, open.Producer))
-	} else if w := m.GetWithdraw(); w != nil {
-		p.mutations = append(p.mutations, fsm.Unregister(w.Session, w.Topic, w.Channel))
-	}
-}
-
 // addRemovals appends the effect of the closed sessions, up to maxPassMutations. It first appends the durable names
 // that those sessions left uncommitted, and then the ends of the sessions. unplanned has the producers with a backlog
-// that the pass omits. commandSet is the newest command set that all members support.
+// that the pass omits.
 //
 // Committing such a name must not undo a deletion. The name's fence prevents that, but only for the deletions since
 // the life cycle was enabled. A name that may have been deleted without a record is therefore discarded. Its nsqd
 // registers the name again when it returns.
-func (p *pass) addRemovals(o *Overlay, unplanned map[string]bool, view *fsm.View, commandSet uint32) {
+func (p *pass) addRemovals(o *Overlay, unplanned map[string]bool, view *fsm.View) {
 	p.names = make(map[keptName]uint64)
-	enabled := view.LifeCycleEnabled()
-	supported := commandSet >= commandset.LifeCycle
 	for n, fence := range o.names {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
 		switch {
-		case supported && !enabled:
-			// This pass enables the life cycle. The name waits for a later pass.
-		case enabled && !supported:
-			// This member has not yet learned the command sets of the others. The name waits for a later pass.
-		case enabled && view.MayKeepName(n.topic, n.channel, fence): // the name exists, or the fence covers every deletion
+		case !view.LifeCycleEnabled():
+			// The probes have enabled the life cycle, but the local registry lags. The name waits for a later pass.
+		case view.MayKeepName(n.topic, n.channel, fence): // the name exists, or the fence covers every deletion
 			p.names[n] = fence
 			p.mutations = append(p.mutations, fsm.KeepName(n.topic, n.channel, n.nsqd, fence))
-		default: // an older member prevents the life cycle, or the fence is too old
+		default: // the fence is too old
 			delete(o.names, n)
 			o.invalidate()
 		}

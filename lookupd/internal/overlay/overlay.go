@@ -22,9 +22,8 @@
 //     registration. A removal is the end of a registration or of a session.
 //   - A fence is the point in the log that the member had reached when a registration arrived. The registry rejects
 //     the registration if its name was deleted after that point.
-//   - The life cycle of names is the part of the registry that records deletions for the fences. It is off until a
-//     member enables it.
-//   - A command set is a numbered version of the mutations. A mutation needs a set that all members support.
+//   - The life cycle of names is the part of the registry that records deletions for the fences. The first mutation
+//     of a cluster enables it.
 //   - A session is lost if a leader has ended it during a partition, although its connection is still open. The
 //     checkpoint is a view from before that end. restoreLost defers the session's registrations again, from that view
 //     and from the session's later proposals (submissions.go).
@@ -78,7 +77,6 @@ type Member interface {
 	View() *fsm.View
 	Readable(context.Context) (*fsm.View, error)
 	Freshness() replica.Freshness
-	CommandSet() uint32
 	Submit(context.Context, *fsmpb.Mutation) *replica.Proposal
 	Life() (node string, epoch uint64)
 	Unapplied() []replica.CommittedBatch
@@ -107,7 +105,6 @@ type Overlay struct {
 	mu          sync.Mutex
 	sessions    map[*Session]bool // all open ones
 	backlogged  map[*Session]bool // those with deferred changes
-	postponed   map[*Session]bool // those whose state waits for the command set
 	deferred    int               // the sum of their sizes
 	disconnects map[disconnectKey]*disconnect
 	shown       int                 // the number of disconnects that have their field shown set
@@ -131,7 +128,7 @@ type Overlay struct {
 func New(member Member, config Config) *Overlay {
 	o := &Overlay{
 		member: member, config: config, started: time.Now(),
-		sessions: make(map[*Session]bool), backlogged: make(map[*Session]bool), postponed: make(map[*Session]bool),
+		sessions: make(map[*Session]bool), backlogged: make(map[*Session]bool),
 		disconnects: make(map[disconnectKey]*disconnect), names: make(map[keptName]uint64),
 	}
 	o.expectReconnects()
@@ -183,7 +180,7 @@ func (o *Overlay) Run(ctx context.Context) {
 }
 
 // maintain updates the state that depends on time or on the progress of the registry: whether the
-// member is leaderless, the replay of overdue batches, lost sessions, postponed states, the
+// member is leaderless, the replay of overdue batches, lost sessions, the
 // checkpoint, submissions, disconnects and the nsqds expected after a restart. It then records whether
 // reads must merge the overlay.
 func (o *Overlay) maintain() {
@@ -200,7 +197,6 @@ func (o *Overlay) maintain() {
 		o.replayUntil = 0
 	}
 	o.restoreLost(view)
-	o.resumeStates()
 	o.updateCheckpoint(view, fresh)
 	o.pruneSubmissions(view)
 	o.reviewDisconnects(view)

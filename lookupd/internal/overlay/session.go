@@ -33,7 +33,6 @@ type Session struct {
 	unsent   changes             // these follow sent
 	size     int                 // its share of overlay.deferred
 	restores int                 // invalidates the commit pass in progress
-	state    *fsmpb.Mutation     // the latest SetState; see state.go
 	drained  chan struct{}       // closed when the backlog is committed
 	waitFrom uint64              // the value of overlay.commits from which Direct waits
 }

@@ -83,6 +83,7 @@ type Hello struct {
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // cluster ID of the caller; empty: it has none yet
 	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`       // server ID of the caller
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`           // expected server ID of the receiver; empty: any server
+	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the caller; empty up to 0.12.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,11 +139,19 @@ func (x *Hello) GetTo() string {
 	return ""
 }
 
+func (x *Hello) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 type HelloReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the connection is rejected; empty: it is accepted
 	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Server        string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"` // server ID of the receiver
+	Server        string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`   // server ID of the receiver
+	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the receiver; empty up to 0.12.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +203,13 @@ func (x *HelloReply) GetCluster() string {
 func (x *HelloReply) GetServer() string {
 	if x != nil {
 		return x.Server
+	}
+	return ""
+}
+
+func (x *HelloReply) GetVersion() string {
+	if x != nil {
+		return x.Version
 	}
 	return ""
 }
@@ -476,7 +492,7 @@ type RenewRequest struct {
 	Waits         []*Wait                `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // the grace timers that the caller last received
 	LogWrite      int64                  `protobuf:"varint,6,opt,name=log_write,json=logWrite,proto3" json:"log_write,omitempty"`                                                                                    // the caller's recent maximum log write latency in nanoseconds; 0: unknown
 	Server        string                 `protobuf:"bytes,7,opt,name=server,proto3" json:"server,omitempty"`                                                                                                         // server ID of the caller
-	CommandSet    uint32                 `protobuf:"varint,8,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest fsm.CommandSet that the caller supports; 0: the first
+	CommandSet    uint32                 `protobuf:"varint,8,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest fsm.CommandSet that the caller supports
 	CommandSets   map[string]uint32      `protobuf:"bytes,9,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // each member's command set by server ID, as the caller last received it
 	Uncommitted   bool                   `protobuf:"varint,10,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`                                                                                             // the caller holds nsqd commands that it has not committed
 	unknownFields protoimpl.UnknownFields
@@ -589,7 +605,7 @@ type RenewResponse struct {
 	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`                                                                                                              // nanoseconds since a quorum last confirmed the leader
 	Live          uint32                 `protobuf:"varint,3,opt,name=live,proto3" json:"live,omitempty"`                                                                                                            // number of voters that count towards the failure tolerance, including the leader
 	Waits         []*Wait                `protobuf:"bytes,4,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // all running grace timers
-	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest command set that all members support; 0: the first
+	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest command set that all members support; only versions up to 0.12.0 read it
 	CommandSets   map[string]uint32      `protobuf:"bytes,6,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the command set that each member reported, by server ID
 	Unsettled     bool                   `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`                                                                                                  // a reachable member may still hold uncommitted nsqd commands
 	Elections     map[uint64]uint32      `protobuf:"bytes,8,rep,name=elections,proto3" json:"elections,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`                       // seconds since each recent unplanned election, by term
@@ -692,7 +708,7 @@ type LinkReport struct {
 	Voters        uint32                 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`                            // number of voters in the sender's configuration
 	Confirmed     uint32                 `protobuf:"varint,5,opt,name=confirmed,proto3" json:"confirmed,omitempty"`                      // voters with steady links to and from the sender, including the sender
 	Possible      uint32                 `protobuf:"varint,6,opt,name=possible,proto3" json:"possible,omitempty"`                        // voters without a broken link to or from the sender, including the sender
-	TcpAddress    string                 `protobuf:"bytes,7,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`   // at which the sender accepts fallback connections of nsqds; empty up to 0.10.0
+	TcpAddress    string                 `protobuf:"bytes,7,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`   // at which the sender accepts fallback connections of nsqds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1449,52 +1465,51 @@ func (*RelocateResponse) Descriptor() ([]byte, []int) {
 }
 
 type StatusResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	Instance      string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // Raft address
-	HttpAddress   string                 `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Empty         bool                   `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`    // the node has no log entry and no snapshot
-	Initial       string                 `protobuf:"bytes,8,opt,name=initial,proto3" json:"initial,omitempty"` // its --initial-cluster, sorted; empty: not set
-	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`   // server ID of the leader; empty: unknown
-	LeaderAddress string                 `protobuf:"bytes,10,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
-	Term          uint64                 `protobuf:"varint,11,opt,name=term,proto3" json:"term,omitempty"`
-	CommitIndex   uint64                 `protobuf:"varint,12,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	AppliedIndex  uint64                 `protobuf:"varint,13,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	LastLogIndex  uint64                 `protobuf:"varint,14,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
-	Hash          uint64                 `protobuf:"varint,15,opt,name=hash,proto3" json:"hash,omitempty"`   // hash of the registry at applied_index
-	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // the result of /readyz
-	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // Raft state: Leader, Follower or Candidate
-	// Older versions leave the following fields at zero.
-	Clock              int64             `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
-	Uptime             int64             `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
-	SnapshotIndex      uint64            `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64             `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
-	DiskFreeBytes      int64             `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64             `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
-	CommitP99          int64             `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
-	LeaderSince        int64             `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
-	Registrations      int64             `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
-	Topics             int64             `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
-	Producers          int64             `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool              `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
-	Out                string            `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
-	LastLogTerm        uint64            `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string            `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
-	TcpAddress         string            `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
-	CertificateExpires int64             `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
-	SlowWrite          int64             `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
-	Lineage            *Lineage          `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	Dependence         *Dependence       `protobuf:"bytes,43,opt,name=dependence,proto3" json:"dependence,omitempty"`                      // only on request
-	BrokenLinks        []*BrokenLink     `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
-	UnappliedFiles     []*UnappliedFile  `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
-	Hashes             map[uint64]uint64 `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
-	IgnoredFlags       []string          `protobuf:"bytes,40,rep,name=ignored_flags,json=ignoredFlags,proto3" json:"ignored_flags,omitempty"`                                             // names of the flags that had no effect
-	DataPathLost       bool              `protobuf:"varint,41,opt,name=data_path_lost,json=dataPathLost,proto3" json:"data_path_lost,omitempty"`                                          // its data path was deleted or replaced
-	Blocked            []string          `protobuf:"bytes,42,rep,name=blocked,proto3" json:"blocked,omitempty"`                                                                           // on the leader: server IDs of the followers that cannot store new entries
-	Voters             []string          `protobuf:"bytes,44,rep,name=voters,proto3" json:"voters,omitempty"`                                                                             // server IDs of the voters in its latest configuration
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Cluster            string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Node               string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Instance           string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
+	Address            string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // Raft address
+	HttpAddress        string                 `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	Version            string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
+	Empty              bool                   `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`    // the node has no log entry and no snapshot
+	Initial            string                 `protobuf:"bytes,8,opt,name=initial,proto3" json:"initial,omitempty"` // its --initial-cluster, sorted; empty: not set
+	Leader             string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`   // server ID of the leader; empty: unknown
+	LeaderAddress      string                 `protobuf:"bytes,10,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
+	Term               uint64                 `protobuf:"varint,11,opt,name=term,proto3" json:"term,omitempty"`
+	CommitIndex        uint64                 `protobuf:"varint,12,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	AppliedIndex       uint64                 `protobuf:"varint,13,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	LastLogIndex       uint64                 `protobuf:"varint,14,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
+	Hash               uint64                 `protobuf:"varint,15,opt,name=hash,proto3" json:"hash,omitempty"`     // hash of the registry at applied_index
+	Ready              bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"`   // the result of /readyz
+	Role               string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`      // Raft state: Leader, Follower or Candidate
+	Clock              int64                  `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
+	Uptime             int64                  `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
+	SnapshotIndex      uint64                 `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	DataBytes          int64                  `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
+	DiskFreeBytes      int64                  `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	FsyncP99           int64                  `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
+	CommitP99          int64                  `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
+	LeaderSince        int64                  `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
+	Registrations      int64                  `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	Topics             int64                  `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
+	Producers          int64                  `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
+	Waiting            bool                   `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
+	Out                string                 `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
+	LastLogTerm        uint64                 `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
+	Former             string                 `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
+	TcpAddress         string                 `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
+	CertificateExpires int64                  `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
+	SlowWrite          int64                  `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
+	Lineage            *Lineage               `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Dependence         *Dependence            `protobuf:"bytes,43,opt,name=dependence,proto3" json:"dependence,omitempty"`                      // only on request
+	BrokenLinks        []*BrokenLink          `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
+	UnappliedFiles     []*UnappliedFile       `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
+	Hashes             map[uint64]uint64      `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
+	IgnoredFlags       []string               `protobuf:"bytes,40,rep,name=ignored_flags,json=ignoredFlags,proto3" json:"ignored_flags,omitempty"`                                             // names of the flags that had no effect
+	DataPathLost       bool                   `protobuf:"varint,41,opt,name=data_path_lost,json=dataPathLost,proto3" json:"data_path_lost,omitempty"`                                          // its data path was deleted or replaced
+	Blocked            []string               `protobuf:"bytes,42,rep,name=blocked,proto3" json:"blocked,omitempty"`                                                                           // on the leader: server IDs of the followers that cannot store new entries
+	Voters             []string               `protobuf:"bytes,44,rep,name=voters,proto3" json:"voters,omitempty"`                                                                             // server IDs of the voters in its latest configuration
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2392,16 +2407,18 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\x0fnsqraft.lookupd\"E\n" +
+	"peer.proto\x12\x0fnsqraft.lookupd\"_\n" +
 	"\x05Hello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to\"X\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"r\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
-	"\x06server\x18\x03 \x01(\tR\x06server\"&\n" +
+	"\x06server\x18\x03 \x01(\tR\x06server\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"&\n" +
 	"\x0eProposeRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\fR\x05batch\"\x8b\x01\n" +
 	"\x0fProposeResponse\x12\x16\n" +

@@ -16,15 +16,6 @@ func Stored(p policy.Policy) *fsmpb.Policy {
 	}
 }
 
-// CommandSet returns the oldest command set that can store all of the policies.
-func CommandSet(all ...policy.Policy) uint32 {
-	update := new(fsmpb.UpdatePolicies)
-	for _, p := range all {
-		update.Set = append(update.Set, Stored(p))
-	}
-	return fsm.CommandSetOf(fsm.UpdatePolicies(update))
-}
-
 // Of returns the policies of v, sorted by selector. The result is never nil.
 func Of(v *fsm.View) []policy.Policy {
 	all := make([]policy.Policy, len(v.Policies()))

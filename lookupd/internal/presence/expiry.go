@@ -57,9 +57,9 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 		}
 	}
 
-	// An assignment expires by the same rule: it is old, and neither its primary nor its replica is recent.
+	// An assignment from stored data expires by the same rule: it is old, and neither its primary nor its replica is recent.
 	for c := range v.Copies() {
-		if now.Sub(Assignment(c).Since) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
+		if now.Sub(time.Unix(0, c.Since)) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
 			consider(fmt.Sprint("copy ", c.Owner, " ", c.Index), fsm.RemoveCopy(c.Owner, c.Index))
 		}
 	}

@@ -52,7 +52,7 @@ func latestIDs(st *cluster.Status, v *fsm.View, roster Roster) map[string]string
 		if id, registered := roster.IDAt(address); registered {
 			o.id = id
 		}
-		if o.id != "" { // upstream and older nsqds have no ID
+		if o.id != "" { // upstream nsqds have no ID
 			ids[address] = o.id
 		}
 	}

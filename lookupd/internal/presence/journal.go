@@ -5,19 +5,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
 )
 
-// The audit log holds state while some member lacks command set 7, and for the failovers of older
-// nsqds. The latest entry about an nsqd is the valid one.
-
-// maxRenewed limits the audit log entries of one kind that Renewals keeps alive. It is small
-// compared with the audit log, so that renewed entries do not evict each other.
-const maxRenewed = 250
+// nsqadmin reports absences and losses as audit log entries, which Import converts to incidents. The latest entry
+// about an nsqd is the valid one.
 
 // History is the ID suffix of a restored audit log entry whose state the backup's incidents
 // supersede. Such an entry is only an event.
@@ -82,45 +76,6 @@ func newLossEntries(v *fsm.View) []journalRecord[cluster.Loss] {
 func decoded[T any](records []journalRecord[T]) (all []T) {
 	for _, m := range records {
 		all = append(all, m.what)
-	}
-	return all
-}
-
-// Renewals returns mutations that record again the audit log entries that are about to be evicted
-// but still hold state: the failovers of older nsqds, and absences and losses that are not
-// imported. All members compute the same mutations.
-func Renewals(v *fsm.View, now time.Time) []*fsmpb.Mutation {
-	fading := v.JournalFading()
-	if fading == 0 {
-		return nil
-	}
-	roster := RosterOf(v)
-	absent := slices.DeleteFunc(newAbsenceEntries(v), func(m journalRecord[cluster.Absence]) bool {
-		return m.what.Over || now.Sub(m.what.Since) >= AbsenceRetention || roster.Has("", m.nsqd)
-	})
-	taken := slices.DeleteFunc(failoverEntries(v, now), func(m journalRecord[cluster.Copy]) bool {
-		return roster.Has(m.what.ID, m.what.NSQD)
-	})
-	lost := slices.DeleteFunc(newLossEntries(v), func(m journalRecord[cluster.Loss]) bool { return now.Sub(m.what.Since) >= lossRetention })
-	return slices.Concat(
-		renewals(nearEviction(absent, fading)),
-		renewals(nearEviction(taken, fading)),
-		renewals(nearEviction(lost, fading)),
-	)
-}
-
-// nearEviction returns those of the newest maxRenewed records that were recorded at or before
-// index.
-func nearEviction[T any](all []journalRecord[T], index uint64) []journalRecord[T] {
-	all = all[max(0, len(all)-maxRenewed):]
-	return slices.DeleteFunc(all, func(m journalRecord[T]) bool { return m.note.Index > index })
-}
-
-func renewals[T any](records []journalRecord[T]) (all []*fsmpb.Mutation) {
-	for _, m := range records {
-		id, _, _ := strings.Cut(m.note.ID, cluster.Renewed)
-		id += cluster.Renewed + strconv.FormatUint(m.first, 10) + "/" + strconv.FormatUint(m.note.Index, 10)
-		all = append(all, fsm.Record(id, m.note.Text))
 	}
 	return all
 }

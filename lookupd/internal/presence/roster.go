@@ -10,13 +10,11 @@
 // record names the replica, and has an epoch that increases with each change. The zero record, with the epoch 0,
 // stands for a missing one.
 //
-// An nsqd of version 0.4.0 or earlier registers without an ID. Instead of a replication record, it has an assignment
-// (fsm.Copy), which names the primary and its replica by address. In the names of fields, the owner is the primary,
-// and the keeper is the replica.
+// In the names of fields, the owner is the primary, and the keeper is the replica.
 //
 // An incident (fsmpb.Incident) is an absence or a loss of messages. Absences and losses also arrive as audit log
-// entries: from nsqadmin, and from members while some member lacks command set 7. Import converts those entries to
-// incidents, and every query includes the entries that have not been imported yet.
+// entries, from nsqadmin and from stored data. Import converts those entries to incidents, and every query includes
+// the entries that have not been imported yet.
 package presence
 
 import "nsqraft/fsm"

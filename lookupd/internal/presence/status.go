@@ -28,7 +28,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	roster := RosterOf(v)
 	st.Disconnected = disconnected(v, roster, missing)
 
-	all := failovers(v, roster, missing, now)
+	all := failovers(v, roster, missing)
 	fillFailovers(st, all, roster, now)
 	fillAbsences(st, v, roster, missing, all, now)
 
@@ -49,10 +49,9 @@ func fillFailovers(st *cluster.Status, all []failover, roster Roster, now time.T
 			continue
 		}
 		// An older failover is reported only if its replica is registered and may have taken over messages. f.Messages
-		// is the number of those messages, and is known only once f.Imported is set. An nsqd of an older version reports
-		// neither field. Its failover has no KeeperID, and is omitted.
+		// is the number of those messages, and is known only once f.Imported is set.
 		mayHaveMovedMessages := f.Messages > 0 || !f.Imported
-		if f.KeeperID != "" && mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
+		if mayHaveMovedMessages && roster.Has(f.KeeperID, f.Keeper) {
 			st.Earlier = append(st.Earlier, f.Copy)
 		}
 	}
@@ -121,19 +120,8 @@ func disconnected(v *fsm.View, roster Roster, missing []cluster.Absence) (all []
 	return all
 }
 
-// Interrupted returns the failovers that are incomplete because the replica is absent too.
-func Interrupted(v *fsm.View, now time.Time) (all []cluster.Copy) {
-	for _, f := range failovers(v, RosterOf(v), Missing(v, now), now) {
-		if f.interrupted {
-			all = append(all, f.Copy)
-		}
-	}
-	return all
-}
-
 // failovers returns the latest failover of each primary, oldest first.
-func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.Time) []failover {
-	all := legacyFailovers(v, missing, now)
+func failovers(v *fsm.View, roster Roster, missing []cluster.Absence) (all []failover) {
 	for s := range v.ReplicaSets() {
 		if s.GetFailover() == nil {
 			continue
@@ -149,7 +137,7 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 		f.HandedOver = c.Failover.HandedOver
 		aboutReplica := func(a cluster.Absence) bool { return cluster.About(a, f.KeeperID, f.Keeper) }
 		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, aboutReplica)
-		all = append(slices.DeleteFunc(all, func(legacy failover) bool { return legacy.ID == f.ID }), f)
+		all = append(all, f)
 	}
 	slices.SortStableFunc(all, func(a, b failover) int { return a.Since.Compare(b.Since) })
 	return all
@@ -160,7 +148,7 @@ func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.T
 func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, found bool) {
 	c := stored.Load(v, a.ID) // the zero record, with the epoch 0, if there is none
 	if a.ID == "" {
-		// An older member or nsqadmin has recorded only the address. Of the unregistered primaries that had this
+		// The absence comes from the audit log, which has only the address. Of the unregistered primaries that had this
 		// address, the absence concerns the one that started last. The epoch of c is 0 until one of them is chosen.
 		for s := range v.ReplicaSets() {
 			candidate := s.Primary.Address == a.NSQD && !roster.Has(s.Primary.Id, "")
@@ -170,14 +158,9 @@ func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, f
 		}
 	}
 	holders := c.Holders() // the nsqds that have a copy, beginning with the current replica
-	switch {
-	case c.State == replicaset.Single || c.State == replicaset.FailedOver:
-		// The primary has stopped replicating, so any copies are obsolete, or a failover has already delivered them.
-		// This case comes first, because such a record also overrides an older assignment.
+	// If the primary has stopped replicating, any copies are obsolete. After a failover, they are already delivered.
+	if c.State == replicaset.Single || c.State == replicaset.FailedOver || len(holders) == 0 {
 		return cluster.Copy{}, false
-	case len(holders) == 0:
-		// No record names a copy, but an nsqd of version 0.4.0 or earlier may have an assignment.
-		return legacyReplicaOf(v, a)
 	}
 	kept := describe(c, holders[0], roster)
 	kept.Since = c.Changed

@@ -1,8 +1,6 @@
 // Package raftguard works around known problems of hashicorp/raft v1.7.3 and raft-boltdb v2.3.1, and adapts
 // Raft to slow disks and links. #n refers to an issue of hashicorp/raft.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // [Transport] and [Store] decorate the transport and the stores that are passed to Raft. The library's
 // source is unchanged, but its behaviour is not: they invent, alter and withhold Raft's messages, and
 // [SetTimeouts] writes an unexported field. The sections below list every such change, including those in

@@ -27,14 +27,7 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// Transport is a raft.NetworkTransport with these changes:
-//
-//   - It delivers heartbeats in order with other requests, and never pipelines.
-//   - It records which requests each peer has acknowledged, and when they were sent.
-//   - It waits for unreachable peers instead of letting Raft back off.
-//   - It sends nothing to followers while the local disk is stalled.
-//   - It passes a snapshot to Raft only after all of its data has arrived.
-//   - It can start an election, or delay one.
+// Transport is a raft.NetworkTransport with the changes that the package comment in doc.go lists.
 //
 // It also implements the optional interfaces of the embedded NetworkTransport (pre-votes, Close).
 type Transport struct {

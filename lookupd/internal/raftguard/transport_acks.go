@@ -131,17 +131,6 @@ func (t *Transport) Contact(id raft.ServerID) (contact Contact, ok bool) {
 	return p.contact, true
 }
 
-// Acked returns the send time of the latest request that peer id accepted from this server as the
-// leader of term. It is zero if there is none, or if the peer has since accepted a request of a
-// later term. At the returned time, the peer had not seen a later term.
-//
-// Deprecated: Use MajorityAcked or Contact.
-func (t *Transport) Acked(term uint64, id raft.ServerID) time.Time {
-	t.acks.mu.Lock()
-	defer t.acks.mu.Unlock()
-	return t.acks.ackedLocked(term, id)
-}
-
 // MajorityAcked returns the latest time at or after which this server, as the leader of term,
 // sent requests that a quorum of voters accepted. It is zero if there is no such quorum. If this
 // server is in voters, it counts as having accepted now.

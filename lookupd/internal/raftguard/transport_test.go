@@ -215,8 +215,8 @@ func TestAckedReturnsTheSendTimeOfTheLatestAcceptedRequest(t *testing.T) {
 				if tt.want > 0 {
 					want = start.Add(time.Duration(tt.want) * time.Second)
 				}
-				if got := n1.Acked(tt.term, "n2"); !got.Equal(want) {
-					t.Errorf("Acked(%d) = %v, want %v", tt.term, got, want)
+				if got := n1.MajorityAcked(tt.term, []raft.ServerID{"n2"}); !got.Equal(want) {
+					t.Errorf("MajorityAcked(%d) = %v, want %v", tt.term, got, want)
 				}
 				contact, ok := n1.Contact("n2")
 				if ok != (tt.contact > 0) {
@@ -258,8 +258,8 @@ func TestOutOfOrderResponsesKeepTheLatestRequest(t *testing.T) {
 		answer(first, 5)
 		wg.Wait()
 
-		if got := n1.Acked(2, "n2"); !got.Equal(later) {
-			t.Errorf("Acked = %v, want the send time of the second request, %v", got, later)
+		if got := n1.MajorityAcked(2, []raft.ServerID{"n2"}); !got.Equal(later) {
+			t.Errorf("MajorityAcked = %v, want the send time of the second request, %v", got, later)
 		}
 		if got, _ := n1.Contact("n2"); got.LastLog != 6 || !got.At.Equal(time.Now()) {
 			t.Errorf("Contact = %+v, want the second request's last log, 6, and the time of the last response, %v", got, time.Now())

@@ -40,6 +40,8 @@ type testCluster struct {
 	logged       logLines                       // the log of all members
 	allowedFatal string                         // text of a fatal error that does not fail the test; "" allows none
 
+	oldestSet uint32 // see Environment
+
 	reopen bool                                               // each start calls disk, not only the first
 	wrap   func(conn net.Conn, from, address string) net.Conn // decorates dialled connections; may be nil
 }
@@ -77,7 +79,12 @@ func (h *heldSessions) hold(id fsm.SessionID, held bool) {
 // inCluster runs scenario in a synctest bubble, on a cluster of n members that are all ready.
 func inCluster(t *testing.T, n int, scenario func(t *testing.T, c *testCluster)) {
 	t.Helper()
-	c := newTestCluster(t, n)
+	newTestCluster(t, n).run(scenario)
+}
+
+// run is inCluster for a cluster that the caller has configured.
+func (c *testCluster) run(scenario func(t *testing.T, c *testCluster)) {
+	c.t.Helper()
 	c.inBubble(func() {
 		for _, id := range c.ids {
 			c.start(id)
@@ -165,15 +172,16 @@ func (c *testCluster) start(id string) *testNode {
 			}
 			return conn, err
 		},
-		Store: newStorage(n.store),
+		Store: n.store,
 		Fatal: func(err error) {
 			select {
 			case failed <- err:
 			default:
 			}
 		},
-		HTTP:    id + ":4161",
-		Metrics: NewMetrics(),
+		HTTP:      id + ":4161",
+		oldestSet: c.oldestSet,
+		Metrics:   NewMetrics(),
 	}
 	if n.Member, err = Open(opts, env, n.sessions, testLogger(id, &c.logged)); err != nil {
 		c.t.Fatalf("start %s: %v", id, err)

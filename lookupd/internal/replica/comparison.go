@@ -19,9 +19,8 @@ import (
 const comparisonInterval = time.Second
 
 var (
-	// errDiverged is the leader's response to the renewal of a member whose registry has diverged. A
-	// member of 0.6.0 or earlier then exits. A leader of those versions sends it without asking a
-	// majority, so the receiver must verify it.
+	// errDiverged is the leader's response to the renewal of a member whose registry has diverged. The
+	// receiver verifies it before it exits.
 	errDiverged = errors.New("the leader's registry differs at the same log index")
 	// errComparing keeps a member that may have diverged from becoming ready.
 	errComparing = errors.New("the leader's registry differs at the same log index; the members are comparing their registries")
@@ -43,13 +42,12 @@ const (
 // runs no rounds.
 type comparison struct {
 	// Read-only.
-	quorum   *quorum
-	local    *localRegistry
-	ask      func(context.Context, []raft.Server, *peerpb.StatusRequest) []memberResponse
-	transfer func(ctx context.Context, to string) error
-	fatal    func(error)
-	log      hclog.Logger
-	wake     chan struct{} // holds one element if a round is due
+	quorum *quorum
+	local  *localRegistry
+	ask    func(context.Context, []raft.Server, *peerpb.StatusRequest) []memberResponse
+	fatal  func(error)
+	log    hclog.Logger
+	wake   chan struct{} // holds one element if a round is due
 
 	mu         sync.Mutex // a leaf
 	mismatches map[raft.ServerID]mismatch
@@ -72,7 +70,6 @@ func (c *comparison) run(ctx context.Context) {
 			return
 		}
 		c.conclude(poll)
-		c.replaceOutvotedLeader(ctx, poll)
 		if len(c.differing()) > 0 {
 			again = time.After(comparisonInterval)
 		}
@@ -186,27 +183,10 @@ func (c *comparison) conclude(poll hashPoll) {
 	}
 }
 
-// replaceOutvotedLeader asks a diverged leader for its leadership. A member of 0.6.0 or earlier exits
-// only as a follower.
-func (c *comparison) replaceOutvotedLeader(ctx context.Context, poll hashPoll) {
-	_, leader := c.quorum.raft.LeaderWithID()
-	if _, outvoted := poll.outvoted(leader); !outvoted {
-		return
-	}
-	if err := c.transfer(ctx, c.quorum.node); err != nil {
-		c.log.Debug("cannot take over from a leader whose registry has diverged", "member", nodeOf(leader), "err", err)
-	}
-}
-
 // checkRenewal compares the hash in a renewal, and returns the error with which the leader refuses it.
 // Without a majority, both members continue.
 func (c *comparison) checkRenewal(req *peerpb.RenewRequest) error {
-	id := raft.ServerID(req.Server)
-	if id == "" { // the first versions send only their node ID
-		s, _ := c.quorum.voter(req.Node)
-		id = s.ID
-	}
-	switch c.compare(id, registryHashes{req.Applied: req.Hash}) {
+	switch c.compare(raft.ServerID(req.Server), registryHashes{req.Applied: req.Hash}) {
 	case mismatchUnpolled:
 		c.request()
 		return errComparing

@@ -2,8 +2,6 @@
 // the registry, and commits every mutation to the Raft log before it takes effect. The package is
 // unrelated to message replication between nsqds.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // Registry documents the guarantees, and lookupd/DESIGN.md explains the design.
 //
 // The comments use these terms:

@@ -14,19 +14,25 @@ import (
 	"nsqraft/lookupd/internal/peerpb"
 )
 
+// oldestCommandSet is the command set of the oldest version that can run beside this one. The port refuses the members
+// that are older; see peernet.CheckVersion.
+const oldestCommandSet = 11
+
 // commandSets tracks the command set (see fsm.CommandSet) of each member. A member sends its own
 // with each lease renewal, and the response carries the leader's complete table. The next leader
 // therefore knows the sets too, even those of members that are down. A member that has never
-// reported is assumed to have set 1.
+// reported is assumed to have oldestCommandSet.
 //
 // Each member also stores the table, because a member may stay down after all have restarted. The
 // stored entry counts only once that member has been silent for a whole lease: if it is running, it
-// may have been rolled back.
+// may have been rolled back. A stored entry below oldestCommandSet does not count, because that member
+// can return only after an upgrade.
 type commandSets struct {
+	oldest uint32 // oldestCommandSet, except in tests; read-only
+
 	mu       sync.Mutex
 	own      uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
 	byServer map[string]uint32 // by server id
-	common   uint32            // the set that all members support, according to the last leader
 	stored   map[string]uint32 // byServer as it was before the restart
 	leading  time.Time         // the first renewal that this member handled since it last followed
 
@@ -67,13 +73,10 @@ func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Ser
 			known, ok = req.CommandSets[id]
 		}
 		if !ok && time.Since(c.leading) >= leaseTTL {
-			known, ok = c.stored[id]
+			known, ok = c.stored[id], c.stored[id] >= c.oldest
 		}
-		if nodeOf(m.ID) == req.Node {
-			known, ok = 1, true // an older version does not send its server ID
-			if id == req.Server {
-				known = max(1, req.CommandSet)
-			}
+		if id == req.Server {
+			known, ok = req.CommandSet, true
 		}
 		if ok {
 			of[id] = known
@@ -82,12 +85,12 @@ func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Ser
 	c.byServer = of
 }
 
-// replace replaces the table with the leader's.
+// replace replaces the table with the leader's. It ignores resp.CommandSet, which a leader of version 0.12.0
+// reports as 1 until all members have renewed their leases.
 func (c *commandSets) replace(resp *peerpb.RenewResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.byServer = resp.CommandSets
-	c.common = resp.CommandSet
 	c.leading = time.Time{}
 }
 
@@ -108,7 +111,7 @@ func (c *commandSets) lastKnown(self raft.ServerID, members []raft.Server) (of m
 }
 
 // announce notifies changed if the table to store differs from the one in the previous call. The table must be
-// stored promptly: if all members crash first and one stays down, the others assume that it has set 1.
+// stored promptly: if all members crash first and one stays down, the others assume that it has the oldest set.
 func (c *commandSets) announce(self raft.ServerID, members []raft.Server) {
 	of := c.lastKnown(self, members)
 	c.mu.Lock()
@@ -119,24 +122,15 @@ func (c *commandSets) announce(self raft.ServerID, members []raft.Server) {
 	}
 }
 
-// lead is supportedByAll for the leader. It keeps the result for reported, which applies once this member
-// no longer leads.
-func (c *commandSets) lead(self raft.ServerID, members []raft.Server) uint32 {
-	common := c.supportedByAll(self, members)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.common = common
-	return common
-}
-
 // supportedByAll returns the newest command set that all members support, including this one.
 func (c *commandSets) supportedByAll(self raft.ServerID, members []raft.Server) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	least := c.ownLocked()
 	for _, m := range members {
-		if m.ID != self {
-			least = min(least, max(1, c.byServer[string(m.ID)]))
+		// A placeholder receives no entries, and a leader of version 0.12.0 reports set 1 for it.
+		if m.ID != self && !isVacated(m) {
+			least = min(least, cmp.Or(c.byServer[string(m.ID)], c.oldest))
 		}
 	}
 	return least
@@ -161,11 +155,4 @@ func (c *commandSets) compareMember(s, self raft.ServerID, members []raft.Server
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.byServer[string(s)], min(voters, newestKinds)
-}
-
-// reported returns the set that all members support according to the last leader, or 1 if none has reported it.
-func (c *commandSets) reported() uint32 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(1, min(c.common, c.ownLocked()))
 }

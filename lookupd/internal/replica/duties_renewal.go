@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/internal/peerpb"
+	"nsqraft/lookupd/internal/replica/internal/peernet"
 )
 
 const (
@@ -112,6 +113,11 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	if t == nil || !leads {
 		return nil, ErrNotLeader
 	}
+	// The port accepts the connection of a member that is too old until it has dialled that member. Its command set
+	// must not enter the table, where it would block the mutations of all members.
+	if req.CommandSet < d.commandSets.oldest {
+		return nil, fmt.Errorf("%w: member %s is %w", ErrRejected, req.Node, peernet.ErrTooOld)
+	}
 	t.leases.renewed(incarnation{req.Node, req.Epoch})
 	d.succession.recordWriteLatency(req.Node, time.Duration(req.LogWrite))
 	d.recordWriteLatency(raft.ServerID(req.Server), time.Duration(req.LogWrite))
@@ -135,12 +141,9 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	}, nil
 }
 
-// commandSet returns the newest command set that every member supports. See Registry.CommandSet.
+// commandSet returns the newest command set that every member supports.
 func (d *duties) commandSet() uint32 {
-	if d.term.Load() != nil {
-		return d.commandSets.lead(d.quorum.self, d.quorum.servers())
-	}
-	return d.commandSets.reported()
+	return d.commandSets.supportedByAll(d.quorum.self, d.quorum.servers())
 }
 
 // verifyDivergence checks both causes of errDiverged, which the leader has returned for a renewal with the

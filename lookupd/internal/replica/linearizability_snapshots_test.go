@@ -164,7 +164,7 @@ func (c *tappedConn) pass(at moment) bool {
 }
 
 // useFiles makes the members store their state in files, which each start opens again.
-func (c *testCluster) useFiles(store LogStore) {
+func (c *testCluster) useFiles(store storage.LogStore) {
 	dirs := make(map[string]string)
 	c.reopen = true
 	c.disk = func(id string) *storage.Store {
@@ -366,8 +366,8 @@ func testCatchUpBySnapshot(t *testing.T, set caseSet) {
 	t.Parallel()
 	for seed := range *snapshotSeeds {
 		drills := []*drill{
-			{members: 3, files: LogStoreWAL}, {members: 3, files: LogStoreBoltDB},
-			{members: 5, files: LogStoreWAL}, {members: 5, files: LogStoreBoltDB},
+			{members: 3, files: storage.LogStoreWAL}, {members: 3, files: storage.LogStoreBoltDB},
+			{members: 5, files: storage.LogStoreWAL}, {members: 5, files: storage.LogStoreBoltDB},
 		}
 		rng := seeded.Rand(t, seed, 0)
 		for _, m := range mishaps {
@@ -401,7 +401,7 @@ func testCatchUpBySnapshot(t *testing.T, set caseSet) {
 func TestSilentSenderOfASnapshotBlocksNoElection(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{3, 5} {
-		d := &drill{members: members, files: LogStoreWAL, length: time.Hour, oneRound: true, think: 400 * time.Millisecond}
+		d := &drill{members: members, files: storage.LogStoreWAL, length: time.Hour, oneRound: true, think: 400 * time.Millisecond}
 		d.faults = []fault{snapshotFault(silentSender, midTransfer)}
 		reportProblems(t, d.run(t))
 	}

@@ -63,7 +63,7 @@ type drill struct {
 	// members is the size of the cluster; 0 means three.
 	members int
 	// files, if set, stores the state in real files and prepares the cluster for snapshotFault.
-	files LogStore
+	files storage.LogStore
 	// think is added to the maximum pause between a client's operations.
 	think time.Duration
 	// oneRound ends the drill when each fault has occurred once.

@@ -9,8 +9,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/internal/peerpb"
@@ -215,12 +213,10 @@ func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) err
 	}
 	began := time.Now()
 	report, err := t.conn.Probe(ctx, req)
-	switch {
-	case err == nil:
-		p.quorum.links.recordReport(report, false)
-	case status.Code(err) != codes.Unimplemented: // an older version is reachable, but reports nothing
+	if err != nil {
 		return err
 	}
+	p.quorum.links.recordReport(report, false)
 	t.roundTrip = time.Since(began)
 	return nil
 }

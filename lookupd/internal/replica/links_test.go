@@ -34,7 +34,7 @@ func TestConnectivityFollowsProbesAndReports(t *testing.T) {
 	}{
 		{"not probed yet", func(*links) {}, doubtful},
 		{"both directions work", succeed, steady},
-		{"an older version reports nothing", func(ls *links) { ls.recordSuccess(peer, time.Now()) }, doubtful},
+		{"the peer has not reported", func(ls *links) { ls.recordSuccess(peer, time.Now()) }, doubtful},
 		{"probes are overdue", func(ls *links) { succeed(ls); time.Sleep(brokenProbes * minProbeTimeout) }, doubtful},
 		{"a pause fails one probe", func(ls *links) { succeed(ls); fail(ls, time.Minute) }, doubtful},
 		{"a quick restart fails several", func(ls *links) { succeed(ls); fail(ls, 0, linkTick, linkTick) }, doubtful},

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -52,21 +53,20 @@ func instanceOf(id raft.ServerID) string {
 // delegates all requests to them.
 type Member struct {
 	// Resources, in the order in which Open acquires them. Read-only afterwards.
-	opts       *Options
-	log        hclog.Logger
-	store      *storage.Store
-	closeStore func() error
-	local      *localRegistry
-	port       *peernet.Port
-	lost       chan string // server IDs of the port's closed connections
-	peers      *peernet.Peers
-	transport  *raftguard.Transport
-	logs       *raftLog
-	snapshots  *raftSnapshots
-	raft       *raft.Raft
-	solitude   solitude
-	lineage    *lineage
-	movedFrom  string // the configured address at startup, if it is not the current one
+	opts      *Options
+	log       hclog.Logger
+	store     *storage.Store
+	local     *localRegistry
+	port      *peernet.Port
+	lost      chan string // server IDs of the port's closed connections
+	peers     *peernet.Peers
+	transport *raftguard.Transport
+	logs      *raftLog
+	snapshots *raftSnapshots
+	raft      *raft.Raft
+	solitude  solitude
+	lineage   *lineage
+	movedFrom string // the configured address at startup, if it is not the current one
 
 	closeTimeout time.Duration
 
@@ -107,7 +107,7 @@ type Environment struct {
 	Expiry         func() int64                        // earliest certificate expiry in Unix seconds, or 0; may be nil
 	UnappliedFiles func() []cluster.UnappliedFile      // the files that could not be reloaded; may be nil
 	IgnoredFlags   []string                            // the names of the flags that had no effect
-	Store          *Storage
+	Store          *storage.Store                      // from OpenStorage or MemoryStorage; Member.Close closes it
 	Fatal          func(error)
 	HTTP           string // advertised HTTP address
 	TCP            string // advertised TCP address for nsqds
@@ -115,6 +115,8 @@ type Environment struct {
 
 	AllowPlaintext bool          // with TLS: also communicate with members that have none
 	CloseTimeout   time.Duration // how long Close waits for Raft's goroutines; at least 2 s
+
+	oldestSet uint32 // replaces oldestCommandSet, so that tests can simulate an upgrade between two command sets
 }
 
 // Open restores the registry from env.Store and starts Raft and the member's goroutines. It does
@@ -129,17 +131,16 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	}
 	// Raft's timeouts adapt to the measured write latency. On a slow disk, the first election already needs a
 	// measurement. MeasureWrite records the latency itself, so its result is not needed here.
-	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
+	if _, err := env.Store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
 
 	started := time.Now()
 	m := &Member{
-		opts:       opts,
-		log:        log,
-		store:      env.Store.store,
-		closeStore: env.Store.Close,
-		local:      newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal),
+		opts:  opts,
+		log:   log,
+		store: env.Store,
+		local: newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal),
 
 		closeTimeout: max(shutdownWait, env.CloseTimeout),
 	}
@@ -286,7 +287,6 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.comparison = &comparison{
 		quorum:     q,
 		local:      m.local,
-		transfer:   m.succession.transfer,
 		fatal:      env.Fatal,
 		log:        m.log,
 		wake:       make(chan struct{}, 1),
@@ -307,6 +307,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		fatal:              env.Fatal,
 		log:                m.log,
 	}
+	m.duties.commandSets.oldest = cmp.Or(env.oldestSet, oldestCommandSet)
 	m.duties.commandSets.stored = m.store.Identity().CommandSets
 
 	m.maintenance = &maintenance{
@@ -314,7 +315,6 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		snapshots:  m.snapshots,
 		store:      m.store,
 		log:        m.log,
-		commandSet: m.duties.commandSet,
 		memberSets: func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) },
 	}
 
@@ -451,7 +451,7 @@ func (m *Member) Close() error {
 		err := future.Error()
 		m.transport.Wait()
 		m.wg.Wait()
-		stopped <- errors.Join(err, m.closeStore())
+		stopped <- errors.Join(err, m.store.Close())
 	}()
 	ticker := time.NewTicker(closeTick)
 	defer ticker.Stop()
@@ -494,8 +494,8 @@ func (m *Member) AwaitReady(limit time.Duration) {
 	m.reads.awaitReady(ctx)
 }
 
-// View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, CommandSet, Submit and
-// NewSession implement Registry.
+// View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, Submit and NewSession
+// implement Registry.
 func (m *Member) View() *fsm.View { return m.local.view() }
 func (m *Member) Readable(ctx context.Context) (*fsm.View, error) {
 	if m.membership.superseded() {
@@ -508,7 +508,6 @@ func (m *Member) Changed(v *fsm.View) <-chan struct{}               { return m.l
 func (m *Member) Freshness() Freshness                              { return m.reads.freshness() }
 func (m *Member) Now() time.Time                                    { return time.Now() }
 func (m *Member) Tombstoned(at time.Time) time.Time                 { return m.local.tombstones.since(at) }
-func (m *Member) CommandSet() uint32                                { return m.duties.commandSet() }
 func (m *Member) Submit(ctx context.Context, x *fsmpb.Mutation) *Proposal {
 	return m.proposer.submit(ctx, x)
 }

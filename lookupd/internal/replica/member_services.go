@@ -188,7 +188,7 @@ func fromStatus(err error) error {
 		return nil
 	case codes.FailedPrecondition:
 		return fmt.Errorf("%w: %s", ErrNotLeader, status.Convert(err).Message())
-	case codes.InvalidArgument, codes.Unimplemented: // Unimplemented comes from an older version
+	case codes.InvalidArgument, codes.Unimplemented: // a retry cannot succeed
 		return fmt.Errorf("%w: %s", ErrRejected, status.Convert(err).Message())
 	case codes.OutOfRange:
 		return Conflict(status.Convert(err).Message())

@@ -153,6 +153,10 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 		}
 	}
 
+	if err := m.checkVersion(ctx, raft.Server{ID: id, Address: raft.ServerAddress(req.Address)}); err != nil {
+		return err
+	}
+
 	// The configuration changes only now, because any server can cause a refusal. m.vacate turns a voter into a
 	// placeholder, and removes a non-voter. Both free the address, which is necessary because the new instance usually
 	// has the same address, and Raft rejects duplicates.
@@ -168,6 +172,20 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	}
 	return nil
 }
+
+// checkVersion returns ErrRejected if the joining node s is too old. A node that cannot be dialled passes, because the
+// port checks its version before Raft reaches it.
+func (m *membership) checkVersion(ctx context.Context, s raft.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, introTimeout)
+	defer cancel()
+	if err := m.handshake(ctx, s); errors.Is(err, peernet.ErrTooOld) {
+		return fmt.Errorf("%w: %w", ErrRejected, err)
+	}
+	return nil
+}
+
+// responds reports whether err, the result of a handshake, shows that the instance is running.
+func responds(err error) bool { return err == nil || errors.Is(err, peernet.ErrTooOld) }
 
 // vacate frees the address of a lost instance. A voter becomes a placeholder, and a non-voter is
 // removed.
@@ -198,7 +216,7 @@ func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, newAdd
 	defer cancel()
 	err := m.handshake(ctx, s)
 	switch {
-	case err == nil:
+	case responds(err):
 		return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 	case string(s.Address) == newAddress, errors.Is(err, peernet.ErrRefused), errors.Is(err, syscall.ECONNREFUSED):
 		// The old address now belongs to the new instance, to another process, or to none.
@@ -222,7 +240,7 @@ func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
 	active := m.recentlyActive(s.ID)
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	if active || m.handshake(ctx, s) == nil {
+	if active || responds(m.handshake(ctx, s)) {
 		return fmt.Errorf("%w: member %s is still running at %s", ErrRejected, nodeOf(s.ID), s.Address)
 	}
 	return nil
@@ -252,7 +270,7 @@ func (m *membership) promote(ctx context.Context) {
 			// count towards the quorum size without being able to help.
 			continue
 		}
-		// A voter can have a placeholder too, because leaders of older versions promote without removing it.
+		// A voter can have a placeholder too, in a stored configuration.
 		if err := m.removePlaceholders(ctx, s, servers); err != nil {
 			m.log.Warn("cannot remove the old instance of a replaced member", "member", nodeOf(s.ID), "err", err)
 			continue

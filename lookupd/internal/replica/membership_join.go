@@ -297,6 +297,9 @@ func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.St
 		if !ok {
 			continue
 		}
+		if err := peernet.CheckVersion(st); err != nil {
+			return err
+		}
 		if st.Node != id {
 			return fmt.Errorf("the nsqlookupd at %s has member ID %s, but --initial-cluster lists it as %s", m.initial[id], st.Node, id)
 		}
@@ -357,6 +360,9 @@ func (m *membership) askForLeader(ctx context.Context, addr string) (*peerpb.Sta
 		return nil, fmt.Errorf("join via %s: the cluster currently has no leader", addr)
 	case st.Cluster == "":
 		return nil, fmt.Errorf("join via %s: %s is still joining the cluster itself", addr, st.Node)
+	}
+	if err := peernet.CheckVersion(st); err != nil {
+		return nil, fmt.Errorf("join via %s: %w", addr, err)
 	}
 	return st, nil
 }

@@ -15,7 +15,7 @@ import (
 // maxLineage bounds the ids and the addresses of a lineage. The oldest are dropped.
 const maxLineage = 64
 
-// lineageKey holds a peerpb.Lineage in the stable store. Older versions ignore it.
+// lineageKey holds a peerpb.Lineage in the stable store.
 var lineageKey = []byte("NsqraftFormerClusters")
 
 // A lineage records the clusters that recoveries have replaced with this one. Every member
@@ -36,7 +36,7 @@ func loadLineage(store *storage.Store) (*lineage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the former cluster IDs: %w", err)
 	}
-	stored.Clusters = union(stored.Clusters, []string{store.Identity().Former}) // all that older versions record
+	stored.Clusters = union(stored.Clusters, []string{store.Identity().Former}) // a stored identity may predate the lineage
 	l := &lineage{store: store, saving: make(chan struct{}, 1)}
 	l.current.Store(stored)
 	return l, nil

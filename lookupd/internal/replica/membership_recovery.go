@@ -64,8 +64,7 @@ func (m *membership) recover(ctx context.Context) error {
 	// The new cluster keeps only this member's log, so the survivor with the newest log must recover.
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
-		// An older version does not report the term, so only its index is compared.
-		theirs := logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}
+		theirs := logEnd{st.LastLogTerm, st.LastLogIndex}
 		if theirs.compare(own) > 0 {
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); "+
 				"recover from that member instead",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cli/typed"
+	"nsqraft/lookupd/internal/replica/internal/storage"
 )
 
 // Options configures a Raft member. The fields correspond to the nsqlookupd flags of the same
@@ -19,6 +20,7 @@ type Options struct {
 	Fallback       string   // default of RaftAdvertise
 	InitialCluster []string // id=host:port
 	Join           string   // comma-separated host:port, or joinWait
+	RaftLogStore   string   // a storage.LogStore
 
 	RaftTiming         string // a key of timings
 	HeartbeatTimeout   time.Duration
@@ -33,6 +35,7 @@ type Options struct {
 // DefaultOptions returns the defaults of nsqlookupd.
 func DefaultOptions() *Options {
 	return &Options{
+		RaftLogStore:      string(storage.LogStoreWAL),
 		RaftTiming:        "lan",
 		SessionGrace:      45 * time.Second,
 		ServeStaleAfter:   10 * time.Second,
@@ -73,6 +76,9 @@ func (o *Options) address() string {
 // Validate fills in derived fields and returns the first problem that it finds. The error names
 // the flag.
 func (o *Options) Validate() error {
+	if err := storage.LogStore(o.RaftLogStore).Validate(); err != nil {
+		return err
+	}
 	if o.TombstoneLifetime < 0 {
 		return errors.New("--tombstone-lifetime must not be negative")
 	}

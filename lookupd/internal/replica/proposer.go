@@ -64,14 +64,30 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 		proposal.Resolve(0, fmt.Errorf("%w: this nsqlookupd is no longer a member of its cluster: %s", ErrUnavailable, why))
 		return proposal
 	}
-	// Every version supports command set 1, so those mutations need no check.
-	if set := fsm.CommandSetOf(m); set > 1 && set > p.commandSet() {
-		proposal.Resolve(0,
-			fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it", ErrUnavailable))
+	if !p.supported(m) {
+		proposal.Resolve(0, ErrOlderMember)
 		return proposal
+	}
+	// The registry begins with the rules that stored logs need. No mutation may precede the current rules, or its
+	// names would keep the earlier ones. Both proposals share ctx, so m is not sent if the first one is abandoned.
+	if !p.local.view().AbandonmentEnabled() {
+		if enable := fsm.EnableAbandonment(); p.supported(enable) {
+			first := NewProposal(ctx, enable)
+			p.writer.submit(first)
+			if first.Failed() {
+				proposal.Resolve(0, fmt.Errorf("%w: cannot enable the expiry of channels", ErrUnavailable))
+				return proposal
+			}
+		}
 	}
 	p.writer.submit(proposal)
 	return proposal
+}
+
+// supported reports whether all members can apply m. Command set 1 has the most frequent mutations, and needs no check.
+func (p *proposer) supported(m *fsmpb.Mutation) bool {
+	set := fsm.CommandSetOf(m)
+	return set == 1 || set <= p.commandSet()
 }
 
 // epoch returns the epoch of this member's current incarnation.

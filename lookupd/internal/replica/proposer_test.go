@@ -2,14 +2,17 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 )
 
 // proposer returns the proposer of n1, whose Raft returns answer for every entry.
@@ -66,6 +69,28 @@ func TestMutationThatCannotBeCommittedIsRejectedImmediately(t *testing.T) {
 			t.Errorf("%s: the proposal is queued, want it rejected", tt.name)
 		} else if _, err := proposal.Wait(); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("%s: got %v, want ErrUnavailable", tt.name, err)
+		}
+	}
+}
+
+func TestCurrentExpiryRulePrecedesEveryMutationUntilItIsEnabled(t *testing.T) {
+	enable, register := fsm.EnableAbandonment(), fsm.Register(1, "t", "c")
+	for name, tt := range map[string]struct {
+		applied    *fsmpb.Mutation
+		commandSet uint32
+		want       []*fsmpb.Mutation
+	}{
+		"a new registry":   {fsm.CreateTopic("t"), fsm.CommandSet, []*fsmpb.Mutation{enable, register}},
+		"the earlier rule": {fsm.EnableLifeCycle(), fsm.CommandSet, []*fsmpb.Mutation{enable, register}},
+		"the current rule": {enable, fsm.CommandSet, []*fsmpb.Mutation{register}},
+		"an older member":  {fsm.CreateTopic("t"), 10, []*fsmpb.Mutation{register}},
+	} {
+		p := newFakeRaft().proposer(fakeFuture{})
+		p.commandSet = func() uint32 { return tt.commandSet }
+		p.local.registry.Apply(1, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{tt.applied}})
+		p.submit(t.Context(), register)
+		if got := p.writer.fillBatch().Mutations; !slices.EqualFunc(got, tt.want, func(a, b *fsmpb.Mutation) bool { return proto.Equal(a, b) }) {
+			t.Errorf("%s: the batch is %v, want %v", name, got, tt.want)
 		}
 	}
 }

@@ -18,12 +18,12 @@ import (
 
 // withEachStore runs scenario on an idle cluster of n members with real files, once for each log store.
 func withEachStore(t *testing.T, n int, scenario func(t *testing.T, c *testCluster, tap *snapshotTap)) {
-	for _, store := range []LogStore{LogStoreWAL, LogStoreBoltDB} {
+	for _, store := range []storage.LogStore{storage.LogStoreWAL, storage.LogStoreBoltDB} {
 		t.Run(string(store), func(t *testing.T) { withStore(t, n, store, scenario) })
 	}
 }
 
-func withStore(t *testing.T, n int, store LogStore, scenario func(t *testing.T, c *testCluster, tap *snapshotTap)) {
+func withStore(t *testing.T, n int, store storage.LogStore, scenario func(t *testing.T, c *testCluster, tap *snapshotTap)) {
 	c := newTestCluster(t, n)
 	c.useFiles(store)
 	tap, open := c.tapSnapshots(), c.disk
@@ -159,7 +159,7 @@ func TestInterruptedInstallationIsCompletedAtTheNextStart(t *testing.T) {
 
 func TestOwnSnapshotDoesNotSupersedeANewerOneFromTheLeader(t *testing.T) {
 	t.Parallel()
-	withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+	withStore(t, 3, storage.LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
 		n := c.followers()[0]
 		c.net.Isolate(n.id)
 		time.Sleep(2 * time.Second)
@@ -190,7 +190,7 @@ func TestSlowSnapshotCompletes(t *testing.T) {
 		{"1 Mbit/s with a shared queue", 125_000, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+			withStore(t, 3, storage.LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
 				leader, n, other := c.leader(), c.followers()[0], c.followers()[1]
 				c.kill(n.id)
 				c.addBallast(size)
@@ -218,7 +218,7 @@ func TestSlowSnapshotCompletes(t *testing.T) {
 
 func TestSnapshotSurvivesAnElection(t *testing.T) {
 	t.Parallel()
-	withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+	withStore(t, 3, storage.LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
 		old, n, next := c.leader(), c.followers()[0], c.followers()[1]
 		c.kill(n.id)
 		c.outrun(0)
@@ -254,7 +254,7 @@ func (c *testCluster) awaitTolerance(limit time.Duration, want int) {
 
 func TestMemberThatReceivesASnapshotAddsNoFailureTolerance(t *testing.T) {
 	t.Parallel()
-	withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+	withStore(t, 3, storage.LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
 		n := c.followers()[0]
 		c.kill(n.id)
 		c.outrun(0)
@@ -290,7 +290,7 @@ func TestMemberWithAFullDiskAddsNoFailureTolerance(t *testing.T) {
 // A request that was compared with the old log could store entries that precede the snapshot.
 func TestRequestDuringAnInstallationIsComparedWithTheNewSnapshot(t *testing.T) {
 	t.Parallel()
-	withStore(t, 3, LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
+	withStore(t, 3, storage.LogStoreWAL, func(t *testing.T, c *testCluster, tap *snapshotTap) {
 		leader, n := c.leader(), c.followers()[0]
 		c.kill(n.id)
 		c.outrun(0)

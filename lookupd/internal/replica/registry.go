@@ -37,12 +37,9 @@ type Registry interface {
 	// tombstones with timestamp at. Wall clock jumps therefore do not affect their lifetime.
 	Tombstoned(at time.Time) time.Time
 
-	// CommandSet returns the newest command set that every member supports; see fsm.CommandSet.
-	// Submit rejects newer mutations.
-	CommandSet() uint32
-
 	// Submit queues m for the next batch and returns immediately, even without a leader. The
-	// proposal fails when ctx is done. If it has not been sent by then, it is never sent.
+	// proposal fails when ctx is done. If it has not been sent by then, it is never sent. It fails
+	// with ErrOlderMember unless all members support the command set of m; see fsm.CommandSet.
 	Submit(ctx context.Context, m *fsmpb.Mutation) *Proposal
 
 	// NewSession returns the id of a new session of this member.

@@ -16,6 +16,9 @@ var (
 	// ErrUnavailable means that the mutation was not committed and never will be, because there
 	// was no leader, quorum or queue space in time. The caller may retry later.
 	ErrUnavailable = errors.New("no leader is available to commit the change")
+	// ErrOlderMember is the ErrUnavailable of a mutation that a member may be unable to apply.
+	ErrOlderMember = fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it",
+		ErrUnavailable)
 	// ErrUnknown means that the mutation may have been committed, or may still be.
 	ErrUnknown = errors.New("outcome unknown")
 	// ErrNotReady means that this member has not caught up with the cluster since it started.

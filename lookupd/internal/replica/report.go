@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/peerpb"
+	"nsqraft/lookupd/internal/replica/internal/peernet"
 	"nsqraft/lookupd/internal/replica/internal/storage"
 )
 
@@ -108,19 +107,18 @@ func (r *report) askMember(ctx context.Context, s raft.Server, req *peerpb.Statu
 		a.StatusResponse = st
 		a.roundTrip = time.Since(asked)
 		a.skew = time.Duration(st.Clock - asked.Add(a.roundTrip/2).UnixNano())
-	case status.Code(err) == codes.Unimplemented: // an older version
-		if st, err := r.quorum.peers.Status(ctx, string(s.Address)); err == nil && serverID(st.Node, st.Instance) == s.ID {
-			a.StatusResponse = st
-		}
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		// The connection to the leader also carries proposals, so only renewWith and commit reset
 		// it.
 		if _, leader := r.quorum.raft.LeaderWithID(); leader != s.ID {
 			r.quorum.peers.Reset(s.ID)
 		}
-	default: // it may have forced a new cluster
+	default: // it may have forced a new cluster, or be too old
 		if st, err := r.quorum.peers.Status(ctx, string(s.Address)); err == nil {
-			r.membership.leftBehind(st)
+			// A member that is too old still counts as running, so that nobody forces a new cluster beside it.
+			if !r.membership.leftBehind(st) && serverID(st.Node, st.Instance) == s.ID && peernet.CheckVersion(st) != nil {
+				a.StatusResponse = st
+			}
 		}
 	}
 	return a

@@ -146,7 +146,7 @@ func (r *report) addMembers(
 // for id, and its own log is too short to get the vote of id. The two therefore cannot replace a failed leader.
 func promotionPending(id raft.ServerID, answers []memberResponse) bool {
 	return slices.ContainsFunc(answers, func(a memberResponse) bool {
-		reportsVoters := len(a.GetVoters()) > 0 // older versions do not
+		reportsVoters := len(a.GetVoters()) > 0 // an empty list says nothing about id
 		return a.GetReady() && reportsVoters && !slices.Contains(a.Voters, string(id))
 	})
 }

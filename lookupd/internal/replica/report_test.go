@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/peerpb"
 	"nsqraft/lookupd/internal/replica/internal/storage"
 )
 
@@ -98,7 +99,7 @@ func TestClusterStatusReportsDiskUsageAndFsyncLatency(t *testing.T) {
 		c := newTestCluster(t, 1)
 		m := NewMetrics()
 		dir := filepath.Join(t.TempDir(), "n1")
-		s, err := storage.Open(LogStoreWAL, dir, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
+		s, err := storage.Open(storage.LogStoreWAL, dir, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -106,7 +107,7 @@ func TestClusterStatusReportsDiskUsageAndFsyncLatency(t *testing.T) {
 		if err != nil || used.Data < 1 || used.Free < 1 {
 			t.Errorf("usage of a new directory: %+v, %v, want positive sizes", used, err)
 		}
-		n, err := Open(c.options("n1"), Environment{Store: newStorage(s), Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
+		n, err := Open(c.options("n1"), Environment{Store: s, Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,4 +173,21 @@ func TestLastContactIsNotTakenFromAnEarlierTerm(t *testing.T) {
 			t.Errorf("the last contact with the killed leader %s was %d ms ago, want -1 (unknown)", second.id, got)
 		}
 	})
+}
+
+func TestPromotionIsPendingOnlyWhileAReadyMemberLacksIt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		answer *peerpb.StatusResponse
+		want   bool
+	}{
+		"a ready member lacks it":    {&peerpb.StatusResponse{Ready: true, Voters: []string{"n1/a"}}, true},
+		"a ready member has it":      {&peerpb.StatusResponse{Ready: true, Voters: []string{"n1/a", "n4/a"}}, false},
+		"an unready member lacks it": {&peerpb.StatusResponse{Voters: []string{"n1/a"}}, false},
+		"a member lists no voters":   {&peerpb.StatusResponse{Ready: true}, false},
+		"a member does not respond":  {nil, false},
+	} {
+		if got := promotionPending("n4/a", []memberResponse{{StatusResponse: tt.answer}}); got != tt.want {
+			t.Errorf("%s: pending %t, want %t", name, got, tt.want)
+		}
+	}
 }

@@ -104,7 +104,7 @@ func openAlone(s *storage.Store, dir string, fatal func(error)) (*Member, error)
 	if err == nil {
 		env := Environment{
 			Dial:  func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed },
-			Store: newStorage(s), Fatal: fatal, Metrics: NewMetrics(),
+			Store: s, Fatal: fatal, Metrics: NewMetrics(),
 		}
 		var n *Member
 		if n, err = Open(o, env, &heldSessions{}, hclog.NewNullLogger()); err == nil {
@@ -154,7 +154,11 @@ func fillDirectory(t *testing.T, dir string) {
 func format1Directory(t *testing.T, intact string) (dir string) {
 	t.Helper()
 	dir = copyDirectory(t, intact)
-	if err := RevertStorage(dir); err != nil {
+	s, err := storage.Open(storage.LogStoreBoltDB, dir, "n1", func(error) {}, NewMetrics().Fsync, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -14,9 +14,6 @@ import (
 	"nsqraft/lookupd/internal/replica/internal/storage"
 )
 
-// moveSet is the first command set whose members read data directories of format 2.
-const moveSet = 5
-
 // snapshotTimeout limits how long Member.Snapshot waits.
 const snapshotTimeout = 10 * time.Second
 
@@ -31,7 +28,6 @@ type maintenance struct {
 	snapshots  *raftSnapshots
 	store      *storage.Store
 	log        hclog.Logger
-	commandSet func() uint32            // the newest command set that all members support
 	memberSets func() map[string]uint32 // see storage.Identity.CommandSets
 
 	// Owned by the caller of tick.
@@ -48,11 +44,6 @@ func (m *maintenance) tick() {
 		m.log.Error("cannot sync the commit mark to disk", "err", err)
 	}
 	m.measureDisk()
-	if m.commandSet() >= moveSet {
-		if err := m.store.AllowMigration(); err != nil {
-			m.log.Error("cannot record on disk that all members are upgraded", "err", err)
-		}
-	}
 	m.saveMemberSets()
 	m.replaceDamagedSnapshot()
 	if m.replayed+m.store.Log.LogBytes() > snapshotBytes {

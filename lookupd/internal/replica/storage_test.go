@@ -33,7 +33,7 @@ const (
 )
 
 func openStore(dir, node string, fail func(error)) (*storage.Store, error) {
-	return storage.Open(LogStoreWAL, dir, node, fail, NewMetrics().Fsync, hclog.NewNullLogger())
+	return storage.Open(storage.LogStoreWAL, dir, node, fail, NewMetrics().Fsync, hclog.NewNullLogger())
 }
 
 func mustOpenStorage(t *testing.T, dir, node string) *storage.Store {
@@ -174,44 +174,23 @@ func (b wrappedBackend) StoreLogs(logs []*raft.Log) error {
 	return b.wrap(func() error { return b.Store.StoreLogs(logs) })
 }
 
-// A directory keeps format 1 until all members support format 2. The next start migrates its log.
-func TestFormat1IsMigratedAfterAllMembersSupportFormat2(t *testing.T) {
+func TestFormat1IsMigratedAtTheFirstStart(t *testing.T) {
 	t.Parallel()
-	dir := format1Directory(t, intactDirectory(t))
-	synctest.Test(t, func(t *testing.T) {
-		state, err := loadDirectory(copyDirectory(t, dir))
-		if err != nil {
-			t.Fatal(err)
-		}
-		n, _, err := startAlone(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for begun := time.Now(); !n.store.Identity().MayMove; time.Sleep(10 * time.Millisecond) {
-			if time.Since(begun) > 10*time.Second {
-				t.Fatal("the only member has not allowed the migration after 10s")
-			}
-		}
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
-			t.Errorf("before a restart: the entries have format %d and the identity has %d, want 1", actual, declared)
-		}
-		if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
-			t.Fatal(err)
-		}
-		if declared, actual := formatOf(t, dir); declared != 2 || actual != 2 {
-			t.Errorf("after a restart: the entries have format %d and the identity has %d, want 2", actual, declared)
-		}
-		id, err := storage.ReadIdentity(dir)
-		if err != nil || id.MayMove {
-			t.Errorf("identity after the migration: %+v, %v, want MayMove cleared", id, err)
-		}
-		if got, err := loadDirectory(dir); err != nil || got[:30] != state[:30] { // ignores the terms, which have advanced
-			t.Errorf("the state is %s, %v; want %s", got, err, state)
-		}
-	})
+	intact := intactDirectory(t)
+	state, err := loadDirectory(copyDirectory(t, intact))
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := format1Directory(t, intact)
+	if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
+		t.Errorf("before the start: the entries have format %d and the identity has %d, want 1", actual, declared)
+	}
+	if got, err := loadDirectory(dir); err != nil || got != state {
+		t.Errorf("the state is %s, %v; want %s", got, err, state)
+	}
+	if declared, actual := formatOf(t, dir); declared != 2 || actual != 2 {
+		t.Errorf("after the start: the entries have format %d and the identity has %d, want 2", actual, declared)
+	}
 }
 
 // The snapshot is not started, the log is not compacted, and writes continue.

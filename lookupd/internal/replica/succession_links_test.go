@@ -35,7 +35,7 @@ func TestChooseMovePrefersTheBestConnectedVoter(t *testing.T) {
 		{name: "chain", voters: 3, own: exactly(2), rivals: []rival{current("a", exactly(3), 8), current("b", exactly(2), 9)}, to: "a"},
 		{name: "the leader's links are only in doubt", voters: 3, own: connectivity{1, 3}, rivals: []rival{current("a", exactly(3), 9)}},
 		{name: "the rival's links are in doubt", voters: 3, own: exactly(2), rivals: []rival{current("a", connectivity{2, 3}, 9)}},
-		{name: "older versions report nothing", voters: 3, own: exactly(1), rivals: []rival{old, old}},
+		{name: "the rivals have not reported", voters: 3, own: exactly(1), rivals: []rival{old, old}},
 		{name: "an unfit leader waits for a rival's links to be confirmed", voters: 3, own: exactly(1), rivals: []rival{current("a", connectivity{1, 2}, 9)}, outmatched: true},
 		{name: "the better member does not respond", voters: 3, own: exactly(2), rivals: []rival{silent}},
 		{name: "a working leader waits for the better member to catch up", voters: 3, own: exactly(2), rivals: []rival{behind("a", exactly(3), 1)}},

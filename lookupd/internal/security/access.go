@@ -25,7 +25,6 @@ var routeRoles = access.Table{
 	"GET /access":                  access.Viewer,
 	"GET /channels":                access.Viewer,
 	"GET /cluster":                 access.Viewer,
-	"GET /copies":                  access.Viewer,
 	"GET /info":                    access.Viewer,
 	"GET /journal":                 access.Viewer,
 	"GET /lookup":                  access.Viewer,
@@ -41,8 +40,6 @@ var routeRoles = access.Table{
 
 	"POST /replication": access.NSQD,
 	"POST /policy/idle": access.NSQD,
-	"POST /copies/keep": access.NSQD,
-	"POST /copies/take": access.NSQD,
 
 	"POST /channel/create":   access.Operator,
 	"POST /channel/delete":   access.Operator,

@@ -16,7 +16,6 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/replica"
@@ -26,9 +25,6 @@ import (
 // lost its host, or keeps messages for its next start. Nothing else would report those messages,
 // so the registry records the nsqd as absent.
 const (
-	// byeRetention is how long a BYE is remembered while an older member prevents its commit. The nsqd's
-	// other connections close shortly before or after it.
-	byeRetention = time.Minute
 	// maxAbsent limits the pending absences, and maxByes the uncommitted BYEs.
 	maxAbsent = 1000
 	maxByes   = 10_000
@@ -39,7 +35,7 @@ const (
 type absenceTracker struct {
 	mu     sync.Mutex
 	missed map[string]pendingAbsence // by instance, which is the ID of an nsqd process
-	byes   map[string]time.Time      // by instance
+	byes   map[string]bool           // by instance
 }
 
 type pendingAbsence struct {
@@ -63,11 +59,10 @@ func lazyRoster(view *fsm.View) func() presence.Roster {
 
 // factsLocked returns the facts that the tracker and view have about p.
 func (a *absenceTracker) factsLocked(p pendingAbsence, view *fsm.View) liveness.Facts {
-	_, sentBye := a.byes[p.info.Instance]
 	return liveness.Facts{
 		Stage:   liveness.Missing,
 		Elapsed: time.Since(p.Since),
-		SentBye: sentBye || view.Exited(p.info.Instance),
+		SentBye: a.byes[p.info.Instance] || view.Exited(p.info.Instance),
 		Moved:   p.moved,
 	}
 }
@@ -128,24 +123,23 @@ func (a *absenceTracker) recordBye(instance string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.byes == nil {
-		a.byes = make(map[string]time.Time)
+		a.byes = make(map[string]bool)
 	}
 	if len(a.byes) < maxByes {
-		a.byes[instance] = time.Now()
+		a.byes[instance] = true
 	}
 	delete(a.missed, instance)
 }
 
-// byesToCommit drops the BYEs that view has, and returns the instances of the others. If the members do
-// not support exits, it drops the old BYEs and returns nothing.
-func (a *absenceTracker) byesToCommit(view *fsm.View, supported bool) (instances []string) {
+// byesToCommit drops the BYEs that view has, and returns the instances of the others.
+func (a *absenceTracker) byesToCommit(view *fsm.View) (instances []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for instance, at := range a.byes {
+	for instance := range a.byes {
 		switch {
-		case view.Exited(instance), !supported && time.Since(at) > byeRetention:
+		case view.Exited(instance):
 			delete(a.byes, instance)
-		case supported && len(instances) < maxAbsent:
+		case len(instances) < maxAbsent:
 			instances = append(instances, instance)
 		}
 	}
@@ -233,11 +227,9 @@ func (s *session) bye(args []string) (response, error) {
 		return response{text: pendingText}, nil
 	}
 	// Proposals commit in order, so the response waits only for the last one.
-	last := s.endAbsence(s.ctx, address, instance)
-	if s.reg.CommandSet() >= commandset.Exits {
-		s.beginRound()
-		last = s.reg.Submit(s.round.ctx, fsm.RecordExit(instance)) // commitByes repeats a failed one
-	}
+	s.endAbsence(s.ctx, address, instance)
+	s.beginRound()
+	last := s.reg.Submit(s.round.ctx, fsm.RecordExit(instance)) // commitByes repeats a failed one
 	return response{text: okText, proposal: last}, nil
 }
 
@@ -254,7 +246,7 @@ func (srv *Server) commitByes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var proposals []*replica.Proposal
-	for _, instance := range srv.absent.byesToCommit(srv.reg.View(), srv.reg.CommandSet() >= commandset.Exits) {
+	for _, instance := range srv.absent.byesToCommit(srv.reg.View()) {
 		proposals = append(proposals, srv.reg.Submit(ctx, fsm.RecordExit(instance)))
 	}
 	for _, p := range proposals {
@@ -269,11 +261,8 @@ func (srv *Server) endAbsence(ctx context.Context, nsqd, instance string) *repli
 	ended := slices.DeleteFunc(presence.Incidents(view, fsmpb.Incident_ABSENCE, now), func(i *fsmpb.Incident) bool {
 		return i.Address != nsqd || (i.DataId != "" && i.Instance != instance)
 	})
-	switch {
-	case len(ended) == 0:
+	if len(ended) == 0 {
 		return nil
-	case srv.reg.CommandSet() < commandset.Replication:
-		return srv.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
 	}
 	if u := presence.Import(view, now); u != nil { // the absence may still be in the audit log
 		srv.reg.Submit(ctx, fsm.UpdateIncidents(u))
@@ -284,9 +273,6 @@ func (srv *Server) endAbsence(ctx context.Context, nsqd, instance string) *repli
 // commitDueAbsences records the absences that are due. Every member that had a connection to the nsqd
 // does this, and the registry keeps one record.
 func (srv *Server) commitDueAbsences(ctx context.Context) {
-	if srv.reg.CommandSet() < commandset.AuditLog {
-		return
-	}
 	for instance, m := range srv.absent.due(srv.reg.View(), time.Since(srv.quorumSince)) {
 		if !srv.commitAbsence(ctx, instance, m) {
 			continue // the next tick tries again
@@ -308,7 +294,7 @@ func (srv *Server) commitAbsence(ctx context.Context, instance string, m dueAbse
 	case action == liveness.Forget: // the nsqd is registered
 	case action == liveness.EndAbsence:
 		proposal = srv.endAbsence(ctx, m.NSQD, instance)
-	case srv.reg.CommandSet() >= commandset.Replication:
+	default:
 		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
 			break // this or another member has recorded it
 		}
@@ -322,8 +308,6 @@ func (srv *Server) commitAbsence(ctx context.Context, instance string, m dueAbse
 			Since:    m.Since.UnixNano(),
 			Messages: m.Messages,
 		}}}))
-	case !hasLegacyAbsence(view, m.NSQD, instance):
-		proposal = srv.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
 	}
 	if proposal == nil {
 		return true

@@ -37,7 +37,6 @@ func (s *session) closeFacts(stage liveness.Stage) liveness.Facts {
 		f.Fenced = s.mustReconnect()
 		f.NotCommitted = s.notCommitted
 		f.ResponseTime = s.responseTime
-		f.GotPending = s.gotPending
 		return f
 	}
 	v := s.reg.View()

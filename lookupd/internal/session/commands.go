@@ -16,7 +16,6 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/wire"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/replica"
@@ -93,7 +92,6 @@ func (s *session) identify() (response, error) {
 	s.id = s.reg.NewSession()
 	s.identified = true
 	s.acceptsPending = peer.AcceptsPending
-	s.rejectsPending = presence.IsNsqraft(p) && !peer.AcceptsPending
 	if o := s.sessions.Overlay(); o != nil {
 		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
 	}
@@ -159,11 +157,7 @@ func (s *session) unregister(args []string) (response, error) {
 		return response{text: okText}, nil
 	}
 	s.logChange("UNREGISTER", topic, channel)
-	withdraw := fsm.Unregister // an older member cannot apply Withdraw
-	if s.reg.CommandSet() >= commandset.SharedAddresses {
-		withdraw = fsm.Withdraw
-	}
-	resp := s.propose(withdraw(s.id.Serial, topic, channel))
+	resp := s.propose(fsm.Withdraw(s.id.Serial, topic, channel))
 	resp.text = okText
 	resp.counted = true
 	return resp, nil
@@ -256,7 +250,8 @@ func (s *session) handlePing(now time.Time, state string) error {
 	stateChanged := state != s.state
 	registryDiffers := p != nil && p.State != state // for example, because the last SetState was lost
 	if stateChanged || registryDiffers {
-		s.proposeState(state)
+		s.state = state
+		s.background(fsm.SetState(s.id.Serial, state))
 	}
 	return nil
 }
@@ -275,19 +270,6 @@ func (s *session) endReplacedSessions(v *fsm.View) {
 		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
 			replaced.commitEnd()
 		}
-	}
-}
-
-// proposeState records the state that the nsqd has reported, such as "draining". It does not wait.
-func (s *session) proposeState(state string) {
-	s.state = state
-	m := fsm.SetState(s.id.Serial, state)
-	if s.tracked != nil {
-		s.tracked.RecordState(m) // the overlay commits m later if the members are not known to support it
-	}
-	// Submit would reject an unsupported m, but the overlay can show it in this member's lookups.
-	if s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
-		s.background(m)
 	}
 }
 

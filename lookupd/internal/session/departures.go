@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/replica"
 )
@@ -85,7 +84,7 @@ func (d *departures) postpone() {
 
 func (srv *Server) endDeparted(ctx context.Context) {
 	gone := srv.departures.recent()
-	if len(gone) == 0 || srv.reg.CommandSet() < commandset.SharedAddresses {
+	if len(gone) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)

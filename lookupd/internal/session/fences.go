@@ -61,12 +61,6 @@ func (s *session) repeatRejected(unanswered []response) error {
 
 // removes reports whether m, which may be nil, undoes the registration r.
 func removes(m *fsmpb.Mutation, r *fsmpb.Register) bool {
-	var removal interface {
-		GetTopic() string
-		GetChannel() string
-	} = m.GetUnregister()
-	if w := m.GetWithdraw(); w != nil {
-		removal = w
-	}
-	return removal.GetTopic() == r.Topic && (removal.GetChannel() == "" || removal.GetChannel() == r.Channel)
+	w := m.GetWithdraw()
+	return w.GetTopic() == r.Topic && (w.GetChannel() == "" || w.GetChannel() == r.Channel)
 }

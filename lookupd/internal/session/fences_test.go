@@ -2,13 +2,11 @@ package session_test
 
 import (
 	"net/http"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
@@ -102,26 +100,6 @@ func TestLaggingMemberDoesNotShowARejectedCreateRequest(t *testing.T) {
 		for range 10 {
 			time.Sleep(100 * time.Millisecond)
 			lagging.WantChannels("t", "kept")
-		}
-	})
-}
-
-func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		reg := testkit.NewRegistry()
-		reg.Supported = commandset.LifeCycle - 1
-		f := simcluster.NewFrontEnds(t, reg)
-		c := f.Identified(0)
-		c.Want(c.Send("REGISTER t old\n"), "OK")
-		reg.Set(func(f *testkit.Registry) { f.Supported++ })
-		c = f.Identified(1)
-		c.Want(c.Send("REGISTER t old\nPING\n"), "OK", "OK")
-		if reg.View().LifeCycleEnabled() {
-			t.Fatal("the life cycle is enabled before its first use, which prevents a downgrade")
-		}
-		c.Want(c.Send("REGISTER t new\nUNREGISTER t\n"), "OK", "OK")
-		if got := slices.Collect(reg.View().UnregisteredChannels()); len(got) != 1 || got[0].Unused.IsZero() {
-			t.Errorf("the unregistered channels are %+v, want the first new one to expire", got)
 		}
 	})
 }

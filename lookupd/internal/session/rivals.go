@@ -6,7 +6,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/security"
@@ -31,9 +30,6 @@ type rival struct {
 // open proposes the new session. older holds this member's other sessions with the same address,
 // which stay open.
 func (s *session) open(older []*session) response {
-	if s.reg.CommandSet() < commandset.SharedAddresses {
-		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
-	}
 	s.beginRound()
 	for _, o := range older {
 		// A configured address, such as a load balancer's, may lead to a member that has a fallback

@@ -9,23 +9,6 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// A member of an older version must stop at a mutation that it does not support.
-func TestSessionsUseOnlyMutationsThatAllMembersSupport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		v := newTestServer(testkit.NewRegistry())
-		v.reg.(*testkit.Registry).Supported = 1
-		a := identified(t, v, 0)
-		b := dial(t, v)
-		b.Want(b.Send("  V1"+testkit.IdentifyAs(0)+"REGISTER t\nUNREGISTER t\n"), testkit.IdentifyResponse, "OK", "OK")
-		b.wantLog("open hosta:4150:4151", "register t", "unregister t")
-		a.Want(a.Send("PING\n"))
-		if !a.Closed() {
-			t.Error("the older connection is open after its session has ended, want it closed")
-		}
-		b.Close()
-	})
-}
-
 // The new session takes effect immediately. The half-open connection closes after two missed PINGs.
 func TestReconnectedNSQDReplacesItsOlderSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/wire"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/replica"
 )
 
@@ -57,7 +56,6 @@ func (s *session) propose(m *fsmpb.Mutation) response {
 
 // submit proposes m directly. The overlay records the proposal, so that it can restore a lost session.
 func (s *session) submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
-	commandset.Prepare(ctx, s.reg, m)
 	if s.tracked == nil {
 		return s.reg.Submit(ctx, m)
 	}
@@ -162,7 +160,6 @@ func (s *session) pendingResponse(resp response) []byte {
 	if resp.identify {
 		return fmt.Appendf(nil, `%s,"pending":true}`, resp.text[:len(resp.text)-1])
 	}
-	s.gotPending = true
 	return pendingText
 }
 

@@ -105,7 +105,6 @@ type session struct {
 
 	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
 	acceptsPending bool             // the nsqd learns from the answer to PING whether its session is committed
-	rejectsPending bool             // the nsqd disconnects when it reads PENDING
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
 	sentMembership []byte           // the last one, as JSON
@@ -121,7 +120,6 @@ type session struct {
 	notCommitted bool
 	dropped      bool
 	responseTime time.Duration
-	gotPending   bool
 	detached     bool
 	close        liveness.Close
 }
@@ -240,7 +238,7 @@ func (s *session) readTimeout() time.Duration {
 // readCommands executes at least one command, and then all further commands that are completely
 // buffered. If last is true, the connection must close after the responses are written.
 func (s *session) readCommands() (last bool, err error) {
-	for len(s.responses) == 0 || s.lineBuffered() || s.readsAhead() {
+	for len(s.responses) == 0 || s.lineBuffered() {
 		if !s.lineBuffered() {
 			s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
 		}
@@ -287,9 +285,6 @@ func (s *session) lineBuffered() bool {
 // close without the remaining responses.
 func (s *session) writeResponses() error {
 	defer s.endRound()
-	if err := s.holdResponses(); err != nil {
-		return err
-	}
 	for i := range s.responses {
 		if err := s.writeResponse(s.responses[i:]); err != nil {
 			return err

@@ -27,7 +27,7 @@ type Registry struct {
 	StaleView       *fsm.View         // if not nil, the result of View until Readable or Consistent succeeds
 	ConsistentReads int               // the number of calls of Consistent
 	Fresh           replica.Freshness // the result of Freshness
-	Supported       uint32            // the result of CommandSet
+	Supported       uint32            // the newest command set that Submit accepts
 
 	mu       sync.Mutex
 	fsm      *fsm.Registry
@@ -129,17 +129,13 @@ func (r *Registry) Lagging() bool {
 func (r *Registry) Now() time.Time                    { return time.Now() }
 func (r *Registry) Tombstoned(at time.Time) time.Time { return at }
 
-func (r *Registry) CommandSet() uint32 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.Supported
-}
-
 func (r *Registry) Submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := heldProposal{replica.NewProposal(ctx, m), m, false}
 	switch {
+	case fsm.CommandSetOf(m) > r.Supported:
+		p.Resolve(0, replica.ErrOlderMember)
 	case r.Err != nil:
 		p.Resolve(0, r.Err)
 	case r.Held:
@@ -162,6 +158,9 @@ func (r *Registry) applyLocked(p heldProposal) {
 		Time:      time.Now().UnixNano(),
 		Mutations: []*fsmpb.Mutation{p.mutation},
 	}
+	if !r.fsm.View().AbandonmentEnabled() { // as replica.Member does
+		b.Mutations = []*fsmpb.Mutation{fsm.EnableAbandonment(), p.mutation}
+	}
 	data, err := fsm.Encode(b)
 	if err == nil {
 		b, err = fsm.Decode(data)
@@ -175,7 +174,7 @@ func (r *Registry) applyLocked(p heldProposal) {
 	r.applied = append(r.applied, p.mutation)
 	close(r.changed)
 	r.changed = make(chan struct{})
-	p.Resolve(outcome.Results[0], nil)
+	p.Resolve(outcome.Results[len(b.Mutations)-1], nil)
 }
 
 func (r *Registry) NewSession() fsm.SessionID {
@@ -193,16 +192,13 @@ func (r *Registry) Apply(tb testing.TB, m *fsmpb.Mutation) {
 	}
 }
 
-// Log returns a short description of each mutation since the last call. It omits those that enable
-// the life cycle of names.
+// Log returns a short description of each mutation since the last call.
 func (r *Registry) Log() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var lines []string
 	for _, m := range r.applied {
-		if m.GetEnableLifeCycle() == nil && m.GetEnableAbandonment() == nil {
-			lines = append(lines, shortMutation(m))
-		}
+		lines = append(lines, shortMutation(m))
 	}
 	r.applied = nil
 	return lines

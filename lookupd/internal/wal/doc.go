@@ -1,8 +1,6 @@
 // Package wal stores Raft's log in append-only files. An append costs one write and one
 // fdatasync. [Log] implements raft.LogStore, and keeps the location of each entry in memory.
 //
-// This package is exported for compatibility with earlier releases, and is not meant for new programs.
-//
 // A log is a directory of segments. Each segment starts with a header sector that names its
 // owner, followed by frames. A frame is one append, and holds either entries or the index from
 // which the log is truncated. It starts at a sector boundary, and has a consecutive number and

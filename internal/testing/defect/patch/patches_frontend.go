@@ -16,8 +16,8 @@ var frontendPatches = []patch{
 
 	{"lookupd/internal/api", `q.merged = !q.consistent`,
 		`q.merged = !q.consistent && !defect.On(defect.HidePending)`},
-	after("lookupd/internal/overlay", `func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {`,
-		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
+	after("lookupd/internal/overlay", `for _, m := range s.sent[:sent] {`,
+		`if defect.On(defect.DropPending) && m.GetRegister() != nil { continue }`),
 	{"lookupd/internal/overlay", `slices.Contains(results[sh.from:sh.to], fsm.ResultStale)`,
 		`slices.Contains(results[sh.from:sh.to], fsm.ResultStale) && !defect.On(defect.HideRejection)`},
 }

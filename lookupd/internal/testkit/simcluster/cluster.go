@@ -37,8 +37,8 @@ type Member struct {
 	ID string
 	Up bool
 
-	store *replica.Storage
-	stop  func() // ends the goroutines of the front ends
+	env  replica.Environment // its Store survives a restart
+	stop func()              // ends the goroutines of the front ends
 }
 
 // Run runs scenario on a cluster whose members are ready.
@@ -101,7 +101,7 @@ func (c *Cluster) Start(id string) {
 	}
 	store := replica.MemoryStorage(id)
 	if before := c.Members[id]; before != nil {
-		store = before.store
+		store = before.env.Store
 	}
 	env := replica.Environment{
 		Listener: ln,
@@ -120,7 +120,7 @@ func (c *Cluster) Start(id string) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	go f.sessions.EnableOverlay(n, OverlayLimit).Run(ctx)
 	go f.sessions.Run(ctx, f.Maintenance.Step)
-	c.Members[id] = &Member{Member: n, FrontEnds: f, ID: id, Up: true, store: store, stop: stop}
+	c.Members[id] = &Member{Member: n, FrontEnds: f, ID: id, Up: true, env: env, stop: stop}
 }
 
 // Kill stops a member as SIGKILL does, except that the connections of its nsqds stay open.

@@ -27,11 +27,10 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// The IDENTIFY fields that distinguish the three kinds of nsqd.
+// The IDENTIFY fields that distinguish the two kinds of nsqd.
 const (
 	UpstreamNSQD = `"version":"1.3.0"`
-	LegacyNSQD   = `"version":"1.3.0+raft.0.4.0"`
-	CurrentNSQD  = `"version":"1.3.0+raft.0.5.0","accepts_pending":true`
+	CurrentNSQD  = `"version":"1.3.0+raft.0.12.0","accepts_pending":true`
 )
 
 // Handshake returns the magic and the IDENTIFY command of an nsqd of the given kind.

@@ -11,6 +11,7 @@
 //     data has a new server ID, so it cannot vote in place of its previous instance.
 //   - A member that belongs to a cluster accepts only members of that cluster.
 //   - A member in [Quarantine] accepts only the admitted peers.
+//   - No connection is opened to a member that is too old for this version; see [CheckVersion].
 //
 // An [AddressBook] holds the new addresses of members until Raft's configuration has them.
 //

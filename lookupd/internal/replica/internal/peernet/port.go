@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/peerpb"
 	"nsqraft/lookupd/internal/raftguard"
 )
@@ -75,7 +76,11 @@ type Port struct {
 	mu     sync.Mutex
 	conns  map[net.Conn]*tlsSession // accepted or dialled, not yet closed; nil until a TLS handshake completes
 	closed bool
-	wg     sync.WaitGroup
+
+	tooOld      map[string]error    // the refusals of checkPeer, by server ID; guarded by mu
+	unversioned map[net.Conn]string // the diallers of the accepted member connections that sent no version; guarded by mu
+
+	wg sync.WaitGroup
 }
 
 // NewPort returns a Port that can dial. It accepts no connection until Serve.
@@ -83,7 +88,12 @@ func NewPort(config Config) *Port {
 	if config.Listener == nil {
 		config.Listener = newIdleListener()
 	}
-	p := &Port{config: config, conns: make(map[net.Conn]*tlsSession)}
+	p := &Port{
+		config:      config,
+		conns:       make(map[net.Conn]*tlsSession),
+		tooOld:      make(map[string]error),
+		unversioned: make(map[net.Conn]string),
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft = newSubListener(p)
 	p.peer = newSubListener(p)
@@ -174,7 +184,7 @@ func (p *Port) serverHandshake(conn *portConn) error {
 
 	// A connection of kindIntroduction is never refused, because its dialler may not belong to the cluster yet.
 	// Any other dialler must name this server and this cluster. An empty Refusal accepts the connection.
-	reply := &peerpb.HelloReply{}
+	reply := &peerpb.HelloReply{Version: version.Version}
 	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
@@ -182,6 +192,9 @@ func (p *Port) serverHandshake(conn *portConn) error {
 		// still runs. It then admits only the diallers that have accepted its new address.
 		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
+		}
+		if reply.Refusal == "" {
+			reply.Refusal = p.versionRefusal(conn, hello)
 		}
 	}
 	// A refusal is sent too, so that the dialler can log the reason.
@@ -249,20 +262,24 @@ func (p *Port) connectOnce(
 	}
 
 	// The duration of the dial estimates the round trip, so a slow link gets more time for the handshake.
-	ctx, stopGreeting := context.WithTimeout(ctx, timeout+handshakeRoundTrips*time.Since(began))
+	greeting, stopGreeting := context.WithTimeout(ctx, timeout+handshakeRoundTrips*time.Since(began))
 	defer stopGreeting()
 	conn, ok := p.track(raw)
 	if !ok {
 		raw.Close()
 		return nil, nil, net.ErrClosed
 	}
-	reply, err := p.clientHandshake(ctx, conn, kind, addr, to, secure)
+	reply, err := p.clientHandshake(greeting, conn, kind, addr, to, secure)
 	if err != nil {
 		conn.Close()
 		return nil, nil, &handshakeError{addr, err}
 	}
 
 	if kind != kindIntroduction {
+		if err := p.checkPeer(ctx, addr, reply); err != nil {
+			conn.Close()
+			return nil, nil, err
+		}
 		conn.peer = reply.Server
 	}
 	return conn, reply, nil
@@ -284,7 +301,7 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 		}
 	}
 
-	hello := &peerpb.Hello{To: to}
+	hello := &peerpb.Hello{To: to, Version: version.Version}
 	hello.Cluster, hello.From = p.config.Self()
 	_, writeErr := conn.Write([]byte{kind})
 	if writeErr == nil {
@@ -374,6 +391,7 @@ func (c *portConn) Close() error {
 	c.port.mu.Lock()
 	_, live := c.port.conns[c.raw]
 	delete(c.port.conns, c.raw)
+	delete(c.port.unversioned, c.raw)
 	ended := live && !c.port.closed && c.peer != ""
 	c.port.mu.Unlock()
 	if ended {

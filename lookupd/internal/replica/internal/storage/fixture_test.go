@@ -45,9 +45,7 @@ func intactDirectory(t *testing.T) string {
 func format1Directory(t *testing.T, intact string) string {
 	t.Helper()
 	dir := copyDirectory(t, intact)
-	if err := Revert(dir); err != nil {
-		t.Fatal(err)
-	}
+	openWithStore(t, LogStoreBoltDB, dir).Close()
 	return dir
 }
 

@@ -22,9 +22,7 @@ import (
 // in a term that it has forgotten.
 type Identity struct {
 	// Format is the version of the whole data directory. Format 1 is stored as 0.
-	Format int `json:"format,omitempty"`
-	// MayMove allows the next start with LogStoreWAL to migrate the directory to format 2.
-	MayMove  bool   `json:"may_move,omitempty"`
+	Format   int    `json:"format,omitempty"`
 	Node     string `json:"node_id"`
 	Instance string `json:"instance"`
 	Cluster  string `json:"cluster_id"` // empty until the member belongs to one

@@ -21,9 +21,7 @@ type LogStore string
 
 // The values of --raft-log-store.
 const (
-	// LogStoreWAL is the segment files of package wal: data directory format 2. A directory
-	// written by version 0.3.0 or earlier migrates only after all members were upgraded,
-	// so that a rolling upgrade can be rolled back.
+	// LogStoreWAL is the segment files of package wal: data directory format 2.
 	LogStoreWAL LogStore = "wal"
 	// LogStoreBoltDB is raft-boltdb in raft.db: data directory format 1.
 	LogStoreBoltDB LogStore = "boltdb"
@@ -76,8 +74,6 @@ func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, cont
 		return o.openWAL()
 	case want == LogStoreBoltDB: // an interrupted migration may have left WAL files
 		return o.bolt, o.boltFrom, o.discardWAL()
-	case o.id.Format < dataFormat && !o.id.MayMove: // a rolling upgrade may still be rolled back
-		return o.bolt, o.boltFrom, nil
 	}
 	return o.migrateToWAL(log)
 }
@@ -128,7 +124,7 @@ func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error
 		return nil, 0, fmt.Errorf("migrate the log to %s: %w", o.walDir(), err)
 	}
 	if size > 0 {
-		log.Info("migrated the raft log to the wal store, which versions up to 0.3.0 cannot read", "path", o.dir, "store", LogStoreWAL)
+		log.Info("migrated the raft log to the wal store", "path", o.dir, "store", LogStoreWAL)
 	}
 	return o.openWAL()
 }
@@ -142,7 +138,7 @@ func (o *logOpener) migrateToBolt(log hclog.Logger) (raft.LogStore, uint64, erro
 	if o.postponed != nil {
 		return entries, from, nil
 	}
-	err = runSteps(revertSteps(o.dir, o.id, o.bolt, entries, from))
+	err = runSteps(boltMigrationSteps(o.dir, o.id, o.bolt, entries, from))
 	if err = errors.Join(err, entries.Close()); err != nil {
 		return nil, 0, fmt.Errorf("migrate the log to %s: %w; no entry was lost", filepath.Join(o.dir, logFile), err)
 	}
@@ -200,7 +196,8 @@ func checkHasTerm(log raft.LogStore, values raft.StableStore) error {
 	return nil
 }
 
-// AllowMigration allows the next start with LogStoreWAL to migrate the log.
-func (s *Store) AllowMigration() error {
-	return s.ChangeIdentity(func(id *Identity) { id.MayMove = id.Format < dataFormat })
+// UsesBoltDB reports whether dir is a data directory whose log entries are in raft-boltdb.
+func UsesBoltDB(dir string) bool {
+	id, err := ReadIdentity(dir)
+	return err == nil && id.Format < dataFormat
 }

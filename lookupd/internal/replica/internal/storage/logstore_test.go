@@ -54,7 +54,6 @@ func wantState(t *testing.T, when, dir, state string) {
 // older version must not mistake the directory for one with an empty log.
 func TestMigrationToWALSurvivesAKillAtAnyStep(t *testing.T) {
 	older := format1Directory(t, intactDirectory(t))
-	change(t, older, func(id *Identity) { id.MayMove = true })
 	state, err := loadDirectory(copyDirectory(t, older))
 	if err != nil {
 		t.Fatal(err)
@@ -106,8 +105,8 @@ func TestMigrationToWALSurvivesAKillAtAnyStep(t *testing.T) {
 	wantState(t, "killed during the copy", half, state)
 }
 
-// Revert may also be killed after any step, and can then be repeated.
-func TestRevertSurvivesAKillAtAnyStep(t *testing.T) {
+// The migration to raft-boltdb may also be killed after any step, and the next start then completes it.
+func TestMigrationToBoltDBSurvivesAKillAtAnyStep(t *testing.T) {
 	intact := intactDirectory(t)
 	state, err := loadDirectory(copyDirectory(t, intact))
 	if err != nil {
@@ -131,7 +130,7 @@ func TestRevertSurvivesAKillAtAnyStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, step := range revertSteps(dir, &id, checksummedValues{bolt}, log, first)[:done] {
+		for _, step := range boltMigrationSteps(dir, &id, checksummedValues{bolt}, log, first)[:done] {
 			if err := step(); err != nil {
 				t.Fatal(err)
 			}
@@ -139,10 +138,8 @@ func TestRevertSurvivesAKillAtAnyStep(t *testing.T) {
 		log.Close()
 		bolt.Close()
 		wantState(t, "killed after a step", dir, state)
-		for range 2 { // the first call completes the migration, and the second has no effect
-			if err := Revert(dir); err != nil {
-				t.Errorf("after %d steps: %v", done, err)
-			}
+		for range 2 { // the first start completes the migration, and the second has no effect
+			openWithStore(t, LogStoreBoltDB, dir).Close()
 		}
 		if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
 			t.Errorf("the entries have format %d and the identity has %d, want 1", actual, declared)
@@ -150,21 +147,6 @@ func TestRevertSurvivesAKillAtAnyStep(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, logDir)); !os.IsNotExist(err) {
 			t.Errorf("stat %s: %v, want it removed", logDir, err)
 		}
-		wantState(t, "reverted", dir, state)
-	}
-}
-
-func TestRevertRejectsAnEmptyOrLockedDirectory(t *testing.T) {
-	dir := t.TempDir()
-	if err := Revert(dir); err == nil {
-		t.Error("Revert of an empty directory succeeded, want an error")
-	}
-	if files, err := os.ReadDir(dir); len(files) > 0 || err != nil {
-		t.Errorf("the directory has %v, %v; want it empty", files, err)
-	}
-	dir = intactDirectory(t)
-	defer mustOpenStorage(t, dir, "n1").Close()
-	if err := Revert(dir); err == nil {
-		t.Error("Revert of a running member's directory succeeded, want an error")
+		wantState(t, "migrated", dir, state)
 	}
 }

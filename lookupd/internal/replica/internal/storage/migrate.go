@@ -3,13 +3,10 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/internal/raftguard"
 	"nsqraft/lookupd/internal/wal"
 )
@@ -48,11 +45,10 @@ func (m *walMigration) copyToWAL() error {
 	return errors.Join(copyEntries(to, m.bolt, m.from, last), to.Close())
 }
 
-// raiseFormat raises the directory's format, so that older versions reject it.
+// raiseFormat raises the directory's format, so that a version without the WAL rejects it.
 func (m *walMigration) raiseFormat() error {
 	id := *m.id
 	id.Format = dataFormat
-	id.MayMove = false
 	if err := writeIdentity(m.dir, id); err != nil {
 		return err
 	}
@@ -126,8 +122,8 @@ func runSteps(steps []func() error) error {
 	return nil
 }
 
-// revertSteps returns the steps that migrate log, a WAL, to values. The second step commits.
-func revertSteps(dir string, id *Identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
+// boltMigrationSteps returns the steps that migrate log, a WAL, to values. The second step commits.
+func boltMigrationSteps(dir string, id *Identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
 	return []func() error{
 		func() error {
 			last, err := log.LastIndex()
@@ -141,51 +137,11 @@ func revertSteps(dir string, id *Identity, values raftguard.Backend, log raft.Lo
 	}
 }
 
-// markBoltFormat records format 1 in id and on disk. A directory that had format 2 may
-// return to it without waiting for other members.
+// markBoltFormat records format 1 in id and on disk.
 func markBoltFormat(dir string, id *Identity) error {
 	if id.Format < dataFormat {
 		return nil
 	}
 	id.Format = 0 // format 1
-	id.MayMove = true
 	return writeIdentity(dir, *id)
-}
-
-// Revert converts the data directory dir of a stopped member to the format that
-// versions up to 0.3.0 read. After an interruption it can be repeated, or the member started.
-func Revert(dir string) error {
-	id, err := ReadIdentity(dir)
-	if err != nil {
-		return err
-	}
-
-	boltFrom, err := checkLog(filepath.Join(dir, logFile))
-	if err != nil {
-		return err
-	}
-	bolt, err := raftguard.OpenBolt(filepath.Join(dir, logFile))
-	if err != nil {
-		return err
-	}
-	defer bolt.Close()
-	values := checksummedValues{bolt}
-	if err := bindIdentity(values, id, dir, false); err != nil {
-		return err
-	}
-
-	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: fsutil.FreeSpace}
-	entries, _, err := opener.open(LogStoreBoltDB, hclog.NewNullLogger())
-	if err != nil {
-		return err
-	}
-	if files, ok := entries.(io.Closer); ok {
-		defer files.Close()
-	}
-	if opener.postponed != nil {
-		return fmt.Errorf("migrate the log to %s: %w", filepath.Join(dir, logFile), opener.postponed)
-	}
-
-	id.MayMove = false // other members may be downgraded too
-	return writeIdentity(dir, id)
 }

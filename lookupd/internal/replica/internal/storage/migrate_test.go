@@ -166,7 +166,7 @@ func TestPostponedOrInterruptedMigrationLosesNoEntry(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return errors.Join(runSteps(revertSteps(o.dir, o.id, o.bolt, entries, from)[:done]), entries.Close())
+			return errors.Join(runSteps(boltMigrationSteps(o.dir, o.id, o.bolt, entries, from)[:done]), entries.Close())
 		})
 		for _, dir := range []string{forward, back} {
 			openWithStore(t, LogStoreBoltDB, dir).Close()

@@ -212,6 +212,26 @@ func (s *Store) ResetUnfinishedBootstrap() error {
 	return s.Log.SetUint64(currentTermKey, 0)
 }
 
+// Servers returns the servers of the latest stored Raft configuration. It returns nil if there is none. It does not
+// report unreadable data, which the restore of the registry does.
+func (s *Store) Servers() (servers []raft.Server) {
+	var covered uint64 // by the newest snapshot
+	if snapshots, _ := s.Snapshots.List(); len(snapshots) > 0 {
+		servers, covered = snapshots[0].Configuration.Servers, snapshots[0].Index
+	}
+	last, _ := s.Log.LastIndex()
+	for index := last; index > covered; index-- {
+		var entry raft.Log
+		if s.Log.GetLog(index, &entry) != nil {
+			break
+		}
+		if entry.Type == raft.LogConfiguration {
+			return raft.DecodeConfiguration(entry.Data).Servers
+		}
+	}
+	return servers
+}
+
 // Memory returns a Store for a new instance of node that keeps all state in memory.
 func Memory(node string) *Store {
 	return &Store{

@@ -7,8 +7,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// This file has the expiry rule of version 0.6.0, which applies between EnableLifeCycle and
-// EnableAbandonment. Stored logs and members of that version depend on its exact results.
+// This file has the expiry rule that applies between EnableLifeCycle and EnableAbandonment. Stored logs of
+// version 0.6.0 depend on its exact results.
 //
 // A channel may expire once no nsqd has it. An nsqd that disconnects becomes an absent holder of its
 // channels. It remains one until it unregisters the channel, or completes a replay.

@@ -7,8 +7,9 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A primary nsqd (owner) of version 0.4.0 or earlier records only its replica (keeper), and whether
-// that has taken over delivery. Later versions use replicasets.go.
+// Stored logs and snapshots contain the replica assignments of primary nsqds (owners) of version 0.4.0 and
+// earlier. An assignment has only the replica (keeper), and whether that has taken over delivery. No program creates
+// assignments, and they stay in the state until they expire. replicasets.go has the current records.
 
 // MaxCopy is the maximum length in bytes of the ID and the addresses in a Copy. Decode rejects
 // longer values.
