@@ -16,6 +16,7 @@ type storedReplica struct {
 	Primary    string       // its ID
 	Unfinished int          // messages in the copy, counted per channel
 	Queues     storedQueues // of the replica after a failover
+	Stopped    bool         // the primary has stopped gracefully, which prevents an automatic failover
 
 	// Copied is set if the archive also has the directory "copied", a copy of the primary's data path.
 	// A second nsqd ran on that copy while the primary was running, but never connected to the replica.
@@ -29,9 +30,11 @@ const storedRegistry = "n1=127.0.0.1:29462"
 // unfinished messages of each channel.
 func (want *storedReplica) open(t *testing.T, name string) {
 	scenarios := map[string]func(t *testing.T, dir string){
-		"the primary is lost":                   want.failOverAutomatically,
 		"the primary and the registry are lost": want.failOverManually,
 		"the primary returns before it is lost": want.mergeAndFailOver,
+	}
+	if !want.Stopped {
+		scenarios["the primary is lost"] = want.failOverAutomatically
 	}
 	if want.Copied {
 		scenarios["the copied data path replaces the primary"] = want.refuseCopiedDataPath

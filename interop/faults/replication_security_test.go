@@ -61,8 +61,8 @@ func TestReplicationAuthorizesBeforeBuffering(t *testing.T) {
 		{"reader", "TAKE A\n", "E_UNAUTHORIZED"},
 		{"reader", "TAKEN A\n", "E_UNAUTHORIZED"},
 		{"reader", "LOAD\n", "E_UNAUTHORIZED"},
-		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"}, // too large for a handshake
-		{"writer", harness.WithSize("KEEP A", large+1, ""), "E_BAD_BODY"},  // more than version 0.4.0 sends
+		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"},      // too large for a handshake
+		{"writer", harness.WithSize("KEEP A", large, ""), "E_REPLICATE_FAILED"}, // only version 0.4.0 and earlier send it
 		{"writer", "LOAD\n", "0"},
 	} {
 		if got := s.respond(b, c.secret, c.command); !strings.HasPrefix(got, c.want) {
