@@ -194,7 +194,7 @@ func commands(t *testing.T, app string, path ...string) (lines []string) {
 			if m[1] != "" {
 				line += " " + m[1]
 			}
-			if m[3]+m[4] != "" {
+			if value := m[3] + m[4]; value != "" && value != "[=true|false]" { // a Boolean flag requires none
 				line += " VALUE"
 			}
 			lines = append(lines, line+defaultOf(m[5]))

@@ -74,7 +74,7 @@ func TestPrimaryWithADeadDiskIsReportedAndTakenOver(t *testing.T) {
 // The primary finds its queue files empty and cannot restore them. Its queues count no message when
 // it is stopped, which must not pass for an exit without messages.
 func TestPrimaryStoppedWithUnrepairedQueuesIsReported(t *testing.T) {
-	s := newSite(t, "--takeover-after=0")
+	s := newSite(t, "--takeover-after=0", harness.Unsynced)
 	a, _, _ := s.pairOnExt4()
 	a.Inject("pwrite64,fsync,fdatasync", "error=EIO")
 	a.damage("t:*.diskqueue.0*.dat", func(path string) error { return os.Truncate(path, 0) })
@@ -83,6 +83,17 @@ func TestPrimaryStoppedWithUnrepairedQueuesIsReported(t *testing.T) {
 	s.awaitAtRisk(a.HTTP)
 	s.wantNSQCtl("nsqd failover "+a.HTTP+" --yes", 0, "2,000 messages")
 	s.wantExactlyOnce()
+}
+
+// A primary that syncs its publishes still has the messages in its redo log.
+func TestSyncedPrimaryDeliversFromUnrepairedQueues(t *testing.T) {
+	s := newSite(t, "--takeover-after=0")
+	a, _, _ := s.pairOnExt4()
+	a.Inject("pwrite64,fsync,fdatasync", "error=EIO")
+	a.damage("t:*.diskqueue.0*.dat", func(path string) error { return os.Truncate(path, 0) })
+	s.consumeChannels(finishAll, a)
+	s.awaitAllFinished()
+	s.stopWithADeadDisk(a)
 }
 
 // stopWithADeadDisk sends SIGTERM soon after the nsqd has noticed that its disk fails.
