@@ -131,7 +131,7 @@ func TestReplicationUpgradeWithMixedVersions(t *testing.T) {
 				if event == "hand-over" { // a failover must not stand in for it
 					flags = append(flags, "--takeover-after=0")
 				}
-				c := startMixed(t, flags, []string{"--copies=2"})
+				c := startMixed(t, flags, []string{"--copies=2", harness.ReplicaOptional})
 				stop := c.startLoad()
 				c.upgradeLookupds()
 				c.nsqds[upgraded].upgrade()
