@@ -12,7 +12,7 @@ import (
 // directories "primary" and "replica". The replica has no messages of its own.
 type storedPair struct {
 	Primary storedQueues
-	Replica storedQueues // after it has queued the messages of its copy
+	Replica storedQueues // after it has queued its copy, which has no pauses and no empty channels
 }
 
 // open starts each nsqd alone, so that its data is the last copy of the messages.
