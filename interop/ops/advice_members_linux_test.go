@@ -215,7 +215,10 @@ func adviceOnDisks(o *harness.Operator) {
 	harness.MustSend(o.T, "POST", d.HTTP, "/mpub?topic=audit", strings.Repeat("x\n", 1000))
 	disk.Resize("1m")
 	free := disk.Fill()
-	d.CreateChannel("audit", "c")
+	// The channel exists although nsqd cannot store its name.
+	if a, err := harness.Request("POST", d.HTTP, "/channel/create?topic=audit&channel=c", ""); err != nil || a.Status != 503 {
+		o.T.Fatalf("on a full disk, the creation of a channel returns %d %s, %v; want 503", a.Status, a.Body, err)
+	}
 	o.AwaitProblem("Topic audit lacks the disk space to copy its messages to its channels.", "Free up space on that disk. Delivery then resumes automatically.")
 	free()
 	disk.Resize("4g")

@@ -235,7 +235,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	time.Sleep(5 * time.Second) // nsqadmin must observe that no message is finished
 	inMemory.Kill()
 	inMemory.MustStart()
-	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.")
+	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep messages across a crash, run nsqraft's nsqd with --sync-every=1, which is its default. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.")
 	o.Await("nsqctl reports the loss without having observed it", func() (string, bool) {
 		code, output := o.Status()
 		return output, code == 1 && strings.HasPrefix(output, "Degraded: nsqd "+inMemory.HTTP+" restarted and lost messages\n")
@@ -351,8 +351,8 @@ func adviceOnCrashAndDrain(o *harness.Operator) {
 	d := harness.StartNSQDWith(o.T, "ours", []string{harness.Unsynced}, l.TCP)
 	d.Kill()
 	d.MustStart()
-	o.AwaitProblem("nsqd "+d.HTTP+" restarted after a crash.", "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2.")
-	d.Restart("--mem-queue-size=0")
+	o.AwaitProblem("nsqd "+d.HTTP+" restarted after a crash.", "Check its log for the cause. To keep messages across a crash, run nsqraft's nsqd with --sync-every=1, which is its default.")
+	d.Restart("--sync-every=1")
 	harness.AwaitPing(o.T, d.Process, d.HTTP)
 	o.AwaitHealthy()
 
