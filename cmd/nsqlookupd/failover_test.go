@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"maps"
 	"net/http"
 	"slices"
@@ -125,12 +125,12 @@ func consumeOne(t *testing.T, lookupd, topic, channel string) string {
 	config.ReadTimeout = nsqtest.Timeout
 	config.WriteTimeout = nsqtest.Timeout
 	config.LookupdPollInterval = time.Second
+	var output nsqtest.Output
+	config.Logger = slog.New(slog.NewTextHandler(&output, nil))
 	consumer, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var output nsqtest.Output
-	consumer.SetLogger(log.New(&output, "", log.Lmicroseconds), nsq.LogLevelInfo)
 	bodies := make(chan string, 1)
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		select {

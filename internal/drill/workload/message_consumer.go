@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"net"
 	"net/http"
 	"net/url"
@@ -199,6 +197,7 @@ func (w *Workload) publishedTo(name string) string {
 // discovery. go-nsq does not report whether a FIN was written, so no Finish is recorded.
 func (w *Workload) consumeWithGoNSQ() {
 	config := nsq.NewConfig()
+	config.Logger = nil
 	config.UserAgent = "nsqdrill"
 	config.MaxInFlight = maxInFlight
 	config.LookupdPollInterval = findInterval
@@ -217,7 +216,6 @@ func (w *Workload) consumeWithGoNSQ() {
 	if err != nil {
 		panic(err) // the names and configuration are fixed and valid
 	}
-	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelMax)
 	found := discoveredNSQDs{reach: &w.reach}
 	c.SetBehaviorDelegate(&found)
 	c.SetLookupdHttpClient(w.untilEnd())
