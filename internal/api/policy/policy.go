@@ -19,7 +19,7 @@
 //  3. Add a field to the message Policy in fsm/command.proto, and run make generate.
 //  4. Convert it in Stored and Of, in lookupd/internal/policies.
 //  5. In fsm, raise CommandSet and snapshotVersion unless both are unreleased, and extend newestKinds.
-//     Return the new values from policyFormat, and record them in policies_test.go.
+//     Return the new command set from policyCommandSet, and record it in policies_test.go.
 //  6. Put any rule that involves other settings in Policy.Validate, and enforce the setting in nsqd. If it
 //     can discard messages, extend the preview in internal/admin/clusterinfo.
 //  7. Describe it in docs/concepts/queue-policies.md, and regenerate the reference.

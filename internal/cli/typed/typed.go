@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// Trim is strings.TrimSpace.
-func Trim(text string) string { return strings.TrimSpace(text) }
-
 // Unquote removes one pair of matching quotes around text. Tools such as docker run --env-file
 // pass quotes as part of the value.
 func Unquote(text string) string {

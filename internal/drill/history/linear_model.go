@@ -120,10 +120,18 @@ func (m *topicModel) step(s topicState, in *step) (bool, topicState) {
 	case tombstoneEnd:
 		s.tombstones &^= 1 << in.tombstone
 	case Lookup:
-		ok := !in.foreign && in.known == s.known && in.channels == s.channels && in.producers == m.visible(&s)
+		ok := !in.foreign && in.known == s.known && in.channels == s.listedChannels() && in.producers == m.visible(&s)
 		return ok, s
 	}
 	return true, s
+}
+
+// listedChannels returns the channels that a lookup lists. An ephemeral topic that has disappeared lists none.
+func (s *topicState) listedChannels() uint8 {
+	if !s.known {
+		return 0
+	}
+	return s.channels
 }
 
 func (s *topicState) create(channel int) {
@@ -162,7 +170,9 @@ func (m *topicModel) leave(s *topicState, session int) {
 		m.dropTombstones(s, m.producerOf[session])
 	}
 	if s.sessions.empty() && m.ephemeral {
+		durable := s.channels &^ m.ephemerals // they return with the topic
 		s.clear()
+		s.channels = durable
 	}
 }
 

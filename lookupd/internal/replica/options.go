@@ -189,7 +189,7 @@ func parseMembers(entries []string) (map[string]string, error) {
 	seen := make(map[string]string, len(entries))
 	for _, entry := range typed.List(strings.Join(entries, ",")) {
 		id, addr, ok := strings.Cut(entry, "=")
-		id, addr = typed.Trim(id), typed.Trim(addr)
+		id, addr = strings.TrimSpace(id), strings.TrimSpace(addr)
 		if !ok {
 			return nil, fmt.Errorf("--initial-cluster: %q is not <id>=<host>:<port>", entry)
 		}

@@ -24,7 +24,8 @@ func (t *Topic) noteUnsaved(channel string) (version int64) {
 // noteCreatedLocked is noteUnsaved for a name that is new or has become ordinary. It returns 0 for a name that is
 // being loaded from nsqd.dat.
 func (t *Topic) noteCreatedLocked(channel string) (version int64) {
-	if version = t.noteUnsaved(channel); !t.env.metadata.IsLoaded() {
+	version = t.noteUnsaved(channel)
+	if !t.env.metadata.IsLoaded() {
 		return 0
 	}
 	t.namesListedFrom = max(t.namesListedFrom, version)
