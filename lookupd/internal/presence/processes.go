@@ -61,15 +61,6 @@ func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	return all
 }
 
-// Running reports whether the nsqd at p's address counts as running; see liveness.Connected.
-func Running(p *fsm.Producer, pings Pings, now time.Time) bool {
-	var lastPing int64
-	for _, id := range p.Sessions() {
-		lastPing = max(lastPing, pings.LastPing(id))
-	}
-	return running(!p.Active, p.Orphaned(), lastPing, now)
-}
-
 func running(inactive, orphaned bool, lastPing int64, now time.Time) bool {
 	facts := liveness.Facts{Stage: liveness.Connected, Inactive: inactive, Orphaned: orphaned}
 	if lastPing != 0 {

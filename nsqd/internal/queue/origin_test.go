@@ -160,12 +160,14 @@ func (l *lab) listed(topic, channel string) (all []wire.Message) {
 // inEachDeadLetterQueue runs a scenario with dead letters in the topic's own queue, and in a channel.
 func inEachDeadLetterQueue(t *testing.T, scenario func(l *lab, channel string)) {
 	for _, channel := range []string{"", "kept"} {
-		t.Run("channel="+channel, func(t *testing.T) {
-			inLab(t, func(o *options.Options) { o.MaxBytesPerFile = 64 << 10 }, func(l *lab) {
-				queueOf(l.T, l.Broker, "dead", channel)
-				scenario(l, channel)
+		for _, syncEvery := range []int64{1, 2500} {
+			t.Run(fmt.Sprintf("channel=%s,sync-every=%d", channel, syncEvery), func(t *testing.T) {
+				inLab(t, func(o *options.Options) { o.SyncEvery, o.MaxBytesPerFile = syncEvery, 64<<10 }, func(l *lab) {
+					queueOf(l.T, l.Broker, "dead", channel)
+					scenario(l, channel)
+				})
 			})
-		})
+		}
 	}
 }
 

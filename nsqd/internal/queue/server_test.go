@@ -84,13 +84,6 @@ func inLab(t *testing.T, change func(*options.Options), scenario func(l *lab)) {
 	inLabOn(t, diskOf(t), change, scenario)
 }
 
-// inBothModes runs a scenario with the default options, and with messages in memory.
-func inBothModes(t *testing.T, scenario func(l *lab)) {
-	t.Helper()
-	t.Run("synced", func(t *testing.T) { inLab(t, nil, scenario) })
-	t.Run("unsynced", func(t *testing.T) { inLab(t, unsynced, scenario) })
-}
-
 // inLabOn is inLab with the given file system.
 func inLabOn(t *testing.T, fsys datadir.FS, change func(*options.Options), scenario func(l *lab)) {
 	t.Helper()

@@ -9,19 +9,6 @@ import (
 	"nsqraft/lookupd/internal/wal"
 )
 
-// change changes the identity in dir.
-func change(t *testing.T, dir string, change func(*Identity)) {
-	t.Helper()
-	id, err := ReadIdentity(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	change(&id)
-	if err := writeIdentity(dir, id); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // formatOf returns the format of dir according to its identity, and according to the location of
 // its entries.
 func formatOf(t *testing.T, dir string) (declared, actual int) {
