@@ -27,9 +27,9 @@ func TestReplicationWithUpstreamDaemonsReportsItsLimits(t *testing.T) {
 		t.Parallel()
 		l := harness.StartSubject(t, "stock", "--broadcast-address=127.0.0.1")
 		replica := harness.StartNSQDOf(t, "ours", l.TCP)
-		primary := harness.StartNSQDWith(t, "ours", []string{"--copies=2", "--takeover-after=100ms"}, l.TCP)
+		// Upstream nsqlookupd cannot record the replica, which therefore does not satisfy --copies-required=2.
+		primary := harness.StartNSQDWith(t, "ours", []string{"--copies=2", harness.ReplicaOptional, "--takeover-after=100ms"}, l.TCP)
 		harness.Eventually(t, 20*time.Second, "the primary reports the limitation", primary.ReportsReplication("nsqlookupds do not support replication"))
-		harness.Eventually(t, 20*time.Second, "the replica is in sync", primary.ReportsReplication("Own:{Complete:true"))
 		harness.MustSend(t, "POST", primary.HTTP, "/pub?topic=t", "m")
 		primary.Kill()
 		harness.Eventually(t, 20*time.Second, "the replica reports the limitation", replica.ReportsReplication("nsqlookupds do not support replication"))
