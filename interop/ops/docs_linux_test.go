@@ -72,9 +72,13 @@ func TestDocsOnGettingStarted(t *testing.T) {
 
 	// The message failover comes last, because the other pages assume the topics of nsqd1.
 	r.follow(replicated)
+	replica := 4250 // either of the other nsqds can be the replica
+	if strings.Contains(r.run("curl http://127.0.0.1:4151/copies"), `"keeper":"127.0.0.1:4351"`) {
+		replica = 4350
+	}
 	r.press("w")
 	r.wantLogged(dev, wiped)
-	r.wantListed("invoices", 4250)
+	r.wantListed("invoices", replica)
 	r.follow(consumed)
 	r.press("r")
 	harness.Eventually(t, docsLimit, "nsqd1 restarts", dev.Logs("started nsqd1 -> listed by", 0))
