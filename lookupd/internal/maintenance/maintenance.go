@@ -85,6 +85,6 @@ func (w *Worker) commit(ctx context.Context, mutations []*fsmpb.Mutation) {
 		proposals = append(proposals, w.reg.Submit(ctx, m))
 	}
 	for _, p := range proposals {
-		p.Wait()
+		p.Wait() // a later step repeats a mutation that has failed
 	}
 }

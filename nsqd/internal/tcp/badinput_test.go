@@ -261,6 +261,9 @@ func TestInterruptedConnectionsLeakNothing(t *testing.T) {
 // serverOf returns the Server of a testkit.Server.
 func serverOf(s parts.TCP) *Server { return s.(*Server) }
 
+// unsynced opts out of the fsync before each OK, so that one goroutine reads, stores and responds.
+func unsynced(o *options.Options) { o.SyncEvery = 2500 }
+
 // startServer starts a server on real sockets whose fixed timeouts do not expire on a slow machine.
 func startServer(t *testing.T, change func(*options.Options)) *testkit.Server {
 	t.Helper()

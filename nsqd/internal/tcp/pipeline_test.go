@@ -532,9 +532,6 @@ func TestShutdownDoesNotResetAPipeliningPublisher(t *testing.T) {
 	}
 }
 
-// unsynced opts out of the fsync before each OK, so that one goroutine reads, stores and responds.
-func unsynced(o *options.Options) { o.SyncEvery = 2500 }
-
 func TestPublishWithoutFsyncOrReplicationStartsNoPipeline(t *testing.T) {
 	testkit.InLab(t, unsynced, func(l *testkit.Lab) {
 		p := l.Dial(strings.Repeat(testkit.Pub("t", "m"), 10))

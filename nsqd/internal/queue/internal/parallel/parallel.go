@@ -28,5 +28,5 @@ func Each[T any](list []T, limit int, f func(int, T)) {
 			return nil
 		})
 	}
-	calls.Wait()
+	calls.Wait() // no call returns an error
 }
