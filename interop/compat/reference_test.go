@@ -157,7 +157,7 @@ var (
 	subcommandList = regexp.MustCompile(`(?m)^Available Commands:\n(.+\n)+\n?`)
 	groupUsage     = regexp.MustCompile(`(?m)^(Usage|Examples):\n(.+\n)+\n?`)
 	// helpFlag matches the line of --help, with its heading if that has no other flag.
-	helpFlag = regexp.MustCompile(`\nFlags:\n +-h, --help .*\n$|(?m)^ +-h, --help .*\n`)
+	helpFlag = regexp.MustCompile(`\nFlags:\n +-h, --help\S* .*\n$|(?m)^ +-h, --help\S* .*\n`)
 )
 
 // commandSections returns a section for command and for each of its subcommands.

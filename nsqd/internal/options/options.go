@@ -50,7 +50,7 @@ type Options struct {
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
 	SyncEvery       int64         `flag:"sync-every" usage:"with 1, a publish is acknowledged only after its messages are synced to disk; any other value is the number of messages per background fsync, as in upstream NSQ, and a crash can then lose acknowledged messages"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time until finishes are synced to disk, and also messages unless --sync-every is 1"`
-	DiskReserve     int64         `flag:"disk-reserve" usage:"unless --sync-every is 1, disk space to preallocate beyond the messages in memory, in bytes, so that publishes succeed on a full disk and a shutdown can still write their messages; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
+	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate, in bytes, so that dead letters can move on a full disk; unless --sync-every is 1, also the space beyond the messages in memory with which publishes succeed there and a shutdown can still write them; with 0, nsqd reserves no space, as in upstream NSQ"`
 
 	// Message replication.
 	Copies            int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
