@@ -66,6 +66,7 @@ func (a *API) countRefusal(r *http.Request, handle httpapi.Handler) (any, error)
 // publishBody publishes the request body as one message. Like upstream nsqd, it checks the body before
 // the parameters.
 func (a *API) publishBody(r *http.Request) (any, error) {
+	defer a.awaitBodyTurn(r, a.opts.MaxMsgSize).End()
 	body, err := readBody(r, a.opts.MaxMsgSize, errMessageTooBig)
 	if err != nil {
 		return nil, err
@@ -96,6 +97,7 @@ func (a *API) publishBatch(r *http.Request) (any, error) {
 	if _, err := topicArg(params); err != nil {
 		return nil, err
 	}
+	defer a.awaitBodyTurn(r, a.opts.MaxBodySize).End()
 	var many *queue.Batch
 	if a.binary(params) {
 		many, err = readBinary(r, a.opts)
@@ -106,6 +108,17 @@ func (a *API) publishBatch(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return a.put(r, params, many)
+}
+
+// awaitBodyTurn is Broker.AwaitBodyTurn for a request whose body may have limit bytes.
+func (a *API) awaitBodyTurn(r *http.Request, limit int64) queue.BodyTurn {
+	switch {
+	case r.ContentLength > limit: // it is refused unread
+		return queue.BodyTurn{}
+	case r.ContentLength < 0: // chunked
+		return a.queues.AwaitBodyTurn(limit)
+	}
+	return a.queues.AwaitBodyTurn(r.ContentLength)
 }
 
 // readBinary reads the messages from a request body in MPUB format. Trailing bytes are ignored, as

@@ -63,6 +63,7 @@ type memoryPressure struct {
 	transfers int
 	moves     int
 	reserved  int64
+	bodies    int64 // bytes that publishes have reserved; see AwaitBodyTurn
 }
 
 // watch sets the gauge.

@@ -39,6 +39,7 @@ func examineVolume(fsys datadir.FS, dataPath string, limit int64) dataVolume {
 
 // LimitTmpfs returns fsys, unless the data directory is on tmpfs and receives every message. Its files then count
 // towards the memory limit, so the result is full when they take half of that limit, or all that the heap has left.
+// An eighth always remains for the files, so that an ephemeral backlog cannot stop the channels that keep up.
 //
 // An nsqd that keeps messages only in memory has no such limit, because its shutdown must be able to write them.
 func LimitTmpfs(fsys datadir.FS, o *options.Options) datadir.FS {
@@ -48,9 +49,11 @@ func LimitTmpfs(fsys datadir.FS, o *options.Options) datadir.FS {
 	}
 	limit := gauge.Limit()
 	return datadir.NewQuota(fsys, datadir.QuotaConfig{
-		Dir: dir, Owns: datapath.IsOwnFile, Size: limit / 2, Measured: gauge.SetFiles,
-		Room: func() int64 { return marksFor(limit).transfer - gauge.Heap() },
-		Full: fmt.Errorf("%w: --data-path is on tmpfs, where nsqd's files may take at most half of its memory limit of %s; "+
-			"put --data-path on a disk, or raise the limit", syscall.ENOSPC, humanize.IBytes(uint64(limit))),
+		Dir: dir, Owns: datapath.IsOwnFile, Size: limit / 2,
+		Room: func() int64 { return max(limit/8, marksFor(limit).transfer-gauge.Heap()) },
+		// Ephemeral queues leave the other half of the eighth, between the marks drop and transfer.
+		Measured: func(used int64) { gauge.SetFiles(max(used, limit/16)) },
+		Full: fmt.Errorf("%w: --data-path is on tmpfs, where nsqd's files may take at most half of its memory limit of %s, "+
+			"and less while ephemeral queues use that memory; put --data-path on a disk, or raise the limit", syscall.ENOSPC, humanize.IBytes(uint64(limit))),
 	})
 }

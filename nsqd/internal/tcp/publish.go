@@ -66,6 +66,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, queue.TooLarge(protocol.Errorf("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most))
 	}
 
+	defer c.srv.queues.AwaitBodyTurn(int64(size)).End()
 	var one queue.Batch
 	if err := one.Read(c.in, int(size), 0); err != nil {
 		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body", command)
@@ -113,6 +114,7 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 		return nil, queue.TooLarge(protocol.Errorf("E_BAD_BODY", "MPUB body too big %d > %d", size, most))
 	}
 
+	defer c.srv.queues.AwaitBodyTurn(int64(size)).End()
 	many, err := queue.ReadBatch(c.in, c.srv.opts)
 	if err != nil {
 		return nil, err
