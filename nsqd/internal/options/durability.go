@@ -54,5 +54,5 @@ func LossWarning(o *Options) string {
 	case RequiresReplica(o):
 		loss += ", if it also affects the replica"
 	}
-	return fmt.Sprintf("--sync-every=%d acknowledges messages before they are synced, so %s. To lose none, set --sync-every=1", o.SyncEvery, loss)
+	return "--sync-every is not 1, so nsqd acknowledges messages before they are synced, and " + loss + ". To lose none, set --sync-every=1"
 }

@@ -23,10 +23,10 @@ func TestOnlyAnotherSyncEveryOptsOutOfDurability(t *testing.T) {
 			func(o *Options) { o.Copies, o.CopiesRequired = 2, 1 }, stats.Synced, false, "",
 		},
 		"upstream's default": {
-			func(o *Options) { o.SyncEvery = 2500 }, stats.InMemory, false, "so a crash loses the messages in memory: up to 10000 per",
+			func(o *Options) { o.SyncEvery = 2500 }, stats.InMemory, false, "and a crash loses the messages in memory: up to 10000 per",
 		},
 		"no memory queue": {
-			func(o *Options) { o.SyncEvery, o.MemQueueSize = 2, 0 }, stats.Written, false, "so a power failure can lose the messages of the last 2s (--sync-timeout).",
+			func(o *Options) { o.SyncEvery, o.MemQueueSize = 2, 0 }, stats.Written, false, "and a power failure can lose the messages of the last 2s (--sync-timeout).",
 		},
 		"unsynced replication": {
 			func(o *Options) { o.SyncEvery, o.Copies = 2500, 2 }, stats.Written, true, "if it also affects the replica",

@@ -8,6 +8,8 @@ package queue
 import (
 	"context"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -191,34 +193,43 @@ func TestStartLogWarnsOnlyAnNSQDThatOptsOut(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log testkit.LogBuffer
 			testkit.NewLabLogging(t, hclog.New(&hclog.LoggerOptions{Output: &log}), change)
-			if strings.Contains(log.String(), "[WARN]  --sync-every=2500 acknowledges") != warned {
+			if strings.Contains(log.String(), "[WARN]  --sync-every is not 1") != warned {
 				t.Errorf("want a warning: %t; the log is\n%s", warned, &log)
 			}
 		})
 	}
 }
 
+func requiringReplica(o *options.Options) { o.Copies = 2 }
+
+// A primary selects its replica after a random delay, which the publish nearly always precedes.
+func TestPublishWaitsForTheFirstReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplicationRig(t)
+		r.replica = r.start()
+		r.primary = r.start(requiringReplica)
+		topic, _ := r.queue(r.primary, "t", "c")
+		r.must(topic.Publish([][]byte{[]byte("m")}, 0))
+		r.awaitHeld(1)
+	})
+}
+
 func TestRefusalWithoutAReplicaLogsBothRemediesOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log testkit.LogBuffer
-		l := testkit.NewLabLogging(t, hclog.New(&hclog.LoggerOptions{Output: &log}), func(o *options.Options) {
-			o.Copies, o.LookupdTCPAddresses = 2, []string{"lookupd:4160"}
-		})
-		wantAdvice := func(want int) {
+		r := newReplicationRig(t)
+		r.primary = r.start(requiringReplica)
+		publish := func(body string, status, advices int) {
 			t.Helper()
-			if got := strings.Count(log.String(), progress.ReplicaRemedies); got != want {
-				t.Errorf("the log has the remedies %d times, want %d", got, want)
+			response := httptest.NewRecorder()
+			testkit.Routes(t, r.primary.Server).ServeHTTP(response, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader(body)))
+			if got := strings.Count(r.log.String(), progress.ReplicaRemedies); response.Code != status || got != advices {
+				t.Errorf("the status is %d, and the log has the remedies %d times; want %d and %d", response.Code, got, status, advices)
 			}
 		}
-		l.HTTPClient().Call("POST /pub?topic=t", nil) // refused for another reason
-		wantAdvice(0)
+		publish("", http.StatusBadRequest, 0)
 		for minute := range 2 {
-			for range 2 {
-				if got := l.HTTPClient().Call("POST /pub?topic=t", strings.NewReader("m")); !strings.HasPrefix(got, "503 ") {
-					t.Errorf("a publish without a replica returned %s", got)
-				}
-			}
-			wantAdvice(minute + 1)
+			publish("m", http.StatusServiceUnavailable, minute+1)
+			publish("m", http.StatusServiceUnavailable, minute+1)
 			time.Sleep(adviceInterval)
 		}
 	})

@@ -161,7 +161,7 @@ type Registry interface {
 }
 
 // ErrUnsupported means that the nsqlookupds cannot record replicas.
-var ErrUnsupported = errors.New("upstream and older nsqlookupds do not support replication")
+var ErrUnsupported = errors.New("upstream nsqlookupds do not support replication")
 
 // A Network connects a primary to other nsqds.
 type Network interface {

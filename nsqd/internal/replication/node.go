@@ -29,7 +29,7 @@ func Open(o *Options, peers Peers) (n *Node, err error) {
 	ctx, stop := context.WithCancel(context.Background())
 	n = &Node{stop: stop, network: &tcpNetwork{ctx: ctx, peers: peers}}
 	o.Network = n.network
-	if o.Copies > 1 || WasPrimary(o.Disk) {
+	if o.Copies > 1 || wasPrimary(o.Disk) {
 		n.Primary, err = OpenPrimary(o)
 	}
 	if err == nil {

@@ -41,9 +41,9 @@ type ledgerHeader struct {
 	Lineage lineage           `json:"lineage,omitempty"`
 }
 
-// WasPrimary reports whether the data directory was last used with --copies=2, so that other nsqds
+// wasPrimary reports whether the data directory was last used with --copies=2, so that other nsqds
 // may hold copies of its messages.
-func WasPrimary(disk Disk) bool {
+func wasPrimary(disk Disk) bool {
 	_, err := disk.ReadFile(keyFile)
 	return err == nil
 }
@@ -133,7 +133,7 @@ func (p *Primary) Start() {
 	empty := p.o.Queues.Unfinished() == 0
 	p.mu.Lock()
 	p.holding = !empty
-	if p.o.Required && p.registry.config.Replica.ID != "" {
+	if p.o.Required {
 		p.beginSwitchover(p.o.Now()).initial = true
 	}
 	p.mu.Unlock()

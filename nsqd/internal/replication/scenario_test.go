@@ -430,7 +430,7 @@ func TestDisablingReplicationMergesAndReleasesTheCopy(t *testing.T) {
 	s.a.storage["t:x"].current = nil
 	s.bootWith(s.a, 1)
 	s.until("the copy and the record are deleted", func() bool { return s.copies(s.a) == 0 && s.record(s.a.id).Epoch == 0 })
-	if s.queued() != 10 || !s.a.process.queues.resumed || WasPrimary(openDisk(s.a.disk)) {
+	if s.queued() != 10 || !s.a.process.queues.resumed || wasPrimary(openDisk(s.a.disk)) {
 		t.Errorf("%d messages are queued in %v, want 10 and no key", s.queued(), fileNames(s.a.disk))
 	}
 }
@@ -450,7 +450,7 @@ func TestExitWithReplicationDisabledKeepsTheKeyOfAnUnmergedCopy(t *testing.T) {
 	s.a.process.primary.Leave()
 	s.advance(time.Second) // the steps run until the nsqd stops them
 	s.close(s.a.process, func() {})
-	if !WasPrimary(openDisk(s.a.disk)) {
+	if !wasPrimary(openDisk(s.a.disk)) {
 		t.Fatalf("the files are %v, want the key of the remaining copy", fileNames(s.a.disk))
 	}
 
