@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -64,7 +63,7 @@ func (f *Flags) RegisterNSQDToken(flags *pflag.FlagSet) {
 func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 	from := func(flag, variable string) string {
 		value, _ := env(variable)
-		return strings.TrimSpace(cmp.Or(flag, typed.Unquote(strings.TrimSpace(value))))
+		return typed.Trim(cmp.Or(flag, typed.Unquote(typed.Trim(value))))
 	}
 	authority := from(f.authority, "NSQ_TLS_ROOT_CA_FILE")
 	cert := from(f.cert, "NSQ_TLS_CERT")

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"nsqraft/internal/cli/suggest"
+	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/units"
 )
 
@@ -19,7 +20,7 @@ import (
 type tidy struct{ flag.Value }
 
 func (t tidy) Set(text string) error {
-	text = strings.TrimSpace(text)
+	text = typed.Trim(text)
 	get, ok := t.Value.(flag.Getter)
 	if !ok {
 		return t.Value.Set(text)
@@ -71,7 +72,7 @@ func tidied(fs *flag.FlagSet, verbatim []string) (restore func()) {
 // tidyDuration is the equivalent of tidy for a pflag duration.
 type tidyDuration struct{ pflag.Value }
 
-func (t tidyDuration) Set(text string) error { return setDuration(t.Value, strings.TrimSpace(text)) }
+func (t tidyDuration) Set(text string) error { return setDuration(t.Value, typed.Trim(text)) }
 
 // Tidy makes the duration flags of fs accept the same values, and report the same errors, as those of
 // NewFlags.

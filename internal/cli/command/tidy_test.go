@@ -14,7 +14,7 @@ func TestFlagValuesAreTrimmed(t *testing.T) {
 	f.Verbatim = []string{"delimiter"}
 	name, delimiter := f.String("name", "", ""), f.String("delimiter", "", "")
 	n, wait := f.Int("n", 1, ""), f.Duration("wait", 0, "")
-	if code, done := f.Parse([]string{"--name= x\r", "--delimiter= ", "-n", " 2 ", "--wait= 5s"}, io.Discard); done {
+	if code, done := f.Parse([]string{"--name= x\r", "--delimiter= ", "-n", " 2 ", "--wait=\ufeff5s"}, io.Discard); done {
 		t.Fatalf("Parse stopped with exit code %d: %s", code, &out)
 	}
 	if *name != "x" || *delimiter != " " || *n != 2 || *wait != 5*time.Second {

@@ -3,7 +3,13 @@ package typed
 import (
 	"slices"
 	"strings"
+	"unicode"
 )
+
+// Trim removes the white space around a value, and the byte-order mark of a file from which it was copied.
+func Trim(text string) string {
+	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' })
+}
 
 // Unquote removes one pair of matching quotes around text. Tools such as docker run --env-file
 // pass quotes as part of the value.
@@ -18,7 +24,7 @@ func Unquote(text string) string {
 func List(text string) []string {
 	list := strings.Split(text, ",")
 	for i := range list {
-		list[i] = strings.TrimSpace(list[i])
+		list[i] = Trim(list[i])
 	}
 	return slices.DeleteFunc(list, func(element string) bool { return element == "" })
 }

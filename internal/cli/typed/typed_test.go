@@ -7,6 +7,16 @@ import (
 	"testing"
 )
 
+func TestTrim(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "", "a": "a", " a b\t\r\n": "a b", "\ufeffa": "a", " \ufeff a\u00a0": "a", `"a"`: `"a"`,
+	} {
+		if got := Trim(text); got != want {
+			t.Errorf("Trim(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
+
 func TestUnquote(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", `"`: `"`, `""`: "", `"a"`: "a", `'a b '`: "a b ", `"a'`: `"a'`, `a"`: `a"`, `"a" "b"`: `a" "b`,
@@ -19,7 +29,7 @@ func TestUnquote(t *testing.T) {
 
 func TestList(t *testing.T) {
 	for text, want := range map[string][]string{
-		"": {}, " , ": {}, "a": {"a"}, "a,b": {"a", "b"}, " a , b ,\r\n": {"a", "b"}, "a b,c": {"a b", "c"},
+		"": {}, " , ": {}, "a": {"a"}, "a,b": {"a", "b"}, " a , b ,\r\n": {"a", "b"}, "\ufeffa b,c": {"a b", "c"},
 	} {
 		if got := List(text); !slices.Equal(got, want) {
 			t.Errorf("List(%q) = %q, want %q", text, got, want)

@@ -200,7 +200,7 @@ func (o *option) variable(env func(string) (string, bool)) (name, text string) {
 	for _, name := range []string{o.env, o.keyEnv} {
 		text, _ := env(name)
 		if !o.verbatim {
-			text = strings.TrimSpace(text)
+			text = typed.Trim(text)
 		}
 		text = typed.Unquote(text)
 		if text != "" {

@@ -147,7 +147,7 @@ func TestLoad(t *testing.T) {
 		{"whitespace and quotes around values", run{
 			args: []string{"--node-id= 2 ", "--join=a:1, b:2,"},
 			env:  map[string]string{"NSQLOOKUPD_TCP_ADDRESS": "\":1\"\r", "NSQLOOKUPD_PORT": "3\r\n", "NSQLOOKUPD_RATE": "  "},
-			file: "\ufeffverbose = ' true '\r\nhttp_address = \" x \"\r\n"},
+			file: "\ufeffverbose = ' true '\r\nhttp_address = \"\ufeffx \"\r\n"},
 			func(o *options) {
 				o.NodeID, o.Join, o.TCPAddress, o.Port, o.Verbose, o.HTTPAddress = 2, []string{"a:1", "b:2"}, ":1", 3, true, "x"
 			}},

@@ -59,7 +59,7 @@ func misspelledVariables(app string, options []*option, env environment) (warnin
 
 // disables reports whether the value of a variable is empty or false, and so asks for no protection.
 func disables(text string) bool {
-	text = typed.Unquote(strings.TrimSpace(text))
+	text = typed.Unquote(typed.Trim(text))
 	return text == "" || text == "0" || strings.EqualFold(text, "false")
 }
 

@@ -141,7 +141,7 @@ func (o *option) setText(v reflect.Value, text string) error {
 // parse sets v, which has the field's type, to the value that text represents.
 func (o *option) parse(v reflect.Value, text string) error {
 	if !o.verbatim {
-		text = strings.TrimSpace(text)
+		text = typed.Trim(text)
 	}
 	if v.Type() == listType {
 		v.Set(reflect.ValueOf(o.elements(text)))
