@@ -273,7 +273,7 @@ func adviceOnLinks(o *harness.Operator) {
 	startOnOwnAddresses(o, r)
 	o.AwaitHealthy()
 	for _, fault := range []struct{ match, advice string }{
-		{"", "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check their logs for a rejected certificate, and that large packets pass."},
+		{"", "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. Check their logs for a refused version or certificate. With TLS, also check that large packets pass."},
 		{"-m length --length 1400:65535", `Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.`},
 	} {
 		o.Await("n3 is the leader", func() (string, bool) {

@@ -355,6 +355,12 @@ func adviceOnCrashAndDrain(o *harness.Operator) {
 	d.Restart("--sync-every=1")
 	harness.AwaitPing(o.T, d.Process, d.HTTP)
 	o.AwaitHealthy()
+	d.Kill()
+	d.MustStart()
+	o.AwaitProblem("nsqd "+d.HTTP+" restarted after a crash.", "Check its log for the cause.")
+	d.Restart()
+	harness.AwaitPing(o.T, d.Process, d.HTTP)
+	o.AwaitHealthy()
 
 	finish := drainSlowly(o.T, d)
 	o.AwaitProblem("No nsqd accepts publishes.", "Start another nsqd, unless the whole deployment is being shut down.")

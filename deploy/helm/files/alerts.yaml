@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
           description: >-
-            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check their logs for a rejected certificate, and that large packets pass.
+            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. Check their logs for a refused version or certificate. With TLS, also check that large packets pass.
           manual: docs/reference/health-checks.md#link-broken
 
       - alert: NSQLookupdLinkStalled
@@ -675,9 +675,9 @@ groups:
 
   - name: nsq-policies # the label channel is absent for a topic's own queue
     rules:
-      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires; version 0.6.0 exports only nsqd_policy_full
+      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires
         expr: |
-          max by (job, topic, channel) (nsqd_policy_full == 1 or nsqd_policy_problem{kind="queue-full"} == 1)
+          max by (job, topic, channel) (nsqd_policy_problem{kind="queue-full"} == 1)
           unless on (job, topic) nsq:topic_publishers_stuck
           unless on (job, topic) (
             count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)

@@ -16,7 +16,7 @@ import (
 const (
 	repairLink = "Check the firewall rules and routes between these members. " +
 		"Each member must be able to open connections to the --raft-advertise address of every other member. " +
-		"With TLS, also check their logs for a rejected certificate, and that large packets pass."
+		"Check their logs for a refused version or certificate. With TLS, also check that large packets pass."
 	repairMTU = "Large packets are lost between these members. " +
 		"Set the MTU of their network interfaces to that of the path, or allow ICMP \"fragmentation needed\" messages."
 	repairNetwork = "Check that every member can open connections to the --raft-advertise address of every other member, " +

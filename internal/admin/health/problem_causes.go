@@ -31,6 +31,7 @@ func (e *evaluation) mergeProblems() {
 	}
 
 	merged := make(map[string]bool)
+	stopsOthers := make(map[*Problem]bool) // a missing nsqd without which another one refuses publishes
 	for i := range all {
 		p := &all[i]
 		if p.Severity == Note {
@@ -39,7 +40,13 @@ func (e *evaluation) mergeProblems() {
 		if main := e.mainProblem(p, open, missing); main != nil {
 			main.include(p)
 			merged[p.ID()] = true
+			if p.reason == progress.NotReplicated && p.NSQD != main.NSQD && slices.Contains(missing, main) {
+				stopsOthers[main] = true
+			}
 		}
+	}
+	for p := range stopsOthers {
+		p.Why += " " + progress.ReplicaRemedies
 	}
 	e.verdict.Problems = slices.DeleteFunc(all, func(p Problem) bool { return merged[p.ID()] })
 }

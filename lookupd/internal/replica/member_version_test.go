@@ -26,7 +26,7 @@ import (
 
 const (
 	tooOldVersion = "1.3.0+raft.0.6.0"
-	upgradePath   = "upgrade all members to 0.12.0 first, or stop all members"
+	upgradePath   = "upgrade every member that is this old to 0.12.0 first, or stop all members"
 )
 
 // An earlierRelease is the Raft port of a release up to 0.12.0. Its handshake has no version, and it serves only

@@ -16,7 +16,7 @@ import (
 var documentedRoles = accesstest.Rules[access.Role]{
 	{Role: access.Public, Pattern: `GET /(ping|livez|readyz)`},
 	{Role: access.Admin, Pattern: `\w+ /(cluster/|debug).*`},
-	{Role: access.NSQD, Pattern: `POST /(replication|copies/keep|copies/take|policy/idle)`},
+	{Role: access.NSQD, Pattern: `POST /(replication|policy/idle)`},
 	{Role: access.Viewer, Pattern: `GET .*`},
 	{Role: access.Operator, Pattern: `.*`},
 }

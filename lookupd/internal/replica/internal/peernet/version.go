@@ -30,7 +30,7 @@ func CheckVersion(st *peerpb.StatusResponse) error {
 		return nil
 	}
 	return fmt.Errorf("member %s runs version %s, which is %w; "+
-		"upgrade all members to 0.12.0 first, or stop all members and then start the new version on each", st.Node, st.Version, ErrTooOld)
+		"upgrade every member that is this old to 0.12.0 first, or stop all members and then start the new version on each", st.Node, st.Version, ErrTooOld)
 }
 
 // checkPeer returns nil if the server at addr, which has answered a handshake with reply, is recent enough. The caller
