@@ -12,8 +12,8 @@ import (
 // seriesPattern matches the subdirectories that hold the runs of a series.
 const seriesPattern = "upgrade-[0-9]*"
 
-// isSeries reports whether each repetition needs a new cluster. An upgraded member cannot return
-// to the older version, because its log may contain commands that the older version lacks.
+// isSeries reports whether each repetition needs a new cluster. The drill does not downgrade
+// the members that it has upgraded.
 func (t *runFlags) isSeries() bool {
 	return t.place.olderBinDir != "" && t.opts.Times > 1
 }

@@ -224,7 +224,6 @@ eventually 10 "nsqd uses another data directory" elsewhere
 on nsq4 'systemctl disable --now nsqd' 2>/dev/null
 
 for section in Upgrade Downgrade; do follow docs/operations/upgrades.md "$section"; done
-follow docs/reference/version-notes.md Downgrades
 for section in "Restart or reboot a host" "Replace a member" "Add or remove a member" "Change a member's address" \
     "Stop and start the whole cluster"; do
     follow docs/operations/cluster-operations.md "$section"

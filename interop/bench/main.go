@@ -68,7 +68,7 @@ It prints a table of results and also writes it to bench.md and bench.json.
 Examples:
   make bench BENCH='-rows=services -match=2500'
   make bench BENCH=-rows=all
-  make bench BENCH=-baseline=/opt/nsqraft-0.5.0/bin
+  make bench BENCH=-baseline=/opt/nsqraft-0.12.0/bin
   make bench BENCH='-recheck -turns=9'
 
 Usage of bench:

@@ -85,13 +85,13 @@ func TestPrimaryStoppedWithUnrepairedQueuesIsReported(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// A primary that syncs its publishes still has the messages in its redo log.
-func TestSyncedPrimaryDeliversFromUnrepairedQueues(t *testing.T) {
-	s := newSite(t, "--takeover-after=0")
-	a, _, _ := s.pairOnExt4()
+// A primary that syncs its publishes may still deliver some messages from its cache. Its replica delivers the rest.
+func TestSyncedPrimaryWithUnrepairedQueuesLosesNothing(t *testing.T) {
+	s := newSite(t)
+	a, b, _ := s.pairOnExt4()
 	a.Inject("pwrite64,fsync,fdatasync", "error=EIO")
 	a.damage("t:*.diskqueue.0*.dat", func(path string) error { return os.Truncate(path, 0) })
-	s.consumeChannels(finishAll, a)
+	s.consumeChannels(finishAll, a, b)
 	s.awaitAllFinished()
 	s.stopWithADeadDisk(a)
 }

@@ -22,7 +22,7 @@ type Status struct {
 	CommitIndex      uint64    `json:"commit_index"`
 	AppliedIndex     uint64    `json:"applied_index"`
 	LastLogIndex     uint64    `json:"last_log_index"`
-	LastLogTerm      uint64    `json:"last_log_term"` // 0 if the member's version does not report it
+	LastLogTerm      uint64    `json:"last_log_term"`
 	RegistryHash     string    `json:"registry_hash"`
 	Voters           int       `json:"voters"`
 	FailureTolerance int       `json:"failure_tolerance"` // number of voters that can fail without losing the quorum; -1 if it is lost

@@ -78,7 +78,8 @@ func TestVolumeDiskFaults(t *testing.T) {
 
 func TestCloseSucceedsWithActiveDiskFaults(t *testing.T) {
 	t.Parallel()
-	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
+	// Without a quorum, n3 never becomes ready, so Close would wait for all of MinTimeout.
+	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks, o.MinTimeout = false, 10*time.Second })
 	if e.noDisks != "" {
 		t.Skip(e.noDisks)
 	}

@@ -159,10 +159,13 @@ func TestShutdownDoesNotReportAnInterruptedPublishAsBad(t *testing.T) {
 		s := startServer(t, nil)
 		p := testkit.Dial(t, s, testkit.Pub("t", "m"), command[:len(command)-1])
 		p.Want("OK")
-		if err := s.Close(); err != nil {
+		closed := make(chan error)
+		go func() { closed <- s.Close() }()
+		p.WantClosed()
+		p.Conn.Close() // the shutdown lets a pipelining publisher close its connection first
+		if err := <-closed; err != nil {
 			t.Fatal(err)
 		}
-		p.WantClosed()
 	}
 }
 
