@@ -105,7 +105,7 @@ func refuseAnOldPrimary(t *testing.T, primary, replica *harness.NSQD) {
 }
 
 func memberRefusal(id string) string {
-	return "member " + id + " runs version .*" + regexp.QuoteMeta(tooOld) + `, which is too old.*upgrade all members to 0\.12\.0 first`
+	return "member " + id + " runs version .*" + regexp.QuoteMeta(tooOld) + `, which is too old.*upgrade every member that is this old to 0\.12\.0 first`
 }
 
 func nsqdRefusal(address string) string {
