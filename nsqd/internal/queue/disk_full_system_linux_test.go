@@ -13,25 +13,31 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-func TestCopiedChannelDoesNotStopTrafficOnAFullDisk(t *testing.T) {
+func TestCopiedChannelReceivesEveryAcknowledgedMessageOnAFullDisk(t *testing.T) {
 	inLab(t, onSharedVolume(t), func(l *lab) {
 		r := newDeliveryRig(l, 500)
 		copied, _, err := r.c.topic.channel("remote", false, savedCopy)
 		r.check(err)
-		r.put(10, 'm', 1000, 0)
 		takeFreeSpace(t, l.opts.DataPath)
 		r.sleep(2 * diskspace.WatchInterval)
-		for range 40 {
-			r.put(500, 'm', 1000, 0)
+
+		var acknowledged int64
+		for ; acknowledged < 20_000; acknowledged++ {
+			if err = r.c.topic.Publish([][]byte{make([]byte, 1000)}, 0); err != nil {
+				break
+			}
 			r.consume(math.MaxInt, r.fin)
 		}
-		l.wantState(200, "")
+		if !errors.Is(err, diskspace.ErrReserved) {
+			t.Errorf("the last publish returned %v, want a refusal for lack of space", err)
+		}
+		if got := copied.stats(stats.Filter{}, newStream(l.opts)); got.Depth != acknowledged || got.Progress.Dropped != 0 {
+			t.Errorf("the copy has %d messages and dropped %d, want %d and 0", got.Depth, got.Progress.Dropped, acknowledged)
+		}
+
 		os.Remove(filepath.Join(l.opts.DataPath, "other"))
 		r.sleep(2 * diskspace.WatchInterval)
 		r.put(5, 'm', 1000, 0)
-		if got := copied.stats(stats.Filter{}, newStream(l.opts)); got.Depth != 15 || got.Progress.Dropped != 20_000 {
-			t.Errorf("the copy has %d messages and dropped %d, want 15 and 20000", got.Depth, got.Progress.Dropped)
-		}
 	})
 }
 

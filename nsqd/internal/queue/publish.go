@@ -151,7 +151,7 @@ func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 	if t.followsBacklogLocked(b.count) {
 		return nil, nil
 	}
-	return t.receiversLocked(b.count), nil
+	return t.destinations, nil
 }
 
 // storeAdmitted is the stage "store". It also makes the last check, that of the disk space, because the compiler

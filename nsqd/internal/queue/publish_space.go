@@ -35,7 +35,7 @@ func (t *Topic) claimSpace(channels []*Channel, batch []chunk, deferred bool) (d
 func (tt *topicTable) servesConsumers(refused *Topic, size int64) bool {
 	return slices.ContainsFunc(tt.sorted(), func(t *Topic) bool {
 		t.mu.Lock()
-		to := destinations{t, t.receiversLocked(0)}
+		to := destinations{t, t.destinations}
 		t.mu.Unlock()
 		if t == refused {
 			return tt.env.reserve.Serves(to, size)

@@ -45,7 +45,6 @@ type Topic struct {
 	loans        loans
 	channels     map[string]*Channel
 	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
-	ordinary     []*Channel          // destinations without the copies; nil if there are none of those
 	viewers      []*Channel          // see topic_viewers.go; nil unless destinations is nil and messages may flow
 	busy         map[string]struct{} // channels that are being created or deleted
 	busyChanged  *sync.Cond          // broadcast when busy changes
@@ -144,7 +143,7 @@ func (t *Topic) enqueue(batch []chunk, place placement) (kept bool, err error) {
 // updateDestinationsLocked recomputes t.destinations after a change of the topic's channels or state,
 // and starts the pump if possible.
 func (t *Topic) updateDestinationsLocked() {
-	t.destinations, t.ordinary, t.viewers = nil, nil, nil
+	t.destinations, t.viewers = nil, nil
 	t.updateDeadLettersLocked()
 	switch {
 	case t.paused || t.starting > 0 || t.flushing || t.closing:
@@ -152,9 +151,6 @@ func (t *Topic) updateDestinationsLocked() {
 		t.updateViewersLocked()
 	default:
 		t.destinations = slices.Collect(maps.Values(t.channels))
-		if slices.ContainsFunc(t.destinations, isCopyLocked) {
-			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopyLocked)
-		}
 	}
 	t.startPumpLocked()
 	t.wakePump()

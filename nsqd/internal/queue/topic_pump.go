@@ -81,7 +81,7 @@ func (t *Topic) runPump() {
 			err = t.readAheadUnlocking()
 		default:
 			batch := b.memory.popSome(b.memory.countWithin(min(room, readMessages), writeSizeLimit))
-			channels := t.receiversLocked(countOf(batch))
+			channels := t.destinations
 			t.backlog.writing = int64(countOf(batch))
 			weight := weightOf(countOf(batch), diskSize(batch))
 

@@ -13,8 +13,8 @@ import (
 // A channel that the registry adds to an existing topic is a copy: upstream nsqd would not have it. A
 // copy must take nothing from the other channels. It therefore receives messages only together with an
 // ordinary channel, and until the topic has one, the topic keeps its backlog. A subscription or a
-// request to create the channel makes it ordinary. Otherwise it is removed when the registry no longer lists it,
-// or lists it as abandoned.
+// request to create the channel makes it ordinary. Otherwise it is removed when the registry proves that it
+// was deleted.
 
 // hasOrdinaryChannelLocked reports whether any channel is not a copy.
 func (t *Topic) hasOrdinaryChannelLocked() bool {
@@ -24,26 +24,6 @@ func (t *Topic) hasOrdinaryChannelLocked() bool {
 		}
 	}
 	return false
-}
-
-// isCopyLocked reports whether c is a copy. The topic's mutex is held.
-func isCopyLocked(c *Channel) bool { return c.copied }
-
-// receiversLocked returns the destinations of n messages. On a nearly full disk, the copies do not
-// receive them, and count them as dropped. A copy has no consumer, so it would use up the reserve and
-// stop all publishes.
-func (t *Topic) receiversLocked(n int) []*Channel {
-	if t.ordinary == nil || !t.env.disk.IsLow() {
-		return t.destinations
-	}
-	for _, c := range t.destinations {
-		if c.copied {
-			c.mu.Lock()
-			c.noteDroppedLocked(n)
-			c.mu.Unlock()
-		}
-	}
-	return t.ordinary
 }
 
 // adoptLocked makes a copy an ordinary channel.

@@ -122,7 +122,7 @@ const (
 	// probeSize is the number of bytes that must fit for the disk not to count as full.
 	probeSize = 256 << 10
 
-	// lowSpace is the free space below which copied channels receive no messages.
+	// lowSpace is the free space below which IsLow reports true.
 	lowSpace = 1 << 20
 
 	// finishedDivisor is the ratio of the free space to the budget for finished messages.
