@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/logline"
 	"nsqraft/lookupd/internal/replica"
 )
@@ -51,7 +52,9 @@ type Options struct {
 
 	CommittedReadsOnly bool `flag:"committed-reads-only" usage:"serve only committed registrations: without a quorum, close nsqd connections instead of answering PENDING"`
 
-	// TLS and access control. Without them, all requests are allowed, as in upstream NSQ.
+	// TLS and access control. Without them, every host may use upstream's routes and read the status.
+
+	AllowConfigFromCIDR string `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR), addresses and host names that may, without --auth-file, set policies, change the cluster, use the audit log and run replicating nsqds; loopback and the hosts of members and of replicating nsqds always may"`
 
 	ClientTLSCert string `flag:"tls-cert" usage:"server certificate (PEM) for nsqds and HTTP clients; TLS and plaintext are served on the same ports"`
 	ClientTLSKey  string `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
@@ -141,6 +144,9 @@ func (o *Options) validate(w *typed.Warnings) error {
 	}
 	if o.ClientTLSCert == "" && (o.TLSRequired || o.ClientTLSCA != "") {
 		return errors.New("--tls-required and --tls-root-ca-file require --tls-cert")
+	}
+	if _, err := access.ParseHosts(o.AllowConfigFromCIDR); err != nil {
+		return err
 	}
 	if err := o.validateListeners(w); err != nil {
 		return err

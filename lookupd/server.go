@@ -71,6 +71,7 @@ type Server struct {
 	tls          *tlsconfig.Reloader    // nil without TLS between members
 	certificates *security.Certificates // nil without TLS for clients
 	guard        *access.Guard          // nil without --auth-file
+	hosts        *access.Hosts          // --allow-config-from-cidr and the cluster's own hosts
 	rules        *security.Rules
 	files        *filewatch.Watcher // of the certificates and --auth-file
 	dialer       dial.Dialer        // for the other members
@@ -397,7 +398,7 @@ func (s *Server) Close() error {
 			}
 		}
 		s.wg.Wait()
-		s.err = errors.Join(errTCP, s.member.Close(), s.dialer.Close())
+		s.err = errors.Join(errTCP, s.member.Close(), s.dialer.Close(), s.hosts.Close())
 	})
 	return s.err
 }

@@ -44,6 +44,11 @@ func (s *Server) loadSecurity() (err error) {
 	if s.guard, err = access.NewGuard(config); err != nil {
 		return err
 	}
+	if s.hosts, err = access.ParseHosts(o.AllowConfigFromCIDR); err != nil {
+		return err
+	}
+	s.cleanups = append(s.cleanups, s.hosts.Close)
+	s.hosts.Daemon, s.hosts.Aliases = "nsqlookupd", []string{o.BroadcastAddress}
 	s.rules = security.NewRules(s.guard, s.raftOpen())
 	s.warnOfSecurity()
 	return nil

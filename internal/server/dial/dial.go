@@ -106,7 +106,7 @@ func (d *Dialer) Close() error {
 }
 
 func (d *Dialer) resolve(ctx context.Context, host string) ([]string, error) {
-	l, err := d.startLookup(host)
+	l, err := d.startLookup(host, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -127,8 +127,9 @@ func (d *Dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	}
 }
 
-// startLookup returns the running lookup of host, and starts one if there is none.
-func (d *Dialer) startLookup(host string) (*lookup, error) {
+// startLookup returns the running lookup of host, or one that started less than maxAge ago. If there
+// is neither, it starts one.
+func (d *Dialer) startLookup(host string, maxAge time.Duration) (*lookup, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -139,6 +140,9 @@ func (d *Dialer) startLookup(host string) (*lookup, error) {
 	case last != nil:
 		select {
 		case <-last.done:
+			if time.Since(last.started) < maxAge {
+				return last, nil
+			}
 			previous = last.addrs
 		default:
 			return last, nil

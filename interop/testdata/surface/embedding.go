@@ -67,6 +67,7 @@ var (
 var _ = nsqd.StatsFilter{Topic: text, Channel: text, Clients: flag}
 
 var _ = lookupd.Options{
+	AllowConfigFromCIDR:     text,
 	AuthFile:                text,
 	BroadcastAddress:        text,
 	ClientTLSCA:             text,
