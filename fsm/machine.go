@@ -24,9 +24,9 @@ type Hooks struct {
 	// Apply panics, because a stopped member is safer than a diverged one.
 	Fatal func(error)
 
-	// Tombstoned is called with the batch's timestamp after applying a batch that may have set
-	// tombstones. Restored is called after a snapshot has replaced the registry. Neither may
-	// block.
+	// Tombstoned is called with the timestamp of a batch that may set tombstones, and Restored is called when a
+	// snapshot is about to replace the registry. Both are called before the new View is published, so no reader
+	// sees a tombstone whose lifetime has not started. Neither may block.
 	Tombstoned func(time int64)
 	Restored   func()
 
@@ -75,8 +75,8 @@ func (m *Machine) Apply(entry *raft.Log) any {
 		m.fatal(entry, err)
 	}
 
-	out := m.registry.Apply(entry.Index, entry.Term, b)
 	m.tombstoned(b)
+	out := m.registry.Apply(entry.Index, entry.Term, b)
 	m.applied()
 	return out
 }
@@ -133,11 +133,11 @@ func (m *Machine) Restore(rc io.ReadCloser) error {
 	if index := m.registry.index; index > 0 && header.GetIndex() <= index {
 		return nil
 	}
-	if err := m.registry.restore(sr, header); err != nil {
-		return err
-	}
 	if m.hooks.Restored != nil {
 		m.hooks.Restored()
+	}
+	if err := m.registry.restore(sr, header); err != nil {
+		return err
 	}
 	m.applied()
 	return nil

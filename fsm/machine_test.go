@@ -253,3 +253,29 @@ type closeRecorder struct {
 }
 
 func (c *closeRecorder) Close() error { c.closed = true; return nil }
+
+// A member starts the lifetime of a tombstone in these hooks. A lookup that saw the tombstone earlier would take it
+// for an expired one, and would cache a response that lists the nsqd.
+func TestTombstoneHooksRunBeforeTheViewIsPublished(t *testing.T) {
+	var seen []uint64 // the index of the View in each hook
+	newMachine := func() *Machine {
+		r := New()
+		record := func() { seen = append(seen, r.View().Index()) }
+		return NewMachine(r, Hooks{Tombstoned: func(int64) { record() }, Restored: record})
+	}
+
+	m := newMachine()
+	m.Apply(entry(t, 1, 1, createTopic("a", 1, "orders")))
+	m.Apply(entry(t, 2, 1, &fsmpb.Batch{Time: 1, Mutations: []*fsmpb.Mutation{SetTombstone("orders", "nsqd:4151")}}))
+	var stored bytes.Buffer
+	if err := m.registry.View().WriteSnapshot(&stored); err != nil {
+		t.Fatal(err)
+	}
+	if err := newMachine().Restore(io.NopCloser(&stored)); err != nil {
+		t.Fatal(err)
+	}
+
+	if want := []uint64{1, 0}; !reflect.DeepEqual(seen, want) {
+		t.Errorf("Tombstoned and Restored saw the Views at %v, want the previous ones, %v", seen, want)
+	}
+}

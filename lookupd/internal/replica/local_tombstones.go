@@ -23,7 +23,7 @@ func newTombstoneTimes(lifetime time.Duration, now time.Time) *tombstoneTimes {
 	return &tombstoneTimes{lifetime: lifetime, applied: make(map[int64]time.Time), restored: now}
 }
 
-// record records that the tombstones with timestamp at were just applied. It drops records older
+// record records that the tombstones with timestamp at are being applied. It drops records older
 // than twice the lifetime.
 func (t *tombstoneTimes) record(at int64) {
 	t.mu.Lock()
@@ -37,7 +37,7 @@ func (t *tombstoneTimes) record(at int64) {
 	t.applied[at] = now
 }
 
-// restore records that a snapshot was just restored.
+// restore records that a snapshot is being restored.
 func (t *tombstoneTimes) restore() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
