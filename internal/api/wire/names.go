@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -21,6 +22,12 @@ func ValidChannel(name string) bool { return validName(name) }
 // Ephemeral reports whether name denotes an ephemeral topic or channel, which is deleted when
 // it is no longer used. It does not validate name.
 func Ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffix) }
+
+var displayChannel = regexp.MustCompile(`^(tail\d{6}|(nsqctl|nsqadmin-peek)-[0-9a-f]{8})#ephemeral$`)
+
+// DisplayChannel reports whether name is one that nsq_tail, nsqctl or nsqadmin generates to display a topic's
+// messages. Upstream's nsq_tail generates the same names. nsqd gives such a channel only copies of messages.
+func DisplayChannel(name string) bool { return Ephemeral(name) && displayChannel.MatchString(name) }
 
 // NameArguments returns the arguments of a suggested nsqctl command: the names, followed by flags. A name that
 // starts with a hyphen would be read as a flag, so the order is then flags, "--" and the names. It omits empty

@@ -24,6 +24,7 @@ type Channel struct {
 	topic     *Topic
 	env       *queueEnv
 	ephemeral bool
+	display   bool // it belongs to a tool that displays messages; see topic_viewers.go
 
 	// listedFrom is the first version of nsqd.dat that lists the channel. It is set before the topic
 	// has the channel.
@@ -33,7 +34,7 @@ type Channel struct {
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
 
-	// viewer is set once the channel has been a viewer of a dead-letter topic. It is guarded by the topic's mutex.
+	// viewer is set once the channel has been a viewer of its topic. It is guarded by the topic's mutex.
 	viewer *viewer
 
 	awaitsCompaction atomic.Bool // see requestCompactionLocked
@@ -77,6 +78,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		topic:     t,
 		env:       t.env,
 		ephemeral: wire.Ephemeral(name),
+		display:   wire.DisplayChannel(name),
 		paused:    paused,
 		pausedAt:  pauseStart(0).after(paused),
 		lastUse:   t.env.clock(),

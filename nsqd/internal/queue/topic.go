@@ -132,9 +132,7 @@ func (t *Topic) enqueue(batch []chunk, place placement) (kept bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backlog.commitPutLocked(inMemory)
-	if t.deadLetters {
-		t.showNewLocked(batch)
-	}
+	t.showNewLocked(batch)
 	t.startPumpLocked() // the first channel may have been created in the meantime
 	t.backlog.enforceUnlocking(batch)
 	return len(inMemory) > 0, nil

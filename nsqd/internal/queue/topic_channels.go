@@ -187,7 +187,7 @@ func (t *Topic) discard(c *Channel) error {
 		return err
 	}
 	t.env.metadata.Changed(t.name, c.name, false)
-	if t.ephemeral {
+	if t.ephemeral && !t.leavesBacklog(c) {
 		err = errors.Join(err, t.table.deleteIfUnused(t))
 	}
 	return err

@@ -19,11 +19,11 @@ func (t *Topic) wakePump() {
 }
 
 // capacityOfLocked returns how many messages can move to the channels without being dropped by all ordinary
-// ones. That is unlimited if any of those is durable, and otherwise the largest free capacity. The
-// topic's mutex is held.
+// ones. That is unlimited if any of those is durable, and otherwise the largest free capacity. A tool's
+// channel does not count. The topic's mutex is held.
 func capacityOfLocked(channels []*Channel) (most int) {
 	for _, c := range channels {
-		if c.copied {
+		if c.copied || c.display {
 			continue
 		}
 		if !c.ephemeral {
@@ -164,6 +164,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 		switch {
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
+		case c.ephemeral && c.showIfViewer(batch):
 		case len(channels) == 1:
 			errs[i] = c.put(given, toDisk)
 		default:

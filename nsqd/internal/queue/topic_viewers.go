@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"math"
 	"time"
 
@@ -8,15 +9,16 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-// An ephemeral channel is deleted with its messages when its last consumer leaves, so it must not hold the
-// only copy of a dead letter. Until a dead-letter topic has a durable channel, it therefore keeps its
-// messages, and its ephemeral channels are viewers. A viewer receives a copy of each new message at once, and
-// the pump copies the topic's backlog as fast as the viewer has capacity.
+// An ephemeral channel is deleted with its messages when its last consumer leaves. Two kinds of ephemeral
+// channel must therefore not hold the only copy of a message: the channel of a tool that displays messages, and
+// any ephemeral channel of a dead-letter topic. While a topic has no other channel, it keeps its messages, and
+// these channels are viewers. A viewer receives a copy of each new message at once, and the pump copies the
+// topic's backlog as fast as the viewer has capacity.
 
-// maxShownRanges bounds viewer.shown after the backlog was copied. A second scan may repeat older messages.
+// maxShownRanges bounds viewer.shown. A viewer may receive a message again that the set has forgotten.
 const maxShownRanges = 1 << 16
 
-// A viewer records which messages of a dead-letter topic an ephemeral channel has received. It is guarded
+// A viewer records which messages of the topic an ephemeral channel has received. It is guarded
 // by the topic's mutex.
 type viewer struct {
 	shown idset.Set
@@ -72,7 +74,8 @@ func (t *Topic) beginDeadLetterImport() error {
 // hasReceiverLocked reports whether the topic has a channel to which it may pass its messages.
 func (t *Topic) hasReceiverLocked() bool {
 	for _, c := range t.channels {
-		if !c.copied && !(c.ephemeral && t.deadLetters) {
+		onlyViews := c.display || (c.ephemeral && t.deadLetters)
+		if !c.copied && !onlyViews {
 			return true
 		}
 	}
@@ -91,7 +94,7 @@ func (t *Topic) updateViewersLocked() {
 	}
 }
 
-// showNewLocked copies messages that were just queued in a dead-letter topic to its viewers. Like any
+// showNewLocked copies messages that were just queued in the topic to its viewers. Like any
 // ephemeral channel, a viewer misses the messages for which it has no capacity.
 func (t *Topic) showNewLocked(batch []chunk) {
 	for _, c := range t.channels {
@@ -100,13 +103,7 @@ func (t *Topic) showNewLocked(batch []chunk) {
 		case t.viewers == nil: // the topic is paused or starting
 			c.viewer.scan = newBacklogScan()
 		default:
-			eachMessage(batch, func(m *Message) {
-				if !c.showLocked(m) && c.viewer.scan == nil {
-					c.mu.Lock()
-					c.noteDroppedLocked(1)
-					c.mu.Unlock()
-				}
-			})
+			c.showAllLocked(batch, c.viewer.scan == nil)
 		}
 	}
 }
@@ -119,14 +116,49 @@ func (c *Channel) showLocked(m *Message) bool {
 	if v.shown.Has(key) {
 		return true
 	}
-	if !c.putInMemory([]chunk{{count: 1, frames: m.appendFrame(make([]byte, 0, m.frameSize()))}}) {
+	if m.notBefore != 0 { // a frame has no deadline
+		deferred := m.forChannel()
+		deferred.Body = bytes.Clone(m.Body)
+		_, _ = c.enqueue(singles([]*Message{deferred}), memoryFirst) // an ephemeral channel counts a drop instead of failing
+	} else if !c.putInMemory([]chunk{{count: 1, frames: m.appendFrame(make([]byte, 0, m.frameSize()))}}) {
 		return false
 	}
 	v.shown.Add(idset.Range{First: key, Last: key})
-	if v.scan == nil && v.shown.Ranges() > maxShownRanges {
+	if v.shown.Ranges() > maxShownRanges {
 		v.shown.KeepNewest(maxShownRanges / 2)
 	}
 	return true
+}
+
+// showIfViewer gives a channel that has been a viewer the messages of the topic's backlog that it has not
+// received yet. It reports false for any other channel. The topic's mutex is not held.
+func (c *Channel) showIfViewer(batch []chunk) bool {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	if c.viewer == nil {
+		return false
+	}
+	c.showAllLocked(batch, true)
+	return true
+}
+
+// showAllLocked calls showLocked for each message. If final is set, no scan will offer the messages again, so
+// those that do not fit count as dropped.
+func (c *Channel) showAllLocked(batch []chunk, final bool) {
+	eachMessage(batch, func(m *Message) {
+		if !c.showLocked(m) && final {
+			c.mu.Lock()
+			c.noteDroppedLocked(1)
+			c.mu.Unlock()
+		}
+	})
+}
+
+// leavesBacklog reports whether c is a tool's channel, and the topic has messages that c did not consume.
+func (t *Topic) leavesBacklog(c *Channel) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return c.display && t.backlog.depthLocked() > 0
 }
 
 // showsBacklogLocked reports whether a viewer has not received the whole backlog yet.

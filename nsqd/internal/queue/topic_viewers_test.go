@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -113,5 +114,83 @@ func TestDeadLettersStayProtectedAfterAFailoverWithoutAPolicy(t *testing.T) {
 			t.Fatalf("after an inspection, %d dead letters are left, want 10", depth)
 		}
 		r.wantDelivered(r.replica, "dead", "c", want)
+	})
+}
+
+const tailChannel = "tail004711#ephemeral"
+
+func TestOnlyTheGeneratedChannelsOfToolsLeaveTheBacklog(t *testing.T) {
+	for channel, left := range map[string]int64{
+		tailChannel: 3, "nsqctl-0a1b2c3d#ephemeral": 3, "nsqadmin-peek-0a1b2c3d#ephemeral": 3,
+		"cache#ephemeral": 0, "tail#ephemeral": 0, "retail004711#ephemeral": 0, "tail004711": 0,
+	} {
+		inLab(t, nil, func(l *lab) {
+			l.publishEach("t", 0, 3)
+			c := l.Consumer("t", channel, 1)
+			tail(c, 3)
+			disconnect(c)
+			if depth, _ := queueOf(t, l.Broker, "t", "").browser().counts(); depth != left {
+				t.Errorf("after channel %s, the topic has %d messages, want %d", channel, depth, left)
+			}
+		})
+	}
+}
+
+func TestWorkerReceivesTheMessagesThatAToolHasDisplayed(t *testing.T) {
+	for _, topic := range []string{"t", "t#ephemeral"} {
+		inLab(t, nil, func(l *lab) {
+			all := l.publishEach(topic, 0, readMessages+10)
+			c := l.Consumer(topic, tailChannel, 1)
+			c.Fin(c.WantMessage(all[0], 1))
+			all = append(all, l.publishEach(topic, 1000, 1005)...)
+			disconnect(c)
+			l.wantBodies(topic, "c", all...)
+		})
+	}
+}
+
+func TestToolDisplaysEachMessageOnceWhenAWorkerStarts(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		all := l.publishEach("t", 0, 5)
+		c := l.Consumer("t", tailChannel, 10)
+		tail(c, len(all))
+		l.wantBodies("t", "c", all...)
+		l.Publish("t", "later")
+		c.Fin(c.WantMessage("later", 1))
+		c.WantNone(time.Second)
+	})
+}
+
+func TestToolDisplaysADeferredMessageWhenItIsDue(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		c := l.Consumer("t", tailChannel, 1)
+		synctest.Wait()
+		if err := l.Broker.FindTopic("t").Publish([][]byte{[]byte("deferred")}, 3*time.Second); err != nil {
+			l.T.Fatal(err)
+		}
+		c.WantNone(2 * time.Second)
+		c.WantMessage("deferred", 1)
+	})
+}
+
+func TestToolDoesNotDrainABacklogPastAnEphemeralConsumer(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 2 }, func(l *lab) {
+		all := l.publishEach("t", 0, 50)
+		slow := l.Consumer("t", "cache#ephemeral", 1)
+		tool := l.Consumer("t", tailChannel, 100)
+		synctest.Wait()
+		if got := tail(slow, len(all)); !slices.Equal(got, all) {
+			t.Errorf("the application received %q, want the whole backlog", got)
+		}
+		disconnect(tool)
+	})
+}
+
+func TestEmptyEphemeralTopicIsDeletedWithTheChannelOfATool(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		disconnect(l.Consumer("t#ephemeral", tailChannel, 1))
+		if l.Broker.FindTopic("t#ephemeral") != nil {
+			t.Error("the topic still exists")
+		}
 	})
 }
