@@ -60,6 +60,10 @@ const (
 	EarlyAcknowledgement Defect = "early-acknowledgement"
 	ReorderedResponse    Defect = "reordered-response"
 
+	// nsqd: the order of deliveries.
+	OvertakeBacklog  Defect = "overtake-backlog"
+	RequeueReadAhead Defect = "requeue-read-ahead"
+
 	// nsqd: messages that are written a second time.
 	TruncatedCopies  Defect = "truncated-copies"
 	ImportUndeferred Defect = "import-undeferred"
@@ -119,6 +123,8 @@ var Simulated = []Description{
 	{AbruptMove, "a move of a replica fails the publishes that the old replica has not acknowledged"},
 	{EarlyAcknowledgement, "a publish that is stored during an fsync is acknowledged together with the earlier ones"},
 	{ReorderedResponse, "a refusal overtakes the responses of pending publishes"},
+	{OvertakeBacklog, "a publish goes straight to the channels while their topic passes on its backlog"},
+	{RequeueReadAhead, "a graceful shutdown moves the messages that were only read ahead to the tail"},
 	{TruncatedCopies, "a compaction omits the last byte of each body"},
 	{ImportUndeferred, "a failover drops the deadlines of deferred messages"},
 	{KeepFinished, "a graceful shutdown keeps the finished messages behind an unfinished one"},

@@ -78,6 +78,14 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 		ready, pace = 5, 200*time.Millisecond
 	}
 	fmt.Fprintf(conn, "SUB %s %s\nRDY %d\n", c.topic, c.name, ready)
+	// A slow consumer notices the end of a process late, when the next one has delivered further messages.
+	disconnected := func() { w.ledger.noteDisconnect(conn.to, c, ready) }
+	stop := context.AfterFunc(conn.to.alive, disconnected)
+	defer func() {
+		if stop() {
+			disconnected()
+		}
+	}()
 	for {
 		kind, frame, err := conn.next()
 		if err != nil {
@@ -86,7 +94,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			continue // a response, or an error for a message that has timed out
 		}
 		attempts, id := binary.BigEndian.Uint16(frame[8:]), frame[10:26]
-		m, err := w.ledger.deliver(conn.to.host, c, attempts, frame[26:])
+		m, err := w.ledger.deliver(conn.to, c, attempts, frame[26:])
 		if err != nil {
 			w.fail(err)
 			return nil

@@ -50,6 +50,8 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "acknowledgement"
 	case defect.ReorderedResponse:
 		checks = "response"
+	case defect.OvertakeBacklog, defect.RequeueReadAhead:
+		checks = "order"
 	case defect.UnloggedPositions:
 		checks = "duplicates|damage|stats"
 	case defect.UnloggedOrigins:

@@ -61,7 +61,7 @@ func (l *ledger) begun() int {
 func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
 	undone := false
 	for _, f := range l.faults {
-		if f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published)) {
+		if f.affects(m) {
 			n++
 			undone = undone || f.mayUndo(m, r)
 		}
@@ -70,6 +70,11 @@ func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
 		return 0
 	}
 	return n
+}
+
+// affects reports whether m is in the fault's scope, and was published before its end.
+func (f *fault) affects(m *message) bool {
+	return f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published))
 }
 
 // mayUndo reports whether the fault can make a message in its scope return after the response.
@@ -122,8 +127,9 @@ func (m *message) tearsInto(body []byte) bool {
 	return slices.EqualFunc(body, m.body()[:len(body)], func(got, want byte) bool { return got == want || got == 0 })
 }
 
-// deliver checks a delivery by a host. It returns nil without an error for a body that a fault was allowed to tear.
-func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*message, error) {
+// deliver checks a delivery by a process. It returns nil without an error for a body that a fault was allowed to tear.
+func (l *ledger) deliver(p *process, c channel, attempts uint16, body []byte) (*message, error) {
+	h := p.host
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(body)
@@ -137,6 +143,10 @@ func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*mes
 		return nil, fmt.Errorf("corruption: %v on %v delivered a message of another channel: %v", c, h, m)
 	case m.refused:
 		return nil, fmt.Errorf("response: %v on %v delivered %v, which nsqd did not accept", c, h, m)
+	}
+
+	if err := l.checkOrderLocked(p, c, m, attempts); err != nil {
+		return nil, err
 	}
 
 	f := m.fates[c.account()]

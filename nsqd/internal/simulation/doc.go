@@ -53,6 +53,8 @@
 //   - Duplicates: A graceful restart or drain repeats only in-flight messages. A slow disk, a slow link or a
 //     registry outage repeats none. Another fault or an operator's move may repeat an affected message twice, or
 //     once per record on disk. A fault affects the messages of its host and those that have failed over.
+//   - Order: A channel first delivers the messages of one connection in publish order, and likewise a message that was
+//     acknowledged before another was sent. Only the exceptions of "Order" in nsqd/DESIGN.md are allowed.
 //   - Deferral: No deferred publish is delivered early, unless its host loses power without --sync-every=1. Without
 //     a fault, neither is a requeued message.
 //   - Crash: A kill undoes no finish, deletion, attempt or REQ delay that a working disk has had 3 s to store. A

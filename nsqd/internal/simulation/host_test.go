@@ -81,6 +81,8 @@ type process struct {
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 	prepared atomic.Bool               // its channels exist
 
+	parked atomic.Bool // it has parked a message
+
 	followsStop bool // read-only; see host.stopping
 
 	terminate chan struct{} // SIGTERM; has capacity 1
@@ -192,6 +194,9 @@ func (p *process) run(clients *rand.Rand) {
 		}
 	}
 	err := p.server.Close()
+	if p.parked.Load() {
+		w.ledger.exemptFromOrder(beforeGap, func(m *message, _ channel) bool { return m.origin == h && m.published.Before(now) })
+	}
 	if p.alive.Err() != nil {
 		return
 	}

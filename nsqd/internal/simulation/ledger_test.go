@@ -18,6 +18,7 @@ type ledger struct {
 	mu       sync.Mutex
 	messages []*message // by serial number
 	faults   []*fault
+	newest   map[hostChannel]*message // the last published among the deliveries that must be in order
 	// torn has the hosts on which a power failure may have left an incomplete record that nsqd cannot detect.
 	torn []*host
 	// degraded is set from a fault that destroys data until all messages have two copies again.
@@ -29,6 +30,7 @@ type message struct {
 	serial, size int
 	origin       *host
 	disk         *simdisk.Disk // of origin
+	conn         *clientConn   // that has sent it
 	heirs        []*host       // the hosts that may have taken it over
 	published    time.Time
 	due          time.Time // of a deferred publish
@@ -38,6 +40,7 @@ type message struct {
 
 	refused       bool // nsqd must not have stored it
 	moved         bool // see noteMoved
+	expedited     bool // see expedite
 	mayBeEarly    bool // an operator or a fault may have ended its deferral
 	protected     bool // it has had two copies
 	released      bool // its second copy was released since
@@ -49,6 +52,8 @@ type message struct {
 // A fate is the state of a message in one channel, including that channel's dead letters.
 type fate struct {
 	delivered bool
+	ordered   bool  // the order of its first delivery was checked
+	unordered limit // why it need not be in order; see also unorderedLocked
 	finishes  []response
 	pending   int           // deliveries without a REQ
 	records   int           // the highest count on one disk at a start or after a repair, including the topic's records
@@ -214,6 +219,7 @@ func (m *message) String() string {
 // A tally counts the messages per channel, to show how much a series of runs has checked.
 type tally struct {
 	Acknowledged, Duplicates int
+	Ordered                  int // see fate.ordered
 	Repeatable               int // finished, and a duplicate at the end of the run would have passed
 	Lost                     map[limit]int
 }
@@ -221,6 +227,7 @@ type tally struct {
 func (t *tally) add(other tally) {
 	t.Acknowledged += other.Acknowledged
 	t.Duplicates += other.Duplicates
+	t.Ordered += other.Ordered
 	t.Repeatable += other.Repeatable
 	for why, n := range other.Lost {
 		t.Lost[why] += n
@@ -237,6 +244,9 @@ func (l *ledger) tally() tally {
 				continue
 			}
 			t.Acknowledged++
+			if f.ordered {
+				t.Ordered++
+			}
 			t.Duplicates += max(0, len(f.finishes)-1)
 			if len(f.finishes) == 0 {
 				t.Lost[f.excuse]++
@@ -257,11 +267,11 @@ func (l *ledger) beginDecommissioning() (permitted bool) {
 	return permitted
 }
 
-// expedite records that an operator may have ended a message's deferral.
+// expedite records that an operator may have moved a message to the front, which ends its deferral.
 func (l *ledger) expedite(body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := l.findLocked(body); m != nil {
-		m.mayBeEarly = true
+		m.expedited, m.mayBeEarly = true, true
 	}
 }

@@ -36,6 +36,15 @@ const (
 	longStop     limit = "stopped for longer than the failover delay"
 	lostState    limit = "state lost on a full or failing disk"
 
+	// These permit a delivery out of order.
+	alternation limit = "memory and disk take turns"
+	redelivered limit = "delivered before"
+	deferred    limit = "deferred publish"
+	beforeGap   limit = "read ahead of a parked or removed message"
+	relocated   limit = "moved, prioritized or failed over"
+	bypassed    limit = "topic backlog bypassed for a size limit or disk space"
+	restored    limit = "lent, rescued or restored after a disk fault or an unsynced power failure"
+
 	// These permit other effects.
 	unsavedPause   limit = "pause on a full disk"
 	unheardPrimary limit = "primary lost while its replica was stopped"
@@ -51,6 +60,7 @@ const (
 	replicationPage = "concepts/message-replication.md"
 	channelsPage    = "concepts/channels.md"
 	storagePage     = "reference/storage.md"
+	designPage      = "../nsqd/DESIGN.md"
 )
 
 // documented has the section of the manual that states each limit.
@@ -77,6 +87,13 @@ var documented = map[limit]struct{ page, heading string }{
 	lostUncommitted: {storagePage, "Temporary write errors"},
 	lateRepair:      {storagePage, "Damaged files"},
 	beingRead:       {"reference/http-api.md", "Health and diagnostics"},
+	alternation:     {designPage, "Order"},
+	redelivered:     {designPage, "Order"},
+	deferred:        {designPage, "Order"},
+	beforeGap:       {designPage, "Order"},
+	relocated:       {designPage, "Order"},
+	bypassed:        {designPage, "Order"},
+	restored:        {designPage, "Order"},
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
@@ -178,6 +195,9 @@ func (l *ledger) beginDataLoss(h *host) (permitted bool) {
 // that were not synced, unless another host has them.
 func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
 	held := h.holdings()
+	if h.w.SyncEvery > 1 {
+		l.exemptFromOrder(restored, func(m *message, _ channel) bool { return held(m) })
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := replicaSurvives && !l.degraded

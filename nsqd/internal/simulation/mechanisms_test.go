@@ -55,6 +55,9 @@ func checkReached(t *testing.T, runs int, occurrences map[string]int) {
 // reach records that the run has reached a mechanism.
 func (p *process) reach(m queue.Mechanism) {
 	w := p.host.w
+	if m == queue.Parking {
+		p.parked.Store(true)
+	}
 	if m == queue.Repair { // a crash can leave the second record of a message on the replica only
 		w.ledger.countRecords(p.host.currentDisk())
 	}

@@ -236,6 +236,7 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 		to = w.deadLetters().topic
 		defer w.begin(fault{scope: func(m *message) bool { return m.moved }}, "%v moves messages", h)() // a consumer can receive one while it is copied
 	}
+	w.ledger.noteChanged(h, ordersA)
 	var ids []string
 	for _, m := range messages {
 		ids = append(ids, m.ID)

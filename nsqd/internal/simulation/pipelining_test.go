@@ -70,6 +70,7 @@ func (w *world) sendPipelined(conn *clientConn, sent chan<- *publication, rng *r
 		if c == nil {
 			continue
 		}
+		w.ledger.noteSent(conn, c)
 		sent <- c
 		if _, err := conn.Write(c.encode()); err != nil {
 			return

@@ -205,7 +205,7 @@ func (w *world) work(p *process, c channel, rng *rand.Rand) error {
 		if kind != frameMessage {
 			continue
 		}
-		m, err := w.ledger.deliver(p.host, c, binary.BigEndian.Uint16(frame[8:]), frame[26:])
+		m, err := w.ledger.deliver(p, c, binary.BigEndian.Uint16(frame[8:]), frame[26:])
 		if err != nil {
 			return err
 		}

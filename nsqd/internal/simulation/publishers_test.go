@@ -98,6 +98,7 @@ func (w *world) send(conn *clientConn, c *publication) (int, error) {
 	if c == nil {
 		return 0, nil
 	}
+	w.ledger.noteSent(conn, c)
 	conn.Write(c.encode())
 	kind, frame, err := conn.next()
 	if err != nil {

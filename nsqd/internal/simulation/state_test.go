@@ -31,6 +31,7 @@ func (w *world) killAfterDeletions(h *host, rng *rand.Rand) bool {
 	if p == nil || err != nil {
 		return false
 	}
+	w.ledger.noteChanged(h, ordersB)
 	deleted := make(map[string]bool)
 	for range min(len(page.Messages), 5) {
 		m := pick(rng, page.Messages...)

@@ -113,6 +113,7 @@ func (l processLog) Write(line []byte) (int, error) {
 // start starts the registry and the hosts, and returns the function that stops everything.
 func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	w.network, w.occurrences = newNetwork(fork(rng)), make(map[string]int)
+	w.ledger.newest = make(map[hostChannel]*message)
 	w.pauses.queues = make(map[channel]*pauseState)
 	w.clients = w.network.NewProcess(clientIP.String())
 	w.admin = clusterinfo.NewClient(clusterinfo.Options{Dial: w.clients.Dial})
@@ -172,6 +173,9 @@ func (w *world) observe() {
 			condition, free := d.State()
 			if tight := free < d.Size()/4; tight || condition != simdisk.Working {
 				w.disturb()
+			}
+			if free < lowSpace {
+				w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
 			}
 		}
 		w.mu.Lock()

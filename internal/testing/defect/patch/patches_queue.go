@@ -20,6 +20,11 @@ var queuePatches = []patch{
 	after("nsqd/internal/tcp", `func (p *pipeline) post(frames []byte) {`,
 		`if defect.On(defect.ReorderedResponse) { p.client.sendResponses(frames); return }`),
 
+	after("nsqd/internal/queue", `func (t *Topic) followsBacklogLocked(n int) bool {`,
+		`if defect.On(defect.OvertakeBacklog) { return false }`),
+	after("nsqd/internal/queue", `keepFrom, kept := b.held.unchangedTail()`,
+		`if defect.On(defect.RequeueReadAhead) { keepFrom, kept = 1<<62, 0 }`),
+
 	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
 		`if defect.On(defect.TruncatedCopies) { for _, m := range rewrites { m.Body = m.Body[:len(m.Body)-1] } }`),
 	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,

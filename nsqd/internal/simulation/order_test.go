@@ -1,0 +1,115 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"fmt"
+	"slices"
+)
+
+// This file checks the order of first deliveries. The manual promises no order, but users observe one with a single
+// consumer, so nsqd keeps it as "Order" in nsqd/DESIGN.md describes. Each channel of a simulated nsqd has one consumer.
+
+// lowSpace is the free space below which publishes may bypass a topic's backlog. It exceeds nsqd's threshold of 1 MiB,
+// because the simulation only samples it.
+const lowSpace = 3 << 19
+
+// A hostChannel is a channel on one host.
+type hostChannel struct {
+	host *host
+	channel
+}
+
+// noteSent records that the command is about to be written to the connection.
+func (l *ledger) noteSent(conn *clientConn, c *publication) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range c.messages {
+		m.conn = conn
+	}
+}
+
+// precedes reports whether nsqd must have stored m before later. Both were published to the same host.
+func (m *message) precedes(later *message) bool {
+	return m.serial < later.serial && (m.conn == later.conn || (!m.acknowledged.IsZero() && m.acknowledged.Before(later.published)))
+}
+
+// unorderedLocked returns the limit that exempts a delivery from the order, or "" if there is none.
+func (l *ledger) unorderedLocked(p *process, c channel, m *message, attempts uint16) limit {
+	f, w := m.fates[c.account()], p.host.w
+	damaged := func(f *fault) bool { return f.since.IsZero() && f.affects(m) }
+	switch {
+	case p.host.volatile():
+		return alternation
+	case attempts > 1, f.delivered, p.alive.Err() != nil: // the next process repeats the delivery of an ended one
+		return redelivered
+	case m.due.After(m.published):
+		return deferred
+	case c.name == deadLetterChannel, m.moved, m.expedited, m.failedOver(), m.origin != p.host:
+		return relocated
+	case w.Reject && c.topic == ordersB.topic:
+		return bypassed
+	case slices.ContainsFunc(l.faults, damaged):
+		return restored
+	}
+	return f.unordered
+}
+
+// exemptFromOrder exempts the selected messages that are already published.
+func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.messages {
+		for c, f := range m.fates {
+			if selected(m, c) {
+				f.unordered = why
+			}
+		}
+	}
+}
+
+// noteChanged records that an operator is about to change single messages of a channel, for which nsqd reads ahead.
+func (l *ledger) noteChanged(h *host, changed channel) {
+	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })
+}
+
+// noteDisconnect records that a consumer's connection has ended. nsqd may have sent it the next messages up to its RDY
+// count. Their attempt counts need not show that, because a crash or max-attempts can reset them.
+func (l *ledger) noteDisconnect(p *process, c channel, ready int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next := 0
+	if newest := l.newest[hostChannel{p.host, c}]; newest != nil {
+		next = newest.serial
+	}
+	for _, m := range l.messages[next:] {
+		f := m.fates[c]
+		if ready == 0 || f == nil || f.delivered || m.origin != p.host {
+			continue
+		}
+		certainlyNext := !m.acknowledged.IsZero() && f.excuse == "" && f.unordered == "" && !m.due.After(m.published)
+		if certainlyNext {
+			ready--
+		}
+		f.unordered = redelivered
+	}
+}
+
+// checkOrderLocked returns an error if the channel has already delivered a message that m precedes. It must run before
+// the delivery is recorded.
+func (l *ledger) checkOrderLocked(p *process, c channel, m *message, attempts uint16) error {
+	if l.unorderedLocked(p, c, m, attempts) != "" {
+		return nil
+	}
+	m.fates[c].ordered = true
+
+	key := hostChannel{p.host, c}
+	newest := l.newest[key]
+	switch {
+	case newest == nil, newest.serial < m.serial:
+		l.newest[key] = m
+	case m.precedes(newest):
+		return fmt.Errorf("order: %v on %v delivered %v after %v", c, p.host, m, newest)
+	}
+	return nil
+}
