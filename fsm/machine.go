@@ -30,6 +30,10 @@ type Hooks struct {
 	Tombstoned func(time int64)
 	Restored   func()
 
+	// Applying is called with each batch and its index, before the batch is applied. It must not block or modify
+	// the batch.
+	Applying func(index uint64, b *fsmpb.Batch)
+
 	// Applied is called with the registry's index whenever a new View was
 	// published. It must not block.
 	Applied func(index uint64)
@@ -76,6 +80,9 @@ func (m *Machine) Apply(entry *raft.Log) any {
 	}
 
 	m.tombstoned(b)
+	if m.hooks.Applying != nil {
+		m.hooks.Applying(entry.Index, b)
+	}
 	out := m.registry.Apply(entry.Index, entry.Term, b)
 	m.applied()
 	return out

@@ -177,7 +177,7 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			channels = topic.Channels()
 		} else {
 			plan.Topics = append(plan.Topics, name)
-			plan.mutations = append(plan.mutations, fsm.CreateTopic(name))
+			plan.mutations = append(plan.mutations, fsm.Fenced(fsm.CreateTopic(name), current.Fence()))
 		}
 		restorePause("", topic != nil) // after the creation, because an unknown name cannot be paused
 
@@ -188,7 +188,7 @@ func (plan *restorePlan) restoreNames(current, backup *fsm.View, otherCluster bo
 			_, exists := slices.BinarySearch(channels, channel)
 			if !exists {
 				plan.Channels = append(plan.Channels, name+"/"+channel)
-				plan.mutations = append(plan.mutations, fsm.CreateChannel(name, channel))
+				plan.mutations = append(plan.mutations, fsm.Fenced(fsm.CreateChannel(name, channel), current.Fence()))
 			}
 			restorePause(channel, exists)
 		}
@@ -215,12 +215,16 @@ func commitAll(ctx context.Context, reg replica.Registry, mutations []*fsmpb.Mut
 	defer cancel()
 	var proposals []*replica.Proposal
 	for _, m := range mutations {
-		proposals = append(proposals, reg.Submit(ctx, m))
+		proposals = append(proposals, reg.SubmitFenced(ctx, m))
 	}
 	for i, p := range proposals {
 		result, err := p.Wait()
-		if result == fsm.ResultStale && mutations[i].GetUpdatePolicies() != nil {
+		switch m := mutations[i]; {
+		case result != fsm.ResultStale:
+		case m.GetUpdatePolicies() != nil:
 			err = errors.New("the policies were changed during the restore; run it again")
+		case m.GetCreateTopic() != nil || m.GetCreateChannel() != nil:
+			err = errors.New("a topic or channel was deleted during the restore; running it again creates that name too")
 		}
 		if err != nil {
 			return &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "PARTLY_RESTORED: " + err.Error(), Header: retrySoon}

@@ -131,11 +131,11 @@ var errOlderMember = &httpapi.Error{
 	Header: retrySoon,
 }
 
-// commit returns the result of m once it is committed.
+// commit returns the result of m once it is committed. After an error, m overrides no later change.
 func (s *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
 	defer cancel()
-	result, err := s.reg.Submit(ctx, m).Wait()
+	result, err := s.reg.SubmitFenced(ctx, m).Wait()
 	switch {
 	case errors.Is(err, replica.ErrOlderMember):
 		return 0, errOlderMember

@@ -217,6 +217,7 @@ func (x *HelloReply) GetVersion() string {
 type ProposeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Batch         []byte                 `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	Fence         *Fence                 `protobuf:"bytes,2,opt,name=fence,proto3" json:"fence,omitempty"` // absent if the batch has no fenced write; versions up to 0.12.0 ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,6 +259,66 @@ func (x *ProposeRequest) GetBatch() []byte {
 	return nil
 }
 
+func (x *ProposeRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// A Fence makes the leader drop those writes of a batch that would override a later change.
+type Fence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`                // the entries before it were committed before the requests of the writes ended
+	Mutations     []uint32               `protobuf:"varint,2,rep,packed,name=mutations,proto3" json:"mutations,omitempty"` // the positions of the writes in the batch
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fence) Reset() {
+	*x = Fence{}
+	mi := &file_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fence) ProtoMessage() {}
+
+func (x *Fence) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fence.ProtoReflect.Descriptor instead.
+func (*Fence) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Fence) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Fence) GetMutations() []uint32 {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
 type ProposeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"` // fsm.Status
@@ -271,7 +332,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -283,7 +344,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[3]
+	mi := &file_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -296,7 +357,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{3}
+	return file_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProposeResponse) GetStatus() uint32 {
@@ -342,7 +403,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -354,7 +415,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[4]
+	mi := &file_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -367,7 +428,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_proto_rawDescGZIP(), []int{5}
 }
 
 type ReadIndexResponse struct {
@@ -379,7 +440,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -391,7 +452,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[5]
+	mi := &file_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -404,7 +465,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -427,7 +488,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +500,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[6]
+	mi := &file_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +513,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Wait) GetNode() string {
@@ -501,7 +562,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +574,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +587,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RenewRequest) GetNode() string {
@@ -615,7 +676,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +688,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +701,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewResponse) GetApplied() uint64 {
@@ -715,7 +776,7 @@ type LinkReport struct {
 
 func (x *LinkReport) Reset() {
 	*x = LinkReport{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +788,7 @@ func (x *LinkReport) String() string {
 func (*LinkReport) ProtoMessage() {}
 
 func (x *LinkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +801,7 @@ func (x *LinkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkReport.ProtoReflect.Descriptor instead.
 func (*LinkReport) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LinkReport) GetServer() string {
@@ -803,7 +864,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +876,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +889,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProbeRequest) GetReport() *LinkReport {
@@ -863,7 +924,7 @@ type SilentSessions struct {
 
 func (x *SilentSessions) Reset() {
 	*x = SilentSessions{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +936,7 @@ func (x *SilentSessions) String() string {
 func (*SilentSessions) ProtoMessage() {}
 
 func (x *SilentSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +949,7 @@ func (x *SilentSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentSessions.ProtoReflect.Descriptor instead.
 func (*SilentSessions) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SilentSessions) GetEpoch() uint64 {
@@ -916,7 +977,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +989,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1002,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BrokenLink) GetTo() string {
@@ -974,7 +1035,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1047,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1060,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -1017,7 +1078,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1090,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1103,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type RemoveRequest struct {
@@ -1054,7 +1115,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1127,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1140,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1097,7 +1158,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1170,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1183,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 type AddRequest struct {
@@ -1134,7 +1195,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1207,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1220,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddRequest) GetAddress() string {
@@ -1179,7 +1240,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1252,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1265,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddResponse) GetNode() string {
@@ -1238,7 +1299,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1311,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1324,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StatusRequest) GetGoesAlone() string {
@@ -1326,7 +1387,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1399,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1412,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Lineage) GetClusters() []string {
@@ -1379,7 +1440,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1452,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1465,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RelocateRequest) GetCluster() string {
@@ -1436,7 +1497,7 @@ type RelocateResponse struct {
 
 func (x *RelocateResponse) Reset() {
 	*x = RelocateResponse{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1509,7 @@ func (x *RelocateResponse) String() string {
 func (*RelocateResponse) ProtoMessage() {}
 
 func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1522,7 @@ func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateResponse.ProtoReflect.Descriptor instead.
 func (*RelocateResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 type StatusResponse struct {
@@ -1516,7 +1577,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1589,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1602,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -1865,7 +1926,7 @@ type UnappliedFile struct {
 
 func (x *UnappliedFile) Reset() {
 	*x = UnappliedFile{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1938,7 @@ func (x *UnappliedFile) String() string {
 func (*UnappliedFile) ProtoMessage() {}
 
 func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +1951,7 @@ func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnappliedFile.ProtoReflect.Descriptor instead.
 func (*UnappliedFile) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UnappliedFile) GetFile() string {
@@ -1931,7 +1992,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2004,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2017,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -1981,7 +2042,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2054,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2067,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 type JoinRequest struct {
@@ -2020,7 +2081,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2093,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2106,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -2078,7 +2139,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2151,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2164,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{28}
+	return file_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -2122,7 +2183,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2195,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2208,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{29}
+	return file_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -2165,7 +2226,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2238,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2251,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{30}
+	return file_peer_proto_rawDescGZIP(), []int{31}
 }
 
 type BelongsRequest struct {
@@ -2203,7 +2264,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2276,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2289,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{31}
+	return file_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -2254,7 +2315,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[32]
+	mi := &file_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2266,7 +2327,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[32]
+	mi := &file_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2279,7 +2340,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{32}
+	return file_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -2301,7 +2362,7 @@ type Dependence struct {
 
 func (x *Dependence) Reset() {
 	*x = Dependence{}
-	mi := &file_peer_proto_msgTypes[33]
+	mi := &file_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2374,7 @@ func (x *Dependence) String() string {
 func (*Dependence) ProtoMessage() {}
 
 func (x *Dependence) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[33]
+	mi := &file_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2387,7 @@ func (x *Dependence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependence.ProtoReflect.Descriptor instead.
 func (*Dependence) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{33}
+	return file_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Dependence) GetCount() uint32 {
@@ -2360,7 +2421,7 @@ type Dependence_Session struct {
 
 func (x *Dependence_Session) Reset() {
 	*x = Dependence_Session{}
-	mi := &file_peer_proto_msgTypes[39]
+	mi := &file_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2433,7 @@ func (x *Dependence_Session) String() string {
 func (*Dependence_Session) ProtoMessage() {}
 
 func (x *Dependence_Session) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[39]
+	mi := &file_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2446,7 @@ func (x *Dependence_Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependence_Session.ProtoReflect.Descriptor instead.
 func (*Dependence_Session) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{33, 0}
+	return file_peer_proto_rawDescGZIP(), []int{34, 0}
 }
 
 func (x *Dependence_Session) GetEpoch() uint64 {
@@ -2418,9 +2479,13 @@ const file_peer_proto_rawDesc = "" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x03 \x01(\tR\x06server\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"&\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"T\n" +
 	"\x0eProposeRequest\x12\x14\n" +
-	"\x05batch\x18\x01 \x01(\fR\x05batch\"\x8b\x01\n" +
+	"\x05batch\x18\x01 \x01(\fR\x05batch\x12,\n" +
+	"\x05fence\x18\x02 \x01(\v2\x16.nsqraft.lookupd.FenceR\x05fence\";\n" +
+	"\x05Fence\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1c\n" +
+	"\tmutations\x18\x02 \x03(\rR\tmutations\"\x8b\x01\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -2645,101 +2710,103 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),             // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),              // 1: nsqraft.lookupd.Hello
 	(*HelloReply)(nil),         // 2: nsqraft.lookupd.HelloReply
 	(*ProposeRequest)(nil),     // 3: nsqraft.lookupd.ProposeRequest
-	(*ProposeResponse)(nil),    // 4: nsqraft.lookupd.ProposeResponse
-	(*ReadIndexRequest)(nil),   // 5: nsqraft.lookupd.ReadIndexRequest
-	(*ReadIndexResponse)(nil),  // 6: nsqraft.lookupd.ReadIndexResponse
-	(*Wait)(nil),               // 7: nsqraft.lookupd.Wait
-	(*RenewRequest)(nil),       // 8: nsqraft.lookupd.RenewRequest
-	(*RenewResponse)(nil),      // 9: nsqraft.lookupd.RenewResponse
-	(*LinkReport)(nil),         // 10: nsqraft.lookupd.LinkReport
-	(*ProbeRequest)(nil),       // 11: nsqraft.lookupd.ProbeRequest
-	(*SilentSessions)(nil),     // 12: nsqraft.lookupd.SilentSessions
-	(*BrokenLink)(nil),         // 13: nsqraft.lookupd.BrokenLink
-	(*TransferRequest)(nil),    // 14: nsqraft.lookupd.TransferRequest
-	(*TransferResponse)(nil),   // 15: nsqraft.lookupd.TransferResponse
-	(*RemoveRequest)(nil),      // 16: nsqraft.lookupd.RemoveRequest
-	(*RemoveResponse)(nil),     // 17: nsqraft.lookupd.RemoveResponse
-	(*AddRequest)(nil),         // 18: nsqraft.lookupd.AddRequest
-	(*AddResponse)(nil),        // 19: nsqraft.lookupd.AddResponse
-	(*StatusRequest)(nil),      // 20: nsqraft.lookupd.StatusRequest
-	(*Lineage)(nil),            // 21: nsqraft.lookupd.Lineage
-	(*RelocateRequest)(nil),    // 22: nsqraft.lookupd.RelocateRequest
-	(*RelocateResponse)(nil),   // 23: nsqraft.lookupd.RelocateResponse
-	(*StatusResponse)(nil),     // 24: nsqraft.lookupd.StatusResponse
-	(*UnappliedFile)(nil),      // 25: nsqraft.lookupd.UnappliedFile
-	(*FormRequest)(nil),        // 26: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),       // 27: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),        // 28: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),       // 29: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),      // 30: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),     // 31: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),     // 32: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),    // 33: nsqraft.lookupd.BelongsResponse
-	(*Dependence)(nil),         // 34: nsqraft.lookupd.Dependence
-	nil,                        // 35: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                        // 36: nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	nil,                        // 37: nsqraft.lookupd.RenewResponse.ElectionsEntry
-	nil,                        // 38: nsqraft.lookupd.StatusRequest.HashesEntry
-	nil,                        // 39: nsqraft.lookupd.StatusResponse.HashesEntry
-	(*Dependence_Session)(nil), // 40: nsqraft.lookupd.Dependence.Session
+	(*Fence)(nil),              // 4: nsqraft.lookupd.Fence
+	(*ProposeResponse)(nil),    // 5: nsqraft.lookupd.ProposeResponse
+	(*ReadIndexRequest)(nil),   // 6: nsqraft.lookupd.ReadIndexRequest
+	(*ReadIndexResponse)(nil),  // 7: nsqraft.lookupd.ReadIndexResponse
+	(*Wait)(nil),               // 8: nsqraft.lookupd.Wait
+	(*RenewRequest)(nil),       // 9: nsqraft.lookupd.RenewRequest
+	(*RenewResponse)(nil),      // 10: nsqraft.lookupd.RenewResponse
+	(*LinkReport)(nil),         // 11: nsqraft.lookupd.LinkReport
+	(*ProbeRequest)(nil),       // 12: nsqraft.lookupd.ProbeRequest
+	(*SilentSessions)(nil),     // 13: nsqraft.lookupd.SilentSessions
+	(*BrokenLink)(nil),         // 14: nsqraft.lookupd.BrokenLink
+	(*TransferRequest)(nil),    // 15: nsqraft.lookupd.TransferRequest
+	(*TransferResponse)(nil),   // 16: nsqraft.lookupd.TransferResponse
+	(*RemoveRequest)(nil),      // 17: nsqraft.lookupd.RemoveRequest
+	(*RemoveResponse)(nil),     // 18: nsqraft.lookupd.RemoveResponse
+	(*AddRequest)(nil),         // 19: nsqraft.lookupd.AddRequest
+	(*AddResponse)(nil),        // 20: nsqraft.lookupd.AddResponse
+	(*StatusRequest)(nil),      // 21: nsqraft.lookupd.StatusRequest
+	(*Lineage)(nil),            // 22: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),    // 23: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),   // 24: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),     // 25: nsqraft.lookupd.StatusResponse
+	(*UnappliedFile)(nil),      // 26: nsqraft.lookupd.UnappliedFile
+	(*FormRequest)(nil),        // 27: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),       // 28: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),        // 29: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),       // 30: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),      // 31: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),     // 32: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),     // 33: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),    // 34: nsqraft.lookupd.BelongsResponse
+	(*Dependence)(nil),         // 35: nsqraft.lookupd.Dependence
+	nil,                        // 36: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                        // 37: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	nil,                        // 38: nsqraft.lookupd.RenewResponse.ElectionsEntry
+	nil,                        // 39: nsqraft.lookupd.StatusRequest.HashesEntry
+	nil,                        // 40: nsqraft.lookupd.StatusResponse.HashesEntry
+	(*Dependence_Session)(nil), // 41: nsqraft.lookupd.Dependence.Session
 }
 var file_peer_proto_depIdxs = []int32{
-	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	35, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	36, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	37, // 4: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
-	0,  // 5: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
-	10, // 6: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
-	12, // 7: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
-	0,  // 8: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
-	21, // 9: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	38, // 10: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
-	21, // 11: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	34, // 12: nsqraft.lookupd.StatusResponse.dependence:type_name -> nsqraft.lookupd.Dependence
-	13, // 13: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	25, // 14: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	39, // 15: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
-	40, // 16: nsqraft.lookupd.Dependence.fallbacks:type_name -> nsqraft.lookupd.Dependence.Session
-	3,  // 17: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 18: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 19: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	14, // 20: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	16, // 21: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	18, // 22: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	20, // 23: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 24: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	20, // 25: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	26, // 26: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	28, // 27: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	30, // 28: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	32, // 29: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	22, // 30: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 31: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 32: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 33: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	15, // 34: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	17, // 35: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	19, // 36: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	24, // 37: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 38: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	24, // 39: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	27, // 40: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	29, // 41: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	31, // 42: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	33, // 43: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	23, // 44: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	31, // [31:45] is the sub-list for method output_type
-	17, // [17:31] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	4,  // 0: nsqraft.lookupd.ProposeRequest.fence:type_name -> nsqraft.lookupd.Fence
+	8,  // 1: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
+	36, // 2: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	8,  // 3: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
+	37, // 4: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	38, // 5: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
+	0,  // 6: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
+	11, // 7: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
+	13, // 8: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
+	0,  // 9: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
+	22, // 10: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	39, // 11: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
+	22, // 12: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	35, // 13: nsqraft.lookupd.StatusResponse.dependence:type_name -> nsqraft.lookupd.Dependence
+	14, // 14: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	26, // 15: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	40, // 16: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
+	41, // 17: nsqraft.lookupd.Dependence.fallbacks:type_name -> nsqraft.lookupd.Dependence.Session
+	3,  // 18: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	6,  // 19: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	9,  // 20: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	15, // 21: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	17, // 22: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	19, // 23: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	21, // 24: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	12, // 25: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	21, // 26: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	27, // 27: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	29, // 28: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	31, // 29: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	33, // 30: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	23, // 31: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	5,  // 32: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	7,  // 33: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	10, // 34: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	16, // 35: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	18, // 36: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	20, // 37: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	25, // 38: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	11, // 39: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	25, // 40: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	28, // 41: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	30, // 42: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	32, // 43: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	34, // 44: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	24, // 45: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	32, // [32:46] is the sub-list for method output_type
+	18, // [18:32] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2753,7 +2820,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

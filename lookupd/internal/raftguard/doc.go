@@ -106,6 +106,9 @@
 //   - Store.StoreLogs writes a checksum into the Extensions of Raft's entries in place. It relies on Raft
 //     replicating that field unchanged, and on no other goroutine reading an entry before the call returns.
 //     Test: TestChecksumIsReplicatedWithTheEntry.
+//   - replica's fencedLog.StoreLogs replaces the data of a leader's new entry in place. It relies on Raft
+//     assigning the index and calling StoreLogs on its main goroutine, and on its replicating and applying
+//     only the changed entry. Test: replica.TestDelayedWriteOverridesNoLaterChange.
 //   - Store fails every write after a failed one, unless that is safe to retry. It relies on the error
 //     types of the backend; see recoverable. Test: TestFailedWriteIsPermanentUnlessItIsSafeToRetry.
 //   - Store.SetUint64 reports the term of a vote as stored, but writes it only together with the candidate

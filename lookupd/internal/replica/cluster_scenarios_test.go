@@ -440,7 +440,7 @@ func TestEveryProposalIsResolvedAtShutdown(t *testing.T) {
 		}
 		var waiting sync.WaitGroup
 		for range 10 {
-			waiting.Go(func() { leader.proposer.apply(c.t.Context(), data) })
+			waiting.Go(func() { leader.proposer.apply(c.t.Context(), data, nil) })
 			time.Sleep(5 * time.Millisecond) // otherwise Raft batches the entries
 		}
 		// All entries are committed, and two or three are applied.

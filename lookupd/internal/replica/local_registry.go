@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/raftguard"
 	"nsqraft/lookupd/internal/replica/internal/storage"
 )
@@ -22,13 +23,19 @@ type localRegistry struct {
 	fatal       func(error)
 	hashes      hashHistory
 	tombstones  *tombstoneTimes
+	changes     changeIndex
 	viewChanged broadcast // notified when the view changes
 }
 
 func newLocalRegistry(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localRegistry {
 	r := &localRegistry{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
 	r.machine = fsm.NewMachine(r.registry, fsm.Hooks{
-		Verify: raftguard.Verify, Fatal: r.cannotApply, Applied: r.applied, Tombstoned: r.tombstones.record, Restored: r.tombstones.restore,
+		Verify: raftguard.Verify, Fatal: r.cannotApply, Applied: r.applied, Tombstoned: r.tombstones.record,
+		Applying: func(index uint64, b *fsmpb.Batch) { r.changes.applying(index, b, r.view()) },
+		Restored: func() {
+			r.tombstones.restore()
+			r.changes.restored()
+		},
 	})
 	return r
 }

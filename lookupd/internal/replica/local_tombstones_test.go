@@ -22,7 +22,7 @@ func TestTombstoneLifetimeIgnoresClockSkew(t *testing.T) {
 				t.Fatal(err)
 			}
 			set := time.Now()
-			if _, err := leader.proposer.apply(t.Context(), data); err != nil {
+			if _, err := leader.proposer.apply(t.Context(), data, nil); err != nil {
 				t.Fatal(err)
 			}
 			lifetime := leader.opts.TombstoneLifetime

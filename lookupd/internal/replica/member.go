@@ -238,7 +238,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	// The start time normally exceeds the epochs of all earlier runs, so no counter has to be stored.
 	firstEpoch := uint64(started.UnixNano())
 	m.proposer = newProposer(q, m.local, sessions, firstEpoch, m.log)
-	m.proposer.append = m.raft.Apply
+	m.proposer.append = m.raft.ApplyLog
 	m.proposer.inflight = &m.inflight
 	m.proposer.transfers = newTransferWatch(m.opts.ElectionTimeout)
 	m.proposer.applyDuration = env.Metrics.Apply
@@ -494,7 +494,7 @@ func (m *Member) AwaitReady(limit time.Duration) {
 	m.reads.awaitReady(ctx)
 }
 
-// View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, Submit and NewSession
+// View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, Submit, SubmitFenced and NewSession
 // implement Registry.
 func (m *Member) View() *fsm.View { return m.local.view() }
 func (m *Member) Readable(ctx context.Context) (*fsm.View, error) {
@@ -510,6 +510,9 @@ func (m *Member) Now() time.Time                                    { return tim
 func (m *Member) Tombstoned(at time.Time) time.Time                 { return m.local.tombstones.since(at) }
 func (m *Member) Submit(ctx context.Context, x *fsmpb.Mutation) *Proposal {
 	return m.proposer.submit(ctx, x)
+}
+func (m *Member) SubmitFenced(ctx context.Context, x *fsmpb.Mutation) *Proposal {
+	return m.proposer.submitFenced(ctx, x)
 }
 func (m *Member) NewSession() fsm.SessionID { return m.proposer.newSession() }
 

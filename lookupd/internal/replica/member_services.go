@@ -30,10 +30,14 @@ type peerService struct {
 // ErrNotLeader, and the sender's writer tries again.
 func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (*peerpb.ProposeResponse, error) {
 	// Reject an invalid batch here. In the log, it would stop every member.
-	if _, err := fsm.Decode(req.Batch); err != nil {
+	batch, err := fsm.Decode(req.Batch)
+	if err == nil && req.Fence != nil && batch.Writer == "" { // the replacement of a dropped write needs one
+		err = errors.New("a batch with a fence has no writer")
+	}
+	if err != nil {
 		return nil, toStatus(fmt.Errorf("%w: %w", ErrRejected, err))
 	}
-	outcome, err := s.proposer.apply(ctx, req.Batch)
+	outcome, err := s.proposer.apply(ctx, req.Batch, req.Fence)
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -32,7 +32,7 @@ type proposer struct {
 	sessions      Sessions
 	log           hclog.Logger
 	writer        *writer
-	append        func(batch []byte, timeout time.Duration) raft.ApplyFuture // Raft.Apply; succeeds only on the leader
+	append        func(entry raft.Log, timeout time.Duration) raft.ApplyFuture // Raft.ApplyLog; succeeds only on the leader
 	inflight      *inflightRequests
 	transfers     *transferWatch
 	applyDuration prometheus.Observer // seconds from append to the result
@@ -57,22 +57,33 @@ func newProposer(q *quorum, local *localRegistry, sessions Sessions, epoch uint6
 
 // submit queues a mutation for the next batch and returns immediately. See Registry.Submit.
 func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+	return p.enqueue(NewProposal(ctx, m))
+}
+
+// submitFenced is submit for the write of a client's request. See Registry.SubmitFenced.
+func (p *proposer) submitFenced(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	proposal := NewProposal(ctx, m)
+	proposal.fenced = len(conflictsOf(m)) > 0
+	return p.enqueue(proposal)
+}
+
+// enqueue passes proposal to the writer, or fails it if it cannot be committed. It returns proposal.
+func (p *proposer) enqueue(proposal *Proposal) *Proposal {
 	if why := p.departed(); why != "" {
 		// The last known leader would still accept the mutation. An nsqd that reconnects
 		// immediately would then be registered through a member that never renews its lease.
 		proposal.Resolve(0, fmt.Errorf("%w: this nsqlookupd is no longer a member of its cluster: %s", ErrUnavailable, why))
 		return proposal
 	}
-	if !p.supported(m) {
+	if !p.supported(proposal.mutation) {
 		proposal.Resolve(0, ErrOlderMember)
 		return proposal
 	}
 	// The registry begins with the rules that stored logs need. No mutation may precede the current rules, or its
-	// names would keep the earlier ones. Both proposals share ctx, so m is not sent if the first one is abandoned.
+	// names would keep the earlier ones. Both proposals share a context, so neither is sent if the first is abandoned.
 	if !p.local.view().AbandonmentEnabled() {
 		if enable := fsm.EnableAbandonment(); p.supported(enable) {
-			first := NewProposal(ctx, enable)
+			first := NewProposal(proposal.ctx, enable)
 			p.writer.submit(first)
 			if first.Failed() {
 				proposal.Resolve(0, fmt.Errorf("%w: cannot enable the expiry of channels", ErrUnavailable))
@@ -114,10 +125,10 @@ func (p *proposer) newSession() fsm.SessionID {
 //
 // A successful result means that a quorum has stored the batch and that the leader has applied it. A
 // follower's own registry may apply it later. See committer for the meaning of the errors.
-func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error) {
+func (p *proposer) commit(ctx context.Context, batch []byte, fence *peerpb.Fence) (fsm.Outcome, error) {
 	addr, id := p.quorum.raft.LeaderWithID()
 	if p.quorum.leads() {
-		return p.apply(ctx, batch)
+		return p.apply(ctx, batch, fence)
 	}
 	if id == "" || id == p.quorum.self { // no leader is known, or this member has just stepped down
 		return fsm.Outcome{}, ErrNotLeader
@@ -126,7 +137,7 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
-	resp, err := client.Propose(ctx, &peerpb.ProposeRequest{Batch: batch})
+	resp, err := client.Propose(ctx, &peerpb.ProposeRequest{Batch: batch, Fence: fence})
 	if err != nil {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			p.quorum.peers.Reset(id) // the connection may be dead, and a new one may take a working route
@@ -146,9 +157,13 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	}, nil
 }
 
-// apply commits a batch through the local Raft, and returns the outcome of applying it. The error is
-// ErrNotLeader if the batch has not reached the log, as on a follower, and otherwise ErrUnknown.
-func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error) {
+// apply commits a batch through the local Raft, and returns the outcome of applying it. fence may be nil. Raft's
+// errors become ErrNotLeader if the batch has not reached the log, as on a follower, and otherwise ErrUnknown.
+func (p *proposer) apply(ctx context.Context, batch []byte, fence *peerpb.Fence) (fsm.Outcome, error) {
+	entry, err := newEntry(batch, fence)
+	if err != nil {
+		return fsm.Outcome{}, fmt.Errorf("%w: %w", ErrRejected, err)
+	}
 	begun := time.Now()
 	// Raft takes no context, but only a timeout for queueing the entry. With 0, it would wait forever.
 	enqueueTimeout := attemptTimeout
@@ -159,8 +174,8 @@ func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error)
 		return fsm.Outcome{}, fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	term := p.quorum.raft.CurrentTerm()
-	future := p.append(batch, enqueueTimeout)
-	err := await(ctx, callbackFuture{future, p.inflight.pending.Done})
+	future := p.append(entry, enqueueTimeout)
+	err = await(ctx, callbackFuture{future, p.inflight.pending.Done})
 
 	// Once ctx is done, err need not be Raft's response, and shows nothing about a leadership transfer.
 	if ctx.Err() == nil && p.transfers.record(err, term, time.Now()) {
@@ -180,7 +195,7 @@ func (p *proposer) applyNoop(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = p.apply(ctx, data)
+	_, err = p.apply(ctx, data, nil)
 	return err
 }
 

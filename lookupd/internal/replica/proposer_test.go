@@ -18,7 +18,7 @@ import (
 // proposer returns the proposer of n1, whose Raft returns answer for every entry.
 func (f *fakeRaft) proposer(answer fakeFuture) *proposer {
 	p := newProposer(f.quorum(), newLocalRegistry(time.Minute, time.Now(), nil), new(heldSessions), 1, hclog.NewNullLogger())
-	p.append = func([]byte, time.Duration) raft.ApplyFuture { return answer }
+	p.append = func(raft.Log, time.Duration) raft.ApplyFuture { return answer }
 	p.inflight, p.transfers, p.applyDuration = new(inflightRequests), newTransferWatch(time.Second), NewMetrics().Apply
 	p.departed, p.commandSet = func() string { return "" }, func() uint32 { return fsm.CommandSet }
 	return p
@@ -34,7 +34,7 @@ func TestRaftErrorsMapToNotLeaderOrUnknown(t *testing.T) {
 			{raft.ErrRaftShutdown, ErrUnknown},
 		} {
 			p := newFakeRaft().proposer(fakeFuture{err: tt.raft})
-			if _, err := p.apply(t.Context(), nil); !errors.Is(err, tt.want) {
+			if _, err := p.apply(t.Context(), nil, nil); !errors.Is(err, tt.want) {
 				t.Errorf("%v: got %v, want %v", tt.raft, err, tt.want)
 			}
 		}
@@ -44,11 +44,11 @@ func TestRaftErrorsMapToNotLeaderOrUnknown(t *testing.T) {
 func TestStoppingMemberAppendsNoEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeRaft().proposer(fakeFuture{response: fsm.Outcome{Index: 3}})
-		if out, err := p.apply(t.Context(), nil); out.Index != 3 || err != nil {
+		if out, err := p.apply(t.Context(), nil, nil); out.Index != 3 || err != nil {
 			t.Fatalf("got %+v, %v, want index 3", out, err)
 		}
 		p.inflight.end()
-		if _, err := p.apply(t.Context(), nil); !errors.Is(err, ErrNotLeader) {
+		if _, err := p.apply(t.Context(), nil, nil); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("got %v, want ErrNotLeader", err)
 		}
 	})

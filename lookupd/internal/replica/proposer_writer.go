@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/lookupd/internal/peerpb"
 )
 
 // A member must commit the mutations of all its nsqds in order and at most once, although the leader can
@@ -33,6 +35,7 @@ import (
 //   - A sequence number is used again only if its batch has certainly reached no log.
 //   - A proposal fails with ErrUnavailable only if it will never be committed. In any doubt, it fails with
 //     ErrUnknown.
+//   - The fence of a batch is read before its proposals are taken, and therefore before their contexts end.
 //
 // A second batch in flight does not improve throughput, and waiting to fill a batch saves little CPU time.
 // See "Write path" and "Performance" in lookupd/DESIGN.md.
@@ -67,7 +70,7 @@ var (
 )
 
 // States of a proposal. It moves from queued to one of the others, and returns to queued only if
-// it is certain that no leader has received it.
+// it is certain that its batch will not apply it.
 const (
 	proposalQueued    int32 = iota
 	proposalSent            // part of a batch that a leader may have
@@ -76,8 +79,8 @@ const (
 
 // A committer commits one encoded batch and returns its outcome. After ErrNotLeader the batch was
 // not committed, and after ErrRejected it never will be. After any other error the outcome is
-// unknown, and the caller must send the same batch again.
-type committer func(ctx context.Context, batch []byte) (fsm.Outcome, error)
+// unknown, and the caller must send the same batch again. fence may be nil.
+type committer func(ctx context.Context, batch []byte, fence *peerpb.Fence) (fsm.Outcome, error)
 
 // A writer groups the mutations of one member into batches, and commits one batch at a time, in
 // order. It resends a batch unchanged until the outcome is known. The registry applies each batch
@@ -174,8 +177,8 @@ func (w *writer) run(ctx context.Context) {
 		return
 	}
 	for {
-		// If the last batch found no leader, w.held still has its proposals. They are sent again without waiting for a
-		// new proposal.
+		// w.held has the proposals of the last batch if that found no leader, or those that the leader dropped. They
+		// are sent again without waiting for a new proposal.
 		if len(w.held) == 0 {
 			select {
 			case p := <-w.queue:
@@ -190,14 +193,16 @@ func (w *writer) run(ctx context.Context) {
 		if w.awaitLeader(ctx) != nil {
 			return
 		}
+		fence := max(w.unapplied.applied(), w.acked.Load()) + 1 // a lagging member advances it with each attempt
 		batch := w.fillBatch()
 		if len(batch.Mutations) == 0 {
 			continue // all proposals were cancelled
 		}
 
-		outcome, err := w.deliver(ctx, batch)
+		outcome, err := w.deliver(ctx, batch, w.fenceHeld(fence))
 		switch {
 		case err == nil:
+			dropped := w.removeDropped(batch, &outcome)
 			// A follower can learn the outcome before its own registry has applied the batch. w.unapplied keeps the
 			// batch for readers until then, and must have it before w.settle reports the results to the callers. The
 			// rejected mutations are left out, because readers must not see them.
@@ -207,6 +212,7 @@ func (w *writer) run(ctx context.Context) {
 			// With a status other than StatusApplied, the epoch or sequence number is unusable, and w.settle starts a
 			// new epoch.
 			w.settle(ctx, outcome)
+			w.held = dropped // the next batch has a later fence, and omits those whose requests have ended
 		case errors.Is(err, ErrNotLeader):
 			// The batch has reached no log, so it may be built again for the next leader.
 			w.requeue()
@@ -231,7 +237,7 @@ func (w *writer) begin(ctx context.Context) error {
 			return err
 		}
 		w.sequence = 1
-		outcome, err := w.deliver(ctx, w.newBatch())
+		outcome, err := w.deliver(ctx, w.newBatch(), nil)
 		switch {
 		case errors.Is(err, ErrNotLeader):
 			continue // the batch has reached no log, so the same epoch is tried again
@@ -304,6 +310,41 @@ func (w *writer) fillBatch() *fsmpb.Batch {
 	return batch
 }
 
+// fenceHeld returns the fence at index for the batch of w.held, or nil if no proposal needs one.
+func (w *writer) fenceHeld(index uint64) *peerpb.Fence {
+	var fenced []uint32
+	for i, p := range w.held {
+		if p.fenced {
+			fenced = append(fenced, uint32(i))
+		}
+	}
+	if len(fenced) == 0 {
+		return nil
+	}
+	return &peerpb.Fence{Index: index, Mutations: fenced}
+}
+
+// removeDropped removes the writes that the leader has dropped from w.held, batch and outcome. It returns their
+// proposals, which are queued again.
+func (w *writer) removeDropped(batch *fsmpb.Batch, outcome *fsm.Outcome) (dropped []*Proposal) {
+	if len(outcome.Results) != len(w.held) || !slices.Contains(outcome.Results, resultDropped) {
+		return nil
+	}
+	held, results := w.held, outcome.Results
+	w.held, batch.Mutations, outcome.Results = nil, nil, nil
+	for i, p := range held {
+		if p.fenced && results[i] == resultDropped {
+			p.state.Store(proposalQueued)
+			dropped = append(dropped, p)
+			continue
+		}
+		w.held = append(w.held, p)
+		batch.Mutations = append(batch.Mutations, p.mutation)
+		outcome.Results = append(outcome.Results, results[i])
+	}
+	return dropped
+}
+
 // nextSequence gives batch the next sequence number. An empty batch gets none, because it is not sent,
 // and the registry would reject the next batch after the gap.
 func (w *writer) nextSequence(batch *fsmpb.Batch) {
@@ -316,7 +357,7 @@ func (w *writer) nextSequence(batch *fsmpb.Batch) {
 // deliver sends batch until its outcome is known or ctx ends. It returns ErrNotLeader and ErrRejected only if no
 // attempt can have reached a log. If the batch is rejected after an attempt that may have reached one, deliver returns
 // an outcome with StatusGap instead.
-func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, error) {
+func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch, fence *peerpb.Fence) (fsm.Outcome, error) {
 	// The batch is decoded again as a check, because a log entry that cannot be decoded would stop every member.
 	data, err := fsm.Encode(batch)
 	if err == nil {
@@ -326,11 +367,11 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 		return fsm.Outcome{}, fmt.Errorf("%w: %w", ErrRejected, err)
 	}
 
-	// Every attempt sends the same bytes. The state machine answers a duplicate with the recorded outcome.
+	// Every attempt sends the same bytes and fence. The state machine answers a duplicate with the recorded outcome.
 	mayBeInLog := false // an attempt has ended with an unknown outcome
 	for {
 		begun := time.Now()
-		outcome, err := w.attempt(ctx, data)
+		outcome, err := w.attempt(ctx, data, fence)
 		took := time.Since(begun)
 		if err == nil {
 			// The timeout follows the last commit: it stays long on slow disks, and shrinks when they recover.
@@ -376,7 +417,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 
 // attempt tries once to commit data. It is cancelled when the leader changes, so that the next attempt need
 // not wait for the timeout of a request to a dead leader.
-func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) {
+func (w *writer) attempt(ctx context.Context, data []byte, fence *peerpb.Fence) (fsm.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.attemptLimit)
 	defer cancel()
 	_, changed := w.leader()
@@ -389,7 +430,7 @@ func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) 
 		case <-ctx.Done():
 		}
 	}()
-	outcome, err := w.commit(ctx, data)
+	outcome, err := w.commit(ctx, data, fence)
 	cancel()
 	<-moved
 	return outcome, err

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/peerpb"
 )
 
 // fakeLog is the leader's log as a writer sees it. The test controls the outcome of each attempt.
@@ -26,7 +27,7 @@ type fakeLog struct {
 	takes    time.Duration                         // the duration of a commit
 }
 
-func (l *fakeLog) commit(ctx context.Context, data []byte) (fsm.Outcome, error) {
+func (l *fakeLog) commit(ctx context.Context, data []byte, _ *peerpb.Fence) (fsm.Outcome, error) {
 	b, err := fsm.Decode(data)
 	if err != nil {
 		return fsm.Outcome{}, ErrRejected

@@ -69,7 +69,7 @@ func (m *Member) openRaft(env Environment, alone bool) error {
 	}
 
 	m.snapshots = &raftSnapshots{SnapshotStore: m.store.Snapshots}
-	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.snapshots, m.transport)
+	m.raft, err = raft.NewRaft(cfg, machine, fencedLog{m.logs, m.local}, m.store.Log.Stable(m.ctx.Done(), m.log), m.snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

@@ -42,6 +42,11 @@ type Registry interface {
 	// with ErrOlderMember unless all members support the command set of m; see fsm.CommandSet.
 	Submit(ctx context.Context, m *fsmpb.Mutation) *Proposal
 
+	// SubmitFenced is Submit for the write of a client's request, which ends with ctx. m never overrides a change
+	// that is submitted to any member after that. It may be applied after mutations that are submitted later, while
+	// ctx lasts. A creation must have its own fence; see fsm.Fenced.
+	SubmitFenced(ctx context.Context, m *fsmpb.Mutation) *Proposal
+
 	// NewSession returns the id of a new session of this member.
 	NewSession() fsm.SessionID
 }

@@ -47,9 +47,10 @@ type Freshness struct {
 
 // A Proposal is a submitted mutation and its eventual result.
 type Proposal struct {
-	// Read-only after NewProposal.
+	// Read-only once submitted.
 	mutation *fsmpb.Mutation
 	ctx      context.Context
+	fenced   bool // the leader checks it for conflicts; see fencedLog
 
 	state atomic.Int32 // proposalQueued, Sent or Abandoned
 

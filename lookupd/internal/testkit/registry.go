@@ -147,6 +147,11 @@ func (r *Registry) Submit(ctx context.Context, m *fsmpb.Mutation) *replica.Propo
 	return p.Proposal
 }
 
+// SubmitFenced is Submit, because the fake applies the mutations in order.
+func (r *Registry) SubmitFenced(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
+	return r.Submit(ctx, m)
+}
+
 func (r *Registry) applyLocked(p heldProposal) {
 	if !p.sent && !p.Take() {
 		return
