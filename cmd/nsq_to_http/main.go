@@ -1,10 +1,9 @@
 // Command nsq_to_http sends each message of a topic to an HTTP server, in the body of a POST
 // or in the URL of a GET.
 //
-// A message is finished when a server accepts it, and is requeued otherwise. As with every
-// go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
-// limit). A message that a full nsqd refuses waits instead, and a moved endpoint receives the
-// message after a redirect. The flags match upstream NSQ.
+// A message is finished when a server accepts it, and is requeued otherwise. It is dropped only
+// if --consumer-opt sets max_attempts. A message that a full nsqd refuses waits instead, and a
+// moved endpoint receives the message after a redirect. The flags match upstream NSQ.
 package main
 
 import (
@@ -36,8 +35,8 @@ const (
 
 var help = command.Help{
 	Description: `nsq_to_http sends each message of a topic to an HTTP server, in the body of a POST or
-in the URL of a GET. It requeues a message when the request fails, and drops it after
-five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.
+in the URL of a GET. It requeues a message when the request fails, and retries without
+a limit unless --consumer-opt sets max_attempts.
 If the server is an nsqd with a full queue, nsq_to_http waits for space.`,
 	Example: `# POST each message of topic orders to a local service.
 nsq_to_http --topic=orders --post=http://127.0.0.1:8080/orders \
@@ -166,7 +165,7 @@ func (o *options) destinations(w *typed.Warnings, flag string, urls []string, ch
 		if err := check(addr); err != nil && o.toAll {
 			return nil, fmt.Errorf("--%s: %w", flag, err)
 		}
-		// Such a list would be sent to a wrong path, and messages are dropped after max_attempts.
+		// Such a list would be sent to a wrong path of its first server.
 		if path, _, _ := strings.Cut(addr, "?"); urlList.MatchString(path) {
 			return nil, fmt.Errorf("--%s %q contains several URLs; repeat --%s for each", flag, addr, flag)
 		}

@@ -142,11 +142,11 @@ func TestGet(t *testing.T) {
 func TestRedirectKeepsTheMessage(t *testing.T) {
 	t.Parallel()
 	const message = "a & b/c"
-	for _, status := range []int{301, 302, 307, 308} {
+	for status, path := range map[int]string{301: "/new", 302: "/old", 307: "/old", 308: "/new"} {
 		for _, flag := range []string{"--post=%s/old", "--get=%s/old?m=%%s"} {
 			n, s := nsqdtest.Start(t), newFakeServer(t)
 			old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				http.Redirect(w, r, s.URL+"/new?"+r.URL.RawQuery, status)
+				http.Redirect(w, r, s.URL+path+"?"+r.URL.RawQuery, status)
 			}))
 			defer old.Close()
 			start(t, n, fmt.Sprintf(flag, old.URL), "--header=X-Key: v")
@@ -157,9 +157,9 @@ func TestRedirectKeepsTheMessage(t *testing.T) {
 				t.Fatalf("%d, %s: requests %v, want 1", status, flag, received)
 			}
 			r := received[0]
-			want := request{method: "POST", uri: "/new?", body: message}
+			want := request{method: "POST", uri: path + "?", body: message}
 			if strings.HasPrefix(flag, "--get") {
-				want = request{method: "GET", uri: "/new?m=" + url.QueryEscape(message)}
+				want = request{method: "GET", uri: path + "?m=" + url.QueryEscape(message)}
 			}
 			if r.method != want.method || r.uri != want.uri || r.body != want.body || r.header.Get("X-Key") != "v" {
 				t.Errorf("%d, %s: request %+v, want %+v", status, flag, r, want)
@@ -185,6 +185,31 @@ func TestRedirectWithoutTheMessageFails(t *testing.T) {
 	if len(s.received()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
 		t.Errorf("requests %v, want none, and a log without the message body:\n%s", s.received(), c.Stderr.String())
 	}
+}
+
+func TestRedirectToALoginPageKeepsTheMessageQueued(t *testing.T) {
+	t.Parallel()
+	n, login := nsqdtest.Start(t), newFakeServer(t)
+	endpoint := httptest.NewServer(http.RedirectHandler(login.URL+"/login", http.StatusFound))
+	defer endpoint.Close()
+	c := start(t, n, "--post="+endpoint.URL+"/in")
+	n.Publish("t", "m")
+	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
+	c.Stderr.Await(t, `302 Found: redirected .* must answer 200 .* or 303`)
+	if received := login.received(); len(received) > 0 {
+		t.Errorf("the login page received %v", received)
+	}
+}
+
+func TestRetriesWithoutALimitByDefault(t *testing.T) {
+	t.Parallel()
+	n, s := nsqdtest.Start(t), newFakeServer(t)
+	s.status.Store(http.StatusServiceUnavailable)
+	start(t, n, "--post="+s.URL)
+	n.Publish("t", "m")
+	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 6 }) // go-nsq's own limit is 5
+	s.status.Store(http.StatusOK)
+	n.AwaitChannel("t", "c", finished(1))
 }
 
 // A message is requeued unless a GET returns 200 or a POST returns a 2xx status.
@@ -259,7 +284,7 @@ func TestDropsAfterMaxAttempts(t *testing.T) {
 	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
 	s.status.Store(http.StatusTooManyRequests) // the body shows that this is not nsqd
-	c := start(t, n, "--post="+s.URL)
+	c := start(t, n, "--post="+s.URL, "--consumer-opt=max_attempts,5")
 	n.Publish("t", "m")
 	c.Stderr.Await(t, `dropping message \w{16} after 5 attempts: POST \S+: server returned 429`)
 	n.AwaitChannel("t", "c", finished(1))
@@ -338,7 +363,7 @@ func TestLastFailedAttemptCanBecomeADeadLetter(t *testing.T) {
 	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxAttempts: 5, DeadLetterTopic: "dead"})
 	s := newFakeServer(t)
 	s.status.Store(http.StatusInternalServerError)
-	start(t, n, "--post="+s.URL)
+	start(t, n, "--post="+s.URL, "--consumer-opt=max_attempts,5")
 	n.Publish("t", "m")
 	if got := n.Take("dead", "c", 1); got[0] != "m" || len(s.received()) != 5 {
 		t.Errorf("dead letter %q after %d requests, want m after 5", got, len(s.received()))

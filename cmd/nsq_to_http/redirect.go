@@ -1,112 +1,64 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 )
 
-// maxQueries is how many different queries of one path receive the message after a 302. A second query
-// can add a token to an unprocessed request. A third means that the server redirects every POST,
-// as to /orders?id=7.
-const maxQueries = 2
+// maxRequests bounds the requests of one attempt, as net/http does by default.
+const maxRequests = 10
 
-// A redirectChain is the http.RoundTripper for one request and its redirects.
+// redirect is the CheckRedirect of an attempt to send message. It makes next carry the message, or returns an error.
 //
-// After 301, 302 and 303, net/http continues with a GET without the body, and so does upstream NSQ. That
-// is right if the server has processed the message and refers to a result page. It loses the message if the
-// endpoint has moved. A redirectChain therefore sends the message along until a response shows that it was processed.
-type redirectChain struct {
-	transport http.RoundTripper
-	first     *http.Request
-	message   []byte
-
-	posted    map[string][]string // the queries that have received the message, by resourceOf their URL
-	ambiguous bool                // a 302 may have followed the processing of the message
-	processed bool                // the remaining requests are those of upstream NSQ
-}
-
-func newRedirectChain(transport http.RoundTripper, first *http.Request, message []byte) *redirectChain {
-	return &redirectChain{transport: transport, first: first, message: message}
-}
-
-// RoundTrip implements http.RoundTripper.
-func (c *redirectChain) RoundTrip(req *http.Request) (*http.Response, error) {
-	if req.Response == nil {
-		return c.transport.RoundTrip(req)
-	}
-	c.ambiguous = c.ambiguous || req.Response.StatusCode == http.StatusFound
-	c.processed = c.processed || req.Response.StatusCode == http.StatusSeeOther
-
+// After 301, 302 and 303, net/http continues with a GET without the body, and so does upstream NSQ. That is right
+// only after a 303, with which a server refers to the result of a processed message. In the other cases, the
+// status 200 of a login or maintenance page would finish a message that nobody has processed.
+func redirect(next *http.Request, via []*http.Request, message []byte) error {
+	first, last, response := via[0], via[len(via)-1], next.Response
+	temporary := response.StatusCode == http.StatusFound || response.StatusCode == http.StatusTemporaryRedirect
 	switch {
-	case c.processed:
-	case c.first.Method == http.MethodPost:
-		return c.followPost(req)
-	case !c.ambiguous && !hasMessage(req.URL, string(c.message)):
-		return nil, fmt.Errorf("%s: redirected to a URL on %s that does not contain the message", req.Response.Status, req.URL.Host)
+	case len(via) >= maxRequests:
+		return fmt.Errorf("stopped after %d redirects", maxRequests)
+	case followsSeeOther(next) || slices.ContainsFunc(via, followsSeeOther):
+		return nil
+	case temporary && !isMovedEndpoint(last.URL, next.URL):
+		return fmt.Errorf("%s: redirected to a page on %s that may not process the message; "+
+			"to confirm a message, the endpoint must answer 200 (or any 2xx to a POST) or 303", response.Status, next.URL.Host)
+	case first.Method == http.MethodPost:
+		return restorePost(next, first)
+	case !hasMessage(next.URL, string(message)):
+		return fmt.Errorf("%s: redirected to a URL on %s that does not contain the message", response.Status, next.URL.Host)
 	}
-	return c.transport.RoundTrip(req)
+	return nil
 }
 
-// followPost posts the message to the URL of req. If that URL turns out to be a result page, it sends req.
-func (c *redirectChain) followPost(req *http.Request) (*http.Response, error) {
-	if c.posted == nil {
-		c.posted = map[string][]string{resourceOf(c.first.URL): {c.first.URL.RawQuery}}
-	}
-	resource := resourceOf(req.URL)
-	queries := c.posted[resource]
-	repeated := slices.Contains(queries, req.URL.RawQuery) || len(queries) >= maxQueries
-
-	if !c.ambiguous || !repeated {
-		c.posted[resource] = append(queries, req.URL.RawQuery)
-		resp, err := c.post(req)
-		if err != nil || !c.ambiguous || !acceptsNoPost(resp.StatusCode) {
-			return resp, err
-		}
-		io.CopyN(io.Discard, resp.Body, maxAnswer) // only so that the connection can be reused
-		resp.Body.Close()
-	}
-
-	c.processed = true
-	return c.transport.RoundTrip(req)
+func followsSeeOther(req *http.Request) bool {
+	return req.Response != nil && req.Response.StatusCode == http.StatusSeeOther
 }
 
-// post sends req as a POST with the message. The headers of req lack the credentials for another domain.
-func (c *redirectChain) post(req *http.Request) (*http.Response, error) {
-	body, err := c.first.GetBody()
-	if err != nil {
-		return nil, err
-	}
-	post := req.Clone(req.Context())
-	post.Method = http.MethodPost
-	post.Body = body
-	post.GetBody = c.first.GetBody
-	post.ContentLength = c.first.ContentLength
-	for name, values := range c.first.Header {
+// isMovedEndpoint reports whether to is the endpoint from with another scheme, host, port or trailing slash.
+func isMovedEndpoint(from, to *url.URL) bool {
+	path := strings.TrimSuffix(from.Path, "/")
+	sameRoute := path == strings.TrimSuffix(to.Path, "/") && from.Query().Encode() == to.Query().Encode()
+	sameServer := from.Scheme == to.Scheme && strings.EqualFold(from.Host, to.Host)
+	sameURL := sameServer && (path == "" || from.Path == to.Path)
+	otherHomePage := path == "" && !strings.EqualFold(from.Hostname(), to.Hostname()) // every site has this path
+	return sameRoute && !sameURL && !otherHomePage
+}
+
+// restorePost makes next a POST with the body of first. The headers of next lack the credentials for another domain.
+func restorePost(next, first *http.Request) (err error) {
+	next.Method, next.GetBody, next.ContentLength = http.MethodPost, first.GetBody, first.ContentLength
+	for name, values := range first.Header {
 		if strings.HasPrefix(name, "Content-") { // net/http has removed them with the body
-			post.Header[name] = values
+			next.Header[name] = values
 		}
 	}
-	return c.transport.RoundTrip(post)
-}
-
-// acceptsNoPost reports whether status is a usual response of a page that handles only GET.
-func acceptsNoPost(status int) bool {
-	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
-}
-
-// resourceOf returns the scheme, host, port and path of u in a form that is equal for equivalent spellings.
-func resourceOf(u *url.URL) string {
-	defaultPort := "80"
-	if u.Scheme == "https" {
-		defaultPort = "443"
-	}
-	return u.Scheme + "://" + net.JoinHostPort(strings.ToLower(u.Hostname()), cmp.Or(u.Port(), defaultPort)) + cmp.Or(u.Path, "/")
+	next.Body, err = first.GetBody()
+	return err
 }
 
 // hasMessage reports whether u contains message, in either query or path escaping.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -36,20 +37,19 @@ func TestRedirectNeitherRepeatsNorDropsTheMessage(t *testing.T) {
 		{"303 to a page", "/a", site{"POST /a": "303 /b"}, "POST /a m, GET /b", false},
 		{"303 to itself", "/a", site{"POST /a": "303 /a"}, "POST /a m, GET /a", false},
 		{"303 to a moved page", "/a", site{"POST /a": "303 /b", "GET /b": "301 /c", "GET /c": "307 /d"}, "POST /a m, GET /b, GET /c, GET /d", false},
-		{"302 to a moved endpoint", "/a", site{"POST /a": "302 /b", "POST /b": "307 /c"}, "POST /a m, POST /b m, POST /c m", false},
-		{"302 to itself", "/a", site{"POST /a": "302 /a#top"}, "POST /a m, GET /a", false},
-		{"302 to the root", "", site{"POST /": "302 /"}, "POST / m, GET /", false},
-		{"302 to itself through a 301", "/a/", site{"POST /a/": "302 /a", "POST /a": "301 /a/"}, "POST /a/ m, POST /a m, GET /a/", false},
-		{"302 to ever new queries", "/a", site{"POST /a": "302 /a?1", "POST /a?1": "302 /a?2"}, "POST /a m, POST /a?1 m, GET /a?2", false},
-		{"302 and 404", "/a", site{"POST /a": "302 /b", "POST /b": "404"}, "POST /a m, POST /b m, GET /b", false},
-		{"302 and 405", "/a", site{"POST /a": "302 /b", "POST /b": "405", "GET /b": "302 /c"}, "POST /a m, POST /b m, GET /b, GET /c", false},
-		{"302 and 501", "/a", site{"POST /a": "302 /b", "POST /b": "501"}, "POST /a m, POST /b m, GET /b", false},
-		{"302 and 500", "/a", site{"POST /a": "302 /b", "POST /b": "500"}, "POST /a m, POST /b m", true},
-		{"302 to nothing", "/a", site{"POST /a": "302 /b", "POST /b": "404", "GET /b": "404"}, "POST /a m, POST /b m, GET /b", true},
+		{"302 to a login page", "/a", site{"POST /a": "302 /login"}, "POST /a m", true},
+		{"307 to a login page", "/a", site{"POST /a": "307 /login"}, "POST /a m", true},
+		{"302 to another query", "/a", site{"POST /a": "302 /a/?page=login"}, "POST /a m", true},
+		{"302 to itself", "/a", site{"POST /a": "302 /a#top"}, "POST /a m", true},
+		{"302 to the root", "", site{"POST /": "302 /"}, "POST / m", true},
+		{"302 adds a slash", "/a?k=1", site{"POST /a?k=1": "302 /a/?k=1"}, "POST /a?k=1 m, POST /a/?k=1 m", false},
+		{"307 removes a slash", "/a/", site{"POST /a/": "307 /a"}, "POST /a/ m, POST /a m", false},
+		{"301 and 307", "/a", site{"POST /a": "301 /b", "POST /b": "307 /b/"}, "POST /a m, POST /b m, POST /b/ m", false},
+		{"301 and a login page", "/a", site{"POST /a": "301 /b", "POST /b": "302 /login"}, "POST /a m, POST /b m", true},
 		{"301 and 405", "/a", site{"POST /a": "301 /b", "POST /b": "405"}, "POST /a m, POST /b m", true},
 		{"308 and 303", "/a", site{"POST /a": "308 /b", "POST /b": "303 /c"}, "POST /a m, POST /b m, GET /c", false},
 		{"301 loop", "/a", site{"POST /a": "301 /a"}, strings.Repeat("POST /a m, ", 9) + "POST /a m", true},
-		{"GET and 302", "/a?%s", site{"GET /a?m": "302 /b"}, "GET /a?m, GET /b", false},
+		{"GET and 302", "/a?%s", site{"GET /a?m": "302 /login?m"}, "GET /a?m", true},
 		{"GET and 303", "/a?%s", site{"GET /a?m": "303 /b"}, "GET /a?m, GET /b", false},
 		{"GET and 307", "/a?%s", site{"GET /a?m": "307 /b"}, "GET /a?m", true},
 	} {
@@ -76,5 +76,25 @@ func TestRedirectNeitherRepeatsNorDropsTheMessage(t *testing.T) {
 				t.Errorf("requests %q and error %v, want %q and failure: %v", got, err, tt.want, tt.fails)
 			}
 		})
+	}
+}
+
+func TestIsMovedEndpoint(t *testing.T) {
+	for _, tt := range []struct {
+		from, to string
+		want     bool
+	}{
+		{"http://a/in", "https://a/in", true},
+		{"http://a/in?x=1&y=a+b", "http://b:81/in?y=a%20b&x=1", true},
+		{"http://a", "https://A:8443/", true},
+		{"http://a/", "https://status/", false},
+		{"http://a/in", "http://A/in", false},
+		{"http://a/in", "http://b/login", false},
+	} {
+		from, _ := url.Parse(tt.from) // the URLs are valid
+		to, _ := url.Parse(tt.to)     // the URLs are valid
+		if got := isMovedEndpoint(from, to); got != tt.want {
+			t.Errorf("%s to %s: got %v, want %v", tt.from, tt.to, got, tt.want)
+		}
 	}
 }

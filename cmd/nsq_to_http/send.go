@@ -142,7 +142,7 @@ func (s *sender) send(address string, message []byte) error {
 		req.Host = host // net/http ignores the header field
 	}
 	client := *s.client
-	client.Transport = newRedirectChain(client.Transport, req, message)
+	client.CheckRedirect = func(next *http.Request, via []*http.Request) error { return redirect(next, via, message) }
 	resp, err := client.Do(req)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))

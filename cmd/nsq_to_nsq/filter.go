@@ -31,9 +31,8 @@ func (f filter) compile() *filter {
 
 // Errors of apply.
 var (
-	errNotWanted    = errors.New("the required field is missing or has a different value")    // the message is dropped
-	errNoObject     = errors.New("not a JSON object")                                         // the message is dropped and logged
-	errFieldMissing = errors.New("the message lacks the field named by --require-json-field") // the message is requeued
+	errNotWanted = errors.New("the required field is missing or has a different value") // the message is dropped
+	errNoObject  = errors.New("not a JSON object")                                      // the message is dropped and logged
 )
 
 // apply returns the body to forward, or an error if the message must not be forwarded.
@@ -47,9 +46,6 @@ func (f *filter) apply(body []byte) (left []byte, err error) {
 	}
 	if f.field != "" {
 		value, ok := object[f.field]
-		if !ok && f.value != "" {
-			return nil, errFieldMissing
-		}
 		if !ok || (f.value != "" && !f.matches(value)) {
 			return nil, errNotWanted
 		}

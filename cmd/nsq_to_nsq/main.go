@@ -2,7 +2,7 @@
 // can filter JSON messages and their fields.
 //
 // A message is finished when a destination acknowledges it, and is requeued otherwise. It is
-// dropped if it fails again after max_attempts (--consumer-opt; default 5, 0 for no limit). A
+// dropped only if --consumer-opt sets max_attempts, and it fails again after that many attempts. A
 // message that a full queue rejects stays in flight and is published again; that never drops it.
 // A message may be published twice if the acknowledgement is lost. Flags match upstream NSQ.
 package main
@@ -28,7 +28,7 @@ const app = "nsq_to_nsq"
 var help = command.Help{
 	Description: `nsq_to_nsq republishes the messages of one or more topics to other nsqds or to another
 topic, and can filter JSON messages. It requeues a message when publishing fails, and
-drops it after five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.
+retries without a limit unless --consumer-opt sets max_attempts.
 It waits while the destination is full.`,
 	Example: `# Copy topic orders to the nsqd on host backup.
 nsq_to_nsq --topic=orders --destination-nsqd-tcp-address=backup:4150 \
@@ -78,7 +78,7 @@ func (o *options) register(f *command.Flags) {
 	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` to set on the go-nsq producer, such as snappy,true (may be given several times)")
 	f.StringVar(&o.filter.field, "require-json-field", "", "forward only messages that are JSON objects with this field")
 	f.StringVar(&o.filter.value, "require-json-value", "", "forward only messages in which --require-json-field has this string or number value")
-	f.Var(&o.filter.keep, "whitelist-json-field", "JSON field to keep in forwarded messages; all other fields are removed (may be given several times)")
+	f.Var(&o.filter.keep, "whitelist-json-field", "JSON field to keep in forwarded messages; all other fields are removed, and only JSON objects are forwarded (may be given several times)")
 }
 
 func (o *options) validate(w *typed.Warnings) (err error) {

@@ -54,7 +54,7 @@ func TestFilter(t *testing.T) {
 		{filter{field: "n"}, "null", "", errNotWanted},
 		{filter{field: "s", value: "a<b"}, object, object, nil},
 		{filter{field: "s", value: "a"}, object, "", errNotWanted},
-		{filter{field: "x", value: "a"}, object, "", errFieldMissing},
+		{filter{field: "x", value: "a"}, object, "", errNotWanted},
 		{filter{field: "n", value: "5.0"}, `{"n":5}`, `{"n":5}`, nil},
 		{filter{field: "n", value: "5"}, `{"n":6}`, "", errNotWanted},
 		{filter{field: "n", value: "5"}, `{"n":"5"}`, `{"n":"5"}`, nil},
@@ -80,7 +80,7 @@ func TestFilter(t *testing.T) {
 // start runs nsq_to_nsq with n as its source, and with backoff disabled.
 func start(t *testing.T, n *nsqdtest.NSQD, args ...string) *commandtest.Command {
 	return commandtest.Start(t, runWithLongTimeouts, append([]string{"--channel=c", "--nsqd-tcp-address=" + n.TCP,
-		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s", "--consumer-opt=max_attempts,0"}, args...)...)
+		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s"}, args...)...)
 }
 
 func finished(messages int64) func(nsqdtest.Channel) bool {
@@ -116,17 +116,18 @@ func TestForwardsToSameOrDestinationTopic(t *testing.T) {
 	}
 }
 
-func TestFilterDropsOrRequeuesMessages(t *testing.T) {
+func TestFilterFinishesTheMessagesThatDoNotMatch(t *testing.T) {
 	t.Parallel()
 	from, to := nsqdtest.Start(t), nsqdtest.Start(t)
 	createSink(to, "t")
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+to.TCP, "--require-json-field=f", "--require-json-value=1", "--whitelist-json-field=g")
-	from.Publish("t", "no JSON", `{"f":2}`, `{"f":1,"g":2}`)
-	from.AwaitChannel("t", "c", finished(3))
+	from.Publish("t", "no JSON", `{"f":2}`, `{"g":1}`, `{"f":1,"g":2}`)
+	from.AwaitChannel("t", "c", finished(4))
 	to.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
 	c.Stderr.Await(t, `ERROR: dropping message \w{16}: not a JSON object`)
-	from.Publish("t", `{"g":1}`)
-	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
+	if got, _ := from.Channel("t", "c"); got.Requeued != 0 {
+		t.Errorf("%d requeues, want none", got.Requeued)
+	}
 }
 
 // While a destination is down, the others receive its messages. No message is lost.
@@ -163,7 +164,7 @@ func TestUnreachableDestinationKeepsMessages(t *testing.T) {
 	from := nsqdtest.Start(t)
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+nsqtest.FreeAddress(t))
 	from.Publish("t", "m")
-	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
+	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 6 }) // go-nsq's own limit is 5
 	if code := c.Stop(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}

@@ -108,7 +108,7 @@ func (h *handler) HandleMessage(m *nsq.Message) error {
 	switch {
 	case errors.Is(err, errNotWanted):
 		return nil
-	case errors.Is(err, errNoObject), err != nil && h.exhausted(m):
+	case errors.Is(err, errNoObject):
 		h.log.Printf("ERROR: dropping message %s: %v", m.ID, err)
 		return nil
 	case err != nil:

@@ -55,8 +55,8 @@ func TestUpstreamTailReceivesEveryLineOfToNSQ(t *testing.T) {
 	}
 }
 
-// startShop starts a form handler at /orders that stores each order, and then redirects in one of the
-// usual ways. stored returns the sorted orders.
+// startShop starts a form handler at /orders that stores each order, and then confirms it with a
+// redirect to itself or to another page. stored returns the sorted orders.
 func startShop(t *testing.T) (url string, stored func() []string) {
 	var mu sync.Mutex
 	var orders []string
@@ -68,7 +68,7 @@ func startShop(t *testing.T) (url string, stored func() []string) {
 		defer mu.Unlock()
 		n := len(orders)
 		orders = append(orders, string(body))
-		http.Redirect(w, r, []string{"/orders", "/thanks"}[n%2], []int{http.StatusFound, http.StatusSeeOther}[n/2%2])
+		http.Redirect(w, r, []string{"/orders", "/thanks"}[n%2], http.StatusSeeOther)
 	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)

@@ -90,8 +90,7 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 }
 
 // refusing wraps handler to implement ErrNoMore. It sets max-in-flight to 0 before requeuing.
-// Otherwise the message would be redelivered repeatedly until go-nsq dropped it after
-// max_attempts.
+// Otherwise the message would be redelivered repeatedly, and would use up its attempts.
 func (c *Consumer) refusing(handler nsq.Handler) nsq.Handler {
 	return nsq.HandlerFunc(func(m *nsq.Message) error {
 		err := handler.HandleMessage(m)

@@ -50,6 +50,7 @@ type Options struct {
 func NewOptions(app string, log *log.Logger) *Options {
 	o := &Options{Config: NewConfig(app), log: log}
 	o.Config.MaxInFlight = defaultMaxInFlight
+	o.Config.MaxAttempts = 0 // failed attempts usually mean that the destination is down, not that the message is bad
 	return o
 }
 
@@ -64,7 +65,7 @@ func NewConfig(app string) *nsq.Config {
 func (o *Options) Register(fs *flag.FlagSet) {
 	fs.Var(&o.NSQDs, "nsqd-tcp-address", "`host:port` (TCP) of an nsqd to consume from (may be given several times)")
 	fs.Var(&o.Lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd used to discover the nsqds to consume from (may be given several times)")
-	fs.Var(&ClientOption{Config: o.Config, Lenient: o.Lenient}, "consumer-opt", "`option,value` to set on the go-nsq consumer, such as max_attempts,10 (may be given several times)")
+	fs.Var(&ClientOption{Config: o.Config, Lenient: o.Lenient}, "consumer-opt", "`option,value` to set on the go-nsq consumer, such as max_attempts,10, which discards a message after 10 failures (may be given several times)")
 	fs.IntVar(&o.Config.MaxInFlight, "max-in-flight", o.Config.MaxInFlight, "maximum number of in-flight messages per topic")
 }
 
