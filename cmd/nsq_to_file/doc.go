@@ -4,8 +4,7 @@
 // directories are on disk. If the process is killed earlier, nsqd redelivers the message. If a
 // write fails, for example on a full disk, the pending messages are requeued immediately and
 // consumption pauses for a few seconds. This repeats until a write succeeds. A message may
-// therefore be written twice, but is never lost: max_attempts defaults to 0 here, whereas
-// go-nsq's default drops a message after five attempts.
+// therefore be written twice, but is never lost.
 //
 // By default the file name changes only with the time, and an existing file is appended to
 // after terminating an incomplete last line. With --gzip, --rotate-interval or --work-dir,
@@ -14,7 +13,8 @@
 // --output-dir at the next start. Upstream nsq_to_file does not lock its files, so it must not
 // share a --work-dir with this program.
 //
-// Flags, file names and file contents match upstream NSQ.
+// Flags, file names and file contents match upstream NSQ. The default --output-dir is the working
+// directory, because upstream's /tmp is often private to a service, or emptied at boot.
 //
 // An archive decides which topics are recorded, and starts a recorder for each. A recorder writes,
 // syncs and rotates the files of one topic.

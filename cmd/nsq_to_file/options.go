@@ -46,9 +46,6 @@ type options struct {
 }
 
 func (o *options) register(f *command.Flags) {
-	// Never drop a message because of its attempt count. A full disk or a repeatedly killed
-	// process does not mean that the message is bad.
-	o.source.Config.MaxAttempts = 0
 	o.source.Lenient = true
 	o.source.Register(f.FlagSet)
 	f.Var(&o.topics, "topic", "topic to archive (may be given several times)")
@@ -60,7 +57,7 @@ func (o *options) register(f *command.Flags) {
 	f.StringVar(&o.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn, error or fatal")
 	f.StringVar(&o.logPrefix, "log-prefix", "["+app+"] ", "prefix of each log line")
 
-	f.StringVar(&o.outputDir, "output-dir", "/tmp", "`directory` for the output files; created if it does not exist")
+	f.StringVar(&o.outputDir, "output-dir", ".", "`directory` for the output files; created if it does not exist")
 	f.StringVar(&o.workDir, "work-dir", "", "`directory` in which files are written before they are moved to --output-dir; must be on the same file system")
 	f.StringVar(&o.filenameFormat, "filename-format", "<TOPIC>.<HOST><REV>.<DATETIME>.log", "file name in --output-dir; <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV> are replaced. <REV> is a sequence number that keeps names unique; it is empty without --gzip, --rotate-size, --rotate-interval or --work-dir")
 	f.StringVar(&o.datetimeFormat, "datetime-format", "%Y-%m-%d_%H", "strftime format or Go time layout of <DATETIME> in --filename-format; a new file starts when the value changes")
@@ -198,6 +195,9 @@ const probeName = ".nsq_to_file-probe"
 func (o *options) tryFolders() error {
 	inOutput := filepath.Join(o.outputDir, probeName)
 	if _, err := createProbe(inOutput); err != nil {
+		if o.outputDir == "." {
+			return fmt.Errorf("cannot write to the working directory; set --output-dir to another directory: %w", err)
+		}
 		return fmt.Errorf("cannot write to --output-dir: %w", err)
 	}
 	os.Remove(inOutput)

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestUsesExistingSubdirectory(t *testing.T) {
@@ -22,6 +25,30 @@ func TestUsesExistingSubdirectory(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", format, got, want)
 		}
 	}
+}
+
+func TestDefaultOutputDirIsTheWorkingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	n := nsqdtest.Start(t)
+	n.Publish("t", "m")
+	c := commandtest.Start(t, runWithLongTimeouts, "--topic=t", "--nsqd-tcp-address="+n.TCP, "--filename-format=archive", "--sync-interval=10ms")
+	n.AwaitChannel("t", app, func(c nsqdtest.Channel) bool { return c.Messages == 1 && c.Depth+c.InFlight == 0 })
+	c.Stop()
+	if got, err := os.ReadFile(filepath.Join(dir, "archive")); string(got) != "m\n" {
+		t.Errorf("the archive has %q (%v), want the message", got, err)
+	}
+}
+
+func TestUnwritableWorkingDirectoryNamesTheFlag(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := os.Remove(dir); err != nil { // unlike a file mode, this also stops root
+		t.Fatal(err)
+	}
+	commandtest.Refuse(t, run, []commandtest.WrongFlags{
+		{"--topic=t --nsqd-tcp-address=127.0.0.1:1", 1, "cannot write to the working directory; set --output-dir"},
+	})
 }
 
 func TestStartLeavesNoProbeFile(t *testing.T) {
