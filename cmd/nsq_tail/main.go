@@ -1,8 +1,8 @@
 // Command nsq_tail prints the messages of topics as they arrive.
 //
-// By default it consumes a new ephemeral channel, so other consumers still receive every
-// message. --channel selects another channel. Flags and output match upstream NSQ. In
-// addition, --json prints each message as an object.
+// By default it reads a new ephemeral channel whose name matches wire.DisplayChannel, so it
+// takes no message from a topic. --channel selects another channel. Flags and output match
+// upstream NSQ. In addition, --json prints each message as an object.
 package main
 
 import (
@@ -22,8 +22,8 @@ const app = "nsq_tail"
 
 var help = command.Help{
 	Description: `nsq_tail prints the messages of one or more topics to standard output. By default it
-creates an ephemeral channel. With --channel it consumes messages from that channel,
-so the channel's other consumers do not receive them.`,
+receives copies through its own ephemeral channel. With --channel it consumes messages
+from that channel, so the channel's other consumers do not receive them.`,
 	Example: `# Print ten messages of topic orders and exit.
 nsq_tail --topic=orders -n 10 --lookupd-http-address=127.0.0.1:4161`,
 }

@@ -161,3 +161,15 @@ func TestStdoutWriteErrors(t *testing.T) {
 type full struct{}
 
 func (full) Write([]byte) (int, error) { return 0, errors.New("no space") }
+
+func TestDefaultChannelLeavesTheBacklog(t *testing.T) {
+	t.Parallel()
+	n := nsqdtest.Start(t)
+	n.Publish("t", "1", "2", "3")
+	c := commandtest.Start(t, runWithLongTimeouts, "--topic=t", "-n=1", "--nsqd-tcp-address="+n.TCP)
+	if code := c.Wait(); code != 0 || c.Stdout.String() != "1\n" {
+		t.Errorf("exit code %d and output %q, want 0 and the first message", code, c.Stdout.String())
+	}
+	n.Post("/channel/create?topic=t&channel=worker", "")
+	n.AwaitChannel("t", "worker", func(c nsqdtest.Channel) bool { return c.Depth == 3 })
+}

@@ -24,14 +24,18 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/escape"
+	"nsqraft/internal/version"
 )
 
 const tailHelp = "The command subscribes with an ephemeral channel, so other channels are not\n" +
 	"affected. It shows only new messages, not those already queued in other\n" +
 	"channels.\n\n" +
-	"A topic without channels keeps its backlog for the first channel. If such a\n" +
-	"backlog exists, the command fails instead of consuming it, unless --force is\n" +
-	"set."
+	"A topic without channels keeps its backlog for the first channel. The command\n" +
+	"shows that backlog, and consumes it only with --force. An upstream nsqd cannot\n" +
+	"show it without giving it away, so the command then fails without --force."
+
+// displayChannelsSince is the first release whose nsqd recognizes a wire.DisplayChannel.
+const displayChannelsSince = "0.13.0"
 
 // A tailOptions holds the flags and arguments of tail and peek.
 type tailOptions struct {
@@ -138,6 +142,9 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
+	if l.force {
+		channel = "forced-" + channel // not a wire.DisplayChannel
+	}
 	show := &messagePrinter{
 		l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout),
 		text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel,
@@ -165,7 +172,7 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 }
 
 // prepareTail returns the nsqlookupds to discover the topic with. Unless l.force is set, it fails
-// if the ephemeral channel would be the topic's first and so consume its backlog.
+// if the ephemeral channel would consume the topic's backlog.
 func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, error) {
 	// Return all nsqlookupds, because one may exit while the command runs.
 	lookupds, answers, err := p.daemons.discoverLeader(ctx)
@@ -183,7 +190,7 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 		return lookupds, nil
 	}
 
-	waiting, first := firstOn(t)
+	waiting, first := consumedOn(t, l.force)
 	switch {
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
@@ -205,11 +212,13 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 	return lookupds, nil
 }
 
-// firstOn reports whether a new channel would be the first channel of t on any nsqd, and the
+// consumedOn reports whether the command would be the only consumer of t on any nsqd, and the
 // total backlog on those nsqds.
-func firstOn(t *clusterinfo.Topic) (waiting int64, first bool) {
+func consumedOn(t *clusterinfo.Topic, force bool) (waiting int64, first bool) {
 	for _, n := range t.Nodes {
-		if n.Node.Stats != nil && !n.Stats.HasOrdinaryChannel() {
+		_, release, _ := strings.Cut(n.Node.Version, "+raft.")
+		getsCopies := !force && version.Compare(release, displayChannelsSince) >= 0
+		if n.Node.Stats != nil && !n.Stats.HasOrdinaryChannel() && !getsCopies {
 			waiting += n.Stats.Depth
 			first = true
 		}

@@ -82,10 +82,10 @@ type TopicStats struct {
 	Policy     *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
 }
 
-// HasOrdinaryChannel reports whether the topic has a channel that is not a copy from the registry.
-// Otherwise it keeps its messages, and the next subscription takes them.
+// HasOrdinaryChannel reports whether the topic has a channel that is neither a copy from the registry
+// nor a tool's. Otherwise it keeps its messages, and the next consumer takes them.
 func (t *TopicStats) HasOrdinaryChannel() bool {
-	return slices.ContainsFunc(t.Channels, func(c *ChannelStats) bool { return !c.Copied })
+	return slices.ContainsFunc(t.Channels, func(c *ChannelStats) bool { return !c.Copied && !wire.DisplayChannel(c.Name) })
 }
 
 // ChannelStats holds the stats of one channel on one nsqd. It differs from stats.Channel as TopicStats does

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // A View is a snapshot of everything that a Poller knows. A published View and the data that it points
@@ -193,12 +194,14 @@ type Topic struct {
 func (t *Topic) Inactive() bool { return len(t.Nodes) == 0 }
 
 // Receivers returns the channels that receive the topic's messages: those that an nsqd has or, if the
-// topic is inactive, those with which an nsqd will create it. The caller must not modify the result.
+// topic is inactive, those with which an nsqd will create it. A tool's channel only gets copies, and is
+// omitted. The caller must not modify the result.
 func (t *Topic) Receivers() []*Channel {
-	if t.Inactive() || !slices.ContainsFunc(t.Channels, (*Channel).Inactive) {
+	takesNothing := func(c *Channel) bool { return c.Inactive() || wire.DisplayChannel(c.Name) }
+	if t.Inactive() || !slices.ContainsFunc(t.Channels, takesNothing) {
 		return t.Channels
 	}
-	return slices.DeleteFunc(slices.Clone(t.Channels), (*Channel).Inactive)
+	return slices.DeleteFunc(slices.Clone(t.Channels), takesNothing)
 }
 
 // OnlyReceiver reports whether the named channel is the only one that receives the topic's messages.

@@ -8,6 +8,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
 )
 
 // A Topic is the health of a topic. Its State is that of the topic or of its worst channel.
@@ -121,7 +122,8 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		e.add(p)
 	case t.Depth > 0:
 		nsqds, depth := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
-			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
+			hasChannel := slices.ContainsFunc(on.Stats.Channels, func(c *clusterinfo.ChannelStats) bool { return !wire.DisplayChannel(c.Name) })
+			return on.Node, on.Stats.Depth, !hasChannel && !on.Stats.Paused
 		})
 		if nsqds != nil {
 			p.Kind = KindChannelElsewhere
