@@ -47,6 +47,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	harness.Eventually(t, docsLimit, "nsqctl tail waits for the topic", tail.Logs("there is no topic greetings yet\n", 0))
 	r.follow(publish)
 	harness.Eventually(t, docsLimit, "the first message", tail.Logs("hello\n", 0))
+	r.run("./bin/nsqctl topic empty --match '.*' --yes")
 	r.follow(status)
 
 	r.press("k")

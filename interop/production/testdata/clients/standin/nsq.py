@@ -125,7 +125,8 @@ class Reader:
                  max_in_flight: int, lookupd_http_addresses: list[str],
                  tls_v1: bool = False, tls_options: Options | None = None,
                  lookupd_poll_interval: int = 60,
-                 lookupd_request_timeout: int = 2) -> None:
+                 lookupd_request_timeout: int = 2,
+                 max_tries: int = 5) -> None:
         random.shuffle(lookupd_http_addresses)
         self.topic, self.channel = topic, channel
         self.handler, self.max_in_flight = message_handler, max_in_flight
