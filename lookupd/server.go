@@ -72,6 +72,7 @@ type Server struct {
 	certificates *security.Certificates // nil without TLS for clients
 	guard        *access.Guard          // nil without --auth-file
 	hosts        *access.Hosts          // --allow-config-from-cidr and the cluster's own hosts
+	trusted      *security.TrustedHosts // completes hosts
 	rules        *security.Rules
 	files        *filewatch.Watcher // of the certificates and --auth-file
 	dialer       dial.Dialer        // for the other members
@@ -226,6 +227,7 @@ func (s *Server) openReplica() (err error) {
 		return err
 	}
 	s.cleanups = append(s.cleanups, s.member.Close)
+	s.trusted.SetRegistry(s.member)
 	if !s.opts.member().Clustered() {
 		// Upstream nsqlookupd serves as soon as it listens. Until this member is ready,
 		// connections wait in the listen backlog.
@@ -317,6 +319,7 @@ func (s *Server) serveHTTP() error {
 func (s *Server) completeStatus(st *cluster.Status) {
 	s.nsqds.FillStatus(st)
 	st.Open = s.guard == nil && s.operatorHTTP == nil
+	st.RefusedNSQDs = s.rules.Hosts().Refused()
 	st.MembersOpen = s.raftOpen()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
 	if s.certificates != nil {

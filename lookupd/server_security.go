@@ -50,6 +50,8 @@ func (s *Server) loadSecurity() (err error) {
 	s.cleanups = append(s.cleanups, s.hosts.Close)
 	s.hosts.Daemon, s.hosts.Aliases = "nsqlookupd", []string{o.BroadcastAddress}
 	s.rules = security.NewRules(s.guard, s.raftOpen())
+	s.trusted = security.NewTrustedHosts(s.hosts, s.log)
+	s.rules.RestrictTo(s.trusted)
 	s.warnOfSecurity()
 	return nil
 }
@@ -81,8 +83,11 @@ func (s *Server) raftOpen() bool {
 	return s.opts.member().Clustered() && (s.tls == nil || s.opts.RaftAllowPlaintext)
 }
 
-// watchSecurity starts reloading those files when they change.
+// watchSecurity starts reloading those files when they change, and judging the hosts of the nsqds.
 func (s *Server) watchSecurity() error {
+	if hosts := s.rules.Hosts(); hosts != nil {
+		s.wg.Go(func() { hosts.Run(s.requests) })
+	}
 	s.wg.Go(func() { s.files.Run(s.requests, s.log, s.Reload) })
 	return nil
 }

@@ -19,14 +19,8 @@ func NewParts(fsys datadir.FS, opts *Options, log hclog.Logger, env nsqdenv.Env)
 		API: s, Options: opts, Queues: s.queues, TCP: s.tcp, Lookupd: s.lookupd, Policies: s.queues.PolicyStore(),
 		Replication: s.replication, Registry: replicationRegistry{s.lookupd},
 		OpenDataPath: s.openDataPath, Stop: s.stop, Self: s.node,
-		Auth: func() *auth.Client { return s.auth },
-		Node: func() *replication.Node { return s.replication.node },
-		Routes: func() (*routing.Router, error) {
-			api, err := s.newHTTPAPI()
-			if err != nil {
-				return nil, err
-			}
-			return api.Routes(), nil
-		},
+		Auth:   func() *auth.Client { return s.auth },
+		Node:   func() *replication.Node { return s.replication.node },
+		Routes: func() *routing.Router { return s.newHTTPAPI().Routes() },
 	}
 }

@@ -21,6 +21,7 @@ import (
 type security struct {
 	certs  *certificates
 	guard  *access.Guard // nil without --auth-file
+	hosts  *access.Hosts // --allow-config-from-cidr
 	files  *filewatch.Watcher
 	status *reload.Status
 	log    hclog.Logger
@@ -50,7 +51,13 @@ func loadSecurity(
 		return nil, err
 	}
 	s.certs.warn(log)
-	s.guard, err = access.NewGuard(access.GuardConfig{File: o.AuthFile, Daemon: "nsqd", ServesTopics: true, Log: log})
+	if s.hosts, err = access.ParseHosts(o.AllowConfigFromCIDR); err != nil {
+		return nil, err
+	}
+	s.hosts.Daemon, s.hosts.Aliases = "nsqd", []string{o.BroadcastAddress}
+	s.guard, err = access.NewGuard(access.GuardConfig{
+		File: o.AuthFile, Daemon: "nsqd", ServesTopics: true, HasAuthServer: len(o.AuthHTTPAddresses) > 0, Log: log,
+	})
 	return s, err
 }
 

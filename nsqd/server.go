@@ -137,10 +137,10 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger, env nsqdenv.Env
 }
 
 // newHTTPAPI returns the HTTP API of the server's components.
-func (s *Server) newHTTPAPI() (*httpapi.API, error) {
+func (s *Server) newHTTPAPI() *httpapi.API {
 	return httpapi.New(httpapi.Config{
 		Options: s.opts, Log: s.log, Queues: s.queues, Stats: s.Stats, Lookupd: s.lookupd, TCP: s.tcp, Listeners: s.http,
-		Replication: s.replication, Guard: s.security.guard, Clients: s.clients, Stopping: s.stopping,
+		Replication: s.replication, Guard: s.security.guard, Hosts: s.security.hosts, Clients: s.clients, Stopping: s.stopping,
 		TLS: func() *tlsconfig.Configs { return s.certs.Current() }, // Open loads them
 		Metrics: metrics.NewRegistry(metrics.Sources{
 			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, Address: s.lookupd.Address, ConnectionsFull: s.tcp.Full,
@@ -163,11 +163,7 @@ func (s *Server) Open() (err error) {
 	if err := s.tcp.Open(); err != nil {
 		return err
 	}
-	api, err := s.newHTTPAPI()
-	if err != nil {
-		return err
-	}
-	if err := s.http.Open(api.Routes(), s.certs.server()); err != nil {
+	if err := s.http.Open(s.newHTTPAPI().Routes(), s.certs.server()); err != nil {
 		return err
 	}
 	s.statsd.Open(s.opts, s.log, s.Stats, s.HTTPAddr())
@@ -278,6 +274,9 @@ func (s *Server) close() error {
 	s.lookupd.Release()
 	s.queues.Release()
 	s.dialer.Close()
+	if s.security != nil { // Open may have failed
+		s.security.hosts.Close()
+	}
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
 	}

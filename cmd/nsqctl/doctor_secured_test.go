@@ -108,7 +108,7 @@ func TestDoctorWarnsOfPermissionsWithoutVerifiedCertificates(t *testing.T) {
 			"the policy require": func(o *nsqd.Options) { o.TLSRootCAFile, o.TLSClientAuthPolicy = ca.File("ca.pem"), "require" },
 		} {
 			report := doctorReport(t, ca, startNSQDWithRoles(t, ca, change), "--tls-cert="+ca.File("client.pem"), "--tls-key="+ca.File("client.key"))
-			if !strings.Contains(report, "topic permissions refuse all TCP clients, because the nsqd does not verify") || strings.Contains(report, "are enforced") {
+			if !strings.Contains(report, "--auth-file refuses all TCP clients, because the nsqd does not verify") || strings.Contains(report, "are enforced") {
 				t.Errorf("with %s, doctor does not report that all TCP clients are refused:\n%s", name, report)
 			}
 		}

@@ -18,14 +18,16 @@ func (d *doctor) addTopicPermissions(daemons []*daemonPorts) {
 	authenticates := func(p access.Port) bool { return p.Authentication != access.Unauthenticated }
 	for _, p := range daemons {
 		subject := p.program + " " + p.address
-		switch tcp := p.nsqdTCP(); {
+		tcp := p.nsqdTCP()
+		needsCertificate := tcp.TopicPermissions || tcp.Authentication == access.ByCA
+		switch {
 		case tcp == access.Port{}:
-		case tcp.TopicPermissions && tcp.TLS == access.TLSOff:
+		case needsCertificate && tcp.TLS == access.TLSOff:
 			d.warn("access", subject, "set --tls-cert, --tls-key and --tls-root-ca-file on the nsqd"+manual,
-				"topic permissions refuse all TCP clients, because they cannot present a certificate without TLS")
-		case tcp.TopicPermissions && p.trust != nil && !p.trust.Verifies:
+				"--auth-file refuses all TCP clients, because they cannot present a certificate without TLS")
+		case needsCertificate && p.trust != nil && !p.trust.Verifies:
 			d.warn("access", subject, "set --tls-root-ca-file and --tls-client-auth-policy=require-verify on the nsqd"+manual,
-				"topic permissions refuse all TCP clients, because the nsqd does not verify client certificates")
+				"--auth-file refuses all TCP clients, because the nsqd does not verify client certificates")
 		case tcp.TopicPermissions:
 			d.ok("access", subject, "topic permissions are enforced")
 		case enforcedSomewhere:

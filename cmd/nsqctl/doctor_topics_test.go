@@ -28,7 +28,7 @@ func TestDoctorReportsWhetherTopicPermissionsAreEnforced(t *testing.T) {
 		"certificates":    {[]*daemonPorts{nsqd(access.ByCA, access.ByRole, access.TLSRequired)}, []string{"warn topic permissions are not enforced: any certificate"}},
 		"only roles":      {[]*daemonPorts{nsqd(access.Unauthenticated, access.ByRole, access.TLSOff)}, []string{"warn topic permissions are not enforced: any TCP client"}},
 		"auth server":     {[]*daemonPorts{nsqd(access.ByAuthServer, access.ByRole, access.TLSOff)}, []string{"ok the auth server"}},
-		"no TLS":          {[]*daemonPorts{nsqd(access.ByRole, access.ByRole, access.TLSOff)}, []string{"warn topic permissions refuse all TCP clients"}},
+		"no TLS":          {[]*daemonPorts{nsqd(access.ByRole, access.ByRole, access.TLSOff)}, []string{"warn --auth-file refuses all TCP clients"}},
 	} {
 		var d doctor
 		d.addTopicPermissions(tt.daemons)

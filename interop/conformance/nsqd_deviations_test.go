@@ -302,7 +302,7 @@ func TestNSQDCommandLine(t *testing.T) {
 		"sync timeout":             {args: []string{"--sync-timeout=0"}, exit: 1, want: `sync-timeout`, nsqraft: true},
 		"zero message size":        {args: []string{"--max-msg-size=0"}, exit: 1, want: `max-msg-size`, nsqraft: true},
 		"negative RDY limit":       {args: []string{"--max-rdy-count=-1"}, exit: 1, want: `max-rdy-count`, nsqraft: true},
-		"invalid network":          {args: []string{"--allow-config-from-cidr=here"}, exit: 1, want: `allow-config-from-cidr`, nsqraft: true},
+		"invalid network":          {args: []string{"--allow-config-from-cidr=10.0.0.0/33"}, exit: 1, want: `allow-config-from-cidr`, nsqraft: true},
 		"unknown experiment":       {args: []string{"--enable-experiment=flying"}, exit: 1, want: `flying`, nsqraft: true},
 		"unknown SIGTERM mode":     {args: []string{"--sigterm-mode=later"}, exit: 1, want: `later`, nsqraft: true},
 		"unknown auth method":      {args: []string{"--auth-http-request-method=put"}, exit: 1, want: `auth-http-request-method`, nsqraft: true},

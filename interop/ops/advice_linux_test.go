@@ -120,6 +120,8 @@ var untestedAdvice = map[string]string{
 
 	"Check that it uses the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.": "the scenario on absent nsqds follows these steps for an nsqd that does not sync",
 
+	"If this nsqd is yours, add that address or its network to --allow-config-from-cidr on every nsqlookupd, and restart them one at a time.": "it needs several hosts; TestStrangers in interop/production follows it",
+
 	lossAdvice: "TestAlerts follows it",
 }
 

@@ -81,7 +81,7 @@ func (c *Client) WithoutTokens() *Client {
 func (c *Client) ConsumerTLS(ctx context.Context, nsqd string) *tls.Config {
 	report, _ := c.NSQDAccessReport(ctx, nsqd) // without a report, the connection shows whether plaintext works
 	needsTLS := func(p access.Port) bool {
-		return p.Name == "tcp" && (p.TLS == access.TLSRequired || p.TopicPermissions)
+		return p.Name == "tcp" && (p.TLS == access.TLSRequired || p.TopicPermissions || p.Authentication == access.ByCA)
 	}
 	if !slices.ContainsFunc(report.Ports, needsTLS) {
 		return nil

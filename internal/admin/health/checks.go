@@ -80,7 +80,7 @@ var checks = []struct {
 	{"durability", "Data safety", []Kind{
 		KindNSQDGone, KindNoCopies, KindOneCopy, KindReplicaNotReplicated, KindReplicationUntrusted, KindCopiesLeft,
 		KindFailoverUnfinished, KindDiskFailed, KindClones, KindMessagesLost, KindMessagesMissing, KindMessagesDamaged,
-		KindBadFiles, KindNSQDCrashed, KindPolicyRemovals, KindChannelExpiring, KindNSQDAwaited,
+		KindBadFiles, KindNSQDCrashed, KindPolicyRemovals, KindChannelExpiring, KindNSQDAwaited, KindReplicaRefused,
 	}, (*evaluation).durabilityBasis, nil},
 	{"resources", "Resources", []Kind{
 		KindLittleDisk, KindDiskFills, KindNoRoom, KindNSQDFull, KindCertificate, KindClientCertificate,

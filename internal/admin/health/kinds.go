@@ -93,6 +93,7 @@ const (
 	KindMessagesMissing      Kind = "messages-missing"
 	KindClones               Kind = "clones"
 	KindReplicationUntrusted Kind = "replication-untrusted"
+	KindReplicaRefused       Kind = "replica-refused"
 )
 
 // The problems of disks and stored data.

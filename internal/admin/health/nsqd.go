@@ -104,6 +104,7 @@ func (e *evaluation) nsqds() {
 	e.noNSQD()
 	e.allDraining()
 	e.clones()
+	e.refusedReplicas()
 	e.dependents()
 
 	if e.cluster != nil {

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
@@ -48,5 +49,28 @@ func (e *evaluation) untrustedReplication(n *clusterinfo.Node) {
 			Why: "It has access control, but " + untrusted[0].Reason +
 				". It chooses no new replica, and does not fail over automatically.",
 			Do: capitalize(cluster.TrustAdvice) + "."})
+	}
+}
+
+// refusedReplicas reports the nsqds that the registry excludes from message replication, if the cluster uses it. An
+// nsqd that neither has nor stores a copy is only a note, because it may be a stranger's.
+func (e *evaluation) refusedReplicas() {
+	replicates := func(n *clusterinfo.Node) bool {
+		return n != nil && (n.Replication() != nil || (n.Copies != nil && len(n.Copies.Kept) > 0))
+	}
+	if e.cluster == nil || !slices.ContainsFunc(e.view.Nodes, replicates) {
+		return
+	}
+	for _, refused := range e.cluster.RefusedNSQDs {
+		p := Problem{Kind: KindReplicaRefused, Severity: Note, NSQD: refused.NSQD, Command: e.nsqctl("nsqd replication"),
+			What: "nsqd " + refused.NSQD + " is excluded from message replication.",
+			Why: "It has registered from " + refused.From + ", which is not in nsqlookupd's --allow-config-from-cidr. " +
+				"It is not chosen as a replica, and the registry records no failover for it or by it.",
+			Do: "If this nsqd is yours, add that address or its network to --allow-config-from-cidr on every nsqlookupd, " +
+				"and restart them one at a time."}
+		if replicates(e.view.Node(refused.NSQD)) {
+			p.Severity = Degraded
+		}
+		e.add(p)
 	}
 }

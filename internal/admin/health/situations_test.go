@@ -329,6 +329,8 @@ func (w *deployment) setCluster(args []string) error {
 		return json.Unmarshal([]byte(args[1]), c)
 	case "earlier": // the failovers are older than a day
 		c.Taken, c.Earlier = nil, c.Taken
+	case "refused": // NSQD SOURCE: the registry excludes the nsqd from replication
+		c.RefusedNSQDs = append(c.RefusedNSQDs, cluster.RefusedNSQD{NSQD: args[1], From: args[2]})
 	case "clones":
 		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: args[1:]}}
 	case "returned": // the primary has returned and replicates again

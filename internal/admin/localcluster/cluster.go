@@ -311,15 +311,15 @@ func (c *Cluster) args(p *Process, at addresses) []string {
 
 	host, _, _ := net.SplitHostPort(at.TCP) // it is well formed
 	args = append(args, "--tcp-address="+at.TCP, "--broadcast-address="+host)
+	if _, ok := c.cfg.Hosts[p.Name]; ok && !c.cfg.Unreplicated { // upstream's daemons lack this flag
+		args = append(args, "--allow-config-from-cidr="+host+"/24")
+	}
 	if p.Role == NSQD {
 		if p.TCP != at.TCP {
 			args = append(args, "--broadcast-tcp-port="+port(p.TCP), "--broadcast-http-port="+port(p.HTTP))
 		}
 		for _, l := range c.Lookupds() {
 			args = append(args, "--lookupd-tcp-address="+l.TCP)
-		}
-		if _, ok := c.cfg.Hosts[p.Name]; ok && !c.cfg.Unreplicated { // upstream nsqd lacks this flag
-			args = append(args, "--allow-config-from-cidr="+host+"/24")
 		}
 		return append(args, "--data-path="+p.Data)
 	}

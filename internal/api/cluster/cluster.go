@@ -30,7 +30,7 @@ type Status struct {
 
 	Waits       string `json:"waits,omitempty"`        // why the queried member has not joined a cluster yet
 	Moving      string `json:"moving,omitempty"`       // why the cluster has not yet accepted the queried member's new Raft address
-	Open        bool   `json:"open,omitempty"`         // any client of the queried member may change the cluster
+	Open        bool   `json:"open,omitempty"`         // the queried member requires no credentials for changes to the cluster
 	MembersOpen bool   `json:"members_open,omitempty"` // any host that reaches the Raft port may join, and then change the cluster
 	RecoveredBy string `json:"recovered_by,omitempty"` // address of a member that forced a new cluster without the queried member
 	// LeftBehind has the sorted IDs of running members of the cluster that the queried member was recovered from,
@@ -40,6 +40,8 @@ type Status struct {
 	DataPathLost bool        `json:"data_path_lost,omitempty"`
 	Namesakes    []Namesakes `json:"namesakes,omitempty"`
 	Clones       []Clones    `json:"clones,omitempty"`
+	// RefusedNSQDs lists up to MaxListedNSQDs nsqds that the queried member excludes from message replication.
+	RefusedNSQDs []RefusedNSQD `json:"refused_nsqds,omitempty"`
 
 	// Orphans has the sorted HTTP addresses of nsqds not connected to any running member.
 	// They stay listed until --session-grace expires.
@@ -105,6 +107,12 @@ func (s *Status) Whole() bool {
 type Namesakes struct {
 	Address string   `json:"address"` // the advertised HTTP address
 	NSQDs   []string `json:"nsqds"`   // host name and remote address of each
+}
+
+// A RefusedNSQD has registered from a host that is neither the cluster's own nor in --allow-config-from-cidr.
+type RefusedNSQD struct {
+	NSQD string `json:"nsqd"` // its HTTP address
+	From string `json:"from"` // the source address of its registration
 }
 
 // Clones are responsive nsqd processes that use the same data directory ID, which means that a data

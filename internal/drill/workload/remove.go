@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/api/cluster"
@@ -128,7 +129,9 @@ func postDeletion(ctx context.Context, daemons []*daemon, path string) error {
 	var errs []error
 	for _, d := range daemons {
 		r, err := d.api.do(ctx, http.MethodPost, path, "")
-		if err == nil && r.Status != http.StatusOK && r.Status != http.StatusNotFound {
+		// An nsqd changes copies only for its --allow-config-from-cidr. The drill's own topics must still be deleted.
+		keepsCopies := err == nil && r.Status == http.StatusForbidden && strings.HasPrefix(path, "/copies/")
+		if err == nil && r.Status != http.StatusOK && r.Status != http.StatusNotFound && !keepsCopies {
 			err = fmt.Errorf("status %d", r.Status)
 		}
 		if err == nil {

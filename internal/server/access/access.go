@@ -61,6 +61,7 @@ type Users[R any] struct {
 	EnforceTopics bool `toml:"enforce_topic_permissions"` // see EnforceKey
 
 	blank        bool                         // the file has no keys: only white space or comments
+	topicsStated bool                         // the file sets EnforceKey, to either value
 	tokens       map[[sha256.Size]byte]string // user names by token hash
 	certificates map[string]string            // user names by certificate name
 	canonical    map[string]string            // the same by canonicalName; "" if several users share one
@@ -105,7 +106,7 @@ func Load[R any](file string) (*Users[R], error) {
 		}
 		return nil, err
 	}
-	u.blank = len(meta.Keys()) == 0
+	u.blank, u.topicsStated = len(meta.Keys()) == 0, meta.IsDefined(EnforceKey)
 	if keys := meta.Undecoded(); len(keys) > 0 {
 		return nil, fmt.Errorf("read --auth-file %s: unknown key %s%s", file, keys[0], unknownKeyHint(meta, keys[0]))
 	}

@@ -34,6 +34,8 @@ type GuardConfig struct {
 
 	// ServesTopics states that the daemon checks topic permissions, so a reload must not disable them.
 	ServesTopics bool
+	// HasAuthServer states that an auth server authenticates the daemon's TCP clients.
+	HasAuthServer bool
 
 	// RaftCertificate, if not nil, returns the daemon's own certificate for the Raft port. A file
 	// that lists members without it is rejected, because it would partition the cluster.

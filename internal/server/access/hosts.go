@@ -89,64 +89,77 @@ func (d *HostDenial) Response(status int, message string) *httpapi.Error {
 
 // Check returns nil if ip, the source address of a connection, belongs to a trusted host.
 func (h *Hosts) Check(ctx context.Context, ip netip.Addr) *HostDenial {
-	ip = plain(ip)
-	isOwnHost := h.Cluster != nil && ip.IsLoopback()
-	if isOwnHost || h.networks.Contains(ip) {
+	if len(h.Strangers(ctx, ip)) == 0 {
 		return nil
 	}
-	hosts := h.names
-	if h.Cluster != nil {
-		hosts = slices.Concat(hosts, h.Cluster())
-	}
-	if h.includes(ctx, hosts, ip) {
-		return nil
-	}
-	return &HostDenial{fmt.Sprintf("the address %s is not in %s's --allow-config-from-cidr", ip, h.Daemon)}
+	return &HostDenial{fmt.Sprintf("the address %s is not in %s's --allow-config-from-cidr", plain(ip), h.Daemon)}
 }
 
-// CheckRequest returns nil if r comes from a trusted host, and that host has not sent it for a web page
-// or for the client of a proxy. A Unix socket counts as 127.0.0.1.
-//
-// A proxy is trusted only if the flag lists its address, and never on loopback, which is listed by default.
-func (h *Hosts) CheckRequest(r *http.Request) *HostDenial {
-	ip, local := addressesOf(r)
-	refuse := func(sender string) *HostDenial {
-		return &HostDenial{fmt.Sprintf("the request from %s %s, so %s's --allow-config-from-cidr does not admit it", ip, sender, h.Daemon)}
+// Strangers returns those of ips that belong to no trusted host. The keys have the form of IPOf.
+func (h *Hosts) Strangers(ctx context.Context, ips ...netip.Addr) map[netip.Addr]bool {
+	strangers := make(map[netip.Addr]bool)
+	for _, ip := range ips {
+		ip = plain(ip)
+		if isOwnHost := h.Cluster != nil && ip.IsLoopback(); !isOwnHost && !h.networks.Contains(ip) {
+			strangers[ip] = true
+		}
 	}
-	if isCrossOrigin(r) {
-		return refuse("has the Origin of another site")
+	if len(strangers) == 0 {
+		return nil
 	}
-	if h.networks.includesAll() {
-		return h.Check(r.Context(), ip)
+	names := slices.Clone(h.names)
+	for _, host := range h.clusterHosts() {
+		if ip, err := netip.ParseAddr(host); err == nil {
+			delete(strangers, plain(ip))
+		} else if host != "" {
+			names = append(names, host)
+		}
 	}
+	h.resolver.Match(ctx, names, strangers)
+	return strangers
+}
 
-	header := forwardingHeader(r)
-	listed := func() bool { return h.networks.Contains(ip) || h.includes(r.Context(), h.names, ip) }
-	switch {
-	case header != "" && (ip.IsLoopback() || !listed()):
-		return refuse("has a proxy's header " + header)
-	case ip.IsLoopback() && !h.isOwnName(r.Host):
-		return refuse(fmt.Sprintf("is for the unlisted host name %.255q", r.Host))
-	case h.Cluster != nil && r.Header.Get("Origin") != "" && !h.isOwnName(r.Host) && !listed():
-		return refuse("comes from a web page") // DNS rebinding in a browser on a host of the cluster
-	case h.Cluster != nil && ip.IsValid() && ip == local:
+func (h *Hosts) clusterHosts() []string {
+	if h.Cluster == nil {
+		return nil
+	}
+	return h.Cluster()
+}
+
+// CheckAddress is Check for the source address of r. A Unix socket counts as 127.0.0.1.
+func (h *Hosts) CheckAddress(r *http.Request) *HostDenial {
+	ip, local := addressesOf(r)
+	if isOwnHost := h.Cluster != nil && ip.IsValid() && ip == local; isOwnHost {
 		return nil
 	}
 	return h.Check(r.Context(), ip)
 }
 
-// includes reports whether ip belongs to one of hosts, which are names and IP addresses.
-func (h *Hosts) includes(ctx context.Context, hosts []string, ip netip.Addr) bool {
-	var names []string
-	for _, host := range hosts {
-		addr, err := netip.ParseAddr(host)
-		if err != nil {
-			names = append(names, host)
-		} else if plain(addr) == ip {
-			return true
-		}
+// CheckRequest is CheckAddress, and also refuses a request that a trusted host has sent for a web page or for
+// the client of a proxy. A list with 0.0.0.0/0 or ::/0 trusts every client, and therefore accepts proxies.
+func (h *Hosts) CheckRequest(r *http.Request) *HostDenial {
+	if denial := h.CheckAddress(r); denial != nil {
+		return denial
 	}
-	return h.resolver.HasAddress(ctx, names, ip)
+	ip, _ := addressesOf(r)
+	// A page cannot remove these headers. Other remote clients may use any alias or load balancer, and no browser
+	// reaches a Unix socket.
+	isBrowser := r.Header.Get("Accept-Language") != "" || r.Header.Get("Origin") != ""
+	mayBeRebound := isBrowser || (ip.IsLoopback() && !onUnixSocket(r))
+	var problem string
+	switch header := forwardingHeader(r); {
+	case isCrossOrigin(r):
+		problem = "has the Origin of another site"
+	case h.networks.includesAll():
+		return nil
+	case header != "":
+		problem = "has a proxy's header " + header
+	case mayBeRebound && !h.isOwnName(r.Host):
+		problem = fmt.Sprintf("is for the unlisted host name %.255q", r.Host)
+	default:
+		return nil
+	}
+	return &HostDenial{fmt.Sprintf("the request from %s %s, so %s's --allow-config-from-cidr does not admit it", ip, problem, h.Daemon)}
 }
 
 // isOwnName reports whether a Host header has a name that a stranger cannot point at loopback.
@@ -157,20 +170,23 @@ func (h *Hosts) isOwnName(header string) bool {
 	}
 	hostname, _ := os.Hostname() // without one, the other names remain
 	isName := func(own string) bool { return canonicalName(own) == name }
-	return isName(hostname) || slices.ContainsFunc(h.Aliases, isName) || slices.ContainsFunc(h.names, isName) ||
-		(h.Cluster != nil && slices.ContainsFunc(h.Cluster(), isName))
+	return slices.ContainsFunc(slices.Concat([]string{hostname}, h.Aliases, h.names, h.clusterHosts()), isName)
 }
 
 // addressesOf returns the source and destination address of r's connection. An unknown address is invalid.
 func addressesOf(r *http.Request) (remote, local netip.Addr) {
-	addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if ok && addr.Network() == "unix" {
+	if onUnixSocket(r) {
 		return Loopback, Loopback
 	}
-	if ok {
+	if addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		local = IPOf(addr.String())
 	}
 	return IPOf(r.RemoteAddr), local
+}
+
+func onUnixSocket(r *http.Request) bool {
+	addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return ok && addr.Network() == "unix"
 }
 
 // IPOf returns the IP address of an ip:port, or the invalid address, which no list contains.
@@ -203,7 +219,7 @@ func isCrossOrigin(r *http.Request) bool {
 	return err != nil || u.Host == "" || (u.Host != r.Host && u.Host != r.Header.Get("X-Forwarded-Host"))
 }
 
-// includesAll reports whether the list has 0.0.0.0/0 or ::/0. The operator then trusts the clients of a proxy too.
+// includesAll reports whether the list has 0.0.0.0/0 or ::/0.
 func (n Networks) includesAll() bool {
 	return slices.ContainsFunc(n, func(network netip.Prefix) bool { return network.Bits() == 0 })
 }

@@ -32,6 +32,9 @@ func (g *Guard) checkReload(before, after *Users[Role]) error {
 	if g.config.ServesTopics && before.EnforceTopics && !after.EnforceTopics {
 		return reload.Unsafe(g.config.File, "stop enforcing topic permissions")
 	}
+	if g.config.ServesTopics && g.closesTCP(before) && !g.closesTCP(after) && !after.EnforceTopics {
+		return reload.Unsafe(g.config.File, "open the TCP port to anonymous clients")
+	}
 	if g.config.RaftCertificate != nil && listsMembers(before) && !listsMembers(after) {
 		return reload.Unsafe(g.config.File, "remove the last member and open the Raft port to every certificate from --raft-tls-ca")
 	}

@@ -87,6 +87,8 @@ func (l NSQDListeners) Ports(g *Guard) []Port {
 		ports[0].Authentication = ByAuthServer
 	} else if enforced {
 		ports[0].Authentication = ByRole
+	} else if g != nil && g.closesTCP(g.users.Load()) {
+		ports[0].Authentication = ByCA
 	}
 	if l.HTTP != "" && !l.HTTPRequiresTLS {
 		ports = append(ports, g.Describe(port("http", l.HTTP, TLSOff)))

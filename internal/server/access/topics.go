@@ -80,6 +80,12 @@ func validateTopics(users *Users[Role]) error {
 // EnforcesTopics reports whether the file sets EnforceKey.
 func (g *Guard) EnforcesTopics() bool { return g != nil && g.users.Load().EnforceTopics }
 
+// closesTCP reports whether users, without enforcing topic permissions, require a verified certificate of TCP clients.
+// A file that rejects anonymous clients does, unless it sets EnforceKey to false or an auth server decides.
+func (g *Guard) closesTCP(users *Users[Role]) bool {
+	return users.Anonymous == nil && !users.topicsStated && !g.config.HasAuthServer
+}
+
 // A TopicDenial is the refusal of a publish or a subscription.
 type TopicDenial struct {
 	Reason string // the explanation for the client
@@ -115,7 +121,7 @@ func (c *TopicChecker) Check(g *Guard, presented Credentials, action Action, top
 		return nil
 	}
 	users := g.users.Load()
-	if !users.EnforceTopics {
+	if !users.EnforceTopics && (presented.Certificate != nil || !g.closesTCP(users)) {
 		return nil
 	}
 	if c.users != users || c.presented != presented {
@@ -160,6 +166,9 @@ func (c *TopicChecker) denial(action Action, topic string) *TopicDenial {
 		d.Reason, d.cause = "the token is unknown", cluster.TokenUnknown
 	case certificate != nil:
 		d.Reason = errUnknownCertificate(certificate).Error()
+	case !c.users.EnforceTopics:
+		d.Reason = "a verified client certificate is required, because nsqd's --auth-file rejects anonymous clients; " +
+			"to admit every TCP client, add " + EnforceKey + " = false as its first line"
 	default:
 		d.Reason = "a verified client certificate is required"
 	}

@@ -122,3 +122,48 @@ func TestDenialNamesAnUnknownTokenBehindAProxy(t *testing.T) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
+
+func TestFileWithoutAnonymousAccessClosesTheTCPPort(t *testing.T) {
+	const user, open = shopUser + "role = 'publisher'\n", EnforceKey + " = false\n"
+	tests := []struct {
+		file                    string
+		certificate, authServer bool
+		admitted                bool
+	}{
+		{file: user},
+		{file: user, certificate: true, admitted: true},
+		{file: user, authServer: true, admitted: true},
+		{file: open + user, admitted: true},
+		{file: "anonymous = 'viewer'\n" + user, admitted: true},
+	}
+	for _, tt := range tests {
+		g, err := topicGuard(t, tt.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.config.HasAuthServer = tt.authServer
+		var presented Credentials
+		if tt.certificate {
+			presented.Certificate = &x509.Certificate{DNSNames: []string{"unlisted"}}
+		}
+		for _, action := range actions {
+			denial := new(TopicChecker).Check(g, presented, action, "orders")
+			if (denial == nil) != tt.admitted || (denial != nil && !strings.Contains(denial.Reason, EnforceKey+" = false")) {
+				t.Errorf("%+v, %s: got %+v", tt, action, denial)
+			}
+		}
+	}
+
+	for after, applied := range map[string]bool{user: true, enforce + user: true, open + user: false} {
+		g, err := topicGuard(t, user)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(g.config.File, []byte(after), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Reload(); (err == nil) != applied {
+			t.Errorf("reload of %q: got %v, want applied = %v", after, err, applied)
+		}
+	}
+}

@@ -82,8 +82,8 @@ func TestLookupsAreSharedBoundedAndCanceled(t *testing.T) {
 			return nil, ctx.Err()
 		}}
 		for i := range maxHosts + 10 {
-			first, _ := d.startLookup(fmt.Sprint("host", i))
-			if second, _ := d.startLookup(fmt.Sprint("host", i)); second != first {
+			first, _ := d.startLookup(fmt.Sprint("host", i), 0)
+			if second, _ := d.startLookup(fmt.Sprint("host", i), 0); second != first {
 				t.Fatal("two lookups of one host run concurrently")
 			}
 		}

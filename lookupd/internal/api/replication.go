@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ const (
 	maxProposal = 128 << 10
 	// maxReplicaSets is the number of records above which no new one is created.
 	maxReplicaSets = 100_000
+	// candidatesWait bounds the wait for DNS in a list of nsqds, because publishers may be waiting for a new replica.
+	candidatesWait = 100 * time.Millisecond
 )
 
 var (
@@ -75,7 +78,7 @@ func primariesOf(v *fsm.View, replica string) (ids []string) {
 	return ids
 }
 
-// listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds.
+// listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds that may become replicas.
 func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -85,20 +88,21 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(r.Context(), candidatesWait)
+	defer cancel()
+	candidates, _ := s.rules.Hosts().Candidates(ctx, view)
 	nodes := []replicaset.Node{}
-	for p := range view.Producers() {
-		if info := p.Info; p.Active && presence.IsNsqraft(info) {
-			nodes = append(nodes, replicaset.Node{
-				ID:       info.DataId,
-				TCP:      net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(int(info.TcpPort))),
-				HTTP:     presence.Address(info),
-				Hostname: info.Hostname,
-				Domain:   info.FailureDomain,
-				Zone:     info.TopologyZone,
-				Region:   info.TopologyRegion,
-				State:    p.State,
-			})
-		}
+	for _, c := range candidates {
+		nodes = append(nodes, replicaset.Node{
+			ID:       c.Info.DataId,
+			TCP:      net.JoinHostPort(c.Info.BroadcastAddress, strconv.Itoa(int(c.Info.TcpPort))),
+			HTTP:     presence.Address(c.Info),
+			Hostname: c.Info.Hostname,
+			Domain:   c.Info.FailureDomain,
+			Zone:     c.Info.TopologyZone,
+			Region:   c.Info.TopologyRegion,
+			State:    c.State,
+		})
 	}
 	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes}, Header: header}, nil
 }

@@ -89,9 +89,11 @@ var commandRoles = access.Table{
 	"DETACH":     access.NSQD,
 }
 
-// Rules enforces --auth-file. The zero value allows all requests, as upstream NSQ does.
+// Rules enforces --auth-file, or else restricts the routes that upstream NSQ lacks to trusted hosts. The zero
+// value allows all requests.
 type Rules struct {
 	guard  *access.Guard   // nil without the file
+	hosts  *TrustedHosts   // nil with the file
 	router *httpapi.Router // set by Protect
 
 	raftOpen bool
@@ -103,6 +105,16 @@ type Rules struct {
 func NewRules(guard *access.Guard, raftOpen bool) *Rules {
 	return &Rules{guard: guard, raftOpen: raftOpen}
 }
+
+// RestrictTo applies hosts unless there is an --auth-file. It must be called before any request is served.
+func (r *Rules) RestrictTo(hosts *TrustedHosts) {
+	if r.guard == nil {
+		r.hosts = hosts
+	}
+}
+
+// Hosts returns the trusted hosts, or nil if roles decide.
+func (r *Rules) Hosts() *TrustedHosts { return r.hosts }
 
 // Protect makes router check each request with Admit. It must be called before any request is served.
 func (r *Rules) Protect(router *httpapi.Router) {
@@ -125,6 +137,7 @@ var producer = commandRoles.Required("IDENTIFY")
 
 // CheckNSQD returns an error unless token or the client certificate of conn has the nsqd role.
 func (r *Rules) CheckNSQD(conn net.Conn, token string) error {
+	r.hosts.noteLocalAddress(conn)
 	return r.guard.Check(access.Credentials{Token: token, Certificate: certificateOf(conn)}, producer)
 }
 
@@ -141,11 +154,14 @@ func (r *Rules) requiredRole(req *http.Request) access.Role {
 	return routeRoles.Required(r.router.RouteOf(req))
 }
 
-// Admit returns a 401 or 403 error, and logs the denial, if the client lacks the role that req
-// requires.
+// Admit returns an HTTP error, and logs the denial, if the client lacks the role that req requires, or is
+// not a trusted host.
 func (r *Rules) Admit(req *http.Request) error {
 	if r.guard == nil {
-		return nil
+		if r.hosts == nil || req.URL.Path == "/lookup" { // lookups are frequent, and skip the search for their route
+			return nil
+		}
+		return r.hosts.admit(req, r.router.RouteOf(req))
 	}
 	conn, _ := req.Context().Value(connKey{}).(net.Conn)
 	if denial := r.guard.CheckRequest(req, certificateOf(conn), r.requiredRole(req)); denial != nil {

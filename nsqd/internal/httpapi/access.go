@@ -6,14 +6,14 @@ import (
 	"strconv"
 
 	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 )
 
 // routeRoles declares the role that each HTTP route requires with --auth-file. Public routes are
-// also served without TLS. PUT /config, /messages and /dead-letters require an address in
-// --allow-config-from-cidr as well.
+// also served without TLS. Some routes are also wrapped by API.restricted.
 var routeRoles = access.Table{
 	"GET /ping":   access.Public,
 	"GET /livez":  access.Public,
@@ -85,6 +85,30 @@ func (a *API) admit(r *http.Request, route string) error {
 		denial.Header.Set(access.HTTPSPortHeader, strconv.Itoa(port))
 	}
 	return denial
+}
+
+// restricted returns h for the clients in --allow-config-from-cidr. With --auth-file, roles keep out proxies and
+// web pages, so only the source address is checked.
+func (a *API) restricted(h httpapi.Handler) httpapi.Handler {
+	check := a.hosts.CheckRequest
+	if a.guard != nil {
+		check = a.hosts.CheckAddress
+	}
+	return func(r *http.Request) (any, error) {
+		if denial := check(r); denial != nil {
+			a.log.Warn("request denied: "+denial.Error(), "method", r.Method, "path", r.URL.Path, "allowed", a.opts.AllowConfigFromCIDR)
+			return nil, denial.Response(http.StatusForbidden, "FORBIDDEN") // clients compare the whole message
+		}
+		return h(r)
+	}
+}
+
+// restrictedWithoutRoles is restricted for a route that requires only its role if there is an --auth-file.
+func (a *API) restrictedWithoutRoles(h httpapi.Handler) httpapi.Handler {
+	if a.guard != nil {
+		return h
+	}
+	return a.restricted(h)
 }
 
 // accessReport handles GET /access.

@@ -27,14 +27,14 @@ func TestEveryRouteHasARole(t *testing.T) {
 	accesstest.Walk(t, routeRoles, testkit.Routes(t, s), documentedRoles)
 }
 
-// Each handler checks --allow-config-from-cidr itself, so a new one could omit the check.
+// Each route is restricted where it is added, so a new one could omit the check.
 func TestEveryMessageRouteRequiresTheCIDR(t *testing.T) {
 	o := testkit.Options(t)
 	o.AllowConfigFromCIDR = ""
 	s := testkit.OpenServer(t, o)
 	c := testkit.NewHTTPClient(t, s)
 
-	restricted := regexp.MustCompile(` /(messages|dead-letters)`)
+	restricted := regexp.MustCompile(` /(messages|dead-letters|copies/)`)
 	for _, route := range testkit.Routes(t, s).Routes() {
 		if !restricted.MatchString(route) {
 			continue

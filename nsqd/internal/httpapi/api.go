@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -53,6 +52,7 @@ type Config struct {
 	Clients     *clientwatch.Recorder
 	TLS         func() *tlsconfig.Configs // the currently loaded certificates
 	Guard       *access.Guard             // nil without --auth-file
+	Hosts       *access.Hosts             // --allow-config-from-cidr
 	Stopping    context.Context           // cancelled when the server begins to close
 }
 
@@ -79,21 +79,17 @@ type API struct {
 	tls         func() *tlsconfig.Configs
 	guard       *access.Guard
 	stopping    context.Context
-	admins      access.Networks // --allow-config-from-cidr; nil denies all clients
+	hosts       *access.Hosts
 }
 
-// New returns an API. It fails if --allow-config-from-cidr is invalid.
-func New(c Config) (*API, error) {
-	admins, err := access.ParseNetworks(c.Options.AllowConfigFromCIDR)
-	if err != nil {
-		return nil, fmt.Errorf("--allow-config-from-cidr: %w", err)
-	}
+// New returns an API.
+func New(c Config) *API {
 	a := &API{
 		opts: c.Options, log: c.Log, queues: c.Queues, snapshot: c.Stats, lookupd: c.Lookupd, tcp: c.TCP, listeners: c.Listeners,
-		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, tls: c.TLS, guard: c.Guard, stopping: c.Stopping, admins: admins,
+		replication: c.Replication, metrics: c.Metrics, clients: c.Clients, tls: c.TLS, guard: c.Guard, stopping: c.Stopping, hosts: c.Hosts,
 	}
 	c.Metrics.ExportReadiness(a.acceptsPublishes)
-	return a, nil
+	return a
 }
 
 // Routes returns the handler of the HTTP ports.
@@ -128,25 +124,25 @@ func (a *API) Routes() *httpapi.Router {
 	v1("POST", "/channel/pause", a.pauseChannel(true))
 	v1("POST", "/channel/unpause", a.pauseChannel(false))
 
-	v1("GET", "/messages", a.messages)
-	v1("POST", "/messages/delete", a.changeMessages((*queue.Channel).DeleteByID))
-	v1("POST", "/messages/hurry", a.changeMessages((*queue.Channel).HurryByID))
-	v1("POST", "/messages/move", a.moveMessages)
-	v1("POST", "/messages/redrive", a.redrive)
+	v1("GET", "/messages", a.restricted(a.messages))
+	v1("POST", "/messages/delete", a.restricted(a.changeMessages((*queue.Channel).DeleteByID)))
+	v1("POST", "/messages/hurry", a.restricted(a.changeMessages((*queue.Channel).HurryByID)))
+	v1("POST", "/messages/move", a.restricted(a.moveMessages))
+	v1("POST", "/messages/redrive", a.restricted(a.redrive))
 
-	v1("GET", "/dead-letters", a.deadLetters(listDeadLetters))
-	v1("GET", "/dead-letters/counts", a.deadLetters(countDeadLetters))
-	v1("POST", "/dead-letters/redrive", a.deadLetters(a.redriveDeadLetters))
-	v1("POST", "/dead-letters/delete", a.deadLetters(deleteDeadLetters))
+	v1("GET", "/dead-letters", a.restricted(a.deadLetters(listDeadLetters)))
+	v1("GET", "/dead-letters/counts", a.restricted(a.deadLetters(countDeadLetters)))
+	v1("POST", "/dead-letters/redrive", a.restricted(a.deadLetters(a.redriveDeadLetters)))
+	v1("POST", "/dead-letters/delete", a.restricted(a.deadLetters(deleteDeadLetters)))
 
 	v1("GET", "/copies", a.copies)
-	v1("POST", "/copies/take", a.takeCopies)
-	v1("POST", "/copies/remove", a.removeCopy)
-	v1("POST", "/copies/delete", a.discardInCopies(true))
-	v1("POST", "/copies/empty", a.discardInCopies(false))
+	v1("POST", "/copies/take", a.restrictedWithoutRoles(a.takeCopies))
+	v1("POST", "/copies/remove", a.restrictedWithoutRoles(a.removeCopy))
+	v1("POST", "/copies/delete", a.restrictedWithoutRoles(a.discardInCopies(true)))
+	v1("POST", "/copies/empty", a.restrictedWithoutRoles(a.discardInCopies(false)))
 
 	v1("GET", "/config/{opt}", a.getConfig)
-	v1Body("PUT", "/config/{opt}", a.putConfig)
+	v1Body("PUT", "/config/{opt}", a.restricted(a.putConfig))
 
 	rt.PlainText("GET", "/livez", a.livez)
 	rt.PlainText("GET", "/readyz", a.readyz)

@@ -394,7 +394,7 @@ func TestHTTPRefusesOversizedAndMalformedBodies(t *testing.T) {
 	c := testkit.NewHTTPClient(t, s)
 	chunked := func(path string, sizes ...int) string {
 		var b strings.Builder
-		fmt.Fprintf(&b, "POST %s HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", path)
+		fmt.Fprintf(&b, "POST %s HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n", path)
 		for _, n := range sizes {
 			fmt.Fprintf(&b, "%x\r\n%s\r\n", n, strings.Repeat("x", n))
 		}

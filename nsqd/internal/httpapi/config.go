@@ -1,16 +1,12 @@
 package httpapi
 
 import (
-	"context"
 	"encoding/json"
-	"net"
 	"net/http"
-	"net/netip"
 
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/listen"
@@ -21,16 +17,10 @@ import (
 // maxConfigValue bounds the body of a PUT /config.
 const maxConfigValue = 64 << 10
 
-// outsideCIDR is the reason for errForbidden.
-const outsideCIDR = "the client address is outside --allow-config-from-cidr"
-
 var (
 	errInvalidOption = httpapi.NewError(http.StatusBadRequest, "INVALID_OPTION")
 	errInvalidValue  = httpapi.NewError(http.StatusBadRequest, "INVALID_VALUE")
 	errValueTooBig   = httpapi.NewError(http.StatusRequestEntityTooLarge, "INVALID_VALUE") // or empty
-
-	// The reason is in a header because clients compare the whole message.
-	errForbidden = &httpapi.Error{Status: http.StatusForbidden, Text: "FORBIDDEN", Header: http.Header{"X-Nsq-Reason": {outsideCIDR}}}
 )
 
 // getConfig handles GET /config/<key>, where key is that of the configuration file. It returns the
@@ -46,10 +36,6 @@ func (a *API) getConfig(r *http.Request) (any, error) {
 // putConfig handles PUT /config/<key> for the options that can change at run time, and returns the
 // new value. Changes are not persisted.
 func (a *API) putConfig(r *http.Request) (any, error) {
-	if !a.mayConfigure(r) {
-		return nil, errForbidden
-	}
-
 	key := chi.URLParam(r, "opt")
 	body, err := readBody(r, maxConfigValue, errValueTooBig)
 	if err != nil {
@@ -93,31 +79,6 @@ func (a *API) putConfig(r *http.Request) (any, error) {
 	}
 
 	return a.getConfig(r)
-}
-
-// mayConfigure reports whether r may use the administrative routes, and logs a denial.
-func (a *API) mayConfigure(r *http.Request) bool {
-	if a.fromAdminNetwork(r) {
-		return true
-	}
-	a.log.Warn("request denied: "+outsideCIDR,
-		"method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", a.opts.AllowConfigFromCIDR)
-	return false
-}
-
-// fromAdminNetwork reports whether r comes from --allow-config-from-cidr. A unix socket and
-// ::1 count as 127.0.0.1.
-func (a *API) fromAdminNetwork(r *http.Request) bool {
-	if onUnixSocket(r.Context()) {
-		return a.admins.Contains(access.Loopback)
-	}
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && a.admins.Contains(remote.Addr())
-}
-
-func onUnixSocket(ctx context.Context) bool {
-	addr, ok := ctx.Value(http.LocalAddrContextKey).(net.Addr)
-	return ok && addr.Network() == "unix"
 }
 
 // option returns the current value of the option with the given key, ready to be encoded. Values

@@ -1,19 +1,13 @@
 package httpapi
 
 import (
-	"context"
 	"encoding/json"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"reflect"
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/nsqd/internal/metrics"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -70,57 +64,5 @@ func TestConfigValuesHaveUpstreamsFormat(t *testing.T) {
 		if k := httpapi.OptionValue(reflect.ValueOf(opts).Elem().FieldByIndex(field.Index).Interface()); k == nil {
 			t.Errorf("%s has no value for /config", field.Name)
 		}
-	}
-}
-
-func TestMayConfigureChecksTheRemoteAddress(t *testing.T) {
-	tests := []struct {
-		cidr, remote string
-		unix         bool
-		want         bool
-	}{
-		{"127.0.0.1/8", "127.0.0.1:5000", false, true},
-		{"127.0.0.1/8", "127.9.9.9:5000", false, true},
-		{"127.0.0.1/8", "[::1]:5000", false, true},
-		{"127.0.0.1/8", "[::ffff:127.0.0.1]:5000", false, true},
-		{"127.0.0.1/8", "10.0.0.1:5000", false, false},
-		{"127.0.0.1/8", "[fe80::1%eth0]:5000", false, false},
-		{"127.0.0.1/8", "@", true, true},
-		{"127.0.0.1/8", "", true, true},
-		{"127.0.0.1/8", "", false, false},
-		{"10.0.0.0/8", "10.0.0.1:5000", false, true},
-		{"10.0.0.0/8", "127.0.0.1:5000", false, false},
-		{"10.0.0.0/8", "[::1]:5000", false, false},
-		{"10.0.0.0/8", "@", true, false},
-		{"127.0.0.0/8, 10.0.0.0/8", "10.0.0.1:5000", false, true},
-		{"10.0.0.0/8,127.0.0.0/8", "[::1]:5000", false, true},
-		{"10.0.0.0/8,127.0.0.0/8", "192.0.2.1:5000", false, false},
-		{"::ffff:10.0.0.0/104", "10.0.0.1:5000", false, true},
-		{"0.0.0.0/0", "8.8.8.8:5000", false, true},
-		{"::1/128", "[::1]:5000", false, true},
-		{"::/0", "10.0.0.1:5000", false, false},
-		{"fe80::/10", "[fe80::1%eth0]:5000", false, true},
-		{"", "127.0.0.1:5000", false, false},
-		{"", "@", true, false},
-	}
-	for _, tt := range tests {
-		opts := &options.Options{AllowConfigFromCIDR: tt.cidr}
-		a, err := New(Config{Options: opts, Log: hclog.NewNullLogger(), Metrics: metrics.NewRegistry(metrics.Sources{Fsyncs: metrics.NewFsyncs()})})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := httptest.NewRequest("PUT", "/config/log_level", nil)
-		r.RemoteAddr = tt.remote
-		var local net.Addr = &net.TCPAddr{Port: 4151}
-		if tt.unix {
-			local = &net.UnixAddr{Net: "unix", Name: "/run/nsqd.sock"}
-		}
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, local))
-		if got := a.mayConfigure(r); got != tt.want {
-			t.Errorf("%+v: got %v, want %v", tt, got, tt.want)
-		}
-	}
-	if _, err := New(Config{Options: &options.Options{AllowConfigFromCIDR: "127.0.0.1"}}); err == nil || !strings.Contains(err.Error(), "--allow-config-from-cidr") {
-		t.Errorf("an address without a prefix length returned %v, want an error", err)
 	}
 }

@@ -33,7 +33,7 @@ type Options struct {
 	EnableExperiments   []string      `flag:"enable-experiment" cfg:"enable_experiment" usage:"experimental feature to enable: topology-aware-consumption"`
 	AuthHTTPAddresses   []string      `flag:"auth-http-address" cfg:"auth_http_addresses" usage:"<addr>:<port> or URL of an auth server"`
 	AuthHTTPMethod      string        `flag:"auth-http-request-method" usage:"HTTP method for requests to the auth server: get or post"`
-	AuthFile            string        `flag:"auth-file" usage:"file that assigns roles to tokens and client certificates, in the format of nsqlookupd; it applies to the HTTP API and to message replication, with enforce_topic_permissions also to every publish and subscription, and is reloaded when it changes (default: no access control)"`
+	AuthFile            string        `flag:"auth-file" usage:"file that assigns roles to tokens and client certificates, in the format of nsqlookupd; it applies to the HTTP API and to message replication; TCP clients need a certificate if it omits anonymous or sets enforce_topic_permissions; reloaded when it changes (default: no access control)"`
 	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with every member of the cluster that the configured nsqlookupds belong to, and follow membership changes"`
 	LookupdTLS          bool          `flag:"lookupd-tls" usage:"connect to nsqlookupds over TLS, verifying them with --tls-root-ca-file and presenting --tls-cert if it is set"`
 	LookupdToken        string        `flag:"lookupd-token" usage:"token that authenticates this nsqd to nsqlookupds that use --auth-file; prefer setting it in the environment or the configuration file"`
@@ -41,7 +41,7 @@ type Options struct {
 	FollowChannels      string        `flag:"follow-channels" usage:"which channels of the registry are created on a topic that this nsqd already has: all, declared (only those that an operator created), or none (as in upstream NSQ); a new topic always starts with all of them"`
 	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"timeout for opening an HTTP connection to an auth server or nsqlookupd"`
 	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"timeout for an HTTP request to an auth server or nsqlookupd"`
-	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR) whose clients may use PUT /config and /messages, which lets them reconfigure and drain nsqd, and read, delete, expedite and move queued messages; empty denies all clients"`
+	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR), addresses and host names that may reconfigure and drain nsqd, read and change queued messages and, without --auth-file, fail over or delete the copies of other nsqds; empty denies all clients"`
 
 	// Queues and disk.
 	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`

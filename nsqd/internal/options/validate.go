@@ -233,11 +233,8 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 		}
 	}
 
-	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
-		return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8, or a comma-separated list of networks",
-			o.AllowConfigFromCIDR)
-	}
-	return nil
+	_, err = access.ParseHosts(o.AllowConfigFromCIDR)
+	return err
 }
 
 // ValidateLookupds validates the list of nsqlookupds in a PUT /config request.

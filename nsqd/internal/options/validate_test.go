@@ -46,7 +46,7 @@ func TestCheckReportsErrorsAndWarnings(t *testing.T) {
 		{"a file size without a unit", func(o *Options) { o.MaxBytesPerFile = 100 }, "warning: --max-bytes-per-file is only 100 bytes"},
 		{"a reserve without a unit", func(o *Options) { o.DiskReserve = 64 }, "warning: --disk-reserve is only 64 bytes"},
 		{"a secret with a newline", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
-		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1" }, "--allow-config-from-cidr"},
+		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1/33" }, "--allow-config-from-cidr"},
 		{"no memory queue", func(o *Options) { o.MemQueueSize = 0 }, ""},
 		{"negative memory queue", func(o *Options) { o.MemQueueSize = -1 }, "--mem-queue-size must be 0 or greater"},
 		{"no output buffering", func(o *Options) { o.OutputBufferTimeout = 0 }, "--output-buffer-timeout"},

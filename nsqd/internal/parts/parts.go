@@ -55,7 +55,7 @@ type Server struct {
 	Auth   func() *auth.Client
 	Node   func() *replication.Node
 	Self   func() replicaset.Node // this nsqd as the registry lists it
-	Routes func() (*httpapi.Router, error)
+	Routes func() *httpapi.Router
 }
 
 // Queues is the server's topics and channels.

@@ -44,6 +44,7 @@ func (w *world) startRegistry() (stop func(), err error) {
 func (w *world) startMember(ip netip.Addr) (stop func(), err error) {
 	o := lookupd.DefaultOptions()
 	o.BroadcastAddress, o.NodeID = ip.String(), "lookupd"
+	o.AllowConfigFromCIDR = "10.0.0.0/8"
 	if w.ThreeMembers {
 		o.NodeID, o.DataPath = ip.String(), "in memory"
 		for _, member := range w.members() {

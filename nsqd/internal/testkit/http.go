@@ -33,7 +33,7 @@ type directTransport struct{ http.Handler }
 func (d directTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	received := httptest.NewRequest(r.Method, r.URL.RequestURI(), r.Body)
 	w := httptest.NewRecorder()
-	received.RemoteAddr = "127.0.0.1:49152"
+	received.RemoteAddr, received.Host = "127.0.0.1:49152", "localhost"
 	received.Header = r.Header
 	d.ServeHTTP(w, received)
 	return w.Result(), nil

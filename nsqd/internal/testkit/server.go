@@ -49,11 +49,7 @@ func NewOn(fsys datadir.FS, o *options.Options, log hclog.Logger, env nsqdenv.En
 // Routes returns the server's HTTP handlers, to be called without a listener.
 func Routes(t testing.TB, s *Server) *httpapi.Router {
 	t.Helper()
-	routes, err := s.Routes()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return routes
+	return s.Routes()
 }
 
 // ReceivePolicies applies policies as if the registry had sent them.
