@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -341,5 +342,22 @@ func TestNSQDRefusesALockedDataPath(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestUpstreamTailLeavesTheBacklog records a deviation. Upstream nsqd gives the backlog of a topic without channels to
+// nsq_tail's ephemeral channel, and deletes it when nsq_tail exits.
+func TestUpstreamTailLeavesTheBacklog(t *testing.T) {
+	t.Parallel()
+	harness.SkipAgainstUpstream(t)
+	d := harness.StartNSQDOf(t, "ours")
+	want := []string{"1", "2", "3"}
+	for _, body := range want {
+		d.Publish("t", body)
+	}
+	harness.StartTool(t, "stock", "nsq_tail", nil, "--topic=t", "-n=1", "--nsqd-tcp-address="+d.TCP).WantExit(0)
+	d.CreateChannel("t", "worker")
+	if got := d.Take("t", "worker", len(want)); !slices.Equal(got, want) {
+		t.Errorf("the worker received %q, want %q", got, want)
 	}
 }
