@@ -23,7 +23,7 @@ type Entry struct {
 type Disk struct {
 	FS   datadir.FS
 	Path string
-	// Admit is called before size bytes are appended to a file from Create, and done afterwards.
+	// Admit is called before size bytes are written to a segment, and done afterwards.
 	// An error fails the write.
 	Admit func(size int64) (done func(), err error)
 }
@@ -88,14 +88,13 @@ func (d Disk) makeDir(dir string) error {
 	return d.SyncDir(parent)
 }
 
-// Create creates a file for appending, in an existing directory. Its name is durable after SyncDir.
-func (d Disk) Create(name string) (datadir.File, error) {
-	// Without O_APPEND, the next write to a truncated file would restore its size and hide the damage.
-	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND)
+// createSegment creates a file in an existing directory. Its name is durable after SyncDir.
+func (d Disk) createSegment(name string) (*segmentFile, error) {
+	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, err
 	}
-	return admittedFile{f, d.Admit}, nil
+	return &segmentFile{File: f, admit: d.Admit}, nil
 }
 
 // SyncFile makes the content of an existing file durable. If it succeeds, reads no longer return the bytes that
@@ -125,19 +124,3 @@ func (d Disk) Space() (free, total int64, err error) {
 	total, err = d.FS.TotalSpace(d.Path)
 	return free, total, err
 }
-
-type admittedFile struct {
-	datadir.File
-	admit func(size int64) (done func(), err error)
-}
-
-func (f admittedFile) Write(b []byte) (int, error) {
-	done, err := f.admit(int64(len(b)))
-	if err != nil {
-		return 0, err
-	}
-	defer done()
-	return f.File.Write(b)
-}
-
-func (f admittedFile) Sync() error { return f.SyncData() }

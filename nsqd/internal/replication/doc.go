@@ -114,7 +114,7 @@
 //	copies.key                    a secret with which the primary proves its ID to holders
 //	copies.ledger                 the primary's ledger and last known configuration
 //	replicas/PRIMARY/state.json   a holder's facts about one copy
-//	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream
+//	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream; see also endMark
 //
 // Package oldcopies migrates the copies in format 1.
 package replication

@@ -409,7 +409,11 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	// With SyncWrites, messages and changes of queues are synced before the response. The loss of a finish or a
 	// requeue causes at most a duplicate, so these records wait for the regular sync in StepDisk.
 	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
-	if vouches || (s.r.o.SyncWrites && essential) {
+	if vouches {
+		return s.commit(kind)
+	}
+	if s.r.o.SyncWrites && essential {
+		c.store.fillAhead()
 		return s.commit(kind)
 	}
 	// c.publish updates the copy's status, and visits every queue for that. With many queues, that cost is paid only

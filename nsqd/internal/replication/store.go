@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -14,7 +15,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -36,8 +36,8 @@ type store struct {
 	ledger      ledger
 	segments    []*segment     // oldest first
 	next        int            // number of the next segment
-	file        datadir.File   // of the last segment; nil if the next append starts a new one
-	sealed      []datadir.File // earlier segments that may not be synced yet
+	file        *segmentFile   // of the last segment; nil if the next append starts a new one
+	sealed      []*segmentFile // earlier segments that may not be synced yet
 	created     bool           // a segment was created since the last sync
 	unsynced    int64          // bytes appended since the last sync
 	dropped     int64          // bytes of the removed segments that a power failure may restore
@@ -114,10 +114,13 @@ func (s *store) syncNames() error {
 }
 
 // entries yields the records of each entry in a segment. It ends with errDamaged at an incomplete
-// or corrupt entry.
+// or corrupt entry, and at an endMark that is followed by anything but zeros.
 func entries(b []byte) iter.Seq2[[]record, error] {
 	return func(yield func([]record, error) bool) {
 		for len(b) > 0 {
+			if rest, marked := bytes.CutPrefix(b, []byte(endMark)); marked && len(bytes.TrimLeft(rest, "\x00")) == 0 {
+				return
+			}
 			if len(b) <= entryHeader || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-entryHeader) {
 				yield(nil, errDamaged)
 				return
@@ -191,7 +194,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	if s.file == nil {
 		name := fmt.Sprintf("%012d.log", s.next)
 		s.next++
-		f, err := s.disk.Create(path.Join(s.dir, name))
+		f, err := s.disk.createSegment(path.Join(s.dir, name))
 		if err != nil {
 			return err
 		}
@@ -206,7 +209,8 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	}
 
 	seg := s.segments[len(s.segments)-1]
-	n, err := s.file.Write(b)
+	offset := seg.size
+	n, err := s.file.append(b)
 	seg.size += int64(n)
 	s.unsynced += int64(n)
 	partial := err != nil && n > 0 // a reader stops at such an entry, so nothing may follow it
@@ -214,7 +218,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 		s.seal() // the next entry starts a new segment
 	}
 	if err == nil {
-		s.index(seg, seg.size-int64(n), records)
+		s.index(seg, offset, records)
 	}
 	return err
 }
@@ -232,8 +236,17 @@ func (s *store) write(records ...record) error {
 	return s.append(encoded, records)
 }
 
+// fillAhead prepares the open segment for further syncs of as many bytes as are unsynced now. See endMark.
+func (s *store) fillAhead() {
+	if s.file != nil {
+		s.file.fill(s.unsynced, s.segmentSize-s.file.end)
+	}
+}
+
 func (s *store) seal() {
 	if s.file != nil {
+		s.file.trim()
+		s.segments[len(s.segments)-1].size = s.file.length // if zeros are left, check must expect them
 		s.sealed, s.file = append(s.sealed, s.file), nil
 	}
 }
@@ -253,10 +266,10 @@ func (s *store) beginSync() func() error {
 	s.unsynced = 0
 	return func() (err error) {
 		for _, f := range sealed {
-			err = errors.Join(err, f.Sync(), f.Close())
+			err = errors.Join(err, f.SyncData(), f.Close())
 		}
 		if open != nil {
-			err = errors.Join(err, open.Sync())
+			err = errors.Join(err, open.SyncData())
 		}
 		if created {
 			err = errors.Join(err, s.disk.SyncDir(s.dir))
@@ -300,6 +313,9 @@ func (s *store) check() error {
 	}
 	if slices.ContainsFunc(s.segments, func(seg *segment) bool { return sizes[seg.name] < seg.size }) {
 		return errDamaged
+	}
+	if s.file != nil { // its entries may already reach beyond a truncation
+		return s.file.checkLength()
 	}
 	return nil
 }

@@ -111,6 +111,9 @@ func (s *store) size() (bytes int64) {
 	for _, seg := range s.segments {
 		bytes += seg.size
 	}
+	if s.file != nil {
+		bytes += s.file.length - s.file.end
+	}
 	return bytes
 }
 

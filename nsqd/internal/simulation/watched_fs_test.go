@@ -52,7 +52,7 @@ func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
 	messages := f.noteWritten(b[:n])
 	if h := f.p.host; isRedoLog(f.Name()) {
 		f.frame = bytes.Clone(b)
-	} else if err == nil && h.w.SyncEvery == 1 {
+	} else if err == nil && h.w.SyncEvery == 1 && !strings.Contains(f.Name(), "/replicas/") { // the redo log does not cover copies
 		h.appends.add(f.Name(), b, offset, messages)
 	}
 	return n, f.watchSpace(err)
