@@ -32,7 +32,7 @@ type application struct {
 	tls     *tls.Config // nil: no TLS
 	created time.Time
 	workers []*worker
-	// connect returns the connection of publisher i. It is connectToNSQD, except for another broker.
+	// connect returns the connection of publisher i. It is connectToNSQD, except for HTTP or another broker.
 	connect func(i int) (sender, error)
 
 	published, handled, redelivered atomic.Int64
@@ -59,6 +59,9 @@ func (t traffic) deliveries() int { return len(t.latencies) }
 func newApplication(w workload, prefix string, nsqds []*daemon) *application {
 	a := &application{workload: w, prefix: prefix, nsqds: nsqds, created: time.Now(), stopPublishers: func() error { return nil }}
 	a.connect = a.connectToNSQD
+	if w.overHTTP {
+		a.connect = a.connectOverHTTP
+	}
 	return a
 }
 

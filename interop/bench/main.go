@@ -144,6 +144,7 @@ var groups = []group{
 	{"production/capped", "the production comparison on volumes with limited operations and bytes per second, with working and with stopped consumers", measureCapped},
 	{"production/provisioned", "the production comparison with stopped consumers, on volumes with 3,000 operations per second", measureProvisioned},
 	{"defaultpolicy", "the services workload on one nsqd with the default policies, compared with no policies", measureDefaultPolicy},
+	{"defaults", "variations of the services workload, with the default flags of both nsqds", measureDefaults},
 	{"services/separate", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
 	{"services/shared", "the services workload with one producer for all publishers", measureSharedServices},
 	{"jobs", "workload: 200 KB messages, slow handlers, high max-in-flight", jobs.measure},

@@ -16,6 +16,7 @@ type resources struct {
 	cpu        time.Duration
 	peakMemory int64 // resident bytes, since the start of the processes
 	peakDisk   int64 // allocated bytes
+	stored     int64 // see usage
 	fsyncs     int64
 	threads    int64        // of the process that has the most
 	device     capped.Usage // of the capped volumes
@@ -23,9 +24,9 @@ type resources struct {
 
 // A resourceMeter measures the resources of an nsqd and its replica.
 type resourceMeter struct {
-	nsqds     []*daemon // the primary is the first
-	cpuBefore time.Duration
-	fsyncs    fsyncCounter
+	nsqds  []*daemon // the primary is the first
+	before resources // only cpu and stored
+	fsyncs fsyncCounter
 
 	stopped  chan struct{}
 	sampler  sync.WaitGroup // owns the following fields
@@ -43,9 +44,10 @@ func startMeter(d *daemon, countFsyncs bool) (m *resourceMeter, err error) {
 		if countFsyncs && err == nil {
 			err = m.fsyncs.attach(d.PID(), d.data)
 		}
-	}
-	if err == nil {
-		m.cpuBefore, err = d.cpu()
+		used, usageErr := usageOf(d.Process)
+		m.before.cpu += used.cpu
+		m.before.stored += used.stored
+		err = errors.Join(err, usageErr)
 	}
 	if err != nil {
 		m.fsyncs.close()
@@ -93,10 +95,11 @@ func (m *resourceMeter) sampleDisk() (files int) {
 func (m *resourceMeter) stop() (resources, error) {
 	defer m.fsyncs.close()
 	fsyncs, err := m.fsyncs.read()
-	r := resources{cpu: -m.cpuBefore, fsyncs: fsyncs}
+	r := resources{cpu: -m.before.cpu, stored: -m.before.stored, fsyncs: fsyncs}
 	for _, d := range m.nsqds {
 		used, usageErr := usageOf(d.Process)
 		r.cpu += used.cpu
+		r.stored += used.stored
 		r.peakMemory += used.peakResident
 		err = errors.Join(err, usageErr)
 	}

@@ -12,6 +12,7 @@ type usage struct {
 	resident      int64 // bytes of memory
 	peakResident  int64
 	read, written int64 // bytes by system calls: sockets, files, logs
+	stored        int64 // bytes that it has caused to be written to disks
 	threads       int64
 	stopped       bool // by SIGSTOP
 }

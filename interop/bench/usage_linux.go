@@ -66,6 +66,9 @@ func usageOfPID(pid int) (usage, error) {
 	if u.written, err = procValue(proc+"io", "wchar"); err != nil {
 		return u, err
 	}
+	if u.stored, err = procValue(proc+"io", "write_bytes"); err != nil {
+		return u, err
+	}
 	u.read, err = procValue(proc+"io", "rchar")
 	return u, err
 }

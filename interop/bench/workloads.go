@@ -16,6 +16,7 @@ type workload struct {
 	size             int // of a message body, in bytes
 	publishers       int
 	shared           bool // the publishers use one connection, instead of one each
+	overHTTP         bool // the publishers use /pub
 	batch            int  // messages per publish
 	maxInFlight      int
 	handling         time.Duration // that the handler takes per message
@@ -136,10 +137,10 @@ func measureIdle(b *bench) error {
 	return nil
 }
 
-// compareWorkload adds one row per metric. The rows form one column on the benchmark page.
+// compareWorkload adds one row per metric. The rows form one column on the benchmark page, unless column is empty.
 func (b *bench) compareWorkload(w workload, c configuration, column string, metrics []metric) {
 	sides := b.sides()
-	t := trial{name: w.name + ", " + column, ours: sides[0], peers: sides[1:], rounds: cmp.Or(w.rounds, usualRounds)}
+	t := trial{name: strings.TrimSuffix(w.name+", "+column, ", "), ours: sides[0], peers: sides[1:], rounds: cmp.Or(w.rounds, usualRounds)}
 	t.figures = figuresOf(t.name, metrics)
 	t.measure = func(s side) ([]float64, error) {
 		result, err := b.runWorkload(w, c, s)
