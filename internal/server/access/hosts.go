@@ -154,6 +154,8 @@ func (h *Hosts) CheckRequest(r *http.Request) *HostDenial {
 		return nil
 	case header != "":
 		problem = "has a proxy's header " + header
+	case !r.ProtoAtLeast(1, 1): // nginx adds no header by default
+		problem = "uses HTTP/1.0, as a proxy does"
 	case mayBeRebound && !h.isOwnName(r.Host):
 		problem = fmt.Sprintf("is for the unlisted host name %.255q", r.Host)
 	default:

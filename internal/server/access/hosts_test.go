@@ -100,6 +100,7 @@ func TestHostsRefuseProxiesAndWebPages(t *testing.T) {
 	tests := []struct {
 		list, from, host string
 		header           string // names and values
+		old              bool   // HTTP/1.0
 		want             string // a part of the refusal
 	}{
 		{list: usual, from: loopback, host: "localhost:4151"},
@@ -126,13 +127,17 @@ func TestHostsRefuseProxiesAndWebPages(t *testing.T) {
 		{list: usual, from: loopback, host: "localhost", header: "Via 1.1", want: "Via"},
 		{list: usual, from: listed, host: "localhost", header: "Forwarded for=10.0.0.1", want: "Forwarded"},
 		{list: all, from: loopback, host: "localhost", header: "X-Forwarded-Host proxy.example Origin https://proxy.example"},
-		{list: all, from: loopback, host: "proxy.example"},
+		{list: usual, from: loopback, host: "127.0.0.1", old: true, want: "HTTP/1.0"},
+		{list: all, from: loopback, host: "proxy.example", old: true},
 	}
 	for _, tt := range tests {
 		h := parseHosts(t, tt.list)
 		h.Aliases = []string{"nsq1.example"}
 		r := requestFrom(tt.from+":5000", ownAddress)
 		r.Host = tt.host
+		if tt.old {
+			r.ProtoMinor = 0
+		}
 		for words := strings.Fields(tt.header); len(words) > 0; words = words[2:] {
 			r.Header.Set(words[0], words[1])
 		}
