@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"crypto/tls"
 	"strings"
 	"testing"
 
@@ -30,5 +31,11 @@ func TestEveryCommandHasARole(t *testing.T) {
 			}
 		}
 	}
-	testkit.Dial(t, s, testkit.Pub("t", "roles do not restrict upstream's commands")).Want("OK")
+	publish := testkit.Pub("t", "roles do not restrict upstream's commands")
+	if got := testkit.Exchange(t, testkit.DialTLS(t, s, testkit.Presenting(ca, "viewer")), publish); got != "OK" {
+		t.Errorf("PUB with a certificate: got %q, want OK", got)
+	}
+	if got := testkit.Exchange(t, testkit.DialTLS(t, s, &tls.Config{InsecureSkipVerify: true}), publish); !strings.HasPrefix(got, "E_UNAUTHORIZED") {
+		t.Errorf("PUB without a certificate: got %q, want a refusal, because the file rejects anonymous clients", got)
+	}
 }
