@@ -16,9 +16,9 @@ import (
 //
 // The reconciler keeps these invariants instead:
 //
-//   - It removes only copies, so no answer can destroy a message that upstream nsqd would keep.
+//   - It removes only copies, and only after a proven deletion. A registry that has lost its data destroys no message.
 //   - A channel that was deleted on this nsqd stays deleted, unless an operator declares it again with
-//     /channel/create. See clusterState.Fence.
+//     /channel/create, or the registry has deleted it too and it is in use again. See clusterState.
 //   - The answers of one cluster are ordered by their log index, so a lagging member undoes no newer change.
 //   - It applies only the changes of the registry's pauses, so a local pause or unpause stays in effect.
 //
@@ -65,7 +65,6 @@ type answer struct {
 	wire.SubscriptionEvent
 	address    string // of the nsqlookupd
 	connection uint64 // counts from 1, and changes whenever the nsqlookupd may have restarted
-	settled    bool   // that connection has lasted for settleTime
 	initial    bool   // upstream nsqd's single query for a new topic would have received it
 	untrusted  bool   // its pauses must be ignored
 }
@@ -86,12 +85,15 @@ type clusterState struct {
 	// deletion gets no fence: restoring a backup into it declares every channel.
 	Fence      uint64 `json:"fence,omitempty"`
 	NeedsFence bool   `json:"needs_fence,omitempty"`
+	// Unlisted has the channels that were deleted on this nsqd, and that the cluster did not list at some later time.
+	// They were deleted in the whole cluster, so their return is a new use. It is sorted, and never modified.
+	Unlisted []string `json:"unlisted,omitempty"`
 }
 
 // An Update lists the changes that a topic must apply to match the registry.
 type Update struct {
 	Create   []string        // missing channels
-	Remove   []string        // copies that the registry no longer lists, or lists as abandoned
+	Remove   []string        // copies that the registry has deleted, or lists as abandoned
 	Register []string        // existing channels that are no longer withheld
 	Withheld []string        // channels that newly stay withheld, because the registry has deleted or abandoned them; sorted
 	Paused   map[string]bool // new pause state by existing channel; "" is the topic
@@ -102,8 +104,8 @@ type Update struct {
 // A reconciler turns the answers about one topic into Updates. It deletes no channel except a copy.
 //
 // The registry keeps a channel's name after an nsqd deletes the channel, and any nsqd that
-// still has the channel registers it again. Neither the presence of a name nor its return
-// therefore shows that the channel is wanted, and local deletions are recorded instead.
+// still has the channel registers it again. The presence of a name therefore does not show
+// that the channel is wanted, and local deletions are recorded instead.
 type reconciler struct {
 	mode      ChannelMode
 	phase     phase
@@ -184,6 +186,9 @@ func (r *reconciler) remove(name string) {
 		c := &r.clusters[i]
 		c.Fence = 0
 		c.NeedsFence = c.ID != ""
+		if at, found := slices.BinarySearch(c.Unlisted, name); found {
+			c.Unlisted = slices.Concat(c.Unlisted[:at], c.Unlisted[at+1:])
+		}
 	}
 }
 
@@ -368,6 +373,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 	}
 	r.addChannels(a, known, lagging, u)
 	if !lagging {
+		r.noteUnlisted(a, known)
 		r.noteInUse(a)
 		r.reviewWithheld(a, unaware, u)
 	}
@@ -395,10 +401,13 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 
 		if deletedHere := r.deleted[c.Name] > 0; deletedHere {
 			// The registry keeps a name after its deletion on this nsqd, so being listed does not restore the channel.
-			// Only an operator's later declaration does. Fence is a log index that is known to follow all local
+			// An operator's later declaration does. Fence is a log index that is known to follow all local
 			// deletions of this topic's channels, or 0 if none is known.
 			declaredAgain := known.Fence != 0 && c.Declared > known.Fence
-			if !declaredAgain {
+			// So does a registration after the name was gone. A pending one may be older than the deletion. The check
+			// for an abandoned channel follows below.
+			_, wasGone := slices.BinarySearch(known.Unlisted, c.Name)
+			if usedAgain := wasGone && !c.Pending; !declaredAgain && !usedAgain {
 				continue
 			}
 		} else if r.phase == phaseAdopting {
@@ -416,6 +425,22 @@ func (r *reconciler) addChannels(a answer, known *clusterState, lagging bool, u 
 			r.want(c, ordinary)
 		}
 	}
+}
+
+// noteUnlisted updates known.Unlisted from a, an answer of that cluster that is not lagging.
+func (r *reconciler) noteUnlisted(a answer, known *clusterState) {
+	if followsDeletions := known.Fence != 0 && a.Index >= known.Fence; !followsDeletions {
+		return
+	}
+	unlisted := maps.Clone(r.deleted)
+	for _, c := range a.Topic.Channels {
+		if _, wasGone := slices.BinarySearch(known.Unlisted, c.Name); !wasGone {
+			delete(unlisted, c.Name)
+		}
+	}
+	names := slices.Sorted(maps.Keys(unlisted))
+	r.unsaved = r.unsaved || !slices.Equal(names, known.Unlisted)
+	known.Unlisted = names
 }
 
 // want records that the topic must create c, as an ordinary channel or as a copy. Several answers can list the

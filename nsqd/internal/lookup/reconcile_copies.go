@@ -2,7 +2,6 @@ package lookup
 
 import (
 	"slices"
-	"time"
 
 	"nsqraft/internal/api/wire"
 )
@@ -13,12 +12,8 @@ import (
 //
 // Removing a copy discards its messages, and an answer can omit a channel that was never deleted: the member
 // may lag, or the registry may have lost its data. Each copy therefore has a listing for every nsqlookupd that
-// has listed it. A copy is removed only when a final answer, as noteOmitted defines it, leaves it no listing.
-
-// settleTime is how long an nsqlookupd must have been connected before its not listing a channel
-// is taken as final. After a restart it may have lost the name, and upstream nsqds register again
-// within 30 s.
-const settleTime = time.Minute
+// has listed it. A copy is removed only when an answer proves its deletion, and leaves it no listing. If nsqd
+// misses that proof, the copy stays until an operator deletes it.
 
 // A ChannelMode selects the channels that are copied from the registry. The zero value is CopyAll.
 type ChannelMode int
@@ -51,43 +46,44 @@ type listing struct {
 // registry that has lost its data proves nothing: it has another cluster ID, a lower index or a new
 // connection.
 func (l listing) deletedBy(a answer) bool {
-	if a.Cluster == "" { // a polled nsqlookupd has no index, but has not restarted while its connection lasts
-		return l.Cluster == "" && l.Address == a.address && l.connection == a.connection
+	if l.Index > 0 {
+		return l.Cluster == a.Cluster && a.Index > l.Index
 	}
-	return l.Cluster == a.Cluster && l.Index > 0 && a.Index > l.Index
+	// A pending or polled listing has no index. Its nsqlookupd has not restarted while the connection lasts, and
+	// otherwise drops a durable name only after a deletion.
+	return l.sameProcess(a) && a.current()
 }
 
-// reviewCopies updates the listings of the copies from the answers, and returns the existing copies that no nsqlookupd
-// lists any longer. addresses are those of all current nsqlookupds. An nsqlookupd that does not respond keeps its
-// listing. An abandoned channel counts as not listed, unless the abandonment is provisional.
+// sameProcess reports whether a certainly comes from the process that has given the listing.
+func (l listing) sameProcess(a answer) bool {
+	return l.Address == a.address && l.Cluster == a.Cluster && l.connection == a.connection
+}
+
+// reviewCopies updates the listings of the copies from the answers, and returns the existing copies that were deleted
+// and that no nsqlookupd lists any longer. addresses are those of all current nsqlookupds. An nsqlookupd that does not
+// respond keeps its listing. An abandoned channel counts as deleted, unless the abandonment is provisional.
 //
-// An answer that omits a copy is final if the omission cannot be due to lag or to a restart of the nsqlookupd. Only a
-// final answer removes listings. If a removal depends on an answer that is not final, the nsqlookupd is recorded in
-// r.doubted, so that it is asked again.
+// If an answer cannot decide a removal, its nsqlookupd is recorded in r.doubted, so that it is asked again.
 func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove []string) {
 	if len(r.copies) == 0 {
 		r.doubted = nil // no removal is left to decide
 		return nil
 	}
 
-	omitted := make(map[string]bool) // the copies that a final answer does not list
+	deleted := make(map[string]bool) // the copies whose deletion an answer proves
 	for _, a := range answers {
 		known := r.cluster(a.Cluster)
 		lagging := known != nil && a.Index < known.Index
 		channels := make(map[string]wire.ChannelSettings, len(a.Topic.Channels))
 		for _, c := range a.Topic.Channels {
-			if finallyAbandoned := c.Abandoned && !c.Provisional; !finallyAbandoned {
-				channels[c.Name] = c
-			}
+			channels[c.Name] = c
 		}
 
 		delete(r.doubted, a.address) // doubt and noteOmitted add the address again if necessary
 		for name := range r.copies {
 			c, listed := channels[name] // c is zero if the channel is not listed
 			if c.Provisional {
-				// The abandonment may still be cancelled, so the copy and its listings stay unchanged. In particular, no
-				// listing may take this answer's index. The abandonment can become permanent at the same index, and only
-				// an answer with a higher index than the listing's proves a deletion.
+				// The abandonment may still be cancelled, so the copy and its listings stay unchanged.
 				continue
 			}
 			if lagging && !c.Pending {
@@ -96,17 +92,17 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 				r.doubt(a.address)
 				continue
 			}
-			if listed {
+			if listed && !c.Abandoned {
 				r.noteListed(name, a, c.Pending)
-			} else if final := r.noteOmitted(name, a, addresses); final {
-				omitted[name] = true
+			} else if proven := r.noteOmitted(name, a, addresses); proven || c.Abandoned {
+				deleted[name] = true
 			}
 		}
 	}
 
 	// The removals are decided after all answers, because any of them may have added a listing. A copy that still has a
 	// listing stays.
-	for name := range omitted {
+	for name := range deleted {
 		if len(r.copies[name]) > 0 {
 			continue
 		}
@@ -142,41 +138,30 @@ func (r *reconciler) noteListed(name string, a answer, pending bool) {
 	r.unsaved = r.unsaved || !unchanged
 }
 
-// noteOmitted records that the answer a omits the copy with the given name. a must not be lagging. addresses are those
-// of all current nsqlookupds.
-//
-// It reports whether a is final, which means that the omission is not just due to a restart in which the nsqlookupd
-// lost the name. Only a final answer removes listings.
-func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (final bool) {
+// noteOmitted removes the listings that the answer a contradicts, and reports whether a proves that the copy's channel
+// was deleted. a omits the channel or lists it as abandoned, and is not lagging. addresses are those of all current
+// nsqlookupds.
+func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (proven bool) {
 	before := r.copies[name]
-	configured := func(l listing) bool { return slices.Contains(addresses, l.Address) }
+	proven = slices.ContainsFunc(before, func(l listing) bool { return l.deletedBy(a) })
 
-	// An answer is final in two cases. A settled answer is current, and its nsqlookupd has been connected for
-	// settleTime, in which the other nsqds would have registered a lost name again. Alternatively, the answer proves a
-	// deletion: the same registry has listed the channel before, and has not lost its data since.
-	settled := a.settled && a.current()
-	final = settled || slices.ContainsFunc(before, func(l listing) bool { return l.deletedBy(a) })
-	if final {
-		// Three kinds of listings are removed. A proven deletion removes the listings that preceded it, from any member
-		// of the cluster. A settled answer removes only its sender's listing. The listing of an nsqlookupd that is no
-		// longer configured is removed too, because no answer will ever withdraw it.
-		r.copies[name] = slices.DeleteFunc(slices.Clone(before), func(l listing) bool {
-			withdrawn := settled && l.Address == a.address
-			return l.deletedBy(a) || withdrawn || !configured(l)
-		})
-		r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
-	}
-
-	// A stream sends nothing more about an unchanged topic. doubt therefore schedules another question if the removal
-	// depends on a later answer from this nsqlookupd. That is the case if its own listing remains. It is also the case
-	// if no configured nsqlookupd lists the copy, so that only a final answer is missing.
-	left := r.copies[name]
-	ownListingRemains := slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address })
-	unlistedButNotFinal := !final && !slices.ContainsFunc(left, configured)
-	if ownListingRemains || unlistedButNotFinal {
-		r.doubt(a.address)
-	}
-	return final
+	r.copies[name] = slices.DeleteFunc(slices.Clone(before), func(l listing) bool {
+		switch {
+		case l.deletedBy(a):
+			return true
+		case l.Cluster == a.Cluster && l.Index > 0:
+			// The cluster was rolled back. Its index will pass the listing's again, which must not count as a proof.
+			return true
+		case l.sameProcess(a) && !a.current():
+			// A current answer can still prove the deletion, but a stream sends nothing more about an unchanged topic.
+			r.doubt(a.address)
+			return false
+		}
+		// Either the nsqlookupd has lost the name, or it is no longer configured and would never withdraw its listing.
+		return l.Address == a.address || (proven && !slices.Contains(addresses, l.Address))
+	})
+	r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
+	return proven
 }
 
 // doubt records that the nsqlookupd must be asked again, because its answer could not decide a removal.

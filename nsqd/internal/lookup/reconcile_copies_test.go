@@ -17,7 +17,7 @@ import (
 
 // doCopies extends model.do with answers from several nsqlookupds: "ADDRESS CLUSTER INDEX CHANNEL...".
 // The cluster "-" is polled, and its index is the number of the connection. After the address, "+" marks a
-// consistent answer on a settled connection, and "^" the answer to a new topic's first query.
+// consistent answer, and "^" the answer to a new topic's first query.
 func (m *model) doCopies(step string) {
 	switch w := strings.Fields(step); {
 	case w[0] == "mode":
@@ -27,8 +27,8 @@ func (m *model) doCopies(step string) {
 	case w[0][0] == 'l':
 		index, _ := strconv.ParseUint(w[2], 10, 64)
 		a := answer{SubscriptionEvent: event(w[1], index, w[3:]...), address: w[0][:2], connection: 1,
-			settled: strings.HasSuffix(w[0], "+"), initial: strings.HasSuffix(w[0], "^")}
-		a.Consistent = a.settled
+			initial: strings.HasSuffix(w[0], "^")}
+		a.Consistent = strings.HasSuffix(w[0], "+")
 		if w[1] == "-" {
 			a.Cluster, a.Index, a.connection = "", 0, index
 		}
@@ -68,19 +68,24 @@ func TestCopiedChannelsFollowTheRegistry(t *testing.T) {
 		{"lagging member does not restore a copy", "l1 x 1 a; l1 x 3; l2 x 2 a", ""},
 		{"pending at a partitioned member", "l1 x 5 a?; l2+ x 9", "a*"},
 		{"pending, committed and deleted", "l1 x 5 a?; l2 x 6 a; l2 x 7", ""},
-		{"pending name is lost", "l1 x 5 a?; l1 x 6", "a*"},
-		{"pending name stays lost", "l1 x 5 a?; l1+ x 6", ""},
+		{"pending name is omitted", "l1 x 5 a?; l1 x 6", "a*"},
+		{"pending name is deleted", "l1 x 5 a?; l1 x 6; l1+ x 6", ""},
+		{"pending name may be lost in a restart", "l1 x 5 a?; restart; l1+ x 6; l1+ x 7", "a*"},
 		{"registry has lost its data", "l1 x 5 a; l1 y 9", "a*"},
-		{"name is not registered again", "l1 x 5 a; l1 y 9; l1+ y 9", ""},
+		{"name is not registered again", "l1 x 5 a; l1 y 9; l1+ y 9; restart; l1+ y 10", "a*"},
+		{"name is abandoned in the new registry", "l1 x 5 a; l1 y 9; l1 y 10 a~", ""},
 		{"name is registered again, and deleted", "l1 x 5 a; l1 y 1; l1 y 2 a; l1 y 3", ""},
 		{"cluster is rolled back", "l1 x 50 a; ask x 3; l1 x 4", "a*"},
+		{"a cluster that was rolled back passes its old index", "l1 x 50 a; l2 x 50 a; ask x 3; l1+ x 60; l2+ x 60", "a*"},
+		{"one registry has lost it, and the other deletes it", "l1 x 5 a; l2 y 5 a; l1 z 1; l2 y 6", ""},
 		{"another registry lists it", "l1 x 1 a; l2 y 1 a; l1+ x 2", "a*"},
 		{"another registry lists it and is down", "l1 x 1; l2 y 1 a; restart; l1+ x 2", "a*"},
 		{"deleted from both registries", "l1 x 1 a; l2 y 1 a; l1 x 2; l2 y 2", ""},
-		{"its registry is removed", "l1 x 1; l2 y 1 a; addresses l1; l1+ x 1", ""},
+		{"its registry is removed", "l1 x 1; l2 y 1 a; addresses l1; l1+ x 1", "a*"},
+		{"deleted after the other registry was removed", "l1 x 1 a; l2 y 1 a; addresses l1; l1 x 2", ""},
 		{"upstream nsqlookupd deletes it", "l1 - 1 a; l1 - 1", ""},
 		{"upstream nsqlookupd restarts", "l1 - 1 a; l1 - 2", "a*"},
-		{"upstream nsqlookupd has forgotten it", "l1 - 1 a; l1+ - 2", ""},
+		{"upstream nsqlookupd has forgotten it", "l1 - 1 a; l1+ - 2; l1+ - 2", "a*"},
 		{"one of two upstream nsqlookupds lists it", "l1 - 1 a; l2 - 1 a; l1+ - 1", "a*"},
 		{"declared", "mode declared; l1^ x 1 a; l1 x 3 a b c@3; l2 - 1 d", "a c*"},
 		{"declared, with a late first answer", "mode declared; l1 x 1 a; l1 x 2 a b", "a*"},
@@ -104,8 +109,8 @@ func TestLaggingMemberGivesANewTopicOnlyCopies(t *testing.T) {
 		m := newModel()
 		m.mode, m.addresses = mode, []string{"l1", "l2"}
 		u := m.reconcile([]answer{
-			{SubscriptionEvent: event("x", 5, "a", "deleted?"), address: "l1", initial: true},
-			{SubscriptionEvent: event("x", 9, "a"), address: "l2", initial: true},
+			{SubscriptionEvent: event("x", 5, "a", "deleted?"), address: "l1", connection: 1, initial: true},
+			{SubscriptionEvent: event("x", 9, "a"), address: "l2", connection: 1, initial: true},
 		}, m.addresses)
 		for _, channel := range u.Create {
 			m.created(channel, m.copies[channel] != nil)
@@ -178,7 +183,7 @@ func TestDeletionIsKeptWhileAnyLookupdListsTheChannel(t *testing.T) {
 	}
 }
 
-func TestCopyIsRemovedOnceTheLookupdHasSettled(t *testing.T) {
+func TestCopyOutlivesALookupdThatHasLostItsData(t *testing.T) {
 	for name, cluster := range map[string]string{"stream": "x", "polling": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -188,13 +193,9 @@ func TestCopyIsRemovedOnceTheLookupdHasSettled(t *testing.T) {
 				topic.sub, _ = client.Resume("t", topic, &State{Listings: map[string][]listing{"lost": {{Address: "lookupd0:4160", Cluster: "old", Index: 9}}}})
 				topic.sub.ChannelCreated("lost", true)
 				topic.mu.Unlock()
-				time.Sleep(settleTime - time.Second)
+				time.Sleep(10 * time.Minute)
 				if topic.String() != "lost" {
-					t.Errorf("the copy was removed before other nsqds could register the channel again")
-				}
-				time.Sleep(20 * time.Second)
-				if topic.String() != "" {
-					t.Errorf("the topic has %q, want no channel", topic)
+					t.Errorf("the topic has %q, want the copied channel", topic)
 				}
 			})
 		})

@@ -121,7 +121,15 @@ func TestReconcilerAppliesChannelsAndPauses(t *testing.T) {
 		{"later channel", "ask x 1 a; hear x 2 a b", "a b"},
 		{"the registry deletes no ordinary channel", "ask x 1 a; hear x 2", "a"},
 		{"deletion survives a restart", "ask x 1 a@1; delete a; restart; ask x 2 a@1 b; poll a", "b"},
-		{"another nsqd registers it again", "ask x 1 a; hear x 2; delete a; ask x 2; hear x 2 a?; hear x 3 a", ""},
+		{"a consumer uses the name again", "ask x 1 a; hear x 2; delete a; ask x 2; hear x 3 a", "a"},
+		{"the registry deletes it later", "ask x 1 a; delete a; ask x 1 a; hear x 2; hear x 3 a", "a"},
+		{"used again while this nsqd is down", "ask x 1 a b; delete a; ask x 2 b; delete b; restart; ask x 3 a b", "a"},
+		{"used again, and deleted only here", "ask x 1 a; delete a; ask x 2; hear x 3 a; delete a; ask x 3 a; hear x 4 a", ""},
+		{"a registration may predate the deletion", "ask x 1 a; delete a; ask x 2; hear x 2 a?", ""},
+		{"an upstream nsqd has missed the deletion", "ask x 1 a; delete a; ask x 2; hear x 3 a~~/2", ""},
+		{"used again after that", "ask x 1 a; delete a; ask x 2; hear x 3 a~~/2; hear x 4 a", "a"},
+		{"only another registry has deleted it", "ask x 1 a; ask y 1 a; delete a; ask x 2; ask y 2 a; hear y 3 a", ""},
+		{"an omission predates the deletion", "ask x 1; create a; delete a; hear x 2; ask x 3 a", ""},
 		{"deletion overtakes creation", "ask x 1; delete a; hear x 2 a@2; ask x 3", ""},
 		{"an operator recreates it", "ask x 1 a; delete a; ask x 2; restart; hear x 3 a@3", "a"},
 		{"recreated and deleted again", "ask x 1 a; delete a; ask x 2; hear x 3 a@3; delete a; hear x 3 a@3", ""},
@@ -165,8 +173,8 @@ func TestDeletionsAreBoundedButListedOnesAreKept(t *testing.T) {
 	}
 }
 
-// Answers arrive late and out of order. A deleted channel returns only if an operator has
-// declared it since, and a listed channel that was never deleted exists in the end.
+// Answers arrive late and out of order. A deleted channel returns only if the registry has
+// added it since, and a listed channel that was never deleted exists in the end.
 func TestDeletedChannelStaysDeleted(t *testing.T) {
 	seeded.Check(t, func(t *rapid.T) {
 		m := newModel()
@@ -182,7 +190,7 @@ func TestDeletedChannelStaysDeleted(t *testing.T) {
 				case rapid.Bool().Draw(t, "by an operator"):
 					log, deleted = append(log, []string{fmt.Sprint("c@", len(log))}), false
 				default:
-					log = append(log, []string{"c"})
+					log, deleted = append(log, []string{"c"}), false
 				}
 			},
 			"delete":  func(*rapid.T) { m.do("delete c"); deleted, everDeleted = true, true },

@@ -49,7 +49,6 @@ type source struct {
 	failingSince time.Time // valid while failing
 	missed       uint64    // the value of topics.created at its last failure
 	connection   uint64    // see answer.connection
-	connected    time.Time // when connection last changed
 }
 
 func newSource(address string) *source {
@@ -58,10 +57,7 @@ func newSource(address string) *source {
 }
 
 // interrupt records that the nsqlookupd may have restarted.
-func (src *source) interrupt() {
-	src.connection++
-	src.connected = time.Now()
-}
+func (src *source) interrupt() { src.connection++ }
 
 // ask queues the topic for the next request, and wakes the link. An urgent topic stays urgent.
 func (src *source) ask(topic string, urgent bool) {
@@ -182,6 +178,23 @@ func (t *topics) setSources(sources []*source) {
 	t.sources = sources
 	t.configured = len(sources) > 0
 	t.scheduleWaiting()
+}
+
+// Clusters returns the distinct cluster IDs that the nsqlookupds have last reported, sorted. unreachable reports that
+// there are nsqlookupds, and that the last attempt to query each of them has failed.
+func (c *Client) Clusters() (ids []string, unreachable bool) {
+	t := c.topics
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	unreachable = len(t.sources) > 0
+	for _, src := range t.sources {
+		if src.cluster != "" {
+			ids = append(ids, src.cluster)
+		}
+		unreachable = unreachable && src.failing
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), unreachable
 }
 
 // askAll queues every topic. mu is held.
@@ -337,7 +350,6 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		SubscriptionEvent: e,
 		address:           src.address,
 		connection:        src.connection,
-		settled:           time.Since(src.connected) >= settleTime,
 		initial:           s.number > src.missed, // src has not failed since the topic was created
 		untrusted:         untrusted,
 	}
