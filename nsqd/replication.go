@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/oldcopies"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
@@ -30,6 +31,7 @@ type replicator struct {
 	id         string
 	domain     string
 	storesNone bool
+	lookupd    *lookup.Client
 	node       *replication.Node
 	oldCopies  *oldcopies.Migration
 
@@ -64,6 +66,7 @@ func (s *Server) openReplication() (err error) {
 	}
 	node, err := replication.Open(&replication.Options{
 		ID: id, Instance: s.instance, Reused: reused, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
+		Lookupds: s.opts.LookupdTCPAddresses, Clusters: s.lookupd.Clusters,
 		Copies: s.opts.Copies, Required: options.RequiresReplica(s.opts), TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent, OwnRegion: s.opts.CopiesPreferOwnRegion,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
@@ -79,6 +82,7 @@ func (s *Server) openReplication() (err error) {
 	s.replication.node = node
 	s.replication.oldCopies = oldcopies.New(s.fs, s.opts.DataPath, s.queues.OldCopyOptions(), s.queues.ReplicationQueues(), s.log)
 	s.replication.domain = s.domain
+	s.replication.lookupd = s.lookupd
 	s.replication.storesNone = s.opts.CopiesDiskPercent == 0
 	if p := node.Primary; p != nil {
 		s.queues.Replicate(p)
@@ -143,7 +147,8 @@ func (r *replicator) Stored() []cluster.Kept {
 
 // Copies implements httpapi.Replication.
 func (r *replicator) Copies() cluster.Copies {
-	return cluster.Copies{ID: r.id, Own: r.Status(), Kept: r.Stored(), FailureDomain: r.domain, StoresNone: r.storesNone}
+	clusters, _ := r.lookupd.Clusters()
+	return cluster.Copies{ID: r.id, Own: r.Status(), Kept: r.Stored(), FailureDomain: r.domain, StoresNone: r.storesNone, Clusters: clusters}
 }
 
 // ID returns the ID under which this nsqd replicates its messages.

@@ -32,6 +32,8 @@ type Copies struct {
 
 	FailureDomain string `json:"failure_domain,omitempty"`
 	StoresNone    bool   `json:"stores_no_copies,omitempty"` // it runs with --copies-disk-percent=0
+
+	Clusters []string `json:"cluster_ids,omitempty"` // as its nsqlookupds have last reported them; sorted
 }
 
 // OwnCopies is the replication state of an nsqd's own messages.

@@ -122,6 +122,8 @@ func TestCopiedDataDirectoryLosesNoMessage(t *testing.T) {
 				s.a.isolated = true
 				s.advance(time.Minute)
 				s.boot(clone)
+				// The copy has the original's settings, but the simulated network needs distinct addresses.
+				clone.process.primary.placement.lastSite.TCP = clone.address
 				s.until("the copy has the replica", func() bool { return clone.process.primary.inSync() != nil })
 				s.advance(holdTimeout)
 

@@ -18,6 +18,11 @@ type Options struct {
 	FollowsStop bool
 	// Self returns how this nsqd is registered. It is first called by a Step method or a Session.
 	Self func() replicaset.Node
+	// Lookupds has the addresses of the nsqlookupds that are configured at the start.
+	Lookupds []string
+	// Clusters returns the cluster IDs that the nsqlookupds have last reported to this process. unreachable means
+	// that the last attempt to reach each nsqlookupd has failed. It does not block.
+	Clusters func() (ids []string, unreachable bool)
 
 	Copies            int           // --copies
 	Required          bool          // --copies-required=2

@@ -85,9 +85,10 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 	// The registry does not list the replica, but the replica may still be reachable at its last address. That address
 	// is tried during the grace period, and also while the registry is down and so offers no other nsqd. A replaceable
 	// replica is not tried, because it is given up as soon as its loss is recorded.
-	addressKnown := p.placement.lastReplica.ID == replica
+	last, usable := p.unlistedReplica()
+	addressKnown := usable && last.ID == replica
 	if addressKnown && !replaceable && (registryDown || p.inGrace()) {
-		return []candidate{{Node: p.placement.lastReplica}}, p.inGrace()
+		return []candidate{{Node: last}}, p.inGrace()
 	}
 	if p.inGrace() { // the replica may be restarting
 		return nil, true

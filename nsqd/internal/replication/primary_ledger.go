@@ -37,7 +37,8 @@ type ledgerHeader struct {
 	ID      string            `json:"id"`
 	Intact  uint64            `json:"intact,string"`
 	Config  replicaset.Config `json:"config"`
-	Replica replicaset.Node   `json:"replica"` // where it was last in sync
+	Replica replicaset.Node   `json:"replica"`       // where it was last in sync
+	Site    site              `json:"site,omitzero"` // where the primary ran at that time
 	Lineage lineage           `json:"lineage,omitempty"`
 }
 
@@ -104,6 +105,7 @@ func (p *Primary) loadLedger() error {
 		p.intact = header.Intact
 		p.registry.config = header.Config
 		p.placement.lastReplica = header.Replica
+		p.placement.lastSite = header.Site
 		p.lineage = header.Lineage
 		p.forwards = assumeForwards(saved, saved.highestNumber())
 	}
@@ -278,7 +280,10 @@ func (p *Primary) save() int {
 
 	// The flag is cleared with the snapshot, so that a change during the write causes another save.
 	now := p.o.Now()
-	header := ledgerHeader{Format: format, ID: p.o.ID, Intact: p.intact, Config: p.registry.config, Replica: p.placement.lastReplica}
+	header := ledgerHeader{
+		Format: format, ID: p.o.ID, Intact: p.intact, Config: p.registry.config,
+		Replica: p.placement.lastReplica, Site: p.placement.lastSite,
+	}
 	sets := p.ledger.cloneSets()
 	p.dirty = false
 	p.disk.saved = now

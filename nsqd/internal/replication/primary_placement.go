@@ -29,6 +29,7 @@ const (
 // placement is a Primary's state for choosing the nsqds to link to.
 type placement struct {
 	lastReplica replicaset.Node    // where the replica was last in sync; saved with the ledger
+	lastSite    site               // where this nsqd ran at that time; saved with the ledger; see unlistedReplica
 	lostAt      time.Time          // when the wait for a lost replica began; zero if the primary does not wait
 	failures    map[string]failure // of links since the last sync, by TCP address
 	sideAfter   time.Time          // earliest time of the next search for a former replica
@@ -384,6 +385,7 @@ func (p *Primary) rememberReplica() {
 		p.placement.lastReplica = l.node
 		p.placement.lastReplica.ID = l.holder.ID
 		p.placement.lastReplica.Region = "" // the format of the ledger has no region
+		p.rememberSite()
 	}
 }
 

@@ -31,8 +31,8 @@ func (p *Primary) unrecordable() *Link {
 
 // recordedHolders returns the replica and the joining replica, if their addresses are known. mu is held.
 func (p *Primary) recordedHolders(self replicaset.Node, nodes []replicaset.Node) (holders []candidate) {
-	last := p.placement.lastReplica
-	if !slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return n.ID == last.ID || n.TCP == last.TCP }) {
+	last, usable := p.unlistedReplica()
+	if usable && !slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return n.ID == last.ID || n.TCP == last.TCP }) {
 		nodes = append(slices.Clone(nodes), last)
 	}
 	for _, n := range p.eligible(self, nodes) {

@@ -52,6 +52,7 @@ type world struct {
 	takeoverAfterStop time.Duration
 
 	registry   *fsm.Registry
+	cluster    string // the registry's ID
 	index      uint64
 	noQuorum   bool
 	readOnly   bool       // proposals fail
@@ -82,7 +83,7 @@ func (h *eventHeap) Pop() any {
 var simStart = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newWorld(seed uint64) *world {
-	return &world{rng: seeded.Pinned(seed, 0), now: simStart, trace: fnv.New64a(), registry: fsm.New(), takeover: 3 * time.Second}
+	return &world{rng: seeded.Pinned(seed, 0), now: simStart, trace: fnv.New64a(), registry: fsm.New(), cluster: "C", takeover: 3 * time.Second}
 }
 
 func (w *world) logf(format string, args ...any) {
@@ -184,6 +185,9 @@ type host struct {
 	isolated bool     // from other nsqds
 	offline  bool     // from the registry
 	deserted bool     // no client reaches it
+
+	hostname string   // if it is not the ID
+	lookupds []string // only an Option; they do not select the registry
 }
 
 // A process is one run of an nsqd. It implements Registry and Network for it.
@@ -242,7 +246,7 @@ func (w *world) boot(h *host) { w.bootWith(h, 2) }
 
 func (w *world) bootWith(h *host, copies int) {
 	p := &process{world: w, host: h, instance: fmt.Sprint("I", w.rng.Uint32())}
-	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: cmp.Or(h.domain, h.id), Zone: h.zone, Region: h.region}
+	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: cmp.Or(h.hostname, h.id), Domain: cmp.Or(h.domain, h.id), Zone: h.zone, Region: h.region}
 	alive, unmount := context.WithCancel(context.Background())
 	p.mount, p.unmount = h.disk.Mount(alive), unmount
 	p.mount.Before = func() { p.alive() }
@@ -250,6 +254,7 @@ func (w *world) bootWith(h *host, copies int) {
 	w.logf("%s starts at %s", h.id, h.address)
 	o := &Options{
 		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node }, FollowsStop: h.stopped,
+		Lookupds: h.lookupds, Clusters: p.clusters,
 		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: cmp.Or(w.segmentSize, 600),
 		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50, SyncWrites: w.syncWrites, OwnRegion: w.ownRegion,
 		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(countedFS{p.mount, &p.io}),
@@ -504,6 +509,14 @@ func (p *process) roundTrip(needsQuorum bool) error {
 		return errUnavailable
 	}
 	return nil
+}
+
+// clusters implements Options.Clusters.
+func (p *process) clusters() (ids []string, unreachable bool) {
+	if p.host.offline {
+		return nil, true
+	}
+	return []string{p.world.cluster}, false
 }
 
 func (p *process) Nodes(context.Context) (nodes []replicaset.Node, err error) {
