@@ -58,8 +58,8 @@ func TestRegistryPauseIsShown(t *testing.T) {
 	t.Parallel()
 	nsqtest.Simulate(t, func(t *testing.T) {
 		l := lookupdtest.Start(t)
-		n := nsqdtest.Start(t, l.TCP)
 		outputOf(t, l.HTTP, "channel create orders billing")
+		n := nsqdtest.Start(t, l.TCP)
 		postTo(t, l.HTTP+"/topic/pause?topic=orders")
 		postTo(t, l.HTTP+"/channel/pause?topic=orders&channel=billing")
 		postTo(t, n.HTTP+"/topic/create?topic=other")
@@ -184,8 +184,8 @@ func TestInactiveKeepsTheChannelsOfAnNSQDThatExitedEmpty(t *testing.T) {
 		postTo(t, stopped.HTTP+"/topic/create?topic=orders")
 		postTo(t, stopped.HTTP+"/channel/create?topic=orders&channel=nightly")
 		awaitOutput(t, l.HTTP, "channel ls", "nightly")
-		running := nsqdtest.Start(t, l.TCP)
 		outputOf(t, l.HTTP, "channel create orders billing") // nightly is registered before billing arrives
+		running := nsqdtest.Start(t, l.TCP)
 		stopped.AwaitChannel("orders", "billing", func(nsqdtest.Channel) bool { return true })
 		stopped.Close()
 		l.AwaitProducers("orders", 0)

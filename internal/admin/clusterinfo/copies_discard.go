@@ -41,7 +41,7 @@ func (e *UnreachedCopiesError) Error() string {
 func (c *Client) CopyHolders(ctx context.Context, v *View) (holders []string) {
 	var asked []string
 	for _, n := range v.Nodes {
-		if !n.Stale() && n.Copies != nil && len(n.Copies.Kept) > 0 {
+		if !n.Stale() && n.Copies != nil && len(n.Copies.Kept) > 0 && !v.inOtherCluster(n) {
 			asked = append(asked, n.Address)
 		}
 	}

@@ -139,6 +139,8 @@ func (v *View) Plan(a Action) *Plan {
 		t = &Topic{Name: a.Topic}
 	}
 
+	t = v.withoutOtherClusters(t, p)
+
 	if a.Verb == Create {
 		for _, address := range v.creators(a, t) {
 			p.NSQDs = append(p.NSQDs, Holding{NSQD: address})
@@ -166,8 +168,36 @@ func (v *View) Plan(a Action) *Plan {
 	return p
 }
 
+// inOtherCluster reports whether n is not registered here, and belongs to other clusters. The View has such an nsqd if
+// the registry was restored from another cluster's backup, which records the nsqd as absent.
+func (v *View) inOtherCluster(n *Node) bool {
+	if n.GoneSince.IsZero() || n.Copies == nil || len(n.Copies.Clusters) == 0 {
+		return false
+	}
+	_, answered := v.Cluster()
+	return answered != nil && !slices.ContainsFunc(v.Lookupds, func(l *Lookupd) bool {
+		return l.Cluster != nil && slices.Contains(n.Copies.Clusters, l.Cluster.ClusterID)
+	})
+}
+
+// withoutOtherClusters returns a copy of t without the nsqds of other clusters, and adds a caveat for each to p.
+func (v *View) withoutOtherClusters(t *Topic, p *Plan) *Topic {
+	own := *t
+	own.Nodes = slices.DeleteFunc(slices.Clone(t.Nodes), func(on *TopicOnNode) bool {
+		skipped := v.inOtherCluster(on.Node) && !slices.Contains(p.Only, on.Node.Address)
+		if skipped {
+			p.Caveats = append(p.Caveats, fmt.Sprintf("nsqd %s is left unchanged, because it belongs to another cluster.", on.Node.Address))
+		}
+		return skipped
+	})
+	return &own
+}
+
 // creators returns the nsqds on which a creates t or its channel. As in upstream nsqadmin, the other nsqds
 // learn of it from the nsqlookupds with their first message.
+//
+// A registry in memory would forget a channel that no nsqd registers, and the channel would then miss its messages. Every
+// running nsqd therefore creates such a channel.
 func (v *View) creators(a Action, t *Topic) (nsqds []string) {
 	switch {
 	case a.Only != nil:
@@ -176,12 +206,25 @@ func (v *View) creators(a Action, t *Topic) (nsqds []string) {
 		for _, n := range v.Nodes {
 			nsqds = append(nsqds, n.Address)
 		}
+	case a.Channel != "" && !wire.Ephemeral(a.Topic) && !wire.Ephemeral(a.Channel) && v.registryInMemory():
+		for _, n := range v.Nodes {
+			hasTopic := slices.ContainsFunc(t.Nodes, func(on *TopicOnNode) bool { return on.Node == n })
+			if registered := n.State == Up && n.GoneSince.IsZero(); hasTopic || registered {
+				nsqds = append(nsqds, n.Address)
+			}
+		}
 	case a.Channel != "":
 		for _, on := range t.Nodes {
 			nsqds = append(nsqds, on.Node.Address)
 		}
 	}
 	return nsqds
+}
+
+// registryInMemory reports whether the registry is a standalone nsqlookupd that reports no data directory.
+func (v *View) registryInMemory() bool {
+	c, _ := v.Cluster()
+	return c != nil && c.Role == "alone" && len(c.Members) == 1 && c.Members[0].DataBytes == 0
 }
 
 // addHoldings adds the nsqds of t that have the queue. These include all that do not respond, because their

@@ -48,6 +48,63 @@ func TestPlanSelectsTargetsAndCounts(t *testing.T) {
 	}
 }
 
+func TestPlanSkipsAnUnregisteredNSQDOfAnotherCluster(t *testing.T) {
+	node := func(address string, gone time.Time, clusters ...string) *Node {
+		return &Node{Address: address, State: Up, GoneSince: gone, Copies: &cluster.Copies{Clusters: clusters},
+			Stats: &NodeStats{Topics: []*TopicStats{{Name: "orders", Depth: 1}}}}
+	}
+	now := time.Now()
+	nodes := []*Node{
+		node("other:1", now, "production"), node("own:1", now, "production", "test"),
+		node("registered:1", time.Time{}, "production"), node("unknown:1", now),
+	}
+	for name, tt := range map[string]struct {
+		lookupd State
+		only    []string
+		want    string
+	}{
+		"all nsqds":          {Up, nil, "own:1 registered:1 unknown:1"},
+		"it is named":        {Up, []string{"other:1"}, "other:1"},
+		"no member responds": {Down, nil, "other:1 own:1 registered:1 unknown:1"},
+	} {
+		v := NewView(now, []*Lookupd{{Address: "l:1", State: tt.lookupd, Cluster: &Cluster{ClusterID: "test"}}}, nodes)
+		p := v.Plan(Action{Delete, "orders", "", tt.only})
+		explained := strings.Contains(strings.Join(p.Caveats, " "), "other:1 is left unchanged")
+		if got := strings.Join(p.Addresses(), " "); got != tt.want || explained == strings.Contains(got, "other:1") {
+			t.Errorf("%s: the targets are %q and the caveats %q, want %q", name, got, p.Caveats, tt.want)
+		}
+	}
+}
+
+func TestChannelIsCreatedOnAllNSQDsIfTheRegistryIsInMemory(t *testing.T) {
+	nodes := []*Node{
+		{Address: "draining:1", State: Draining, Stats: &NodeStats{Topics: []*TopicStats{{Name: "orders"}}}},
+		{Address: "down:1", State: Down},
+		{Address: "unregistered:1", State: Up, GoneSince: time.Now()},
+		{Address: "up:1", State: Up},
+	}
+	for _, tt := range []struct {
+		role           string
+		dataBytes      int64
+		topic, channel string
+		want           string
+	}{
+		{"alone", 0, "new", "c", "up:1"},
+		{"alone", 0, "orders", "c", "draining:1 up:1"},
+		{"alone", 0, "new", "", ""},
+		{"alone", 0, "new", "c#ephemeral", ""},
+		{"alone", 0, "new#ephemeral", "c", ""},
+		{"alone", 4096, "new", "c", ""},
+		{"leader", 0, "new", "c", ""},
+	} {
+		registry := &Cluster{Role: tt.role, Members: []*cluster.Member{{DataBytes: tt.dataBytes}}}
+		v := NewView(time.Now(), []*Lookupd{{Address: "l:1", State: Up, Cluster: registry}}, nodes)
+		if got := strings.Join(v.Plan(Action{Create, tt.topic, tt.channel, nil}).Addresses(), " "); got != tt.want {
+			t.Errorf("%+v: the targets are %q", tt, got)
+		}
+	}
+}
+
 func TestScopeDependsOnNSQDsButNotOnCounts(t *testing.T) {
 	confirmed := Scope(&Plan{NSQDs: []Holding{{NSQD: "a:1", Messages: 1}}})
 	for name, tt := range map[string]struct {
