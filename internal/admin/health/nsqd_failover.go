@@ -109,13 +109,20 @@ func (e *evaluation) orphanedCopies() {
 		if n != nil && n.Is(c.ID, c.Owner) && e.replica(n) != "" && e.reported(c.Owner, KindNSQDGone) {
 			continue
 		}
-		e.add(Problem{Kind: KindCopiesLeft, Severity: e.waitSeverity(&c.Kept), NSQD: c.Owner,
+		p := Problem{Kind: KindCopiesLeft, Severity: e.waitSeverity(&c.Kept), NSQD: c.Owner,
 			Size: int64(c.Messages), Since: c.Heard, Command: e.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
 			Why: fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s",
 				c.Owner, format.Count(c.Messages, "message"), e.outlook(&c.Kept)),
 			Do: "Start or repair the primary. " +
-				"If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
+				"If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."}
+		if n == nil { // the holder may run on a backup from another cluster, in which the primary works
+			p.What = fmt.Sprintf("nsqd %s stores messages of a primary that this cluster does not list.", c.holder.Address)
+			p.Do = "Check whether the primary is running. If it runs in another cluster, as when you test a backup, it needs no failover. " +
+				"Otherwise start it, or run `nsqctl nsqd failover` with its address if it is permanently lost."
+			p.Command = e.nsqctl("nsqd replication")
+		}
+		e.add(p)
 	}
 }
 

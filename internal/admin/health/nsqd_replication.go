@@ -197,14 +197,11 @@ func keptBy(keeper, primary *clusterinfo.Node) *cluster.Kept {
 }
 
 // stranded reports whether a replica stores messages that it will not deliver by itself, of a primary
-// that the registry does not know, as after the registry was rebuilt.
+// that does not respond and has no replication record, as after the registry was rebuilt.
 func (e *evaluation) stranded(k *cluster.Kept) bool {
 	if k.Connected || k.Messages == 0 || k.Problem == "" {
 		return false
 	}
 	n := e.view.Node(k.Owner)
-	if n == nil { // no other problem would mention these messages, so there is no grace period
-		return true
-	}
-	return n.Stale() && e.replica(n) == "" && e.view.At.Sub(k.Heard) >= replicationGrace
+	return n != nil && n.Stale() && e.replica(n) == "" && e.view.At.Sub(k.Heard) >= replicationGrace
 }
