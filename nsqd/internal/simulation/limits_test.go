@@ -42,7 +42,7 @@ const (
 	deferred    limit = "deferred publish"
 	beforeGap   limit = "read ahead of a parked or removed message"
 	relocated   limit = "moved, prioritized or failed over"
-	bypassed    limit = "topic backlog bypassed for a size limit or disk space"
+	bypassed    limit = "topic backlog bypassed for a size limit, disk space or a delivery hold"
 	restored    limit = "lent, rescued or restored after a disk fault or an unsynced power failure"
 
 	// These permit other effects.

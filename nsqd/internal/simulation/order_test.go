@@ -68,6 +68,16 @@ func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) boo
 	}
 }
 
+// observeHeldTopics exempts the messages that may wait in a topic while a primary holds back delivery. The topic passes
+// on nothing then, but new publishes go straight to its channels. Replication must not be in sync.
+func (w *world) observeHeldTopics() {
+	for _, h := range w.hosts {
+		if p := h.serving(); p != nil && h.replicates && p.topicBacklog() > 0 {
+			w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
+		}
+	}
+}
+
 // noteChanged records that an operator is about to change single messages of a channel, for which nsqd reads ahead.
 func (l *ledger) noteChanged(h *host, changed channel) {
 	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })

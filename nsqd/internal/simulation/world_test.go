@@ -186,6 +186,7 @@ func (w *world) observe() {
 		w.observeHorizons(inSync)
 		if !inSync {
 			exposed = time.Now()
+			w.observeHeldTopics()
 		} else {
 			w.ledger.noteProtected(time.Now())
 			for _, h := range w.hosts {
