@@ -205,6 +205,7 @@ func (s *Server) prepareMember() error {
 	s.env.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
+	s.env.CheckHost = s.checkRaftHost
 	if s.tls != nil {
 		s.env.TLS = s.raftTLS
 		s.env.AllowPlaintext = s.opts.RaftAllowPlaintext

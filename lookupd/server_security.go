@@ -1,6 +1,7 @@
 package lookupd
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -78,7 +79,15 @@ func (s *Server) trustsClients(raft *tlsconfig.Configs) bool {
 	return s.certificates != nil && s.certificates.Current().Trust.Overlaps(raft.Trust)
 }
 
-// raftOpen reports whether any host that reaches the Raft port can change the registry.
+// checkRaftHost implements replica.Environment.CheckHost.
+func (s *Server) checkRaftHost(ctx context.Context, source net.Addr) error {
+	if denial := s.hosts.Check(ctx, access.IPOf(source.String())); denial != nil {
+		return denial
+	}
+	return nil
+}
+
+// raftOpen reports whether a trusted host can change the registry through the Raft port, without credentials.
 func (s *Server) raftOpen() bool {
 	return s.opts.member().Clustered() && (s.tls == nil || s.opts.RaftAllowPlaintext)
 }
@@ -154,7 +163,7 @@ func (s *Server) warnOfSecurity() {
 	}
 	switch s.raftPort().Authentication {
 	case access.Unauthenticated:
-		s.log.Warn("the Raft port is unauthenticated, so any host that reaches it can bypass --auth-file; " +
+		s.log.Warn("the Raft port is unauthenticated, so the hosts of the cluster and of --allow-config-from-cidr can bypass --auth-file; " +
 			"set --raft-tls-cert, without --raft-allow-plaintext")
 	case access.ByCA:
 		s.log.Warn("any client certificate can join the Raft cluster and bypass its role; " +

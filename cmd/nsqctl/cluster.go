@@ -59,9 +59,9 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 		},
 		&cobra.Command{
 			Use: "add ADDRESS", Short: "Add an nsqlookupd that is waiting to join",
-			Long: "Adds an nsqlookupd that is waiting to join, for example one started with\n" +
-				"--join=wait. ADDRESS is the host and port of its Raft listener (port 4162 by\n" +
-				"default).",
+			Long: "Adds an nsqlookupd that runs with --join=wait, or whose own request to join is\n" +
+				"refused because its host is not trusted. ADDRESS is the host and port of its\n" +
+				"Raft listener (port 4162 by default).",
 			Example: examples("nsqctl cluster add lookup4:4162"),
 			Args:    exactly("ADDRESS"),
 			RunE:    func(cmd *cobra.Command, args []string) error { return cc.addMember(cmd.Context(), args[0]) },
@@ -196,10 +196,10 @@ func additionFailure(address string, err error) error {
 		switch code {
 		case "NODE_UNREACHABLE":
 			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err),
-				"start the new member with --join=wait; ADDRESS must be where the other members can reach its --raft-address"}
+				"start the new member with --join; ADDRESS must be where the other members can reach its --raft-address"}
 		case "MEMBER_OF_ANOTHER_CLUSTER":
 			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err),
-				"to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait, without --initial-cluster"}
+				"to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join, without --initial-cluster"}
 		}
 	}
 	return clusterFailure(what, err)

@@ -31,7 +31,7 @@ type Status struct {
 	Waits       string `json:"waits,omitempty"`        // why the queried member has not joined a cluster yet
 	Moving      string `json:"moving,omitempty"`       // why the cluster has not yet accepted the queried member's new Raft address
 	Open        bool   `json:"open,omitempty"`         // the queried member requires no credentials for changes to the cluster
-	MembersOpen bool   `json:"members_open,omitempty"` // any host that reaches the Raft port may join, and then change the cluster
+	MembersOpen bool   `json:"members_open,omitempty"` // a trusted host may join without credentials, and then change the cluster
 	RecoveredBy string `json:"recovered_by,omitempty"` // address of a member that forced a new cluster without the queried member
 	// LeftBehind has the sorted IDs of running members of the cluster that the queried member was recovered from,
 	// including members that were themselves recovered.

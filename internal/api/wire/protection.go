@@ -9,7 +9,7 @@ const (
 	Protected         Protection = "authenticated"      // every change requires credentials
 	AnonymousNSQD     Protection = "anonymous-nsqd"     // anyone can register an nsqd and change replication records
 	AnonymousOperator Protection = "anonymous-operator" // anonymous clients have the role operator or admin
-	OpenRaftPort      Protection = "open-raft-port"     // anyone can bypass --auth-file through the Raft port
+	OpenRaftPort      Protection = "open-raft-port"     // trusted hosts can bypass --auth-file through the Raft port
 	NoAuthFile        Protection = "no-auth-file"
 )
 

@@ -84,6 +84,8 @@ type Hello struct {
 	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`       // server ID of the caller
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`           // expected server ID of the receiver; empty: any server
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the caller; empty up to 0.12.0
+	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`         // the caller's member key; empty for an introduction, and up to 0.12.0
+	Proof         []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`     // for an introduction: the dialled address, signed with that key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,14 +148,29 @@ func (x *Hello) GetVersion() string {
 	return ""
 }
 
+func (x *Hello) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Hello) GetProof() []byte {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
 type HelloReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the connection is rejected; empty: it is accepted
-	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Server        string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`   // server ID of the receiver
-	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the receiver; empty up to 0.12.0
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Refusal        string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the connection is rejected; empty: it is accepted
+	Cluster        string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Server         string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`                                       // server ID of the receiver
+	Version        string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                                     // of the receiver; empty up to 0.12.0
+	KeyFingerprint []byte                 `protobuf:"bytes,5,opt,name=key_fingerprint,json=keyFingerprint,proto3" json:"key_fingerprint,omitempty"` // of the receiver's member key; empty up to 0.12.0
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HelloReply) Reset() {
@@ -212,6 +229,13 @@ func (x *HelloReply) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *HelloReply) GetKeyFingerprint() []byte {
+	if x != nil {
+		return x.KeyFingerprint
+	}
+	return nil
 }
 
 type ProposeRequest struct {
@@ -2468,18 +2492,21 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\x0fnsqraft.lookupd\"_\n" +
+	"peer.proto\x12\x0fnsqraft.lookupd\"\x87\x01\n" +
 	"\x05Hello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"r\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\x12\x14\n" +
+	"\x05proof\x18\x06 \x01(\fR\x05proof\"\x9b\x01\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x03 \x01(\tR\x06server\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"T\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\x12'\n" +
+	"\x0fkey_fingerprint\x18\x05 \x01(\fR\x0ekeyFingerprint\"T\n" +
 	"\x0eProposeRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\fR\x05batch\x12,\n" +
 	"\x05fence\x18\x02 \x01(\v2\x16.nsqraft.lookupd.FenceR\x05fence\";\n" +

@@ -42,6 +42,11 @@ type testCluster struct {
 
 	oldestSet uint32 // see Environment
 
+	// untrusted reports whether the member id does not trust the source address of host. If it is nil, n1 to n3 do not
+	// trust each other, as if they were behind NAT, and every other pair does.
+	untrusted func(id, host string) bool // read when a member starts
+	noDNS     bool                       // the members that start while it is set can resolve no name
+
 	reopen bool                                               // each start calls disk, not only the first
 	wrap   func(conn net.Conn, from, address string) net.Conn // decorates dialled connections; may be nil
 }
@@ -163,16 +168,21 @@ func (c *testCluster) start(id string) *testNode {
 		c.t.Fatalf("start %s: %v", id, err)
 	}
 	n.listener = ln
+	noDNS := c.noDNS
 	env := Environment{
 		Listener: ln,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+			if noDNS {
+				return nil, &net.DNSError{Name: addr, IsTimeout: true}
+			}
 			conn, err := c.net.Dial(ctx, id, addr)
 			if err == nil && c.wrap != nil {
 				conn = c.wrap(conn, id, addr)
 			}
 			return conn, err
 		},
-		Store: n.store,
+		CheckHost: hostCheck(id, c.untrusted),
+		Store:     n.store,
 		Fatal: func(err error) {
 			select {
 			case failed <- err:
@@ -188,6 +198,19 @@ func (c *testCluster) start(id string) *testNode {
 	}
 	n.up = true
 	return n
+}
+
+// hostCheck returns the Environment.CheckHost of the member id. See testCluster.untrusted.
+func hostCheck(id string, untrusted func(id, host string) bool) func(context.Context, net.Addr) error {
+	if untrusted == nil {
+		untrusted = func(id, host string) bool { return id <= "n3" && host <= "n3" }
+	}
+	return func(_ context.Context, source net.Addr) error {
+		if host, _, _ := net.SplitHostPort(source.String()); untrusted(id, host) {
+			return fmt.Errorf("the address %s is not in nsqlookupd's --allow-config-from-cidr", host)
+		}
+		return nil
+	}
 }
 
 // kill stops a member as SIGKILL does, without notifying the others.

@@ -113,6 +113,10 @@ type Environment struct {
 	TCP            string // advertised TCP address for nsqds
 	Metrics        *Metrics
 
+	// CheckHost returns nil if source belongs to a host that may use the internal port without TLS, although it is not
+	// known as a member. It must return when ctx ends. It is required with a Listener.
+	CheckHost func(ctx context.Context, source net.Addr) error
+
 	AllowPlaintext bool          // with TLS: also communicate with members that have none
 	CloseTimeout   time.Duration // how long Close waits for Raft's goroutines; at least 2 s
 
@@ -171,8 +175,13 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		return nil, err
 	}
 
+	key, err := m.store.Log.GetOptional(memberKeyKey)
+	if err != nil {
+		return nil, fmt.Errorf("read the member key: %w", err)
+	}
+
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.openPort(env)
+	m.openPort(env, key)
 	defer func() {
 		if err != nil {
 			m.cancel()
@@ -188,6 +197,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 
 	m.createComponents(env, sessions, initial, started)
 	m.maintenance.replayed = replayed
+	m.maintenance.savedKey = key
 	m.maintenance.measureDisk()
 	m.start()
 	return m, nil
@@ -195,7 +205,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 
 // openPort creates the internal port and the gRPC clients. The port accepts no connection before start, so
 // its callbacks may use components that do not exist yet.
-func (m *Member) openPort(env Environment) {
+func (m *Member) openPort(env Environment, key []byte) {
 	m.lost = make(chan string, maxLost)
 	m.port = peernet.NewPort(peernet.Config{
 		Listener:       env.Listener,
@@ -204,6 +214,9 @@ func (m *Member) openPort(env Environment) {
 		TLS:            env.TLS,
 		AllowPlaintext: env.AllowPlaintext,
 		Self:           func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) },
+		Key:            key,
+		CheckHost:      env.CheckHost,
+		AddressOf:      func(server string) string { return m.membership.addressOf(server) },
 		OnHello: func(cluster, server string) {
 			if m.lineage.replaced(cluster) {
 				m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
@@ -276,6 +289,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		applyNoop:     m.proposer.applyNoop,
 		peers:         m.peers,
 		handshake:     m.peers.Handshake,
+		checkCaller:   m.port.CheckCaller,
 		store:         m.store,
 		lineage:       m.lineage,
 		opts:          m.opts,
@@ -315,6 +329,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		snapshots:  m.snapshots,
 		store:      m.store,
 		log:        m.log,
+		key:        m.port.Key,
 		memberSets: func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) },
 	}
 
@@ -411,11 +426,12 @@ func (m *Member) start() {
 }
 
 // runMaintenance runs periodic maintenance every maintenanceInterval until ctx is done. It also stores the
-// command sets of the other members when they change, so that a lease renewal never waits for the disk.
+// command sets of the other members and the member key when they change, so that no renewal or handshake waits for the disk.
 func (m *Member) runMaintenance(ctx context.Context) {
 	tick := time.NewTimer(cadence.Until(maintenanceInterval))
 	defer tick.Stop()
 	setsChanged := m.duties.commandSets.changed.wait()
+	m.maintenance.saveKey()
 	for {
 		select {
 		case <-tick.C:
@@ -423,6 +439,9 @@ func (m *Member) runMaintenance(ctx context.Context) {
 		case <-setsChanged:
 			setsChanged = m.duties.commandSets.changed.wait()
 			m.maintenance.saveMemberSets()
+			continue
+		case <-m.port.KeyChanged():
+			m.maintenance.saveKey()
 			continue
 		case <-ctx.Done():
 			return

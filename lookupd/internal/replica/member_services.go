@@ -109,7 +109,7 @@ func (s *peerService) Probe(_ context.Context, req *peerpb.ProbeRequest) (*peerp
 }
 
 // introductionService serves the RPCs that need no membership: status requests, and forming or
-// joining a cluster. Unlike for peerService, the handshake has not checked the caller's cluster ID.
+// joining a cluster. Unlike for peerService, the handshake has not checked the caller; see membership_admission.go.
 type introductionService struct {
 	peerpb.UnimplementedIntroductionServer
 	membership *membership
@@ -117,8 +117,13 @@ type introductionService struct {
 }
 
 // Status also receives the two announcements of a forced recovery: the claim of a member that is about to
-// recover (membership.recover), and the lineage of a recovered cluster (membership.spreadLineage).
+// recover (membership.recover), and the lineage of a recovered cluster (membership.spreadLineage). It ignores
+// those of a stranger.
 func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
+	announces := req.Cluster != "" || req.GoesAlone != ""
+	if !announces || s.membership.checkCaller(ctx) != nil {
+		return s.report.status(), nil
+	}
 	s.membership.receiveLineage(ctx, req)
 	st := s.report.status()
 	if s.membership.handleRecoveryClaim(req.GoesAlone) {
@@ -127,7 +132,10 @@ func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequ
 	return st, nil
 }
 
-func (s *introductionService) Form(_ context.Context, req *peerpb.FormRequest) (*peerpb.FormResponse, error) {
+func (s *introductionService) Form(ctx context.Context, req *peerpb.FormRequest) (*peerpb.FormResponse, error) {
+	if err := s.membership.admitBootstrap(ctx, req); err != nil {
+		return nil, toStatus(err)
+	}
 	if err := s.membership.acceptBootstrap(req); err != nil {
 		return nil, toStatus(err)
 	}
@@ -135,6 +143,9 @@ func (s *introductionService) Form(_ context.Context, req *peerpb.FormRequest) (
 }
 
 func (s *introductionService) Join(ctx context.Context, req *peerpb.JoinRequest) (*peerpb.JoinResponse, error) {
+	if err := s.membership.admitAddress(ctx, serverID(req.Node, req.Instance), req.Address); err != nil {
+		return nil, toStatus(err)
+	}
 	if err := s.membership.acceptJoin(ctx, req); err != nil {
 		return nil, toStatus(err)
 	}
@@ -145,6 +156,9 @@ func (s *introductionService) Relocate(ctx context.Context, req *peerpb.Relocate
 	if own := s.membership.store.ClusterID(); req.Cluster != own {
 		return nil, toStatus(fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, own, req.Cluster))
 	}
+	if err := s.membership.admitAddress(ctx, raft.ServerID(req.Server), req.Address); err != nil {
+		return nil, toStatus(err)
+	}
 	if err := s.membership.acceptMove(ctx, raft.ServerID(req.Server), req.Address); err != nil {
 		return nil, toStatus(err)
 	}
@@ -152,6 +166,12 @@ func (s *introductionService) Relocate(ctx context.Context, req *peerpb.Relocate
 }
 
 func (s *introductionService) Invite(ctx context.Context, req *peerpb.InviteRequest) (*peerpb.InviteResponse, error) {
+	// A waiting node knows no address that could confirm the caller. A stranger that it had followed once would keep its
+	// access after an operator has added the node.
+	if denial := s.membership.checkCaller(ctx); denial != nil {
+		return nil, toStatus(fmt.Errorf("%w: %w; list it there on the new member, or start that with --join=%s, and repeat `nsqctl cluster add`",
+			ErrRejected, denial, req.Via))
+	}
 	if err := s.membership.acceptInvite(ctx, req); err != nil {
 		return nil, toStatus(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -50,6 +51,7 @@ type membership struct {
 	applyNoop     func(context.Context) error // commits an empty entry as the leader
 	peers         *peernet.Peers
 	handshake     func(context.Context, raft.Server) error // returns nil if exactly that instance responds
+	checkCaller   func(context.Context) error              // see peernet.Port.CheckCaller
 	store         *storage.Store
 	lineage       *lineage
 	opts          *Options
@@ -62,6 +64,11 @@ type membership struct {
 
 	tooOld raft.ServerID // the last member that canApply warned about
 	claim  recoveryClaim // the right to force a new cluster; see recover
+
+	adding sync.Map // has the address of each node for which addLocally is waiting
+	// referral is the last status that named this cluster's leader, from a member at a known address. It locates a
+	// leader that the local configuration lacks.
+	referral atomic.Pointer[peerpb.StatusResponse]
 
 	departure       atomic.Pointer[string] // why this instance is no longer a member; see departed
 	joinProblem     atomic.Pointer[string] // why it has not joined yet; see joinOrBootstrap

@@ -170,6 +170,7 @@ func (m *membership) queryRemovalVia(ctx context.Context, addr string) string {
 	if st.LeaderAddress == "" || st.Cluster != m.store.ClusterID() {
 		return ""
 	}
+	m.referral.Store(st)
 
 	var resp *peerpb.BelongsResponse
 	err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,6 +17,10 @@ import (
 
 // joinWait is the --join value of a node that waits for POST /cluster/add.
 const joinWait = "wait"
+
+// joinRequestWait is how long POST /cluster/add waits for a node's own join request. One attempt of the node can wait
+// for introTimeout if a member is down. The wait ends before changeTimeout.
+const joinRequestWait = 3 * time.Second
 
 // Error codes of /cluster/add. Each is the prefix of a refusal.
 const (
@@ -47,8 +52,8 @@ func (m *membership) add(ctx context.Context, address string) (id, refusal strin
 	return id, refusal, err
 }
 
-// addLocally checks the node at address and invites it to join. It must run on the leader. The
-// node then sends a normal join request with its own identity and address, as with --join.
+// addLocally checks the node at address and admits its join request. It must run on the leader. A node with
+// --join=wait sends that request when it is invited. Any other empty node repeats it by itself.
 func (m *membership) addLocally(ctx context.Context, address string) (id, refusal string, err error) {
 	if err := typed.Reachable(address); err != nil {
 		return "", fmt.Sprintf("%s: %q: %v", RefusedAddress, address, err), nil
@@ -69,6 +74,11 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 		}
 	}
 
+	m.adding.Store(st.Address, true)
+	defer m.adding.Delete(st.Address)
+	if !st.Waiting {
+		return m.awaitJoin(ctx, st)
+	}
 	err = m.peers.Introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
 		_, err := c.Invite(ctx, &peerpb.InviteRequest{Via: m.opts.address()})
 		return err
@@ -84,6 +94,21 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	}
 }
 
+// awaitJoin waits until the node with status st is in the configuration. Its results are those of addLocally.
+func (m *membership) awaitJoin(ctx context.Context, st *peerpb.StatusResponse) (id, refusal string, err error) {
+	for began := time.Now(); ; sleep(ctx, retryPause) {
+		if _, ok := findServer(m.quorum.configured(), serverID(st.Node, st.Instance)); ok {
+			return st.Node, "", nil
+		}
+		switch {
+		case ctx.Err() != nil || !m.quorum.leads():
+			return "", "", fmt.Errorf("%w: %s has not joined yet", ErrUnknown, st.Node)
+		case time.Since(began) > joinRequestWait:
+			return "", fmt.Sprintf("%s: %s has not joined; see its log, or restart it with --join=%s", refusedAwake, st.Node, m.opts.address()), nil
+		}
+	}
+}
+
 func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
@@ -91,8 +116,7 @@ func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.Sta
 }
 
 // addRefusal returns the reason why the node with status st cannot be added, or "" if it can. The node must be
-// empty, because it will receive this cluster's log. It must also run with --join=wait, because acceptInvite
-// would otherwise reject the invitation.
+// empty, because it will receive this cluster's log.
 //
 // The exception is a node whose earlier addition was interrupted. It is in the configuration and may have
 // received log entries, but has not stored the cluster ID. It passes all checks, so that the request can be
@@ -106,8 +130,6 @@ func (m *membership) addRefusal(st *peerpb.StatusResponse) string {
 		return fmt.Sprintf("%s: %s belongs to cluster %s, not to %s", refusedForeign, st.Node, st.Cluster, m.store.ClusterID())
 	case !st.Empty && !configured:
 		return fmt.Sprintf("%s: %s has data from an earlier membership; restart it with an empty --data-path", refusedUsed, st.Node)
-	case !st.Waiting:
-		return fmt.Sprintf("%s: %s is not waiting to be added; restart it with --join=%s", refusedAwake, st.Node, joinWait)
 	}
 	return ""
 }

@@ -419,6 +419,7 @@ func (m *membership) joinVia(ctx context.Context, addresses ...string) error {
 	if err != nil {
 		return err
 	}
+	m.referral.Store(st)
 	var resp *peerpb.JoinResponse
 	err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
 		resp, err = c.Join(ctx, &peerpb.JoinRequest{Node: m.quorum.node, Instance: m.quorum.instance, Address: m.opts.address()})

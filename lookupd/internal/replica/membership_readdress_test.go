@@ -52,6 +52,7 @@ func TestSingleMemberCanChangeItsAddressAndThenGrow(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *testCluster) {
 		c.stop("n1")
 		c.movedTo("5162", "n1")
+		c.untrusted = func(_, host string) bool { return host != "n2" }
 		c.start("n1")
 		c.pollMembers(10*time.Second, "the member is healthy", func() bool { return c.leader().whole(1) })
 		c.ids = append(c.ids, "n2")

@@ -79,7 +79,7 @@ func TestAddRefusalNamesTheReason(t *testing.T) {
 		{&peerpb.StatusResponse{Node: "n3", Instance: "c", Cluster: "c1"}, refusedMember},
 		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Cluster: "c2"}, refusedForeign},
 		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Waiting: true}, refusedUsed},
-		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Empty: true}, refusedAwake},
+		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Empty: true}, ""},
 	} {
 		if got := newFakeRaft().membership().addRefusal(tt.status); !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%v: got %q, want %q", tt.status, got, tt.want)

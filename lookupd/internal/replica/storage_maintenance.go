@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -29,10 +30,12 @@ type maintenance struct {
 	store      *storage.Store
 	log        hclog.Logger
 	memberSets func() map[string]uint32 // see storage.Identity.CommandSets
+	key        func() []byte            // the current member key
 
 	// Owned by the caller of tick.
 	replayed int64     // log bytes replayed at startup and not yet in a snapshot
 	repaired time.Time // of the last attempt to replace a damaged snapshot
+	savedKey []byte    // the member key on disk
 
 	snapshotting atomic.Bool                   // a requested snapshot is in progress
 	used         atomic.Pointer[storage.Usage] // of the data path; nil: not measured
@@ -45,6 +48,7 @@ func (m *maintenance) tick() {
 	}
 	m.measureDisk()
 	m.saveMemberSets()
+	m.saveKey()
 	m.replaceDamagedSnapshot()
 	if m.replayed+m.store.Log.LogBytes() > snapshotBytes {
 		m.replayed = 0
@@ -62,6 +66,19 @@ func (m *maintenance) saveMemberSets() {
 			m.log.Debug("cannot record the versions of the other members on disk", "err", err)
 		}
 	}
+}
+
+// saveKey stores the member key if it has changed. After a failure, the next tick tries again.
+func (m *maintenance) saveKey() {
+	key := m.key()
+	if bytes.Equal(key, m.savedKey) {
+		return
+	}
+	if err := m.store.Log.Set(memberKeyKey, key); err != nil {
+		m.log.Debug("cannot save the member key", "err", err)
+		return
+	}
+	m.savedKey = key
 }
 
 // replaceDamagedSnapshot writes a snapshot if Raft could not read the newest one.

@@ -108,6 +108,7 @@ func (c *Cluster) Start(id string) {
 		TCP:      id + ":4160",
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.Net.Dial(ctx, id, addr) },
 		Store:    store, Fatal: func(err error) { c.t.Errorf("%s failed: %v", id, err) }, Metrics: replica.NewMetrics(),
+		CheckHost: func(context.Context, net.Addr) error { return nil },
 	}
 
 	table := new(session.Table)

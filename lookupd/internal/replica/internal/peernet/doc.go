@@ -10,6 +10,7 @@
 //   - The connection reaches exactly the server ID that the dialler named. A member that lost its
 //     data has a new server ID, so it cannot vote in place of its previous instance.
 //   - A member that belongs to a cluster accepts only members of that cluster.
+//   - Without TLS, the dialler is a member or a trusted host; see admission.go.
 //   - A member in [Quarantine] accepts only the admitted peers.
 //   - No connection is opened to a member that is too old for this version; see [CheckVersion].
 //

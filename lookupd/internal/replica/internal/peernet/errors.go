@@ -15,7 +15,7 @@ var ErrVacated = errors.New("the member lost its data, and its new instance is n
 var errQuarantined = errors.New("the new address of this member has not been accepted yet")
 
 // ErrRefused means that the peer rejected the handshake: it belongs to another cluster, is
-// another instance, or is in quarantine.
+// another instance, is in quarantine, or does not know the dialler as a member.
 var ErrRefused = errors.New("refused")
 
 // A handshakeError is a failed handshake with the process at addr.

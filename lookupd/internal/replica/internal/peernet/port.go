@@ -49,8 +49,14 @@ type Config struct {
 
 	// Self returns this member's cluster ID, which is empty until it has joined, and its server ID.
 	Self func() (cluster, server string)
-	// OnHello is called with the dialler's IDs for every handshake, even a rejected one. It may be
-	// nil.
+	// Key is the stored result of Port.Key. If it is empty, the Port generates a key.
+	Key []byte
+	// CheckHost returns nil if source belongs to a trusted host. It must return when ctx ends.
+	CheckHost func(ctx context.Context, source net.Addr) error
+	// AddressOf returns the address at which a member is expected, or "" if server is unknown.
+	AddressOf func(server string) string
+	// OnHello is called with the IDs of each dialler that has a member's certificate or the member key, even if it is
+	// rejected. It may be nil.
 	OnHello func(cluster, server string)
 	// Lost receives the peer's server ID whenever a member connection closes, regardless of which
 	// side dialled or closed it. Events are dropped while the channel is full, or if it is nil.
@@ -70,12 +76,17 @@ type Port struct {
 	peer         *subListener
 	introduction *subListener
 
+	newKey chan struct{} // see KeyChanged
+
 	ctx    context.Context // cancelled by Close, which aborts pending dials
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
 	conns  map[net.Conn]*tlsSession // accepted or dialled, not yet closed; nil until a TLS handshake completes
 	closed bool
+
+	key     []byte // the member key; replaced, never modified; guarded by mu
+	keyUsed bool   // other members may have key; guarded by mu
 
 	tooOld      map[string]error    // the refusals of checkPeer, by server ID; guarded by mu
 	unversioned map[net.Conn]string // the diallers of the accepted member connections that sent no version; guarded by mu
@@ -90,9 +101,15 @@ func NewPort(config Config) *Port {
 	}
 	p := &Port{
 		config:      config,
+		key:         config.Key,
+		newKey:      make(chan struct{}, 1),
 		conns:       make(map[net.Conn]*tlsSession),
 		tooOld:      make(map[string]error),
 		unversioned: make(map[net.Conn]string),
+	}
+	p.keyUsed = len(p.key) == keySize
+	if !p.keyUsed {
+		p.key = generateKey()
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft = newSubListener(p)
@@ -146,8 +163,9 @@ func (p *Port) accept() {
 			defer p.wg.Done()
 			if err := p.serverHandshake(tracked); err != nil {
 				level := hclog.Debug
-				if errors.As(err, new(*tls.CertificateVerificationError)) { // includes revoked certificates and other roles
-					level = hclog.Warn // the peer does not learn the reason
+				// The first case includes revoked certificates and other roles, whose peer does not learn the reason.
+				if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, errStranger) {
+					level = hclog.Warn
 				}
 				p.config.Log.Log(level, "refused a connection to the raft port", "remote", conn.RemoteAddr(), "err", err)
 				tracked.Close()
@@ -176,33 +194,29 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
 	}
+	conn.proven = p.proves(conn, hello)
 	// OnHello is called before the checks, because it also needs the rejected diallers. They reveal members that still
 	// run in the old cluster after a forced recovery.
-	if p.config.OnHello != nil {
+	if p.config.OnHello != nil && conn.proven {
 		p.config.OnHello(hello.Cluster, hello.From)
 	}
 
 	// A connection of kindIntroduction is never refused, because its dialler may not belong to the cluster yet.
-	// Any other dialler must name this server and this cluster. An empty Refusal accepts the connection.
-	reply := &peerpb.HelloReply{Version: version.Version}
-	reply.Cluster, reply.Server = p.config.Self()
+	var refusal error
 	if kind != kindIntroduction {
-		reply.Refusal = p.refusal(hello.To, hello.Cluster)
-		// If this member has started at a new address, it is in quarantine, because it could be a copy of a member that
-		// still runs. It then admits only the diallers that have accepted its new address.
-		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
-			reply.Refusal = errQuarantined.Error()
-		}
-		if reply.Refusal == "" {
-			reply.Refusal = p.versionRefusal(conn, hello)
-		}
+		refusal = p.refusal(conn, hello)
+	}
+	reply := &peerpb.HelloReply{Version: version.Version, KeyFingerprint: fingerprint(p.Key())}
+	reply.Cluster, reply.Server = p.config.Self()
+	if refusal != nil {
+		reply.Refusal = refusal.Error()
 	}
 	// A refusal is sent too, so that the dialler can log the reason.
 	if err := writeMessage(conn, reply); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
-	if reply.Refusal != "" {
-		return fmt.Errorf("%w %s: %s", ErrRefused, hello.From, reply.Refusal)
+	if refusal != nil {
+		return fmt.Errorf("%w %q: %w", ErrRefused, hello.From, refusal)
 	}
 
 	conn.SetDeadline(time.Time{})
@@ -212,18 +226,26 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	return target.deliver(conn)
 }
 
-// refusal returns the reason to reject a member connection, or "" to accept it. The dialler must
+// refusal returns the reason to reject a member connection, or nil to accept it. The dialler must
 // name this instance and this cluster. It need not be in the local configuration, because a
 // lagging member may not know its leader yet.
-func (p *Port) refusal(to, cluster string) string {
+func (p *Port) refusal(conn *portConn, hello *peerpb.Hello) error {
 	own, self := p.config.Self()
-	if to != self {
-		return fmt.Sprintf("this is %s, not %s", self, to)
+	if hello.To != self {
+		return fmt.Errorf("this is %s, not %s", self, hello.To)
 	}
-	if own != "" && own != cluster {
-		return fmt.Sprintf("%s belongs to cluster %s, not %q", self, own, cluster)
+	if own != "" && own != hello.Cluster {
+		return fmt.Errorf("%s belongs to cluster %s, not %q", self, own, hello.Cluster)
 	}
-	return ""
+	// If this member has started at a new address, it is in quarantine, because it could be a copy of a member that
+	// still runs. It then admits only the diallers that have accepted its new address.
+	if !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
+		return errQuarantined
+	}
+	if err := p.versionRefusal(conn, hello); err != nil {
+		return err
+	}
+	return p.admit(conn, hello)
 }
 
 // connect dials addr, performs the handshake, and returns the connection and the peer's reply. to
@@ -303,6 +325,11 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 
 	hello := &peerpb.Hello{To: to, Version: version.Version}
 	hello.Cluster, hello.From = p.config.Self()
+	if kind == kindIntroduction {
+		hello.Proof = sign(p.Key(), addr)
+	} else {
+		hello.Key = p.useKey()
+	}
 	_, writeErr := conn.Write([]byte{kind})
 	if writeErr == nil {
 		writeErr = writeMessage(conn, hello)
@@ -384,6 +411,7 @@ type portConn struct {
 	raw      net.Conn
 	port     *Port
 	peer     string // the peer's server ID after the handshake; "" for kindIntroduction
+	proven   bool   // the result of Port.proves for an accepted connection
 }
 
 // Close is also called as soon as a read or write fails.

@@ -29,6 +29,9 @@ func openPort(t *testing.T, network *nsqtest.Network, host, cluster, server stri
 		Listener: ln, Advertise: host + ":4162", Quarantine: new(Quarantine), Log: hclog.NewNullLogger(),
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, host, addr) },
 		Self: func() (string, string) { return cluster, server },
+
+		CheckHost: func(context.Context, net.Addr) error { return nil },
+		AddressOf: func(string) string { return "" },
 	})
 	p.wg.Go(p.accept) // without the gRPC servers, so that a test can accept their connections
 	return p

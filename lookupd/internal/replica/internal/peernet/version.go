@@ -76,21 +76,21 @@ func (p *Port) recordVersion(server string, refusal error) (accepted []net.Conn)
 	return accepted
 }
 
-// versionRefusal returns the reason to reject the accepted connection conn because of its dialler's version, or "".
+// versionRefusal returns the reason to reject the accepted connection conn because of its dialler's version, or nil.
 //
 // It relies on the last result of checkPeer, because a request from here would delay the handshake of a supported
 // peer that cannot be dialled. The members probe their links continuously, so that result is recent.
-func (p *Port) versionRefusal(conn *portConn, hello *peerpb.Hello) string {
+func (p *Port) versionRefusal(conn *portConn, hello *peerpb.Hello) error {
 	if hello.Version != "" {
-		return ""
+		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if refusal := p.tooOld[hello.From]; refusal != nil {
-		return refusal.Error()
+		return refusal
 	}
 	if _, open := p.conns[conn.raw]; open {
 		p.unversioned[conn.raw] = hello.From
 	}
-	return ""
+	return nil
 }
