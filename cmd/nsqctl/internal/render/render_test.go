@@ -79,7 +79,7 @@ func TestCSVAndYAMLOutput(t *testing.T) {
 	tests := []struct{ output, want string }{
 		{"csv", "name,weight_g,ripe,share,tags\n" +
 			"apple,182,true,0.25,red round\n" +
-			"\"a,\"\"b\"\"\n\x1b[31m#: yes\",1234567,false,0,\n"},
+			"\"a,\"\"b\"\"\\n\\x1b[31m#: yes\",1234567,false,0,\n"},
 		{"yaml", "- name: apple\n  weight_g: 182\n  ripe: true\n  share: 0.25\n  tags:\n    - red\n    - round\n  parts:\n" +
 			"    - name: core\n      weight_g: 0\n      ripe: false\n      share: 0\n      tags: null\n      parts: null\n" +
 			"- name: \"a,\\\"b\\\"\\n\\e[31m#: yes\"\n  weight_g: 1234567\n  ripe: false\n  share: 0\n  tags: []\n  parts: null\n"},
