@@ -124,6 +124,7 @@ func (o *options) report(ctx context.Context, log *log.Logger, stdout io.Writer)
 		ConnectTimeout: o.connectTimeout, RequestTimeout: o.requestTimeout, UserAgent: app,
 		TLS: o.config.TlsConfig, LookupdToken: consume.LookupdToken(o.config),
 	})}
+	s.client.TrustNSQDs(o.nsqds...)
 	p := &printer{opts: o, w: stdout}
 	before, err := s.sample(ctx)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"nsqraft/internal/admin/credentials"
 	"nsqraft/internal/cli/typed"
@@ -255,7 +256,21 @@ func (p *program) configure(cmd *cobra.Command) (err error) {
 		return usageError("", "%w", err)
 	}
 	p.daemons.client = p.daemons.newClient()
+	p.daemons.client.TrustNSQDs(namedNSQDs(cmd)...)
 	return nil
+}
+
+// namedNSQDs returns the addresses and hosts of nsqds on the command line of cmd.
+func namedNSQDs(cmd *cobra.Command) (names []string) {
+	if strings.HasPrefix(cmd.CommandPath(), "nsqctl nsqd ") {
+		names = append(names, cmd.Flags().Args()...)
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if f.Name == "nsqd" || f.Name == "nsqd-http-address" {
+			names = append(names, typed.List(f.Value.String())...)
+		}
+	})
+	return names
 }
 
 // addressesIn splits a list of addresses at commas and white space.

@@ -30,7 +30,7 @@ type Options struct {
 	UserAgent      string
 	Authorization  string   // Authorization header of every request; "": none
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
-	NSQDToken      string   // bearer token, sent only to nsqds that ask for credentials; "": none
+	NSQDToken      string   // bearer token, sent only to trusted nsqds that ask for credentials: see client_trust.go
 	Hosts          []string // fallback hosts for daemons whose names do not resolve: see client_fallback.go
 	UseOrigins     bool     // look for an nsqd with a loopback address where it registered from: see origin.go
 
@@ -56,6 +56,8 @@ type Client struct {
 	// long. If it is 0, only the request timeout applies.
 	unresponsiveAfter time.Duration
 
+	probed *origin // the nsqd that all requests lead to, in the Client of origin.probe; otherwise nil
+
 	*discoveryCache // shared with Clients derived from this one
 }
 
@@ -66,6 +68,7 @@ type discoveryCache struct {
 	tokens     map[string]bool      // addresses known to be nsqlookupds
 	secrecy    map[string]tlsPolicy // by host:port of nsqlookupds: see client_secure.go
 	challenged map[string]bool      // by host:port: nsqds that have asked for credentials
+	trusted    map[string]bool      // hosts of nsqlookupds, and of nsqds that are configured or authenticated
 	origins    map[string]*origin   // by HTTP address; nil if several nsqds advertise it
 }
 
@@ -78,18 +81,20 @@ func NewClient(opts Options) *Client {
 		opts.RequestTimeout = 5 * time.Second
 	}
 	t := newConnections(opts)
-	return &Client{
+	c := &Client{
 		opts: opts,
 		discoveryCache: &discoveryCache{
 			elsewhere:  make(map[string]*url.URL),
 			tokens:     make(map[string]bool),
 			secrecy:    make(map[string]tlsPolicy),
 			challenged: make(map[string]bool),
+			trusted:    make(map[string]bool),
 			origins:    make(map[string]*origin),
 		},
-		http:        &http.Client{Transport: t},
 		connections: t,
 	}
+	c.http = &http.Client{Transport: t, CheckRedirect: c.checkRedirect}
+	return c
 }
 
 // A DaemonError is an error from one daemon.
@@ -313,8 +318,9 @@ func (c *Client) isLookupd(address, path string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	if slices.Contains([]string{"cluster", "nodes", "topics", "channels", "lookup", "journal", "notices"}, first) {
+	if !c.tokens[address] && slices.Contains([]string{"cluster", "nodes", "topics", "channels", "lookup", "journal", "notices"}, first) {
 		c.tokens[address] = true
+		c.trustLocked(address)
 	}
 	return c.tokens[address]
 }
@@ -402,6 +408,9 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 	if resp.StatusCode != http.StatusOK {
 		e := refused(resp)
 		e.certificateUnused = e.Status == http.StatusUnauthorized && resp.TLS == nil && c.hasCertificate()
+		if c.challenges(address, resp) && !c.trusts(resp.Request.URL, originIn(ctx)) {
+			e.Text += tokenWithheld
+		}
 		return e
 	}
 	return q.readResponse(resp, t)
@@ -431,7 +440,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 	}
 
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
-	if value := c.authorization(base, q.token); value != "" {
+	if value := c.authorization(base, originIn(ctx), q.token); value != "" {
 		req.Header.Set("Authorization", value)
 	}
 	if q.again {
@@ -451,12 +460,12 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 }
 
 // authorization returns the Authorization header for the daemon at base, or "" if there is none.
-// lookupdToken tells whether that daemon is entitled to LookupdToken.
-func (c *Client) authorization(base *url.URL, lookupdToken bool) string {
+// o is that daemon's origin, or nil. lookupdToken tells whether it is entitled to LookupdToken.
+func (c *Client) authorization(base *url.URL, o *origin, lookupdToken bool) string {
 	switch {
 	case lookupdToken && (base.Scheme == "https" || c.tlsPolicyOf(base) == 0):
 		return "Bearer " + c.opts.LookupdToken
-	case c.wantsNSQDToken(base):
+	case c.wantsNSQDToken(base) && c.trusts(base, o):
 		return "Bearer " + c.opts.NSQDToken
 	}
 	return c.opts.Authorization
@@ -472,7 +481,7 @@ func (c *Client) Authorization(address string) string {
 	if asked, err := parseAddress(c.Asked(address)); err != nil || asked.Scheme != base.Scheme {
 		return c.opts.Authorization // a token that is meant for TLS must not be sent without it
 	}
-	return c.authorization(base, c.isLookupd(address, "") && c.opts.LookupdToken != "")
+	return c.authorization(base, c.originOf(address), c.isLookupd(address, "") && c.opts.LookupdToken != "")
 }
 
 // base returns the base URL of the daemon at address. known is true if the URL is a cached

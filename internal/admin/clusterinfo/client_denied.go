@@ -27,7 +27,8 @@ func (c *Client) retryDenied(
 		c.setAlternativeURL(address, secure)
 	}
 
-	if c.noteChallenge(address, base, resp) {
+	if c.challenges(address, resp) && c.trusts(base, originIn(ctx)) {
+		c.noteChallenge(base)
 		resp.Body.Close()
 		if resp, err = c.send(ctx, base, q); err != nil {
 			return nil, err
@@ -61,21 +62,21 @@ func httpsURL(base *url.URL, resp *http.Response) *url.URL {
 	return &secure
 }
 
-// noteChallenge reports whether resp denies a request to an nsqd that NSQDToken was not sent with.
-// If so, later requests to base carry that token. An nsqd that requires TLS never issues such a
-// denial in plaintext, so it never receives the token in plaintext.
-func (c *Client) noteChallenge(address string, base *url.URL, resp *http.Response) bool {
+// challenges reports whether resp denies a request to an nsqd that NSQDToken was not sent with. An nsqd
+// that requires TLS never issues such a denial in plaintext, so it never receives the token in plaintext.
+func (c *Client) challenges(address string, resp *http.Response) bool {
 	denied := resp.StatusCode == http.StatusUnauthorized || (resp.StatusCode == http.StatusForbidden && !deniesAddress(resp))
-	if !denied || c.opts.NSQDToken == "" || resp.Request.Header.Get("Authorization") != "" || c.isLookupd(address, "") {
-		return false
-	}
+	return denied && c.opts.NSQDToken != "" && resp.Request.Header.Get("Authorization") == "" && !c.isLookupd(address, "")
+}
+
+// noteChallenge makes later requests to the nsqd at base carry NSQDToken.
+func (c *Client) noteChallenge(base *url.URL) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.challenged) >= maxAlternativeURLs {
 		clear(c.challenged)
 	}
 	c.challenged[base.Host] = true
-	return true
 }
 
 // wantsNSQDToken reports whether the nsqd at base has asked for credentials.

@@ -23,7 +23,7 @@ func newConnections(opts Options) *connections {
 
 func (c *connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	transport := c.current.Load()
-	if o, _ := r.Context().Value(originKey{}).(*origin); o != nil {
+	if o := originIn(r.Context()); o != nil {
 		transport = o.transport()
 	} else if r.Context().Value(fromLoopbackKey{}) != nil {
 		transport = transport.Clone()

@@ -182,7 +182,7 @@ func (c *Client) nodesOf(ctx context.Context, address string) ([]*Producer, http
 		return nil, nil, err
 	}
 	producers := producersOf(address, answer.Producers)
-	c.noteOrigins(address, producers, true)
+	c.noteListing(ctx, address, producers, true)
 	return producers, header, nil
 }
 
@@ -205,7 +205,7 @@ func (c *Client) producersOf(ctx context.Context, address, topic string, w wait)
 		return nil, nil, err
 	}
 	producers := producersOf(address, answer.Producers)
-	c.noteOrigins(address, producers, false)
+	c.noteListing(ctx, address, producers, false)
 	return producers, header, nil
 }
 

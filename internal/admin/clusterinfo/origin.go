@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // An nsqd in a container often advertises a loopback address, for the applications on the container's host.
@@ -50,6 +51,8 @@ type origin struct {
 	nsqd        Producer
 	connections *connections
 
+	trusted atomic.Bool // an nsqlookupd that authenticates nsqds has listed it
+
 	mu    sync.Mutex
 	hosts map[string]string // by the address of the nsqlookupd that reported it
 
@@ -59,6 +62,12 @@ type origin struct {
 
 // originKey is the context key of the *origin of a request.
 type originKey struct{}
+
+// originIn returns the origin of the request with that context, or nil.
+func originIn(ctx context.Context) *origin {
+	o, _ := ctx.Value(originKey{}).(*origin)
+	return o
+}
 
 // noteOrigins records the origins in a listing of lookupd. complete tells whether it lists all nsqds.
 func (c *Client) noteOrigins(lookupd string, listing []*Producer, complete bool) {
@@ -203,6 +212,7 @@ func (o *origin) probe(caller context.Context, at location) (location, error) {
 		return o.connections.opts.dial(ctx, "tcp", o.destination(at, address))
 	}
 	c := NewClient(opts)
+	c.probed = o
 	defer c.connections.current.Load().CloseIdleConnections()
 
 	address := o.nsqd.HTTPAddress()

@@ -132,6 +132,7 @@ func NewPoller(c *Client, o PollerOptions, log hclog.Logger) *Poller {
 	for _, address := range distinct(o.Lookupds) {
 		p.lookupds = append(p.lookupds, newLookupdPoll(address))
 	}
+	c.TrustNSQDs(o.NSQDs...)
 	for _, address := range distinct(o.NSQDs) {
 		p.nodes[address] = &nodePoll{pollState: newPollState(address), static: true, gauges: unknownGauges}
 	}

@@ -179,7 +179,7 @@ func (p *Poller) pollLookupd(
 	if err != nil {
 		return a, 0, err
 	}
-	p.client.noteOrigins(l.address, l.nodes.value, true)
+	p.client.noteListing(ctx, l.address, l.nodes.value, true)
 
 	if newTopics || newNodes {
 		start := time.Now()
