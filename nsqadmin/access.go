@@ -3,6 +3,7 @@ package nsqadmin
 import (
 	"cmp"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -54,11 +55,9 @@ var routeRoles = map[string]auth.Role{
 	"GET /activity":                 auth.Viewer,
 	"GET /channels":                 auth.Viewer,
 	"GET /cluster":                  auth.Viewer,
-	"GET /config":                   auth.Viewer,
 	"GET /counter":                  auth.Viewer,
 	"GET /favicon.ico":              auth.Viewer,
 	"GET /find":                     auth.Viewer,
-	"GET /known":                    auth.Viewer,
 	"GET /lookup":                   auth.Viewer,
 	"GET /nodes":                    auth.Viewer,
 	"GET /nodes/{node}":             auth.Viewer,
@@ -69,6 +68,8 @@ var routeRoles = map[string]auth.Role{
 	"GET /topics/{topic}/{channel}": auth.Viewer,
 	"POST /theme":                   auth.Viewer,
 
+	"GET /config":                    auth.Operator,
+	"GET /known":                     auth.Operator,
 	"GET /dead-letters":              auth.Operator,
 	"GET /waiting":                   auth.Operator,
 	"POST /known":                    auth.Operator,
@@ -88,29 +89,75 @@ var routeRoles = map[string]auth.Role{
 // alone, even with --admin-user.
 const putConfigRoute = "PUT /config/{opt}"
 
-// permits reports whether the user of r has the role for route, which includes the base path and
-// is empty if no route matches. An undeclared route requires the admin role.
-func (rt *router) permits(r *http.Request, route string) bool {
+// upstreamActions lists the routes above the role viewer that run upstream nsqadmin's actions. Without users,
+// all other such routes are restricted to --allow-config-from-cidr. The backend refuses publishing, which
+// shares a route with upstream's actions.
+var upstreamActions = []string{
+	"POST /api/topics", "POST /api/topics/{topic}", "POST /api/topics/{topic}/{channel}",
+	"DELETE /api/topics/{topic}", "DELETE /api/topics/{topic}/{channel}", "DELETE /api/nodes/{node}",
+	"POST /lookup", "POST /topics", "POST /topics/{topic}", "POST /topics/{topic}/{channel}",
+}
+
+// check returns a 403 error unless the client of r may use route, which includes the base path and
+// is empty if no route matches. An undeclared route requires the admin role and a trusted host.
+func (rt *router) check(r *http.Request, route string) error {
 	method, pattern, _ := strings.Cut(route, " ")
 	route = method + " " + cmp.Or(strings.TrimPrefix(pattern, rt.base), "/")
 	if method == "" || (route == putConfigRoute && !rt.auth.HasUsers()) {
-		return true
+		return nil
 	}
 	required, declared := routeRoles[route]
 	if !declared {
 		required = auth.Admin
 	}
-	_, role := auth.UserOf(r)
-	return role >= required
+	if _, role := auth.UserOf(r); role < required {
+		return backend.ErrForbidden
+	}
+	if required == auth.Viewer || slices.Contains(upstreamActions, route) {
+		return nil
+	}
+	return backend.Authorize(r, required)
+}
+
+// withHostCheck returns r with the check of --allow-config-from-cidr, unless roles decide.
+func (rt *router) withHostCheck(r *http.Request) *http.Request {
+	if rt.auth.AssignsRoles() {
+		return r
+	}
+	return auth.WithHostCheck(r, func() *access.HostDenial {
+		checked := r
+		if slices.Contains(rt.trustedOrigins, r.Header.Get("Origin")) {
+			checked = r.Clone(r.Context())
+			checked.Header.Del("Origin")
+		}
+		return rt.hosts.CheckRequest(checked)
+	})
+}
+
+// newHosts returns the hosts that may use what upstream nsqadmin lacks: this host and those that the flag lists.
+func newHosts(o *Options) (*access.Hosts, error) {
+	hosts, err := access.ParseHosts(o.AllowConfigFromCIDR)
+	if err != nil {
+		return nil, err
+	}
+	hosts.Daemon = "nsqadmin"
+	hosts.Cluster = func() []string { return nil }
+	hosts.Aliases = []string{advertisedHost(o.HTTPAddress)}
+	for _, origin := range o.TrustedOrigins {
+		if u, err := url.Parse(origin); err == nil {
+			hosts.Aliases = append(hosts.Aliases, u.Hostname())
+		}
+	}
+	return hosts, nil
 }
 
 // authorize reports whether r may use the API's route, and otherwise responds with 403.
 func (rt *router) authorize(w http.ResponseWriter, r *http.Request, route string) bool {
-	permitted := rt.permits(r, route)
-	if !permitted {
-		rt.errors.write(w, r, backend.ErrForbidden)
+	err := rt.check(r, route)
+	if err != nil {
+		rt.errors.write(w, r, err)
 	}
-	return permitted
+	return err == nil
 }
 
 // authorizePage is middleware for matched page routes. It renders a denial as a page.
@@ -121,8 +168,8 @@ func (rt *router) authorizePage(next http.Handler) http.Handler {
 		if pattern := matched.RoutePattern(); !strings.HasSuffix(pattern, "*") && pattern != "" {
 			route = strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1) + " " + pattern
 		}
-		if !rt.permits(r, route) {
-			rt.pages.WriteError(w, r, backend.ErrForbidden)
+		if err := rt.check(r, route); err != nil {
+			rt.pages.WriteError(w, r, err)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -274,6 +274,7 @@ func TestRejectedRequestsAreExplained(t *testing.T) {
 // documentedRoles follows "Users and roles" in docs/reference/nsqadmin.md.
 var documentedRoles = accesstest.Rules[auth.Role]{
 	{Role: auth.Operator, Pattern: `GET (/dead-letters|/waiting|.*/peek)`}, // message bodies
+	{Role: auth.Operator, Pattern: `GET /(config|known)`},
 	{Role: auth.Viewer, Pattern: `GET .*|POST /theme`},
 	{Role: auth.Operator, Pattern: `POST (/api)?/topics.*`},
 	{Role: auth.Operator, Pattern: `POST /(known|lookup|waiting)`},

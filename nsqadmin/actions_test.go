@@ -82,6 +82,12 @@ func TestActionsAreVisibleInTheNextResponse(t *testing.T) {
 		if got := in.MustDo("GET", "/api/topics/t", "").JSON["message_count"]; got != 8.0 {
 			t.Errorf("%v messages, want 8", got)
 		}
+		refused := in.Do("DELETE", "/api/nodes/"+b.HTTP, `{"topic":"t"}`)
+		if refused.Status != 409 || !strings.Contains(refused.Body, "TOPIC_NOT_EMPTY") || !strings.Contains(refused.Body, "5 messages") {
+			t.Errorf("the tombstone of a topic with messages returns %d %s, want 409 with their number", refused.Status, refused.Body)
+		}
+		b.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 5 })
+		in.MustDo("POST", "/api/topics/t/c", `{"action":"empty","nodes":["`+b.HTTP+`"]}`)
 		in.MustDo("DELETE", "/api/nodes/"+b.HTTP, `{"topic":"t"}`)
 		if got := in.MustDo("GET", "/api/topics/t", "").JSON["nodes"].([]any); len(got) != 1 {
 			t.Errorf("%d nodes have the topic after one was tombstoned, want 1", len(got))
@@ -104,7 +110,7 @@ func TestActionsAreVisibleInTheNextResponse(t *testing.T) {
 		if got := in.Get("/metrics").Body; !strings.Contains(got, counted) {
 			t.Errorf("/metrics lacks %s in:\n%s", counted, got)
 		}
-		want := "delete_topic delete_channel tombstone_topic_producer publish empty_channel unpause_channel pause_channel unpause_topic pause_topic delete_channel create_channel create_channel"
+		want := "delete_topic delete_channel tombstone_topic_producer empty_channel publish empty_channel unpause_channel pause_channel unpause_topic pause_topic delete_channel create_channel create_channel"
 		if got := strings.Join(done, " "); got != want {
 			t.Errorf("activity %s, want %s", got, want)
 		}

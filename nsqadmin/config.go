@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/netip"
 
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
@@ -13,6 +12,7 @@ import (
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/logline"
+	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 )
 
@@ -23,13 +23,13 @@ var (
 	errInvalidOption = httpapi.NewError(http.StatusBadRequest, "INVALID_OPTION")
 	errInvalidValue  = httpapi.NewError(http.StatusBadRequest, "INVALID_VALUE")
 	errValueTooBig   = httpapi.NewError(http.StatusRequestEntityTooLarge, "INVALID_VALUE") // or empty
-	errInvalidRemote = httpapi.NewError(http.StatusBadRequest, "INVALID_REMOTE_ADDR")
 )
 
 // configAPI holds the handlers that read and change options at run time.
 type configAPI struct {
 	base    string // the base path without a trailing slash
 	opts    *Options
+	listed  *access.Hosts
 	backend *backend.Backend
 	log     hclog.Logger
 }
@@ -69,6 +69,10 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 
 	switch chi.URLParam(r, "opt") {
 	case "nsqlookupd_http_addresses":
+		// The new addresses receive the tokens, which upstream nsqadmin does not have.
+		if denial := auth.HostDenial(r); denial != nil && c.opts.LookupdToken+c.opts.NSQDToken != "" {
+			return nil, denial.Response(http.StatusForbidden, "FORBIDDEN")
+		}
 		if err := c.setLookupds(body); err != nil {
 			return nil, errInvalidValue
 		}
@@ -102,24 +106,15 @@ func (c *configAPI) setLookupds(body []byte) error {
 	return nil
 }
 
-// mayConfigure returns an error unless r comes from --allow-config-from-cidr. A request from
-// ::1 also counts as coming from 127.0.0.1.
+// mayConfigure returns an error unless r comes from --allow-config-from-cidr. As in upstream nsqadmin, only
+// the address counts, and an empty list allows all. A request from ::1 also counts as coming from 127.0.0.1.
 func (c *configAPI) mayConfigure(r *http.Request) error {
 	if c.opts.AllowConfigFromCIDR == "" {
 		return nil
 	}
-	networks, err := access.ParseNetworks(c.opts.AllowConfigFromCIDR)
-	if err != nil {
-		return backend.ErrForbidden // unreachable after Validate
-	}
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil {
-		return errInvalidRemote
-	}
-	if !networks.Contains(remote.Addr()) {
-		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr",
-			"path", r.URL.Path, "remote", r.RemoteAddr, "allowed", c.opts.AllowConfigFromCIDR)
-		return backend.ErrForbidden
+	if denial := c.listed.Check(r.Context(), access.IPOf(r.RemoteAddr)); denial != nil {
+		c.log.Warn("request denied", "path", r.URL.Path, "reason", denial.Error())
+		return denial.Response(http.StatusForbidden, "FORBIDDEN")
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func (s *Server) Handler() http.Handler              { return s.http.Handler }
 
 // Permits reports whether the user of r has the role for a route, given without the base path.
 func (s *Server) Permits(r *http.Request, method, path string) bool {
-	return (&router{base: s.base, auth: s.auth}).permits(r, method+" "+s.base+path)
+	return (&router{base: s.base, auth: s.auth}).check(r, method+" "+s.base+path) == nil
 }
 
 // Routes returns the routes of the API and the pages, without the base path.

@@ -48,7 +48,7 @@ type Options struct {
 	StatsdInterval      time.Duration `flag:"statsd-interval" usage:"interval at which the nsqds send to statsd; must match their --statsd-interval"`
 
 	// Access control.
-	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR) allowed to read and change /config; if empty, all addresses are allowed"`
+	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR) and hosts that may use /config/OPTION (all, if empty); without users, only they and loopback may read messages and use the actions that upstream NSQ lacks"`
 	ACLHTTPHeader       string   `flag:"acl-http-header" usage:"HTTP header in which a trusted proxy passes the authenticated user name"`
 	AdminUsers          []string `flag:"admin-user" cfg:"admin_users" usage:"user with the admin role; without this flag and --auth-file, all clients are admins"`
 	TrustedProxyCIDRs   []string `flag:"acl-trusted-proxy-cidr" usage:"network (CIDR) of proxies trusted to set --acl-http-header (default: 127.0.0.0/8 and ::1/128; with --auth-file: none)"`
@@ -185,7 +185,7 @@ func (o *Options) validateAccess(w *typed.Warnings) error {
 	if (o.TLSCert == "") != (o.TLSKey == "") {
 		return errors.New("--tls-cert and --tls-key must be specified together")
 	}
-	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
+	if _, err := access.ParseHosts(o.AllowConfigFromCIDR); err != nil {
 		return fmt.Errorf("failed to parse --allow-config-from-cidr (%s) - %w", o.AllowConfigFromCIDR, err)
 	}
 	for _, cidr := range o.TrustedProxyCIDRs {

@@ -27,7 +27,7 @@ func TestOptionsAreValidated(t *testing.T) {
 		{"a client certificate without a key", func(o *Options) { o.ClientTLSCert = "c" }, "--http-client-tls-key must be specified with --http-client-tls-cert"},
 		{"a client key without a certificate", func(o *Options) { o.ClientTLSKey = "k" }, "--http-client-tls-cert must be specified with --http-client-tls-key"},
 		{"a server key without a certificate", func(o *Options) { o.TLSKey = "k" }, "--tls-cert and --tls-key"},
-		{"an invalid network", func(o *Options) { o.AllowConfigFromCIDR = "here" }, "failed to parse --allow-config-from-cidr (here) - "},
+		{"an invalid network", func(o *Options) { o.AllowConfigFromCIDR = "10.0.0.0/33" }, "failed to parse --allow-config-from-cidr (10.0.0.0/33) - "},
 		{"no network restriction", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
 		{"a proxy address without a prefix length", func(o *Options) { o.TrustedProxyCIDRs = []string{"10.0.0.1"} }, "--acl-trusted-proxy-cidr (10.0.0.1)"},
 		{"admin users without a user header", func(o *Options) { o.AdminUsers, o.ACLHTTPHeader = []string{"a"}, "" }, "warning: --admin-user"},

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/klauspost/compress/gzhttp"
 
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/reload"
 	"nsqraft/nsqadmin/internal/auth"
@@ -42,6 +43,7 @@ type router struct {
 	address        string // --http-address
 	trustedOrigins []string
 	auth           *auth.Authenticator
+	hosts          *access.Hosts
 	api            *httpapi.Router // everything other than pages and assets
 	pages          *web.Pages
 	errors         errorWriter
@@ -194,7 +196,7 @@ func (rt *router) authenticated(next http.Handler) http.Handler {
 			rt.login(w, r, id)
 			return
 		}
-		next.ServeHTTP(w, auth.WithIdentity(r, id))
+		next.ServeHTTP(w, auth.WithIdentity(rt.withHostCheck(r), id))
 	})
 }
 

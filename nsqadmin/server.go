@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/reload"
@@ -57,6 +58,8 @@ type Server struct {
 	clientCert *certificate // client certificate for daemons; nil: none
 	daemonCAs  *tlsconfig.Reloader
 	auth       *auth.Authenticator
+	hosts      *access.Hosts      // see newHosts
+	listed     *access.Hosts      // exactly those of --allow-config-from-cidr
 	files      *filewatch.Watcher // of the certificates and the users file
 	client     *clusterinfo.Client
 	metrics    *metricSet
@@ -116,6 +119,14 @@ func (s *Server) Open() (err error) {
 	if err != nil {
 		return err
 	}
+
+	if s.hosts, err = newHosts(s.opts); err != nil {
+		return err
+	}
+	if s.listed, err = access.ParseHosts(s.opts.AllowConfigFromCIDR); err != nil {
+		return err
+	}
+	s.listed.Daemon = s.hosts.Daemon
 
 	if s.opts.TLSCert != "" {
 		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey, "", advertisedHost(s.opts.HTTPAddress)); err != nil {
@@ -198,10 +209,10 @@ func (s *Server) newRouter() *router {
 	routes := httpapi.NewRouter(s.log)
 	(&probes{base: s.base, backend: s.backend, metrics: s.metrics}).routes(routes)
 	s.api.Routes(routes)
-	(&configAPI{base: s.base, opts: s.opts, backend: s.backend, log: s.log}).routes(routes)
+	(&configAPI{base: s.base, opts: s.opts, listed: s.listed, backend: s.backend, log: s.log}).routes(routes)
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errorWriter{s.base}, log: s.log,
-		address: s.opts.HTTPAddress, reloads: &s.reloads,
+		address: s.opts.HTTPAddress, reloads: &s.reloads, hosts: s.hosts,
 		api:   routes,
 		pages: web.New(s.backend, newPageConfig(s.opts)),
 	}
@@ -308,6 +319,7 @@ func (s *Server) Close() error {
 		}
 		s.wg.Wait()
 		s.backend.Close()
+		s.err = errors.Join(s.err, s.hosts.Close(), s.listed.Close())
 	})
 	return s.err
 }

@@ -400,7 +400,9 @@ func (p *program) act(ctx context.Context, a action, s *selection, find actionFi
 func (p *program) applyPlans(ctx context.Context, v *clusterinfo.View, plans []*clusterinfo.Plan) error {
 	var all []actionResult
 	for _, plan := range plans {
-		all = append(all, newActionResult(string(plan.Verb), plan.Topic, plan.Channel, p.daemons.client.Apply(ctx, targets(v), plan)))
+		results := p.daemons.client.Apply(ctx, targets(v), plan)
+		plan.Caveats = append(plan.Caveats, clusterinfo.ResultCaveats(results)...)
+		all = append(all, newActionResult(string(plan.Verb), plan.Topic, plan.Channel, results))
 		if ctx.Err() != nil {
 			break
 		}

@@ -364,8 +364,7 @@ func drainFailure(err error) error {
 	case clusterinfo.DeniedRole(err):
 		f.hint = needsAdminRole
 	case errors.As(err, &status) && status.Status == 403:
-		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr networks, by default from its own host; " +
-			"run nsqctl there, or add this host to the list"
+		f.hint = needsListedHost
 	case errors.As(err, &status):
 		f.hint = "upstream nsqd cannot drain: stop publishing to it, wait until nsqctl nsqd ls shows depth 0, then stop it"
 	}

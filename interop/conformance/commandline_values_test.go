@@ -111,7 +111,7 @@ func TestOptionValuesOfNSQAdmin(t *testing.T) {
 		{args: from + "--admin-user=ann --acl-http-header=", warns: "read-only"},
 		{args: from + "--admin-user=CN=ann,O=example", get: "/config/admin_users", want: `"CN=ann,O=example"`},
 		{args: from + "--admin-user=", rejects: "-admin-user", deviation: failsOpen},
-		{args: from + "--allow-config-from-cidr=127.0.0.1", rejects: "--allow-config-from-cidr"},
+		{args: from + "--allow-config-from-cidr=127.0.0.1/33", rejects: "--allow-config-from-cidr"},
 		{args: from, file: "proxy_graphite = 1\ngraphite_url = false", warns: "proxy_graphite"},
 	})
 }

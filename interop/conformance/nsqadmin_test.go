@@ -187,6 +187,7 @@ func TestNSQAdminActionsMatchUpstream(t *testing.T) {
 		{"DELETE", "/api/topics/made", ``},
 		{"DELETE", "/api/nodes/node", ``},
 		{"DELETE", "/api/nodes/node", `{"topic":"a b"}`},
+		{"POST", "/api/topics/orders/archive", `{"action":"empty"}`},
 		{"DELETE", "/api/nodes/node", `{"topic":"orders"}`},
 		{"DELETE", "/api/topics/alone", ``},
 		{"DELETE", "/api/topics/orders", ``},
@@ -352,6 +353,13 @@ func TestNSQAdminDeviations(t *testing.T) {
 			}
 			if a.Status != tt.upstream || b.Status != tt.nsqraft {
 				t.Errorf("%v: %d %s in upstream, %d %s in nsqraft; want %d and %d", tt.step, a.Status, a.Body, b.Status, b.Body, tt.upstream, tt.nsqraft)
+			}
+		}
+		// Upstream's tombstone deletes the topic's messages, so it comes last.
+		for i, addr := range []string{nsqraft, upstream} {
+			a, err := harness.Request("DELETE", addr, "/api/nodes/"+s.B.HTTP, `{"topic":"alone"}`)
+			if want := []int{409, 200}[i]; err != nil || a.Status != want {
+				t.Errorf("the tombstone of a topic with messages returns %d %s, %v; want %d", a.Status, a.Body, err, want)
 			}
 		}
 		// A cross-site request.

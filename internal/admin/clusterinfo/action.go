@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 )
 
@@ -24,6 +25,17 @@ type Result struct {
 	Kind    string // "nsqlookupd", "nsqd" or KindReplica
 	Err     error  // nil on success, which includes deleting something that does not exist
 	Took    time.Duration
+	Caveat  string // a sentence about what remains undone although the action succeeded; may be empty
+}
+
+// ResultCaveats returns the distinct caveats of results.
+func ResultCaveats(results []Result) (caveats []string) {
+	for _, r := range results {
+		if r.Caveat != "" && !slices.Contains(caveats, r.Caveat) {
+			caveats = append(caveats, r.Caveat)
+		}
+	}
+	return caveats
 }
 
 // Unknown reports whether the action may have taken effect, or may still do so, despite the error. See
@@ -68,7 +80,7 @@ func onEach(kind string, addresses []string, do func(address string) error) []Re
 		wg.Go(func() {
 			start := time.Now()
 			err := do(address)
-			results[i] = Result{address, kind, err, time.Since(start)}
+			results[i] = Result{Address: address, Kind: kind, Err: err, Took: time.Since(start)}
 		})
 	}
 	wg.Wait()
@@ -197,6 +209,16 @@ func (c *Client) Pause(ctx context.Context, t Targets, topic, channel string, pa
 			return done
 		}
 	}
+	recorded := slices.ContainsFunc(noted, func(r Result) bool { return r.Err == nil })
+	if i := slices.IndexFunc(noted, func(r Result) bool { return DeniedHost(r.Err) }); i >= 0 && !recorded {
+		if len(results) == 0 {
+			return noted[i : i+1]
+		}
+		// As with upstream NSQ, the action has succeeded if the nsqds accept it.
+		e, _ := errors.AsType[*StatusError](noted[i].Err)
+		results[0].Caveat = "The registry has not recorded the " + verb + ", so it does not apply to an nsqd that creates the queue later: " +
+			e.reason() + "."
+	}
 	return append(pauseFailure(noted), results...)
 }
 
@@ -249,6 +271,34 @@ func (c *Client) mayChange(ctx context.Context, lookupd string) error {
 // Tombstone hides the producer node (its HTTP address) of topic from consumers for the
 // nsqlookupds' --tombstone-lifetime, and deletes the topic on that nsqd.
 func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic string) []Result {
+	return c.tombstone(ctx, lookupds, node, topic, func(address string) error { return c.delete(ctx, address, object{topic: topic}) })
+}
+
+// ErrTopicNotEmpty is wrapped by the error of TombstoneIfEmpty.
+var ErrTopicNotEmpty = errors.New("a tombstone deletes the topic on the nsqd")
+
+// TombstoneIfEmpty is like Tombstone, but changes nothing and returns an error if the topic has messages on
+// the nsqd. It deletes the topic only if the nsqd confirms immediately beforehand that it has none.
+func (c *Client) TombstoneIfEmpty(ctx context.Context, lookupds []string, node, topic string) ([]Result, error) {
+	checkEmpty := func() error {
+		stats, err := c.Stats(ctx, node, StatsFilter{Topic: topic})
+		if err == nil && stats.Left() > 0 {
+			return fmt.Errorf("%w, where it has %s", ErrTopicNotEmpty, format.Count(stats.Left(), "message"))
+		}
+		return err
+	}
+	if err := checkEmpty(); errors.Is(err, ErrTopicNotEmpty) { // an nsqd that is down can still be hidden
+		return nil, err
+	}
+	return c.tombstone(ctx, lookupds, node, topic, func(address string) error {
+		if err := checkEmpty(); err != nil {
+			return err
+		}
+		return c.delete(ctx, address, object{topic: topic})
+	}), nil
+}
+
+func (c *Client) tombstone(ctx context.Context, lookupds []string, node, topic string, remove func(address string) error) []Result {
 	o := object{topic: topic}
 	listedAs := node
 	if base, err := parseAddress(node); err == nil {
@@ -260,7 +310,7 @@ func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic s
 		}
 		query := url.Values{"topic": {topic}, "node": {listedAs}}
 		return c.do(ctx, address, &request{method: http.MethodPost, path: "/topic/tombstone", query: query, again: true})
-	}, func(address string) error { return c.delete(ctx, address, o) })
+	}, remove)
 }
 
 // Publish publishes one message to one nsqd. deferred is truncated to milliseconds. If the error wraps

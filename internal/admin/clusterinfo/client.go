@@ -2,6 +2,7 @@ package clusterinfo
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/access"
 )
 
 // Options configures a Client.
@@ -115,7 +117,15 @@ type StatusError struct {
 	certificateUnused bool // see CertificateUnused
 }
 
-func (e *StatusError) Error() string { return fmt.Sprintf("returned %d %s", e.Status, e.Text) }
+func (e *StatusError) Error() string {
+	if reason := e.reason(); !strings.Contains(e.Text, reason) {
+		return fmt.Sprintf("returned %d %s: %s", e.Status, e.Text, reason)
+	}
+	return fmt.Sprintf("returned %d %s", e.Status, e.Text)
+}
+
+// reason returns why the daemon's --allow-config-from-cidr has refused the request, or "" if it has not.
+func (e *StatusError) reason() string { return e.header.Get(access.ReasonHeader) }
 
 // Is makes a 504 response match ErrUnknownOutcome. A daemon or a proxy returns 504 when a forwarded
 // request timed out, so the request may still take effect.
@@ -274,6 +284,8 @@ type request struct {
 	read    func(io.Reader, http.Header) error
 	token   bool           // the target is an nsqlookupd, so LookupdToken is sent
 	onHost  atomic.Bool    // the last attempt reached the daemon at one of this host's own addresses
+	aliased atomic.Bool    // the last attempt reached the daemon on loopback, under another name
+	host    string         // the Host header; "": that of the URL
 	sent    atomic.Bool    // the request, or an earlier attempt of it, may have reached the daemon
 	cost    *time.Duration // if not nil, accumulates the time spent in read, excluding network waits
 }
@@ -411,6 +423,9 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 		if c.challenges(address, resp) && !c.trusts(resp.Request.URL, originIn(ctx)) {
 			e.Text += tokenWithheld
 		}
+		if stranger, ok := ctx.Value(strangerKey{}).(stranger); ok && e.reason() != "" {
+			e.header.Set(access.ReasonHeader, stranger.denial.Error()) // the daemon names only the forwarding header
+		}
 		return e
 	}
 	return q.readResponse(resp, t)
@@ -431,7 +446,10 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 	}
 	q.sent.Store(false)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn:      func(got httptrace.GotConnInfo) { q.onHost.Store(withinHost(got.Conn)) },
+		GotConn: func(got httptrace.GotConnInfo) {
+			q.onHost.Store(withinHost(got.Conn))
+			q.aliased.Store(access.IPOf(got.Conn.RemoteAddr().String()).IsLoopback() && !Loopback(base.Hostname()))
+		},
 		WroteHeaders: func() { q.sent.Store(true) },
 	})
 	req, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(q.body))
@@ -439,6 +457,10 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 		return nil, err
 	}
 
+	req.Host = cmp.Or(q.host, req.Host)
+	if stranger, ok := ctx.Value(strangerKey{}).(stranger); ok {
+		req.Header.Set("X-Forwarded-For", stranger.ip.String())
+	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	if value := c.authorization(base, originIn(ctx), q.token); value != "" {
 		req.Header.Set("Authorization", value)

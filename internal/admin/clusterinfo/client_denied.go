@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strconv"
 	"strings"
@@ -35,14 +36,19 @@ func (c *Client) retryDenied(
 		}
 	}
 
-	if !deniesAddress(resp) || !q.onHost.Load() {
+	if resp.Header.Get(access.ReasonHeader) == "" || !(q.onHost.Load() || q.aliased.Load()) {
 		return resp, nil
 	}
 
 	// The nsqd runs on this host, and --allow-config-from-cidr allows only loopback by default. The
 	// destination stays the same, because the nsqd may not listen on loopback, and its certificate
-	// may not list it.
-	local, err := c.send(context.WithValue(ctx, fromLoopbackKey{}, true), base, q)
+	// may not list it. From loopback, a daemon accepts only its own names as the Host header.
+	if q.onHost.Load() {
+		ctx = context.WithValue(ctx, fromLoopbackKey{}, true)
+	}
+	q.host = "localhost"
+	local, err := c.send(ctx, base, q)
+	q.host = ""
 	if err != nil && !q.sent.Load() {
 		return resp, nil // the denial is the more useful error
 	}
@@ -86,17 +92,37 @@ func (c *Client) wantsNSQDToken(base *url.URL) bool {
 	return c.opts.NSQDToken != "" && c.challenged[base.Host]
 }
 
-// reasonHeader is set by an nsqd that denies a request because of --allow-config-from-cidr.
-const reasonHeader = "X-Nsq-Reason"
+// A stranger is a client that the caller's own --allow-config-from-cidr has refused.
+type stranger struct {
+	ip     netip.Addr
+	denial error
+}
+
+type strangerKey struct{}
+
+// OnBehalfOf returns a context whose requests are marked as forwarded for ip, which the caller has refused
+// with denial. Daemons without an --auth-file then allow only what upstream NSQ allows.
+func OnBehalfOf(ctx context.Context, ip netip.Addr, denial error) context.Context {
+	return context.WithValue(ctx, strangerKey{}, stranger{ip, denial})
+}
 
 func deniesAddress(resp *http.Response) bool {
-	return resp.StatusCode == http.StatusForbidden && resp.Header.Get(reasonHeader) != ""
+	return resp.StatusCode == http.StatusForbidden && resp.Header.Get(access.ReasonHeader) != ""
 }
 
 // DeniedRole reports whether err is a denial because of the client's role in an --auth-file.
 func DeniedRole(err error) bool {
 	e, ok := errors.AsType[*StatusError](err)
-	return ok && (e.Status == http.StatusUnauthorized || (e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: ")))
+	if !ok || e.reason() != "" {
+		return false
+	}
+	return e.Status == http.StatusUnauthorized || (e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
+}
+
+// DeniedHost reports whether err is a refusal by a daemon's --allow-config-from-cidr.
+func DeniedHost(err error) bool {
+	e, ok := errors.AsType[*StatusError](err)
+	return ok && e.reason() != ""
 }
 
 // DeadLetterAccess names all that nsqd requires for changing dead letters, or for listing them if change is

@@ -24,7 +24,7 @@ var (
 	// nsqraft.
 	ErrNoMessages = errors.New("this nsqd does not support listing queued messages")
 	// ErrNotAllowed is returned if the nsqd denies this client access to its messages.
-	ErrNotAllowed = errors.New("this nsqd allows access to queued messages only from addresses in its --allow-config-from-cidr")
+	ErrNotAllowed = errors.New("this nsqd denies access to queued messages")
 	// ErrInvalidCursor is returned for a cursor that is not the Next of a MessagePage.
 	ErrInvalidCursor = errors.New("invalid page cursor")
 )
@@ -264,6 +264,8 @@ func messagesError(err error) error {
 	switch {
 	case ok && e.Status == http.StatusNotFound && e.Text == "NOT_FOUND":
 		return ErrNoMessages
+	case DeniedHost(err):
+		return fmt.Errorf("%w: %s", ErrNotAllowed, e.reason())
 	case ok && e.Status == http.StatusForbidden && !DeniedRole(err):
 		return ErrNotAllowed
 	case ok && e.is(http.StatusBadRequest, "INVALID_CURSOR"):

@@ -96,7 +96,8 @@ func (a *API) deleteTopicOrChannel(r *http.Request) (any, error) {
 	return actionResponse(a.backend.Execute(r, action))
 }
 
-// deleteNode tombstones a topic on an nsqd.
+// deleteNode tombstones a topic on an nsqd. Unlike the form, it has no confirmation that states a loss of
+// messages, so the topic must be empty there.
 func (a *API) deleteNode(r *http.Request) (any, error) {
 	var body struct {
 		Topic string `json:"topic"`
@@ -104,7 +105,7 @@ func (a *API) deleteNode(r *http.Request) (any, error) {
 	if readJSON(r, &body) != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 	}
-	action := backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}
+	action := backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node"), OnlyIfEmpty: true}
 	return actionResponse(a.backend.Execute(r, action))
 }
 

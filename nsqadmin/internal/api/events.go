@@ -81,13 +81,16 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 
+	visible := backend.VisibleEvents(r)
 	var viewed time.Time // time of the last View that was announced
 	var next <-chan time.Time
 	announced := time.Now().Add(-viewEvery)
 	for {
 		events, more := es.backend.Activity().After(seen)
 		for _, e := range events {
-			stream.event("activity", strconv.FormatUint(e.ID, 10), e)
+			if visible(e) {
+				stream.event("activity", strconv.FormatUint(e.ID, 10), e)
+			}
 			seen = e.Position()
 		}
 

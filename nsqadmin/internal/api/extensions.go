@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -209,8 +210,10 @@ func (a *API) listActivity(r *http.Request) (any, error) {
 		return nil, err
 	}
 	matches := func(name, value string) bool { return !params.Has(name) || params.Get(name) == value }
+	visible := backend.VisibleEvents(r)
 	events := a.backend.Events(limit, func(e *audit.Event) bool {
-		return matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
+		return visible(e) &&
+			matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
 	})
 	return struct {
 		Events []*audit.Event `json:"events"`

@@ -143,6 +143,7 @@ type JournalSync struct {
 	reconnect chan struct{} // buffered; signals that the nsqlookupds have changed
 	available atomic.Bool   // the nsqlookupds have a journal
 	loaded    atomic.Bool   // the journal has been loaded, or is unavailable
+	refused   atomic.Bool   // a refusal of this host has been reported
 }
 
 // NewJournalSync returns a JournalSync for a. lookupds returns the current HTTP addresses of
@@ -171,7 +172,10 @@ func (j *JournalSync) Follow(ctx context.Context) {
 				j.available.Store(true) // before merge wakes WritePending
 				j.activity.merge(entries)
 				j.loaded.Store(true)
-			}, func(error) { j.loaded.Store(true) })
+			}, func(err error) {
+				j.loaded.Store(true)
+				j.reportRefusal(err)
+			})
 		}()
 
 		select {
@@ -181,6 +185,16 @@ func (j *JournalSync) Follow(ctx context.Context) {
 		cancel()
 		<-done
 	}
+}
+
+// reportRefusal logs and displays the first err that is a refusal of this host.
+func (j *JournalSync) reportRefusal(err error) {
+	if !clusterinfo.DeniedHost(err) || j.refused.Swap(true) {
+		return
+	}
+	text := "nsqlookupd refuses this nsqadmin, whose events stay in memory until its host is listed: " + err.Error()
+	j.log.Warn(text)
+	j.activity.Add(&Event{Event: cluster.Event{At: time.Now(), Kind: "nsqlookupd", Text: text}})
 }
 
 // Reconnect makes Follow reconnect, using the current nsqlookupd addresses.
@@ -229,6 +243,9 @@ func (j *JournalSync) write(ctx context.Context, e *Event) error {
 	refusal, refused := errors.AsType[*clusterinfo.StatusError](err)
 	switch {
 	case err == nil:
+	case clusterinfo.DeniedHost(err): // the host is admitted once it is listed, or its name resolves
+		j.reportRefusal(err)
+		return err
 	case refused && refusal.Status < http.StatusInternalServerError:
 		j.log.Error("nsqlookupd rejected an audit log event", "event", e.Text, "err", err)
 	default:

@@ -192,6 +192,9 @@ var (
 // HasUsers reports whether a users file is configured.
 func (a *Authenticator) HasUsers() bool { return a.users.Load() != nil }
 
+// AssignsRoles reports whether --auth-file or --admin-user is set. Otherwise, every client is an admin.
+func (a *Authenticator) AssignsRoles() bool { return a.HasUsers() || len(a.admins) > 0 }
+
 // Identify returns the identity of r. The error is an *httpapi.Error: 401 if credentials are
 // wrong, or required and missing, and 503 if too many passwords are being checked.
 func (a *Authenticator) Identify(r *http.Request) (Identity, error) {
@@ -360,4 +363,20 @@ func WithIdentity(r *http.Request, id Identity) *http.Request {
 func UserOf(r *http.Request) (user string, role Role) {
 	id, _ := r.Context().Value(identityKey{}).(Identity)
 	return id.User, id.Role
+}
+
+type hostCheckKey struct{}
+
+// WithHostCheck returns a shallow copy of r for which HostDenial calls check, at most once.
+func WithHostCheck(r *http.Request, check func() *access.HostDenial) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), hostCheckKey{}, sync.OnceValue(check)))
+}
+
+// HostDenial returns why the client of r is limited to what upstream nsqadmin offers, or nil if its role
+// alone decides. It can wait for DNS.
+func HostDenial(r *http.Request) *access.HostDenial {
+	if check, ok := r.Context().Value(hostCheckKey{}).(func() *access.HostDenial); ok {
+		return check()
+	}
+	return nil
 }

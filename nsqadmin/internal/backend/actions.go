@@ -18,6 +18,8 @@ import (
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/series"
@@ -44,6 +46,7 @@ type Action struct {
 	Count          int      // publish; 0 means 1
 	Deferred       time.Duration
 	Messages       []string // queued messages, each as "nsqd id"
+	OnlyIfEmpty    bool     // a tombstone fails instead of deleting messages
 	To             string   // destination topic of move_messages
 	Problems       []string // IDs of the problems to silence or unsilence
 	Silence        *health.Silence
@@ -62,6 +65,9 @@ type actionKind struct {
 	// act is nil for the actions that clusterinfo plans; see changeQueue.
 	act func(x *executor, ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result
 }
+
+// inUpstream reports whether upstream nsqadmin has the action, which is then open to every host.
+func (k actionKind) inUpstream() bool { return k.act == nil || k.object == topicOnNsqd }
 
 // An object is the type of thing that an action applies to. It must exist, unless the action
 // creates it.
@@ -127,16 +133,17 @@ type executor struct {
 // sends notifications. It then waits up to refreshWait for the View to show the effect, and
 // returns the result of each daemon.
 //
-// The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, or 404 TOPIC_NOT_FOUND,
-// CHANNEL_NOT_FOUND or NODE_NOT_FOUND.
+// The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, 404 TOPIC_NOT_FOUND,
+// CHANNEL_NOT_FOUND or NODE_NOT_FOUND, or 409 TOPIC_NOT_EMPTY.
 func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	kind, ok := actions[a.Name]
 	if !ok {
 		return Outcome{}, ErrInvalidAction
 	}
 	user, role := auth.UserOf(r)
-	if role < kind.role {
-		return Outcome{}, ErrForbidden
+	openToEveryHost := role >= kind.role && kind.inUpstream()
+	if err := Authorize(r, kind.role); err != nil && !openToEveryHost {
+		return Outcome{}, err
 	}
 
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
@@ -148,11 +155,9 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 		return Outcome{}, err
 	}
 
-	var outcome Outcome
-	if kind.act == nil {
-		outcome = x.changeQueue(ctx, &a)
-	} else {
-		outcome.Results = kind.act(x, ctx, &a, v)
+	outcome, err := x.perform(ctx, r, &a, v)
+	if err != nil {
+		return Outcome{}, err
 	}
 
 	results := outcome.Results
@@ -174,6 +179,26 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	x.notifier.notify(r, user, &a, rows, now)
 
 	x.monitor.Refresh(ctx, a.Topic)
+	return outcome, nil
+}
+
+// perform sends a to the daemons on behalf of the client of r.
+func (x *executor) perform(ctx context.Context, r *http.Request, a *Action, v *clusterinfo.View) (outcome Outcome, err error) {
+	if denial := auth.HostDenial(r); denial != nil {
+		// The daemons admit nsqadmin's address, and would make a pause cluster-wide or discard copies.
+		ctx = clusterinfo.OnBehalfOf(ctx, access.IPOf(r.RemoteAddr), denial)
+	}
+	switch act := actions[a.Name].act; {
+	case act == nil:
+		outcome = x.changeQueue(ctx, a)
+	case a.OnlyIfEmpty:
+		a.Node = v.Node(a.Node).Address
+		if outcome.Results, err = x.client.TombstoneIfEmpty(ctx, x.monitor.Lookupds(), a.Node, a.Topic); err != nil {
+			return outcome, httpapi.NewError(http.StatusConflict, "TOPIC_NOT_EMPTY: "+err.Error()+"; consume or empty it first")
+		}
+	default:
+		outcome.Results = act(x, ctx, a, v)
+	}
 	return outcome, nil
 }
 

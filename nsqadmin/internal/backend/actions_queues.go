@@ -35,7 +35,8 @@ func (x *executor) changeQueue(ctx context.Context, a *Action) Outcome {
 		mark()
 		defer mark()
 	}
-	return Outcome{Results: x.client.Apply(ctx, x.monitor.Lookupds(), plan), Caveats: plan.Caveats}
+	results := x.client.Apply(ctx, x.monitor.Lookupds(), plan)
+	return Outcome{Results: results, Caveats: append(plan.Caveats, clusterinfo.ResultCaveats(results)...)}
 }
 
 // onDaemons reports whether an nsqd has the topic or channel of a now, or a copy that a reaches.

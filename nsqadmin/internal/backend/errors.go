@@ -4,6 +4,8 @@ import (
 	"net/http"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // Errors that the front ends also return when they validate a request themselves.
@@ -31,3 +33,22 @@ var (
 		Status: http.StatusServiceUnavailable, Text: "TOO_MANY_PEEKS", Header: http.Header{"Retry-After": {"5"}},
 	}
 )
+
+// Authorize returns a 403 error unless the client of r may use a feature that requires role and that upstream
+// nsqadmin lacks.
+func Authorize(r *http.Request, required auth.Role) error {
+	if _, role := auth.UserOf(r); role < required {
+		return ErrForbidden
+	}
+	if denial := auth.HostDenial(r); denial != nil {
+		return denial.Response(http.StatusForbidden, "FORBIDDEN: "+denial.Error())
+	}
+	return nil
+}
+
+// VisibleEvents returns a filter for the events that the client of r may see. Actions name users and their
+// addresses, which nsqlookupd reveals only to trusted hosts. The other events repeat the cluster's status.
+func VisibleEvents(r *http.Request) func(*audit.Event) bool {
+	trusted := auth.HostDenial(r) == nil
+	return func(e *audit.Event) bool { return trusted || e.Kind != "action" }
+}

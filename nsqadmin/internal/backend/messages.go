@@ -89,8 +89,8 @@ func (mr *messageReader) PeekWithWarnings(
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" {
 		return nil, nil, ErrCrossOrigin
 	}
-	if _, role := auth.UserOf(r); role < auth.Operator {
-		return nil, nil, ErrForbidden
+	if err := Authorize(r, auth.Operator); err != nil {
+		return nil, nil, err
 	}
 
 	v, _, err := mr.monitor.ViewWith(r, topic, "")

@@ -42,8 +42,8 @@ func (mr *messageReader) queuedNodes(r *http.Request, q QueuedQuery) (nodes []*c
 	if mr.disabled {
 		return nil, errMessagesHidden
 	}
-	if _, role := auth.UserOf(r); role < auth.Operator {
-		return nil, ErrForbidden
+	if err := Authorize(r, auth.Operator); err != nil {
+		return nil, err
 	}
 	v, _, err := mr.monitor.ViewWith(r, q.Topic, q.Channel)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/agnivade/levenshtein"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
@@ -68,6 +70,9 @@ var errorTexts = map[string][2]string{
 
 // WriteError responds to an identified client with the error page for err.
 func (p *Pages) WriteError(w http.ResponseWriter, r *http.Request, err error) {
+	if e, ok := errors.AsType[*httpapi.Error](err); ok {
+		maps.Copy(w.Header(), e.Header)
+	}
 	p.render(w, r, p.failure(r, err))
 }
 
@@ -86,6 +91,10 @@ func errorPageOf(e *httpapi.Error) *errorPage {
 	f := &errorPage{Text: "The request failed.", Do: "Try again. If the error persists, check the nsqadmin log.", Raw: e.Text}
 	if words, ok := errorTexts[e.Text]; ok {
 		f.Text, f.Do = words[0], words[1]
+	} else if reason := e.Header.Get(access.ReasonHeader); reason != "" {
+		f.Text = "Permission denied: " + reason + "."
+		f.Do = "Add your address, and the host name in this page's URL, to that flag. " +
+			"Behind a proxy, define users with --auth-file or --admin-user instead."
 	} else if e.Status == http.StatusBadRequest {
 		f.Text, f.Do = "Invalid request.", "Go back and correct the input."
 	} else if e.Status == http.StatusBadGateway {

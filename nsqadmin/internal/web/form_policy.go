@@ -103,8 +103,8 @@ func (f *policyForm) Inputs(group *policy.Group) (inputs []policyInput) {
 // editPolicy shows the form. Its fields come from the query, and otherwise from the policy that
 // applies to the selector now, so that changing one setting keeps the others.
 func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) {
-	if _, role := auth.UserOf(r); role < auth.Admin {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Admin); err != nil {
+		return nil, err
 	}
 	if why := backend.PoliciesUnavailable(v); why != "" {
 		return policyRefusal(http.StatusOK, "Policies are not available.", why), nil
@@ -141,10 +141,10 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if verb != "set" && verb != "delete" {
 		return nil, backend.ErrInvalidAction
 	}
-	user, role := auth.UserOf(r)
-	if role < auth.Admin {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Admin); err != nil {
+		return nil, err
 	}
+	user, _ := auth.UserOf(r)
 
 	refuse := func(status int, why string) *page {
 		if verb == "set" {

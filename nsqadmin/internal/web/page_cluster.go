@@ -242,8 +242,8 @@ func findMember(c *clusterinfo.Cluster, id string) *clusterinfo.Member {
 // confirmMember returns the confirmation for an action on a member. Without a member,
 // "transfer" passes leadership to the member with the most recent log.
 func (p *Pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, wrong string) (*page, error) {
-	if _, role := auth.UserOf(r); role < auth.Admin {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Admin); err != nil {
+		return nil, err
 	}
 	c, _ := v.Cluster()
 	m := findMember(c, node)

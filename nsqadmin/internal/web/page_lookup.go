@@ -120,8 +120,9 @@ func (p *Pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 	q := r.URL.Query()
 	data := &activityPage{Kind: q.Get("kind"), Filter: cutText(200, q.Get("q")), Kinds: eventKinds}
 	want := strings.ToLower(data.Filter)
+	visible := backend.VisibleEvents(r)
 	data.Events = p.src.Events(most+1, func(e *audit.Event) bool {
-		if data.Kind != "" && e.Kind != data.Kind {
+		if (data.Kind != "" && e.Kind != data.Kind) || !visible(e) {
 			return false
 		}
 		text := strings.Join([]string{e.Text, e.Topic, e.Channel, e.Node, e.User, e.Action}, "\n")
@@ -140,8 +141,8 @@ func (p *Pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 type configPage struct{ Settings []Setting }
 
 func (p *Pages) config(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := auth.UserOf(r); role < auth.Operator {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Operator); err != nil {
+		return nil, err
 	}
 	return &page{Template: "config", Title: "Configuration", Nav: "config", Frozen: true, Data: &configPage{Settings: p.cfg.Settings}}, nil
 }

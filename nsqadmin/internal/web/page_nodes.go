@@ -248,8 +248,8 @@ func (p *Pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 }
 
 func (p *Pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error) {
-	if _, role := auth.UserOf(r); role < auth.Admin {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Admin); err != nil {
+		return nil, err
 	}
 	self := p.base + link("nodes", n.Address)
 	c := &confirmation{

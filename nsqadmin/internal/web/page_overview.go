@@ -108,7 +108,7 @@ func (p *Pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 		now.depth += n.Depth
 	}
 	o := &overview{
-		Cards: p.cards(v, verdict.NSQDs, now), Events: p.src.Events(10, nil), Empty: len(v.Topics) == 0,
+		Cards: p.cards(v, verdict.NSQDs, now), Events: p.src.Events(10, backend.VisibleEvents(r)), Empty: len(v.Topics) == 0,
 		Plots: p.plots(series.Key{}, 10*time.Minute, now), Over: p.recordedSpan(backend.GrowthSpan), Least: leastGrowth,
 		Needs: newProblemList(verdict.Problems), Notes: newProblemList(verdict.Notes), Silenced: countSilenced(verdict.Known),
 	}

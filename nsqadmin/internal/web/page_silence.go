@@ -79,8 +79,8 @@ func (p *Pages) problemsOf(id, kind string) []backend.Problem {
 }
 
 func (p *Pages) silence(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := auth.UserOf(r); role < auth.Operator {
-		return nil, backend.ErrForbidden
+	if err := backend.Authorize(r, auth.Operator); err != nil {
+		return nil, err
 	}
 	return p.silenceForm(r, ""), nil
 }

@@ -142,12 +142,17 @@ type frame struct {
 	Base, Version, Theme, User, Flash, Curl, Path string
 	Assets                                        string // version of the assets
 	Operator, Admin                               bool
+	Restricted                                    string // why only upstream's actions are offered; "": all are
 	Role                                          auth.Role
 	LogIn, LogOut                                 string // link targets; "": not offered
 	Verdict                                       *backend.Verdict
 	At, Now                                       time.Time
 	Query                                         url.Values
 }
+
+// FullOperator and FullAdmin report whether the user has that role, and may also use what upstream nsqadmin lacks.
+func (f *frame) FullOperator() bool { return f.Operator && f.Restricted == "" }
+func (f *frame) FullAdmin() bool    { return f.Admin && f.Restricted == "" }
 
 // page adapts h to an http.Handler that parses forms and renders the result.
 func (p *Pages) page(h pageHandler) http.Handler {
@@ -202,6 +207,9 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 		Verdict: p.src.Verdict(v), At: v.At, Now: p.now(), Query: r.URL.Query(),
 	}
 
+	if denial := auth.HostDenial(r); denial != nil {
+		f.Restricted = denial.Error()
+	}
 	if user == "" && p.cfg.LoginEnabled {
 		f.LogIn = p.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
 	}
