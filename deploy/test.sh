@@ -184,7 +184,7 @@ for i in N1 N2 N3 D1 D2 A; do eventually 30 "nsqctl status works in container $i
 say "running nsqctl on this host, where the service names do not resolve"
 CGO_ENABLED=0 timeout 300 go build -trimpath -o "$work/" ../cmd/nsqctl
 ctl() { timeout 30 "$work/nsqctl" --lookupd-http-address="127.0.0.1:$N1_HTTP_PORT" "$@" 2>&1; }
-for command in "cluster wait --members=3" status doctor "topic create asked" "pub asked" "topic ls" "nsqd ls"; do
+for command in "cluster wait --members=3" status doctor "topic create asked" "pub asked" "topic ls" "nsqd ls" "audit ls" "message ls asked"; do
     output=$(ctl $command <<<hello) || die "nsqctl $command: $output"
     say "ok: nsqctl $command"
 done

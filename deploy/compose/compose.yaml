@@ -10,7 +10,7 @@
 #
 # The first run builds the image, which takes minutes. deploy/docker/build.sh is faster,
 # because it uses the local Go toolchain. nsqadmin is at http://127.0.0.1:4171. It has no
-# authentication: every client that can reach it has full access.
+# authentication, so the ports are published only on this host's loopback address.
 #
 # Each daemon advertises its service name and listens on its published port. Consumers in
 # the Compose network query nsqlookupd1:4161, nsqlookupd2:4261 and nsqlookupd3:4361, with a
@@ -29,6 +29,10 @@ x-any: &any
   security_opt: ["no-new-privileges:true"]
   environment: # for nsqctl under docker exec
     NSQ_LOOKUPD_HTTP_ADDRESSES: nsqlookupd1:${N1_HTTP_PORT},nsqlookupd2:${N2_HTTP_PORT},nsqlookupd3:${N3_HTTP_PORT}
+
+# Other containers in the network get only what upstream NSQ offers.
+x-own-hosts: &own-hosts
+  --allow-config-from-cidr=${ADMIN_NETWORKS},${NETWORK}.1,nsqlookupd1,nsqlookupd2,nsqlookupd3,nsqd1,nsqd2,nsqadmin
 
 x-nsqlookupd: &nsqlookupd
   <<: *any
@@ -64,6 +68,7 @@ services:
       - --node-id=n1
       - --raft-advertise=nsqlookupd1:4162
       - --initial-cluster=n1=nsqlookupd1:4162,n2=nsqlookupd2:4162,n3=nsqlookupd3:4162
+      - *own-hosts
     volumes: ["n1:/data"]
     ports: ["127.0.0.1:${N1_TCP_PORT}:${N1_TCP_PORT}", "127.0.0.1:${N1_HTTP_PORT}:${N1_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqlookupd, --check-health, "http://127.0.0.1:${N1_HTTP_PORT}/livez"] }
@@ -79,6 +84,7 @@ services:
       - --node-id=n2
       - --raft-advertise=nsqlookupd2:4162
       - --initial-cluster=n1=nsqlookupd1:4162,n2=nsqlookupd2:4162,n3=nsqlookupd3:4162
+      - *own-hosts
     volumes: ["n2:/data"]
     ports: ["127.0.0.1:${N2_TCP_PORT}:${N2_TCP_PORT}", "127.0.0.1:${N2_HTTP_PORT}:${N2_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqlookupd, --check-health, "http://127.0.0.1:${N2_HTTP_PORT}/livez"] }
@@ -94,6 +100,7 @@ services:
       - --node-id=n3
       - --raft-advertise=nsqlookupd3:4162
       - --initial-cluster=n1=nsqlookupd1:4162,n2=nsqlookupd2:4162,n3=nsqlookupd3:4162
+      - *own-hosts
     volumes: ["n3:/data"]
     ports: ["127.0.0.1:${N3_TCP_PORT}:${N3_TCP_PORT}", "127.0.0.1:${N3_HTTP_PORT}:${N3_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqlookupd, --check-health, "http://127.0.0.1:${N3_HTTP_PORT}/livez"] }
@@ -113,7 +120,7 @@ services:
       # keeps it in effect after a rollback to 0.12.0.
       - --sync-every=1
       - --drain-timeout=30s
-      - --allow-config-from-cidr=${ADMIN_NETWORKS}
+      - *own-hosts
     volumes: ["d1:/data"]
     ports: ["127.0.0.1:${D1_TCP_PORT}:${D1_TCP_PORT}", "127.0.0.1:${D1_HTTP_PORT}:${D1_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqd, --check-health, "http://127.0.0.1:${D1_HTTP_PORT}/livez"] }
@@ -133,7 +140,7 @@ services:
       # keeps it in effect after a rollback to 0.12.0.
       - --sync-every=1
       - --drain-timeout=30s
-      - --allow-config-from-cidr=${ADMIN_NETWORKS}
+      - *own-hosts
     volumes: ["d2:/data"]
     ports: ["127.0.0.1:${D2_TCP_PORT}:${D2_TCP_PORT}", "127.0.0.1:${D2_HTTP_PORT}:${D2_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqd, --check-health, "http://127.0.0.1:${D2_HTTP_PORT}/livez"] }
@@ -146,8 +153,14 @@ services:
       - --lookupd-http-address=nsqlookupd1:${N1_HTTP_PORT}
       - --lookupd-http-address=nsqlookupd2:${N2_HTTP_PORT}
       - --lookupd-http-address=nsqlookupd3:${N3_HTTP_PORT}
+      - *own-hosts
     ports: ["127.0.0.1:${A_HTTP_PORT}:4171"]
     healthcheck: { <<: *check, test: [CMD, /nsqadmin, --check-health, "http://127.0.0.1:4171/livez"] }
+
+networks:
+  default:
+    ipam:
+      config: [{ subnet: "${NETWORK}.0/24" }]
 
 volumes:
   n1:

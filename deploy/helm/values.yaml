@@ -26,6 +26,9 @@ nsqlookupd:
   # Then confirm that by setting this to the previous count. "helm install" and "helm upgrade" refuse
   # a lower count without it. "helm template" and "helm rollback" cannot check it.
   shrinkFrom: 0
+  # Without roles, only the release's own pods may store replicas, set policies and use the audit log.
+  # List further networks and host names here, such as those of sidecar nsqds with replication.
+  allowConfigFromCIDRs: []
   image:
     tag: "" # overrides image.tag, to upgrade the members before the nsqds
   persistence: # fixed after the installation; the guide explains how to grow a volume
@@ -62,9 +65,9 @@ nsqd:
   # How long a pod drains on scale-down. Its remaining messages then stay on its volume until you
   # scale up. With replication, replication.handOverTimeoutSeconds applies instead.
   drainTimeoutSeconds: 60
-  # The networks from which nsqadmin may drain nsqds and browse messages. Replace these private
-  # ranges with your cluster's pod CIDR. Loopback is always allowed, for the preStop hook.
-  allowConfigFromCIDRs: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10, "fc00::/7"]
+  # Further networks and host names that may drain nsqds and browse their messages. Loopback and the
+  # release's own pods always may.
+  allowConfigFromCIDRs: []
   persistence: # fixed after the installation; the guide explains how to grow a volume
     enabled: true # without a volume, each upgrade or eviction deletes the pod's queued messages
     size: 10Gi
@@ -100,7 +103,8 @@ nsqadmin:
   enabled: true
   replicaCount: 1
   # A Secret whose key users.toml is nsqadmin's --auth-file. Without it, every client that can reach
-  # nsqadmin has full access. nsqadmin serves plain HTTP, so expose it only through an HTTPS proxy.
+  # nsqadmin can empty and delete topics, and only kubectl port-forward has full access. nsqadmin
+  # serves plain HTTP, so expose it only through an HTTPS proxy.
   usersSecret: ""
   service:
     type: ClusterIP

@@ -1,4 +1,5 @@
-# Every client that can reach nsqadmin has full access. See docs/reference/nsqadmin.md for users and roles.
+# Every client that can reach nsqadmin can empty and delete topics, and kubectl port-forward has full
+# access. See docs/reference/nsqadmin.md for users and roles.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,6 +8,16 @@ spec:
   selector: {app: nsqadmin}
   ports:
     - {name: http, port: 4171}
+---
+# Resolves to the addresses of the nsqadmin pods, for the daemons' --allow-config-from-cidr.
+apiVersion: v1
+kind: Service
+metadata:
+  name: nsqadmin-pods
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: nsqadmin}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -78,9 +78,9 @@ spec:
             - --sync-every=1
             - --drain-timeout=60s
             - --failure-domain=$(NODE_NAME) # with message replication, place the replica on another node
-            # nsqadmin drains nsqds and browses messages from the pod network. Replace the private
-            # ranges with your cluster's pod CIDR, and keep loopback for the preStop hook.
-            - --allow-config-from-cidr=127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7
+            # The pods of these headless Services may drain this nsqd and browse its messages. The
+            # preStop hook needs loopback.
+            - --allow-config-from-cidr=127.0.0.0/8,nsqlookupd,nsqd,nsqadmin-pods
           env:
             - name: POD_NAME
               valueFrom:

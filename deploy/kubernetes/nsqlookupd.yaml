@@ -76,6 +76,8 @@ spec:
             - --broadcast-address=$(POD_NAME).nsqlookupd.$(POD_NAMESPACE).svc # nsqds in other namespaces connect to this name
             - --data-path=/data
             - --initial-cluster=nsqlookupd-0=nsqlookupd-0.nsqlookupd:4162,nsqlookupd-1=nsqlookupd-1.nsqlookupd:4162,nsqlookupd-2=nsqlookupd-2.nsqlookupd:4162
+            # The pods of these headless Services may join, store replicas, set policies and use the audit log.
+            - --allow-config-from-cidr=nsqlookupd,nsqd,nsqadmin-pods
           env:
             - name: POD_NAME
               valueFrom:

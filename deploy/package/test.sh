@@ -171,8 +171,6 @@ on nsq4 ./envfile.test || die "package envfile and systemd read a file different
 holds() { [[ $(on nsq1 "curl -sf 'http://127.0.0.1:4151/stats?format=json&topic=greetings'") == *'"depth":1'* ]]; }
 on nsq1 'systemctl reload nsqd && systemctl restart nsqd'
 eventually 10 "nsqd has its message after a restart" holds
-admin=$(docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$run-nsq2")
-on nsq1 "sed -i 's/,192.0.2.10/,$admin/' /etc/default/nsqd && systemctl restart nsqd"
 on nsq2 'systemctl start nsqadmin'
 browsed() { [[ $(on nsq2 "curl -sf 'http://127.0.0.1:4171/waiting?topic=greetings'") == *hello* ]]; }
 eventually 20 "nsqadmin on another host shows the queued message" browsed

@@ -51,3 +51,11 @@ labels: {{- include "nsqraft.labels" (append . dict) | nindent 2 }}
 {{- if $i }},{{ end }}{{ if $.Values.tls.nsqlookupdSecret }}https://{{ end }}{{ $host }}:4161
 {{- end -}}
 {{- end -}}
+
+{{/* nsqraft.ownHosts lists the headless Services of the release's pods, separated by commas. */}}
+{{- define "nsqraft.ownHosts" -}}
+{{- $prefix := include "nsqraft.prefix" . -}}
+{{ $prefix }}-nsqlookupd
+{{- if .Values.nsqd.enabled }},{{ $prefix }}-nsqd{{ end }}
+{{- if .Values.nsqadmin.enabled }},{{ $prefix }}-nsqadmin-pods{{ end }}
+{{- end -}}

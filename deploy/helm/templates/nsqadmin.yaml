@@ -15,6 +15,14 @@ spec:
   ports:
     - {name: http, port: {{ int $values.service.port }}, targetPort: 4171}
 ---
+apiVersion: v1
+kind: Service
+metadata: {{- include "nsqraft.metadata" (list . "nsqadmin-pods") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: {{ $name }}}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "nsqraft.metadata" $this | nindent 2 }}

@@ -7,6 +7,11 @@
 {{- $account := $values.serviceAccountName | default $name }}
 {{- $secrets := dict "tls" .Values.tls.nsqdSecret "nsqctl-tls" .Values.tls.nsqctlSecret "roles" .Values.roles.secret }}
 {{- $drain := $replication.enabled | ternary $replication.handOverTimeoutSeconds $values.drainTimeoutSeconds | int }}
+{{- $hosts := list "127.0.0.0/8" }}
+{{- /* While only the members are upgraded, the nsqds may run 0.12.0, which rejects host names. */}}
+{{- if has (dig "image" "tag" "" .Values.nsqlookupd | default "") (list "" .Values.image.tag) }}
+{{- $hosts = append $hosts (include "nsqraft.ownHosts" .) }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata: {{- include "nsqraft.metadata" $this | nindent 2 }}
@@ -99,7 +104,7 @@ spec:
             - --sync-every=1
             - --drain-timeout={{ $drain }}s
             - --failure-domain=$(NODE_NAME)
-            - --allow-config-from-cidr={{ prepend $values.allowConfigFromCIDRs "127.0.0.0/8" | join "," }}
+            - --allow-config-from-cidr={{ concat $hosts $values.allowConfigFromCIDRs | join "," }}
             {{- if $replication.enabled }}
             - --copies=2
             - --copies-required={{ $replication.required | ternary 2 1 }}

@@ -93,6 +93,7 @@ spec:
             {{- else }}
             - --initial-cluster={{ join "," $cluster }}
             {{- end }}
+            - --allow-config-from-cidr={{ prepend ($values.allowConfigFromCIDRs | default list) (include "nsqraft.ownHosts" .) | join "," }}
             {{- if $secrets.tls }}
             - --tls-required=true
             - --tls-cert=/tls/tls.crt

@@ -117,6 +117,22 @@ func TestChartLintsAndFollowsTheSchema(t *testing.T) {
 	}
 }
 
+func TestChartListsTheHostsThatExist(t *testing.T) {
+	const own = "nsq-nsqlookupd,nsq-nsqd,nsq-nsqadmin-pods"
+	for _, tt := range []struct{ values, daemon, want string }{
+		{`{nsqadmin: {enabled: false}}`, "nsqd", "127.0.0.0/8,nsq-nsqlookupd,nsq-nsqd"},
+		{`{nsqd: {allowConfigFromCIDRs: [10.1.0.0/16]}}`, "nsqd", "127.0.0.0/8," + own + ",10.1.0.0/16"},
+		{`{nsqd: {enabled: false}, nsqlookupd: {allowConfigFromCIDRs: [sidecars.shop]}}`, "nsqlookupd", "nsq-nsqlookupd,nsq-nsqadmin-pods,sidecars.shop"},
+		{`{image: {tag: "2"}, nsqlookupd: {image: {tag: "2"}}}`, "nsqd", "127.0.0.0/8," + own},
+		{`{image: {tag: "1"}, nsqlookupd: {image: {tag: "2"}}}`, "nsqd", "127.0.0.0/8"}, // 0.12.0 rejects host names
+	} {
+		args := decode(t, chart.prefix, render(t, tt.values)).statefulSets[tt.daemon].Spec.Template.Spec.Containers[0].Args
+		if !slices.Contains(args, "--allow-config-from-cidr="+tt.want) {
+			t.Errorf("with %s, %s has the flags %q, want the hosts %s", tt.values, tt.daemon, args, tt.want)
+		}
+	}
+}
+
 func TestChartPassesValuesUnchanged(t *testing.T) {
 	m := decode(t, "no-", render(t, customValues))
 	checkSelectors(t, m)
@@ -338,7 +354,7 @@ func TestChartNotesWarnOfRisks(t *testing.T) {
 	}
 	risky := "{nsqlookupd: {replicaCount: 1}, nsqd: {replicaCount: 2, persistence: {enabled: false}}, replication: {enabled: true}}"
 	text := renderFiles(t, risky)[notes]
-	for _, want := range []string{"no volumes", "all publishes fail", "with one member", "has full access"} {
+	for _, want := range []string{"no volumes", "all publishes fail", "with one member", "can empty and delete topics"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the notes lack %q:\n%s", want, text)
 		}

@@ -203,6 +203,32 @@ func checkSelectors(t *testing.T, m *manifests) {
 	}
 }
 
+// Only a headless Service resolves to the addresses from which its pods connect.
+func TestManifestsAdmitTheirOwnPodsAndNoNetwork(t *testing.T) {
+	eachForm(t, func(t *testing.T, f form) {
+		m := f.manifests(t)
+		for name, set := range m.statefulSets {
+			var admitted []string
+			for _, arg := range set.Spec.Template.Spec.Containers[0].Args {
+				list, ok := strings.CutPrefix(arg, "--allow-config-from-cidr=")
+				if !ok {
+					continue
+				}
+				for host := range strings.SplitSeq(strings.TrimPrefix(list, "127.0.0.0/8,"), ",") {
+					s := m.services[strings.TrimPrefix(host, f.prefix)]
+					if s == nil || s.Spec.ClusterIP != corev1.ClusterIPNone || !s.Spec.PublishNotReadyAddresses {
+						t.Fatalf("%s lists %s, which is not a headless Service that includes unready pods", name, host)
+					}
+					admitted = append(admitted, strings.TrimPrefix(s.Spec.Selector["app"], f.prefix))
+				}
+			}
+			if want := []string{"nsqlookupd", "nsqd", "nsqadmin"}; !slices.Equal(admitted, want) {
+				t.Errorf("%s admits the pods %q, want %q", name, admitted, want)
+			}
+		}
+	})
+}
+
 // A pod's host name differs from that of other pods on its node, so it is not a failure domain.
 func TestManifestsUseTheNodeAsFailureDomain(t *testing.T) {
 	eachForm(t, func(t *testing.T, f form) {

@@ -205,6 +205,9 @@ func (p *pod) privileges() []string {
 // program returns the arguments of docker run for the pod's environment and expanded command.
 func (p *pod) program() (args []string) {
 	env, command := p.expand()
+	if p.spec().Name == "nsqadmin" { // the test's requests stand for kubectl port-forward, which connects from loopback
+		env = append(env, "NSQADMIN_ALLOW_CONFIG_FROM_CIDR="+p.api.address)
+	}
 	for _, e := range append(env, "KUBERNETES_SERVICE_HOST="+p.api.host, "KUBERNETES_SERVICE_PORT="+p.api.port) {
 		args = append(args, "--env", e)
 	}
