@@ -65,6 +65,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	r.press("p")
 	r.wantLogged(dev, cut[3:])
 
+	r.run("./bin/nsqctl topic empty greetings --yes") // the pages do not publish "hello again"
 	r.follow(blocks(t, "docs/reference/http-api.md")[0])
 
 	r.env += "; PATH=$PWD/bin:$PATH" // these pages are for installed programs
