@@ -2,7 +2,6 @@ package production
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"regexp"
 	"slices"
@@ -43,6 +42,18 @@ var classifiedRoutes = map[string]routeClasses{
 		restricted: `PUT /config/{opt} GET /messages POST /messages/delete POST /messages/hurry POST /messages/move POST /messages/redrive
 			GET /dead-letters GET /dead-letters/counts POST /dead-letters/delete POST /dead-letters/redrive
 			POST /copies/take POST /copies/remove POST /copies/delete POST /copies/empty`},
+	"nsqadmin": {port: "4171", table: "../nsqadmin/access.go",
+		open: `GET /ping GET /livez GET /readyz GET /metrics GET /render GET /api/access GET /api/activity GET /api/cluster GET /api/counter
+			GET /api/events GET /api/graphite GET /api/history GET /api/nodes GET /api/nodes/{node} GET /api/overview GET /api/policies
+			GET /api/topics GET /api/topics/{topic} GET /api/topics/{topic}/{channel} DELETE /api/nodes/{node}
+			POST /api/topics POST /api/topics/{topic} POST /api/topics/{topic}/{channel}
+			DELETE /api/topics/{topic} DELETE /api/topics/{topic}/{channel}
+			GET / GET /activity GET /channels GET /cluster GET /counter GET /favicon.ico GET /find GET /lookup GET /nodes GET /nodes/{node}
+			GET /policies GET /static/{file} GET /topics GET /topics/{topic} GET /topics/{topic}/{channel}
+			POST /theme POST /lookup POST /topics POST /topics/{topic} POST /topics/{topic}/{channel}`,
+		restricted: `GET /config/{opt} PUT /config/{opt} GET /api/topics/{topic}/peek POST /api/cluster POST /api/nodes/{node}
+			GET /config GET /dead-letters GET /known GET /waiting
+			POST /cluster POST /dead-letters POST /known POST /nodes/{node} POST /policies POST /waiting`},
 }
 
 const (
@@ -59,6 +70,8 @@ func TestStrangers(t *testing.T) {
 		first.run("nsqctl channel create orders billing")
 		first.await("nsqctl nsqd replication", `(?s)(in sync.*){3}`)
 		first.run("curl -sfd secret http://127.0.0.1:4151/pub?topic=orders")
+		first.spawn("nsqadmin", "nsqadmin"+lookupdFlag) // it reaches this host's daemons from loopback
+		first.await(request("GET", "/waiting?topic=orders&channel=billing", ""), "secret")
 
 		for daemon, classes := range classifiedRoutes {
 			walkRoutes(s, daemon, classes)
@@ -99,7 +112,7 @@ func walkRoutes(s *site, daemon string, classes routeClasses) {
 	for _, route := range served {
 		method, path, _ := strings.Cut(arguments.Replace(route), " ")
 		target := ":" + classes.port + path + "?seconds=1"
-		status, reason := strangerRequest(s, method, "http://nsq1.example.com"+target, "")
+		status, reason := strangerRequest(s, method, "http://nsq1.example.com"+target)
 		switch {
 		case slices.Contains(open, route):
 			if status == http.StatusForbidden || strings.Contains(reason, hostsFlag) {
@@ -113,9 +126,16 @@ func walkRoutes(s *site, daemon string, classes routeClasses) {
 			if status != want || !strings.Contains(reason, hostsFlag) || !strings.Contains(reason, ownAddress) {
 				s.t.Errorf("%s answers a stranger's %s with %d %q, want %d with the flag and the address", daemon, route, status, reason, want)
 			}
+			if daemon == "nsqadmin" && strings.HasSuffix(route, "/config/{opt}") {
+				continue // upstream's route, for which only the address counts
+			}
 			for _, header := range []string{"Host: page.example", "Origin: http://page.example", "X-Forwarded-For: " + ownAddress} {
+				explanation := hostsFlag
+				if daemon == "nsqadmin" && strings.HasPrefix(header, "Origin") { // its CSRF protection may answer first
+					explanation = "(?i:origin)"
+				}
 				command := fmt.Sprintf("curl -si -X %s -H '%s' 'http://127.0.0.1%s'", method, header, target)
-				s.machines["nsq1"].expect(true, []expectation{{command, fmt.Sprintf(`(?s)^HTTP/1.1 %d .*(%s|CROSS_ORIGIN|another site)`, want, hostsFlag)}})
+				s.machines["nsq1"].expect(true, []expectation{{command, fmt.Sprintf(`(?s)^HTTP/1.1 %d .*%s`, want, explanation)}})
 			}
 		default:
 			s.t.Errorf("%s: classify the route %s in classifiedRoutes; restrict it if upstream NSQ lacks its power", daemon, route)
@@ -123,19 +143,14 @@ func walkRoutes(s *site, daemon string, classes routeClasses) {
 	}
 }
 
-// strangerRequest sends a request from the test process. It returns the status, and the explanation of a failure.
-func strangerRequest(s *site, method, url, body string) (status int, reason string) {
-	req, err := http.NewRequestWithContext(s.t.Context(), method, url, strings.NewReader(body))
+// strangerRequest sends a request from the test process. It returns the status, and the reason for a refusal.
+func strangerRequest(s *site, method, url string) (status int, reason string) {
+	req, err := http.NewRequestWithContext(s.t.Context(), method, url, nil)
 	must(s.t, err)
 	resp, err := (&http.Client{Timeout: limit}).Do(req)
 	must(s.t, err)
 	defer resp.Body.Close()
-	if resp.StatusCode < http.StatusBadRequest { // the body may be a stream
-		return resp.StatusCode, ""
-	}
-	text, err := io.ReadAll(resp.Body)
-	must(s.t, err)
-	return resp.StatusCode, resp.Header.Get("X-Nsq-Reason") + string(text)
+	return resp.StatusCode, resp.Header.Get("X-Nsq-Reason")
 }
 
 // spawn runs a program on m until the test ends.
@@ -154,6 +169,8 @@ func strangersChangeNothing(s *site) {
 	const refusal = `10\.0\.0\.4 .*` + hostsFlag
 	stranger.expect(false, []expectation{
 		{`curl -s --fail-with-body -d '{"topic":"orders","max_age":"1s"}' http://nsq1.example.com:4161/policy/set`, refusal},
+		{"curl -s --fail-with-body 'http://nsq1.example.com:4171/waiting?topic=orders&channel=billing'", refusal},
+		{`curl -s --fail-with-body -d '{"action":"drain"}' http://nsq1.example.com:4171/api/nodes/nsq1.example.com:4151`, refusal},
 		{"nsqctl" + lookupdFlag + "policy set orders --max-age=1s --yes", refusal},
 		{"nsqctl" + lookupdFlag + "cluster remove n3 --yes", refusal},
 		{"nsqctl" + lookupdFlag + "audit ls", refusal},
