@@ -27,6 +27,28 @@ func registration(m *fsmpb.Mutation) (n name, registers bool) {
 	return name{}, false
 }
 
+// A nameIndex has the names that a list of mutations registers. It is filled on demand, so it costs nothing while no
+// removal is deferred. It must be reset to its zero value when the list changes other than by an append.
+type nameIndex struct {
+	names   map[name]bool
+	indexed int // the number of mutations that names covers
+}
+
+// contains reports whether the list registers n. The list has length mutations, which at returns. The registration of
+// a channel also registers its topic.
+func (x *nameIndex) contains(n name, length int, at func(int) *fsmpb.Mutation) bool {
+	if x.names == nil && length > 0 {
+		x.names = make(map[name]bool)
+	}
+	for ; x.indexed < length; x.indexed++ {
+		if registered, ok := registration(at(x.indexed)); ok {
+			x.names[registered] = true
+			x.names[name{topic: registered.topic}] = true
+		}
+	}
+	return x.names[n]
+}
+
 // changes is the net effect of a sequence of mutations of one session. The zero value is empty.
 type changes struct {
 	topics map[string]*topicChanges

@@ -237,7 +237,8 @@ func (p *pass) addSession(s *Session, exists bool, view *fsm.View) {
 	}
 	s.dropCommittedAttempts(exists)
 	if len(s.sent) < maxPassMutations {
-		s.sent, s.unsent = s.backlog(nil), changes{}
+		s.setSent(s.backlog(nil))
+		s.unsent = changes{}
 	}
 	s.local = false
 	s.account()
@@ -271,7 +272,7 @@ func (s *Session) dropCommittedAttempts(exists bool) {
 		if result, _ := attempt.Wait(); !exists || result != fsm.ResultOK {
 			break
 		}
-		s.sent = s.sent[1:]
+		s.setSent(s.sent[1:])
 	}
 	s.attempts = nil
 }
@@ -338,7 +339,7 @@ func (o *Overlay) finishPass(p *pass, results []fsm.Result) (rejected []*Session
 		sameBacklog := o.backlogged[s] && s.restores == sh.restores
 		if sameBacklog && !slices.Contains(results[sh.from:sh.to], fsm.ResultNoSession) {
 			s.unopened = false
-			s.sent = s.sent[sh.sent:]
+			s.setSent(s.sent[sh.sent:])
 			s.account()
 		}
 	}

@@ -46,7 +46,7 @@ func (s *Session) End(running bool) {
 	}
 	s.keepDurableNames()
 	s.unopened = false
-	s.sent = nil
+	s.setSent(nil)
 	s.unsent = changes{}
 	s.account()
 

@@ -121,6 +121,8 @@ type Overlay struct {
 	increments  []*fsmpb.Mutation   // the registrations and removals that were deferred since the last merge
 	rebuild     bool                // increments do not describe all changes since the last merge
 
+	submittedNames nameIndex // of submissions; guarded by mu
+
 	merger merger
 }
 

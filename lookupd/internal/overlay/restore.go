@@ -92,7 +92,7 @@ func (s *Session) restore(before, now *fsm.View, later []submission) {
 		net.add(m, func(name) bool { return true })
 	}
 	s.unopened = true
-	s.sent = nil
+	s.setSent(nil)
 	s.attempts = nil
 	s.unsent = net
 	s.restores++

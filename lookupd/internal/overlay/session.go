@@ -35,6 +35,8 @@ type Session struct {
 	restores int                 // invalidates the commit pass in progress
 	drained  chan struct{}       // closed when the backlog is committed
 	waitFrom uint64              // the value of overlay.commits from which Direct waits
+
+	sentNames nameIndex // of sent; guarded by overlay.mu
 }
 
 // Track starts the record of a connection. hangUp closes the connection. It is called if the
@@ -138,26 +140,16 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 // false, a removal of n is dropped. mayHold must therefore examine every place from which the registration could
 // return.
 func (s *Session) mayHold(n name) bool {
-	// An empty n.channel stands for the topic. The registration of any channel also registers its topic.
-	registersIt := func(m *fsmpb.Mutation) bool {
-		other, registers := registration(m)
-		return registers && other.topic == n.topic && (n.channel == "" || other.channel == n.channel)
-	}
-	if slices.ContainsFunc(s.sent, registersIt) {
+	o := s.overlay
+	if s.sentNames.contains(n, len(s.sent), func(i int) *fsmpb.Mutation { return s.sent[i] }) {
 		return true // the registration is committed, or will be
 	}
-	// The batches are read before the view. A batch that is applied in between is then in both, instead of in
-	// neither.
-	for _, b := range s.overlay.member.Unapplied() {
-		if slices.ContainsFunc(b.Batch.Mutations, registersIt) {
-			return true // the registration is committed, but the local registry lacks it
-		}
+	// The submissions of all sessions count, because a removal also applies to the nsqd's other sessions.
+	if o.submittedNames.contains(n, len(o.submissions), func(i int) *fsmpb.Mutation { return o.submissions[i].mutation }) {
+		return true // the registration may be committed, but the local registry or the checkpoint lacks it
 	}
-	view := s.overlay.member.View()
-	checkpoint := s.overlay.checkpoint
-	checkpointed := checkpoint != nil && (checkpoint.Holds(s.id, n.topic, n.channel) || checkpoint.HasSetAside(s.id, n.topic, n.channel))
-	submitsIt := func(sub submission) bool { return sub.serial == s.id.Serial && registersIt(sub.mutation) }
-	if checkpointed || slices.ContainsFunc(s.overlay.submissions, submitsIt) {
+	view := o.member.View()
+	if c := o.checkpoint; c != nil && (c.Holds(s.id, n.topic, n.channel) || c.HasSetAside(s.id, n.topic, n.channel)) {
 		return true // if the session is lost, restoreLost registers the name again
 	}
 	if view.HasSetAside(s.id, n.topic, n.channel) {
@@ -169,6 +161,9 @@ func (s *Session) mayHold(n name) bool {
 	p := view.Producer(s.producer)
 	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool { return view.Holds(id, n.topic, n.channel) })
 }
+
+// setSent replaces s.sent. Only an append may bypass it.
+func (s *Session) setSent(list []*fsmpb.Mutation) { s.sent, s.sentNames = list, nameIndex{} }
 
 // backlog appends the deferred mutations of the session to list, in order.
 func (s *Session) backlog(list []*fsmpb.Mutation) []*fsmpb.Mutation {
@@ -189,7 +184,8 @@ func (s *Session) account() {
 		s.waitFrom = o.commits + 1
 	case size == 0 && s.size > 0:
 		delete(o.backlogged, s)
-		s.sent, s.attempts = nil, nil
+		s.setSent(nil)
+		s.attempts = nil
 		defer close(s.drained)
 	}
 	o.deferred += size - s.size

@@ -9,6 +9,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/testing/seeded"
+	"nsqraft/lookupd/internal/replica"
 )
 
 // twoSessions returns a registry in which one nsqd has session 1 on each of the members n1 and n2. Both sessions
@@ -72,5 +73,47 @@ func TestShortLivedChannelsDoNotFillTheOverlayWhileANameIsSetAside(t *testing.T)
 			t.Fatalf("register channel %s: %v", channel, err)
 		}
 		s.Defer(fsm.Withdraw(1, "t", channel), nil)
+	}
+}
+
+func TestNameIndexReadsEachMutationOnce(t *testing.T) {
+	var index nameIndex
+	var list []*fsmpb.Mutation
+	reads := 0
+	contains := func(n name) bool {
+		return index.contains(n, len(list), func(i int) *fsmpb.Mutation { reads++; return list[i] })
+	}
+	for i := range 100 {
+		topic := fmt.Sprint("t", i)
+		list = append(list, fsm.Register(1, topic, "c"), fsm.Withdraw(1, topic, "d"))
+		if !contains(name{topic, "c"}) || !contains(name{topic, ""}) || contains(name{topic, "d"}) {
+			t.Fatalf("the index of %v has %v", list, index.names)
+		}
+	}
+	if reads != len(list) {
+		t.Errorf("%d reads of %d mutations", reads, len(list))
+	}
+}
+
+func TestRemovalIsDeferredOnlyWhileARegistrationMayBeCommitted(t *testing.T) {
+	old, later := name{"old", ""}, name{"later", ""}
+	for list, replace := range map[string]func(*Session, *fsmpb.Mutation){
+		"sent": func(s *Session, m *fsmpb.Mutation) { s.setSent([]*fsmpb.Mutation{m}) },
+		"submissions": func(s *Session, m *fsmpb.Mutation) {
+			o := s.overlay
+			for _, sub := range o.submissions {
+				sub.proposal.Resolve(0, replica.ErrUnavailable)
+			}
+			o.pruneSubmissions(o.member.View())
+			o.submissions = append(o.submissions, submission{2, m, replica.NewProposal(t.Context(), m)})
+		},
+	} {
+		_, s := twoSessions(new(atomic.Uint64), nil, nil)
+		for _, n := range []name{old, later} {
+			replace(s, fsm.Register(1, n.topic, ""))
+			if s.mayHold(old) != (n == old) || s.mayHold(later) != (n == later) {
+				t.Errorf("with only %v in %s: may hold %v: %v, and %v: %v", n, list, old, s.mayHold(old), later, s.mayHold(later))
+			}
+		}
 	}
 }

@@ -65,7 +65,8 @@ func restorableSerial(m *fsmpb.Mutation) uint64 {
 // pruneSubmissions drops the submissions that restore no longer needs. The checkpoint must be nil or view. The caller
 // holds o.mu.
 func (o *Overlay) pruneSubmissions(view *fsm.View) {
-	excess := len(o.submissions) - maxSubmissions
+	before := len(o.submissions)
+	excess := before - maxSubmissions
 	o.submissions = slices.DeleteFunc(o.submissions, func(s submission) bool {
 		excess--
 		switch index := s.proposal.Index(); {
@@ -79,6 +80,9 @@ func (o *Overlay) pruneSubmissions(view *fsm.View) {
 		}
 		return false
 	})
+	if len(o.submissions) < before {
+		o.submittedNames = nameIndex{}
+	}
 	if len(o.submissions) == 0 {
 		o.submissions = nil // release the memory of a burst
 	}
