@@ -187,7 +187,8 @@ func (cc *clusterCommands) restore(ctx context.Context, file string, yes, dry, f
 		plan.Backup.Time.Format(time.DateTime+" MST"), format.CompactDuration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 	cc.console.note("to restore: %s", summarizeRestored(plan))
 	cc.noteSkipped(plan.Skipped)
-	cc.noteDifferingPolicies(plan.DifferingPolicies)
+	cc.noteUnappliedPolicies(plan.SkippedPolicies, "is not restored; to apply it")
+	cc.noteUnappliedPolicies(plan.DifferingPolicies, "keeps its current settings; to apply those of the backup")
 	if len(plan.Policies) > 0 {
 		cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
 	}
@@ -370,12 +371,12 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 	}
 }
 
-// noteDifferingPolicies reports the policies of a backup that a restore does not apply, each with the
-// command that applies it.
-func (cc *clusterCommands) noteDifferingPolicies(saved []policy.Policy) {
+// noteUnappliedPolicies reports policies of a backup that a restore does not apply, each with the
+// command that applies it. outcome follows the policy's name.
+func (cc *clusterCommands) noteUnappliedPolicies(saved []policy.Policy, outcome string) {
 	for _, p := range saved {
-		cc.console.note("warning: the policy %s keeps its current settings; to apply those of the backup, run: nsqctl policy set %s",
-			p.Selector, selectorArguments(p.Selector, policy.Flags(&p)))
+		cc.console.note("warning: the policy %s %s, run: nsqctl policy set %s",
+			p.Selector, outcome, selectorArguments(p.Selector, policy.Flags(&p)))
 	}
 }
 

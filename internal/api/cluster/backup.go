@@ -57,6 +57,9 @@ type Restored struct {
 	// DifferingPolicies has the backup's version of each policy that the registry has with other settings,
 	// sorted by selector. They are not restored.
 	DifferingPolicies []policy.Policy `json:"differing_policies,omitempty"`
+
+	// SkippedPolicies has the policies that Skipped counts, sorted by selector.
+	SkippedPolicies []policy.Policy `json:"skipped_policies,omitempty"`
 }
 
 // Skipped counts the records of a backup that the registry lacks and that are not restored.

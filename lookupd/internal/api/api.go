@@ -45,6 +45,7 @@ type Member interface {
 	// Health returns the readiness checks, always the same ones in the same order.
 	Health() []replica.Check
 	ClusterID() string
+	RecoveredFrom(cluster string) bool
 	ClusterStatus(context.Context) *cluster.Status
 	Add(ctx context.Context, address string) (id, refusal string, err error)
 	Remove(ctx context.Context, id string) error
@@ -107,6 +108,7 @@ type Server struct {
 	policyTurns *policyTurns
 	policyCache atomic.Pointer[wire.Policies] // see encodedPolicies
 
+	silencing      atomic.Int64 // requests that add a silence
 	waiting        atomic.Int64 // blocking queries
 	freshnessCache atomic.Pointer[cachedFreshness]
 	headerCache    atomic.Pointer[cachedHeaders]

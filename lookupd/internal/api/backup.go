@@ -74,7 +74,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 
-	plan := planRestore(current, backup, about.ClusterID != own)
+	plan := planRestore(current, backup, about.ClusterID != own, s.member.RecoveredFrom(about.ClusterID))
 	plan.Backup = *about
 
 	if params.Get("dry_run") == "true" {
@@ -115,14 +115,15 @@ type restorePlan struct {
 // omitted, because the nsqds send them again.
 //
 // otherCluster is true if the backup is from another cluster. In its own cluster, some data may be missing because
-// an operator has removed it since, so each kind of data has a rule for that case.
-func planRestore(current, backup *fsm.View, otherCluster bool) *restorePlan {
+// an operator has removed it since, so each kind of data has a rule for that case. recovered is true if a forced
+// recovery has derived the registry from that other cluster.
+func planRestore(current, backup *fsm.View, otherCluster, recovered bool) *restorePlan {
 	plan := &restorePlan{
 		Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}},
 	}
 	plan.restoreNames(current, backup, otherCluster)
 	plan.restoreNotes(current, backup, otherCluster)
-	plan.restorePolicies(current, backup, otherCluster)
+	plan.restorePolicies(current, backup, !otherCluster || recovered)
 	plan.restoreReplicaSets(current, backup)
 	plan.restoreIncidents(current, backup, otherCluster)
 

@@ -69,13 +69,19 @@ func restorableJournal(current, backup *fsm.View) (entries []fsm.Note) {
 	return entries
 }
 
+// journalIDs returns the IDs of the audit log entries of v.
+func journalIDs(v *fsm.View) map[string]bool {
+	ids := make(map[string]bool)
+	for _, n := range v.Journal() {
+		ids[n.ID] = true
+	}
+	return ids
+}
+
 // unpausedSince returns the topics ("topic") and channels ("topic/channel") whose last pause or unpause
 // in the audit log of current is an unpause that backup does not have.
 func unpausedSince(current, backup *fsm.View) map[string]bool {
-	older := make(map[string]bool)
-	for _, n := range backup.Journal() {
-		older[n.ID] = true
-	}
+	older := journalIDs(backup)
 	unpaused := make(map[string]bool)
 	last := make(map[string]time.Time)
 	for _, n := range current.Journal() {

@@ -53,7 +53,7 @@ func TestRestoreMergesTheAuditLogAndSilences(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
-			plan := planRestore(target.View(), backup, true)
+			plan := planRestore(target.View(), backup, true, false)
 			if plan.Journal != tt.journal || plan.Notices != tt.notices {
 				t.Errorf("restores %d entries and %d silences, want %d and %d", plan.Journal, plan.Notices, tt.journal, tt.notices)
 			}
@@ -67,7 +67,7 @@ func TestRestoreMergesTheAuditLogAndSilences(t *testing.T) {
 			if c := view.Copy("owner"); c.Index != 0 {
 				t.Errorf("the restore assigned the replica %+v, want none", c)
 			}
-			if again := planRestore(view, backup, true); len(again.mutations) > 0 {
+			if again := planRestore(view, backup, true, false); len(again.mutations) > 0 {
 				t.Errorf("a second restore applies %v, want nothing", again.mutations)
 			}
 		})

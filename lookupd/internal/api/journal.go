@@ -2,10 +2,12 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -23,6 +25,9 @@ var (
 	errInvalidAfter = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_AFTER")
 	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be a JSON object")
 	errNoteEncoding = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be valid UTF-8")
+
+	errTooManySilences = httpapi.NewError(http.StatusConflict,
+		"TOO_MANY_SILENCES: the registry cannot store another silence; remove one with nsqctl silence delete")
 )
 
 // journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
@@ -115,11 +120,49 @@ func (s *Server) acknowledge(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(r.Context(), s.mutationTimeout)
+	defer cancel()
+	r = r.WithContext(ctx)
+	concurrent := s.silencing.Add(1)
+	defer s.silencing.Add(-1)
+	if err := s.makeSpaceForSilence(r, id, int(concurrent)); err != nil {
+		return nil, err
+	}
 	if err := s.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
 		return nil, err
 	}
 	s.logger.Info("a warning was silenced", "problem", id, "silence", string(notice))
 	return nil, nil
+}
+
+// makeSpaceForSilence returns nil if the registry can store a silence of the problem id without evicting another. It
+// removes expired silences if necessary. concurrent is the number of silences that this member is adding.
+func (s *Server) makeSpaceForSilence(r *http.Request, id string, concurrent int) error {
+	s.reg.Consistent(r.Context()) // without a leader, the commit waits longer for one, and reports the failure
+	view := s.reg.View()
+	if slices.ContainsFunc(view.Notices(), func(n fsm.Note) bool { return n.ID == id }) {
+		return nil // it replaces that silence
+	}
+	lacking := concurrent - view.NoticeCapacity()
+	for _, n := range view.Notices() {
+		if lacking <= 0 {
+			break
+		}
+		var silence struct {
+			Until time.Time `json:"until"`
+		}
+		if json.Unmarshal(n.Text, &silence) != nil || silence.Until.IsZero() || silence.Until.After(time.Now()) {
+			continue
+		}
+		if err := s.commitNote(r, fsm.Acknowledge(n.ID, nil)); err != nil {
+			return err
+		}
+		lacking--
+	}
+	if lacking > 0 {
+		return errTooManySilences
+	}
+	return nil
 }
 
 // withdrawNotice removes a silence. It also succeeds if there is none.

@@ -1,9 +1,12 @@
 package api
 
 import (
+	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/internal/replica"
@@ -83,6 +86,38 @@ func TestBlockingAuditLogQueryReturnsOnlyForANewEntry(t *testing.T) {
 		reg.Apply(t, fsm.Record("e2", []byte(`{}`)))
 		if got, want := <-answered, `{"index":3,"entries":[{"index":3,"id":"e2","entry":{}}]}`; got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
+func TestSilenceBeyondTheLimitIsRefusedUnlessAnotherHasExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		silence := func(id string) *httptest.ResponseRecorder { return testkit.Post(h, "/notices?id="+id, `{}`) }
+		reg.Apply(t, fsm.Acknowledge("oldest", []byte(`{}`)))
+		reg.Apply(t, fsm.Acknowledge("invalid", []byte(`{"until":1}`)))
+		reg.Apply(t, fsm.Acknowledge("expiring", fmt.Appendf(nil, `{"until":%q}`, time.Now().Add(time.Hour).Format(time.RFC3339))))
+		for i := 0; reg.View().NoticeCapacity() > 1; i++ {
+			reg.Apply(t, fsm.Acknowledge(fmt.Sprint(i), []byte(`{}`)))
+		}
+
+		reg.Set(func(r *testkit.Registry) { r.Held = true })
+		last := make(chan *httptest.ResponseRecorder)
+		go func() { last <- silence("last") }()
+		synctest.Wait()
+		testkit.WantResponse(t, silence("concurrent"), 409, "TOO_MANY_SILENCES")
+		reg.Lag()
+		reg.Release()
+		testkit.WantResponse(t, <-last, 200, "")
+
+		testkit.WantResponse(t, silence("new"), 409, "TOO_MANY_SILENCES")
+		testkit.WantResponse(t, silence("last"), 200, "")
+		time.Sleep(2 * time.Hour)
+		testkit.WantResponse(t, silence("new"), 200, "")
+		testkit.WantResponse(t, silence("another"), 409, "TOO_MANY_SILENCES")
+		if got := reg.View().Notices(); len(got) != 1000 || got[0].ID != "oldest" || got[1].ID != "invalid" || got[2].ID != "0" {
+			t.Errorf("%d silences begin with %q, want 1000 without the expired one", len(got), got[:3])
 		}
 	})
 }

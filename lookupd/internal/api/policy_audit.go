@@ -11,6 +11,8 @@ import (
 	"nsqraft/internal/api/policy"
 )
 
+const actionDeletePolicy = "delete_policy"
+
 // A policyEvent is the audit log entry of a policy change.
 type policyEvent struct {
 	cluster.Event
@@ -29,7 +31,7 @@ func newPolicyEvent(c policyChange, previous *policy.Policy, by author, now time
 	if c.next != nil {
 		e.Text = fmt.Sprintf("%s set policy %s to %s", who, c.selector, policy.AuditText(c.next))
 	} else {
-		e.Action = "delete_policy"
+		e.Action = actionDeletePolicy
 		e.Text = fmt.Sprintf("%s deleted policy %s", who, c.selector)
 	}
 	if previous != nil {

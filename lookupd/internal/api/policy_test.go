@@ -118,33 +118,47 @@ func TestLargestPolicyEventFitsTheAuditLog(t *testing.T) {
 
 func TestRestoreAddsAllMissingPoliciesOrNone(t *testing.T) {
 	// viewOf returns a registry whose policies, "TOPIC" or "TOPIC>DEAD", were set at a time.
-	viewOf := func(changed int64, rules string) *fsm.View {
+	viewOf := func(changed int64, rules string, more ...*fsmpb.Mutation) *fsm.View {
 		update := new(fsmpb.UpdatePolicies)
 		for rule := range strings.FieldsSeq(rules) {
 			topic, dead, _ := strings.Cut(rule, ">")
 			update.Set = append(update.Set, &fsmpb.Policy{Topic: topic, DeadLetterTopic: dead, MaxAge: 1e9})
 		}
 		r := fsm.New()
-		r.Apply(1, 1, &fsmpb.Batch{Time: changed, Mutations: []*fsmpb.Mutation{fsm.UpdatePolicies(update)}})
+		r.Apply(1, 1, &fsmpb.Batch{Time: changed, Mutations: append(more, fsm.UpdatePolicies(update))})
 		return r.View()
 	}
-	backup := viewOf(5, "a>b c")
+	// deleting returns a registry with the given rules, whose audit log has the deletion of the policy of topic.
+	deleting := func(topic, id, rules string) *fsm.View {
+		event := newPolicyEvent(policyChange{selector: policy.Selector{Topic: topic}}, nil, author{}, time.Now())
+		return viewOf(5, rules, fsm.Record(id, event.record().Entry))
+	}
+	backup := deleting("a", "old", "a>b c")
 	for _, tt := range []struct {
-		name      string
-		now       *fsm.View
-		elsewhere bool
-		restored  string
-		skipped   int
+		name     string
+		now      *fsm.View
+		cluster  string // of the backup: same, replaced by a recovery, or other
+		restored string
+		skipped  int
 	}{
-		{"new cluster", fsm.New().View(), true, "a c", 0},
-		{"existing policies remain", viewOf(9, "a x"), true, "c", 0},
-		{"nothing is missing", viewOf(9, "a c"), false, "", 0},
-		{"cycle", viewOf(9, "b>a"), true, "", 2},
-		{"deleted since", viewOf(9, "c"), false, "", 1},
-		{"all deleted since", viewOf(9, ""), false, "a c", 0},
-		{"data directories from before the backup", viewOf(3, "c"), false, "a", 0},
+		{"new cluster", fsm.New().View(), "other", "a c", 0},
+		{"existing policies remain", viewOf(9, "a x"), "other", "c", 0},
+		{"nothing is missing", viewOf(9, "a c"), "same", "", 0},
+		{"cycle", viewOf(9, "b>a"), "other", "", 2},
+		{"deleted since", viewOf(9, "c"), "same", "", 1},
+		{"all deleted since", viewOf(9, ""), "same", "", 2},
+		{"deleted before a recovery", viewOf(9, ""), "replaced", "", 2},
+		{"recovered from a member that lagged", viewOf(3, "c"), "replaced", "a", 0},
+		{"deleted in a new cluster", deleting("a", "new", ""), "other", "", 2},
+		{"another policy was deleted in a new cluster", deleting("x", "new", ""), "other", "a c", 0},
+		{"set again before the backup", deleting("a", "old", ""), "other", "a c", 0},
+		{"data directories from before the backup", viewOf(3, "c"), "same", "a", 0},
 	} {
-		plan := planRestore(tt.now, backup, tt.elsewhere)
+		plan := planRestore(tt.now, backup, tt.cluster != "same", tt.cluster == "replaced")
+		plan.mutations = slices.DeleteFunc(plan.mutations, func(m *fsmpb.Mutation) bool { return m.GetRecord() != nil })
+		if len(plan.SkippedPolicies) != tt.skipped {
+			t.Errorf("%s: reports the skipped policies %v, want %d", tt.name, plan.SkippedPolicies, tt.skipped)
+		}
 		if got := strings.Join(plan.Policies, " "); got != tt.restored || plan.Skipped.Policies != tt.skipped || len(plan.mutations) != min(1, len(got)) {
 			t.Errorf("%s: restores %q in %d mutations and skips %d; want %q in at most one, and %d skipped", tt.name, got, len(plan.mutations), plan.Skipped.Policies, tt.restored, tt.skipped)
 		}

@@ -148,14 +148,14 @@ func TestRestoreMergesReplicationRecordsAndIncidents(t *testing.T) {
 		{name: "the audit log entry of an ended absence", backup: ended},
 	} {
 		backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
-		plan := planRestore(target.View(), backup, !tt.sameCluster)
+		plan := planRestore(target.View(), backup, !tt.sameCluster, false)
 		view := applyEach(target, plan.mutations...).View()
 		st := new(cluster.Status)
 		presence.Fill(st, view, presence.Missing(view, time.Now()), time.Now())
 		if epoch := stored.Load(view, "A").Epoch; epoch != tt.epoch || len(st.Absent) != tt.absent || plan.Skipped != tt.skipped {
 			t.Errorf("%s: epoch %d, absent %v, skipped %+v; want %d, %d, %+v", tt.name, epoch, st.Absent, plan.Skipped, tt.epoch, tt.absent, tt.skipped)
 		}
-		if again := planRestore(view, backup, !tt.sameCluster); len(again.mutations) > 0 || len(view.Journal()) != len(backup.Journal()) {
+		if again := planRestore(view, backup, !tt.sameCluster, false); len(again.mutations) > 0 || len(view.Journal()) != len(backup.Journal()) {
 			t.Errorf("%s: a second restore applies %v, and the audit log is %v; want nothing, and the backup's entries", tt.name, again.mutations, view.Journal())
 		}
 	}

@@ -27,5 +27,8 @@ func (m *Member) Backup(ctx context.Context) (*fsm.View, *cluster.Backup, error)
 	}, nil
 }
 
+// RecoveredFrom reports whether forced recoveries have derived this member's cluster from the cluster with that ID.
+func (m *Member) RecoveredFrom(cluster string) bool { return m.lineage.replaced(cluster) }
+
 // ClusterID returns the ID of this member's cluster, or "" if it has not joined one.
 func (m *Member) ClusterID() string { return m.store.ClusterID() }
