@@ -221,6 +221,10 @@ var Catalogue = []*Drill{
 		Explain: "delete topics and channels that are pending on a partitioned follower; " +
 			"they stay deleted, and a registration that followed a deletion is not lost",
 		script: deletedPending},
+	{Name: "delayed-writes", Needs: kinds(env.Mute),
+		Explain: "let deletions time out on a follower that cannot send, and create their names again; " +
+			"the names stay when the follower returns",
+		script: delayedWrites},
 	{Name: "late-clock", Needs: kinds(env.LateClock),
 		Explain: "start one follower an hour behind and another an hour ahead, then correct their clocks; " +
 			"tombstones created through any member last for their configured lifetime",

@@ -57,6 +57,34 @@ func deletedPending(inj *injector) {
 	})
 }
 
+// delayAttempts limits the faults of delayedWrites. A fault is repeated if it has delayed only other clients' writes.
+const delayAttempts = 5
+
+// delayedWrites delays deletions on a follower. The follower still receives responses, so the batch that it cannot
+// complete is one that the leader lacks.
+func delayedWrites(inj *injector) {
+	timedOut := false
+	for range delayAttempts {
+		leader, others := inj.leaderAndOthers()
+		var x *injectedFault
+		inject := func() error {
+			x = inj.begin(env.Fault{Kind: env.Mute}, others[0])
+			return inj.err
+		}
+		heal := func() error {
+			inj.endAll(x)
+			return inj.err
+		}
+		inj.do(func(ctx context.Context) (err error) {
+			timedOut, err = inj.load.DelayDeletions(ctx, others[0], leader, inject, heal)
+			return err
+		})
+		if timedOut || inj.stopped() {
+			return
+		}
+	}
+}
+
 // stopTimeout is Docker's default timeout for stopping a container.
 const stopTimeout = 10 * time.Second
 

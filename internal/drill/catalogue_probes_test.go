@@ -29,6 +29,13 @@ func (m *fakeCluster) DeletePending(_ context.Context, _, _ string, heal func() 
 	return heal()
 }
 
+func (m *fakeCluster) DelayDeletions(_ context.Context, _, _ string, inject, heal func() error) (bool, error) {
+	if err := inject(); err != nil {
+		return false, err
+	}
+	return true, heal()
+}
+
 func (m *fakeCluster) StartTime(context.Context, string) (int64, error) { return 1, nil }
 
 func (m *fakeCluster) DataID(context.Context, string) (string, error) { return "id", nil }

@@ -149,6 +149,7 @@ type load interface {
 	StartProducer(ctx context.Context, topic string, reconnect bool) (address string, stop func())
 	AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error
 	DeletePending(ctx context.Context, partitioned, connected string, heal func() error) error
+	DelayDeletions(ctx context.Context, delayed, connected string, inject, heal func() error) (timedOut bool, err error)
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	StartTime(ctx context.Context, nsqd string) (int64, error)

@@ -115,6 +115,7 @@ var bounds = map[string]Bound{
 	"clock-back":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"deleted-topics":       {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"deleted-pending":      {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
+	"delayed-writes":       {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"late-clock":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"soup":                 {WriteGap: 8 * time.Second, LeaderChanges: anyNumber}, // both faults overlap for 3 s, plus 5 s
 	"hung-lookupd":         {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},

@@ -41,6 +41,7 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		checkAge,
 		checkOverlay,
 		checkFences,
+		checkDelayedWrites,
 		checkAvailable,
 		checkRegistrations,
 		checkDeadline,

@@ -50,6 +50,7 @@ var proofs = []proof{
 	{defect.NoSync, "power-cut", lostLog, true},
 	{defect.SameInstance, "wiped-majority", lostLog, false},
 	{defect.IgnoreLinks, "leader-firewalled", "drill/leader-firewalled/members", false},
+	{defect.LateWrites, "delayed-writes", "registry/no-late-deletion", false},
 	{defect.AckFirst, "follower-kill", "registry/no-stale-consistent-read", false},
 	{defect.ReadUnverified, "disk-hang", "registry/no-stale-consistent-read", true},
 	{defect.ReadOwnCopy, "leader-isolated", "linear/topic", false},

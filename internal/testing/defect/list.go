@@ -12,6 +12,7 @@ const (
 	NoSync            Defect = "no-sync"
 	SameInstance      Defect = "same-instance"
 	IgnoreLinks       Defect = "ignore-links"
+	LateWrites        Defect = "late-writes"
 
 	// nsqlookupd: responses.
 	AckFirst       Defect = "ack-first"
@@ -162,6 +163,7 @@ var All = []Description{
 	{NoSync, "the log and the commit mark are written without fsync"},
 	{SameInstance, "a member that lost its disk rejoins with its old identity and votes"},
 	{IgnoreLinks, "a leader keeps its leadership although another member is better connected"},
+	{LateWrites, "the leader appends a write that timed out, although its name was used again afterwards"},
 	{AckFirst, "IDENTIFY, REGISTER and UNREGISTER are acknowledged before they are committed"},
 	{ReadUnverified, "a leader serves consistent reads without confirming that it is still the leader and has applied the previous leader's entries"},
 	{ReadOwnCopy, "every member serves consistent reads from its local state"},

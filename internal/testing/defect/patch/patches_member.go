@@ -49,4 +49,6 @@ var memberPatches = []patch{
 		`if defect.On(defect.ServeUnready) { return 0, nil }`),
 	{"lookupd/internal/replica", "(*fsm.View, error) {\n\tif !r.ready.Load() {",
 		"(*fsm.View, error) {\n\tif !r.ready.Load() && !defect.On(defect.ServeUnready) {"},
+	before("lookupd/internal/replica", `changedSince := func(conflict change) bool {`,
+		`if defect.On(defect.LateWrites) { return }`),
 }
