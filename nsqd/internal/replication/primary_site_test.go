@@ -20,7 +20,7 @@ func TestPrimaryLinksToAnUnlistedReplicaOnlyAtTheSameSite(t *testing.T) {
 		"another cluster that has failed since": {func(s *scenario) {
 			s.cluster = "test"
 			s.boot(s.a)
-			s.advance(5 * time.Second)
+			s.advance(2 * time.Second) // the ledger is saved, but checkListed would not have ended a link yet
 			s.kill(s.a.process, false)
 			s.a.offline = true
 		}, false},
