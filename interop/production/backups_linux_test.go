@@ -2,6 +2,8 @@ package production
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -38,6 +40,23 @@ func TestEmptiedChannelIsRecoveredFromBackups(t *testing.T) {
 
 		s.follow(backupsPage, "Recover deleted messages")
 		s.wantQueued("orders billing", 1, 2*archived)
+		s.wantSafeData()
+	})
+}
+
+func TestBackupIsTestedOnAnotherHost(t *testing.T) {
+	isolated(t, func(s *site) {
+		s.startWithBacklogs()
+		s.backUp()
+		s.machines["nsq1"].run("scp registry.backup nsqd.tar.gz nsq4.example.com:")
+
+		// One shell reads all lines, because the first of them starts another shell. Both stop at an error.
+		typed := strings.ReplaceAll(strings.Join(s.blocks(backupsPage, "Test a backup")[0].lines, "\n"), "nsq4# ", "")
+		output := s.machines["nsq4"].run("env SHELLOPTS=errexit bash <<'END'\n" + typed + "\nEND\ntest ! -e backup-test")
+		if want := fmt.Sprintf(`(?ms)^orders +billing +\D+ %d .*^1$`, backlogSize); !regexp.MustCompile(want).MatchString(output) {
+			t.Errorf("the output does not match %s:\n%s", want, output)
+		}
+		s.wantBacklogsOnce()
 		s.wantSafeData()
 	})
 }
