@@ -405,7 +405,11 @@ func (p *program) createChannels(ctx context.Context, topic string, names []stri
 	for _, name := range names {
 		actions = append(actions, clusterinfo.Action{Verb: clusterinfo.Create, Topic: topic, Channel: name})
 	}
-	return p.applyPlans(ctx, v, p.daemons.client.Plan(ctx, v, actions...))
+	plans := p.daemons.client.Plan(ctx, v, actions...)
+	for _, plan := range plans {
+		v.AddCreators(plan)
+	}
+	return p.applyPlans(ctx, v, plans)
 }
 
 // completeChannels provides shell completion: a topic first, then that topic's channels.

@@ -125,7 +125,7 @@ func (e *StatusError) Error() string {
 }
 
 // reason returns why the daemon's --allow-config-from-cidr has refused the request, or "" if it has not.
-func (e *StatusError) reason() string { return e.header.Get(access.ReasonHeader) }
+func (e *StatusError) reason() string { return hostRefusal(e.Status, e.header) }
 
 // Is makes a 504 response match ErrUnknownOutcome. A daemon or a proxy returns 504 when a forwarded
 // request timed out, so the request may still take effect.

@@ -36,7 +36,7 @@ func (c *Client) retryDenied(
 		}
 	}
 
-	if resp.Header.Get(access.ReasonHeader) == "" || !(q.onHost.Load() || q.aliased.Load()) {
+	if hostRefusal(resp.StatusCode, resp.Header) == "" || !(q.onHost.Load() || q.aliased.Load()) {
 		return resp, nil
 	}
 
@@ -104,6 +104,15 @@ type strangerKey struct{}
 // with denial. Daemons without an --auth-file then allow only what upstream NSQ allows.
 func OnBehalfOf(ctx context.Context, ip netip.Addr, denial error) context.Context {
 	return context.WithValue(ctx, strangerKey{}, stranger{ip, denial})
+}
+
+// hostRefusal returns the reason in a response with which --allow-config-from-cidr refuses a request, or "". A refused
+// cluster-wide pause has status 404. With other statuses, the header explains errors such as a full queue.
+func hostRefusal(status int, header http.Header) string {
+	if status != http.StatusForbidden && status != http.StatusNotFound {
+		return ""
+	}
+	return header.Get(access.ReasonHeader)
 }
 
 func deniesAddress(resp *http.Response) bool {

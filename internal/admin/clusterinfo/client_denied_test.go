@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,8 +27,19 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 		}
 		return config
 	}
-	for _, required := range []string{"false", "true"} {
-		n := nsqdtest.StartSecured(t, ca, accesstest.UsersFile(t), required)
+	for _, mode := range []struct {
+		required string
+		openTCP  bool
+	}{{"false", true}, {"false", false}, {"true", true}} {
+		required, openTCP := mode.required, mode.openTCP
+		users := accesstest.UsersFile(t)
+		if openTCP {
+			text, err := os.ReadFile(users)
+			if err := errors.Join(err, os.WriteFile(users, append([]byte("enforce_topic_permissions = false\n"), text...), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n := nsqdtest.StartSecured(t, ca, users, required)
 		for name, tt := range map[string]struct {
 			options Options
 			allowed bool
@@ -47,7 +59,7 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 					t.Errorf("--tls-required=%s, %s: got %v, want allowed: %t", required, name, err, tt.allowed)
 				}
 			}
-			if got := c.ConsumerTLS(t.Context(), n.HTTP); tt.allowed && (got != nil) != (required == "true") {
+			if got := c.ConsumerTLS(t.Context(), n.HTTP); tt.allowed && (got != nil) != (required == "true" || !openTCP) {
 				t.Errorf("--tls-required=%s, %s: a consumer uses TLS: %t", required, name, got != nil)
 			}
 			c.connections.current.Load().CloseIdleConnections()

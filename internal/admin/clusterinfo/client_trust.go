@@ -46,7 +46,7 @@ func (c *Client) trusts(base *url.URL, o *origin) bool {
 	if t := c.opts.TLS; base.Scheme == "https" && t != nil && t.RootCAs != nil && !t.InsecureSkipVerify {
 		return true
 	}
-	if o = cmp.Or(o, c.probed); o != nil {
+	if o := cmp.Or(o, c.probed); o != nil {
 		return o.trusted.Load() // base has a loopback address, but the connection may lead to another host
 	}
 	c.mu.Lock()

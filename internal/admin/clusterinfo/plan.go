@@ -195,9 +195,6 @@ func (v *View) withoutOtherClusters(t *Topic, p *Plan) *Topic {
 
 // creators returns the nsqds on which a creates t or its channel. As in upstream nsqadmin, the other nsqds
 // learn of it from the nsqlookupds with their first message.
-//
-// A registry in memory would forget a channel that no nsqd registers, and the channel would then miss its messages. Every
-// running nsqd therefore creates such a channel.
 func (v *View) creators(a Action, t *Topic) (nsqds []string) {
 	switch {
 	case a.Only != nil:
@@ -206,19 +203,26 @@ func (v *View) creators(a Action, t *Topic) (nsqds []string) {
 		for _, n := range v.Nodes {
 			nsqds = append(nsqds, n.Address)
 		}
-	case a.Channel != "" && !wire.Ephemeral(a.Topic) && !wire.Ephemeral(a.Channel) && v.registryInMemory():
-		for _, n := range v.Nodes {
-			hasTopic := slices.ContainsFunc(t.Nodes, func(on *TopicOnNode) bool { return on.Node == n })
-			if registered := n.State == Up && n.GoneSince.IsZero(); hasTopic || registered {
-				nsqds = append(nsqds, n.Address)
-			}
-		}
 	case a.Channel != "":
 		for _, on := range t.Nodes {
 			nsqds = append(nsqds, on.Node.Address)
 		}
 	}
 	return nsqds
+}
+
+// AddCreators adds every running nsqd to p, a plan that creates a channel, if only a registry in memory would have the
+// channel. That registry would forget the channel at a restart, and the channel would then miss its messages.
+func (v *View) AddCreators(p *Plan) {
+	durable := !wire.Ephemeral(p.Topic) && !wire.Ephemeral(p.Channel)
+	if len(p.NSQDs) > 0 || !durable || !v.registryInMemory() {
+		return
+	}
+	for _, n := range v.Nodes {
+		if registered := n.State == Up && n.GoneSince.IsZero(); registered {
+			p.NSQDs = append(p.NSQDs, Holding{NSQD: n.Address})
+		}
+	}
 }
 
 // registryInMemory reports whether the registry is a standalone nsqlookupd that reports no data directory.

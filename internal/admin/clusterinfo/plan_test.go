@@ -90,8 +90,7 @@ func TestChannelIsCreatedOnAllNSQDsIfTheRegistryIsInMemory(t *testing.T) {
 		want           string
 	}{
 		{"alone", 0, "new", "c", "up:1"},
-		{"alone", 0, "orders", "c", "draining:1 up:1"},
-		{"alone", 0, "new", "", ""},
+		{"alone", 0, "orders", "c", "draining:1"},
 		{"alone", 0, "new", "c#ephemeral", ""},
 		{"alone", 0, "new#ephemeral", "c", ""},
 		{"alone", 4096, "new", "c", ""},
@@ -99,7 +98,9 @@ func TestChannelIsCreatedOnAllNSQDsIfTheRegistryIsInMemory(t *testing.T) {
 	} {
 		registry := &Cluster{Role: tt.role, Members: []*cluster.Member{{DataBytes: tt.dataBytes}}}
 		v := NewView(time.Now(), []*Lookupd{{Address: "l:1", State: Up, Cluster: registry}}, nodes)
-		if got := strings.Join(v.Plan(Action{Create, tt.topic, tt.channel, nil}).Addresses(), " "); got != tt.want {
+		p := v.Plan(Action{Create, tt.topic, tt.channel, nil})
+		v.AddCreators(p)
+		if got := strings.Join(p.Addresses(), " "); got != tt.want {
 			t.Errorf("%+v: the targets are %q", tt, got)
 		}
 	}

@@ -85,7 +85,8 @@ func TestSmallCommitsRarelyExtendTheirSegment(t *testing.T) {
 func TestLargeCommitsWriteNoZeros(t *testing.T) {
 	s := newFilledStore(t)
 	for range 20 {
-		if s.commit(1, 40<<10); s.zeros() != 0 {
+		s.commit(1, 40<<10)
+		if s.zeros() != 0 {
 			t.Fatalf("%d zeros follow message %d", s.zeros(), s.messages)
 		}
 	}
@@ -98,7 +99,8 @@ func TestClosedStoreHasNoZeros(t *testing.T) {
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
-	if s.device.LosePower(); s.zeros() != 0 {
+	s.device.LosePower()
+	if s.zeros() != 0 {
 		t.Errorf("%d zeros are left", s.zeros())
 	}
 }
@@ -110,7 +112,8 @@ func TestFilledSegmentKeepsItsCommitsInAPowerFailure(t *testing.T) {
 		committed := s.messages
 		for range unsynced {
 			err := s.put(300)
-			if s.fillAhead(); err != nil {
+			s.fillAhead()
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -177,7 +180,8 @@ func TestFullDiskFailsNoCommitForItsZeros(t *testing.T) {
 	if err := s.put(1000); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write = %v, want a full disk", err)
 	}
-	if s.reopen(); len(contents(t, s.store)["t"]) != 4 {
+	s.reopen()
+	if len(contents(t, s.store)["t"]) != 4 {
 		t.Errorf("%d messages are left, want 4", s.ledger.count())
 	}
 }
