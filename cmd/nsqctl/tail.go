@@ -200,7 +200,7 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 				"keep it with nsqctl channel create %s NAME, or consume it with --force",
 				wire.NameArguments("--queued", l.topic), wire.NameArguments("", l.topic))}
 	case first:
-		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
+		p.console.note("%s has no channel: this command takes its queued and new messages, and discards those that it does not print", l.topic)
 	}
 
 	if t.Paused {
