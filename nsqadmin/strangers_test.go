@@ -3,6 +3,8 @@ package nsqadmin_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -189,5 +191,22 @@ func TestRefusalByNSQLookupdIsDisplayed(t *testing.T) {
 		in.Await("/api/activity", "the refusal of the audit log", func(a testkit.Response) bool {
 			return strings.Contains(a.Body, "refuses this nsqadmin") && strings.Contains(a.Body, reason)
 		})
+	})
+}
+
+func TestRefusalOfNSQAdminsHostNamesTheRemedy(t *testing.T) {
+	t.Parallel()
+	nsqtest.Simulate(t, func(t *testing.T) {
+		node := nsqdtest.Start(t)
+		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTP}) // nsqd refuses its clients
+		proxy.Transport = nsqtest.HTTPClient(t).Transport
+		address := nsqtest.Serve(t, proxy).Listener.Addr().String()
+		in := testkit.Start(t, func(o *nsqadmin.Options) { o.NSQDHTTPAddresses = []string{address} })
+		in.Await("/api/nodes/"+address, "the nsqd", func(a testkit.Response) bool { return a.Status == http.StatusOK })
+
+		got := from(in, "127.0.0.1", "POST", "/api/nodes/"+address, `{"action":"drain"}`).Body.String()
+		if !strings.Contains(got, "add nsqadmin's host") || !strings.Contains(got, "keep 127.0.0.0/8") {
+			t.Errorf("a drain returns %s, want the remedy", got)
+		}
 	})
 }

@@ -17,7 +17,7 @@ func NewParts(fsys datadir.FS, opts *Options, log hclog.Logger, env nsqdenv.Env)
 	s := newServer(fsys, opts, log, env)
 	return &parts.Server{
 		API: s, Options: opts, Queues: s.queues, TCP: s.tcp, Lookupd: s.lookupd, Policies: s.queues.PolicyStore(),
-		Replication: s.replication, Registry: replicationRegistry{s.lookupd},
+		Replication: s.replication, Registry: &replicationRegistry{lookupd: s.lookupd},
 		OpenDataPath: s.openDataPath, Stop: s.stop, Self: s.node,
 		Auth:   func() *auth.Client { return s.auth },
 		Node:   func() *replication.Node { return s.replication.node },

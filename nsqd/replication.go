@@ -64,13 +64,14 @@ func (s *Server) openReplication() (err error) {
 	if id == "" {
 		id = s.instance
 	}
+	registry := &replicationRegistry{lookupd: s.lookupd}
 	node, err := replication.Open(&replication.Options{
 		ID: id, Instance: s.instance, Reused: reused, Self: s.node, FollowsStop: !s.queues.FollowsCrash(),
 		Lookupds: s.opts.LookupdTCPAddresses, Clusters: s.lookupd.Clusters,
 		Copies: s.opts.Copies, Required: options.RequiresReplica(s.opts), TakeoverAfter: s.opts.TakeoverAfter,
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent, OwnRegion: s.opts.CopiesPreferOwnRegion,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
-		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
+		Queues: s.queues.ReplicationQueues(), Registry: registry, Refused: registry.lastRefused,
 		Disk: replication.Disk{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber, Stall: s.queues.DiskStall,
 	}, peers)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
@@ -16,12 +17,24 @@ import (
 )
 
 // replicationRegistry implements replication.Registry with the HTTP API of the nsqlookupds.
-type replicationRegistry struct{ lookupd *lookup.Client }
+type replicationRegistry struct {
+	lookupd *lookup.Client
+	refused atomic.Pointer[[]string]
+}
+
+// lastRefused implements replication.Options.Refused.
+func (r *replicationRegistry) lastRefused() []string {
+	if addresses := r.refused.Load(); addresses != nil {
+		return *addresses
+	}
+	return nil
+}
 
 // Nodes implements replication.Registry. Upstream nsqlookupd lists nsqds without IDs.
-func (r replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, error) {
+func (r *replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, error) {
 	var answer replicaset.Nodes
 	err := registryError(r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/replication/nodes"}, &answer))
+	r.refused.Store(new(answer.Refused))
 	if !errors.Is(err, replication.ErrUnsupported) {
 		return answer.Nodes, err
 	}
@@ -41,13 +54,13 @@ func (r replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, erro
 func joinHostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
 // Get implements replication.Registry.
-func (r replicationRegistry) Get(ctx context.Context, primary string) (status replicaset.Status, err error) {
+func (r *replicationRegistry) Get(ctx context.Context, primary string) (status replicaset.Status, err error) {
 	err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/replication", Query: url.Values{"id": {primary}}}, &status)
 	return status, registryError(err)
 }
 
 // Propose implements replication.Registry.
-func (r replicationRegistry) Propose(ctx context.Context, p replicaset.Proposal) (config replicaset.Config, err error) {
+func (r *replicationRegistry) Propose(ctx context.Context, p replicaset.Proposal) (config replicaset.Config, err error) {
 	body, err := json.Marshal(p)
 	if err == nil {
 		// These two replace a replica. The epoch lets only one attempt take effect.

@@ -227,7 +227,8 @@ func accessHint(err error, change bool) string {
 	case clusterinfo.DeniedRole(err):
 		return deniedHint(err, clusterinfo.DeadLetterAccess(change)+"; use a different --tls-cert or --nsqd-token")
 	case errors.Is(err, clusterinfo.ErrNotAllowed):
-		return clusterinfo.DeadLetterAccess(change) + "; run the command on the nsqd's host, or add this host to the list"
+		return clusterinfo.DeadLetterAccess(change) + "; run the command on the nsqd's host, or add this host to the list; " +
+			clusterinfo.KeepLoopback
 	}
 	return ""
 }

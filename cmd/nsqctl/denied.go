@@ -9,7 +9,8 @@ import (
 const needsOtherCredentials = "use a different --tls-cert, --lookupd-token or --nsqd-token; " +
 	"the daemon's --auth-file defines the users and their roles"
 
-const needsListedHost = "run nsqctl on that daemon's host, or add this host to the daemon's --allow-config-from-cidr and restart it"
+const needsListedHost = "run nsqctl on that daemon's host, or add this host to the daemon's --allow-config-from-cidr and restart it; " +
+	clusterinfo.KeepLoopback
 
 // deniedHint returns the fix if err is a denial by an --auth-file or by --allow-config-from-cidr, and otherwise "".
 // roleHint, which may be empty, is the fix for credentials that lack the role.

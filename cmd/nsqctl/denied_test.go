@@ -57,3 +57,11 @@ func TestPartlyDeniedActionAdvisesOtherCredentials(t *testing.T) {
 		t.Errorf("got %q, want the hint %q", got, needsOtherCredentials)
 	}
 }
+
+func TestAdviceToListAHostKeepsLoopback(t *testing.T) {
+	for _, hint := range []string{needsListedHost, accessHint(clusterinfo.ErrNotAllowed, true)} {
+		if !strings.Contains(hint, "keep 127.0.0.0/8") {
+			t.Errorf("following %q locks out loopback", hint)
+		}
+	}
+}

@@ -129,14 +129,15 @@ type accessGap struct{ problem, fix string }
 // gapOf returns the gap in the protection of a port of program, or the zero value.
 func gapOf(program string, p access.Port) accessGap {
 	const manual = " (see docs/operations/tls-and-access-control.md)"
+	const openRaft = "unauthenticated; every user of a trusted host, and anyone on the network path, can control the cluster"
 	open := p.Authentication == access.Unauthenticated
 
 	switch {
 	case p.Name == "raft" && open && p.TLS == access.TLSOptional:
-		return accessGap{"unauthenticated; any host can join the cluster",
+		return accessGap{openRaft,
 			"remove --raft-allow-plaintext when all members have --raft-tls-cert" + manual}
 	case p.Name == "raft" && open:
-		return accessGap{"unauthenticated; any host can join the cluster",
+		return accessGap{openRaft,
 			"set --raft-tls-cert, --raft-tls-key and --raft-tls-ca on all members" + manual}
 	case p.Name == "raft" && p.Authentication == access.ByCA:
 		return accessGap{"any client certificate can join the cluster and bypass its role",
@@ -148,7 +149,7 @@ func gapOf(program string, p access.Port) accessGap {
 		return accessGap{"any client certificate can empty and delete topics", "set --auth-file on the nsqds" + manual}
 	case open:
 		harm := map[string]string{
-			"nsqlookupd": "register nsqds, delete topics and remove members",
+			"nsqlookupd": "register nsqds and delete topics",
 			"nsqd":       "publish, and empty and delete topics",
 			"nsqadmin":   "empty and delete topics",
 		}

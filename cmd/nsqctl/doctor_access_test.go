@@ -27,6 +27,8 @@ func TestDoctorReportsUnauthenticatedPorts(t *testing.T) {
 		{"nsqlookupd", []access.Port{{Name: "raft", Address: ":4162", Authentication: access.ByCA}}, []string{"warn raft port 4162: any client certificate can join"}},
 		{"nsqlookupd", []access.Port{{Name: "raft", Address: ":4162", Authentication: access.BySeparateCA}}, []string{"ok all ports"}},
 		{"nsqlookupd", []access.Port{{Name: "http", Address: ":4161", Authentication: access.ByRole, Anonymous: "viewer"}}, []string{"ok all ports"}},
+		{"nsqlookupd", []access.Port{{Name: "raft", Address: ":4162", Authentication: access.Unauthenticated}}, []string{"warn raft port 4162: unauthenticated; every user of a trusted host"}},
+		{"nsqlookupd", []access.Port{{Name: "http", Address: ":4161", Authentication: access.Unauthenticated}}, []string{"warn http port 4161: unauthenticated; anyone can register nsqds and delete topics"}},
 		{"nsqadmin", []access.Port{{Name: "http", Address: ":4171", Authentication: access.ByRole, Anonymous: "admin"}}, []string{"warn http port 4171: unauthenticated clients have role admin"}},
 	} {
 		var d doctor

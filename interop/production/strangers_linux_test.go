@@ -231,7 +231,7 @@ func strangerIsNoReplica(s *site) {
 	for _, name := range []string{"nsq2", "nsq3"} {
 		s.machines[name].run("systemctl stop nsqd")
 	}
-	first.await("curl -s http://127.0.0.1:4151/copies", "no other nsqd is eligible")
+	first.await("curl -s http://127.0.0.1:4151/copies", `nsqlookupd excludes the nsqds at 10\.0\.0\.4.*`+hostsFlag)
 	const kept = "curl -s http://127.0.0.1:4151/copies | grep -c 'owner\":\"nsq1' || true"
 	stranger.expect(true, []expectation{{kept, "^0\n$"}})
 

@@ -134,6 +134,9 @@ func DeniedHost(err error) bool {
 	return ok && e.reason() != ""
 }
 
+// KeepLoopback completes the advice to add a host to --allow-config-from-cidr.
+const KeepLoopback = "nsqd's list replaces its default, so keep 127.0.0.0/8 in it"
+
 // DeadLetterAccess names all that nsqd requires for changing dead letters, or for listing them if change is
 // false. A denial names only the first requirement that the client fails.
 func DeadLetterAccess(change bool) string {

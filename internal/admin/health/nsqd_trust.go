@@ -53,7 +53,7 @@ func (e *evaluation) untrustedReplication(n *clusterinfo.Node) {
 }
 
 // refusedReplicas reports the nsqds that the registry excludes from message replication, if the cluster uses it. An
-// nsqd that neither has nor stores a copy is only a note, because it may be a stranger's.
+// nsqd that neither has nor stores a copy may be a stranger's, so it is only a note while the primaries have a spare.
 func (e *evaluation) refusedReplicas() {
 	replicates := func(n *clusterinfo.Node) bool {
 		return n != nil && (n.Replication() != nil || (n.Copies != nil && len(n.Copies.Kept) > 0))
@@ -61,6 +61,9 @@ func (e *evaluation) refusedReplicas() {
 	if e.cluster == nil || !slices.ContainsFunc(e.view.Nodes, replicates) {
 		return
 	}
+	lacksSpare := slices.ContainsFunc(e.view.Nodes, func(n *clusterinfo.Node) bool {
+		return responds(n) && n.Replication() != nil && e.possibleReplicas(n) < 2 // a replica and a spare
+	})
 	for _, refused := range e.cluster.RefusedNSQDs {
 		p := Problem{Kind: KindReplicaRefused, Severity: Note, NSQD: refused.NSQD, Command: e.nsqctl("nsqd replication"),
 			What: "nsqd " + refused.NSQD + " is excluded from message replication.",
@@ -70,7 +73,35 @@ func (e *evaluation) refusedReplicas() {
 				"and restart them one at a time."}
 		if replicates(e.view.Node(refused.NSQD)) {
 			p.Severity = Degraded
+		} else if lacksSpare {
+			p.Severity = Degraded
+			p.Why += " Without it, a primary has no spare nsqd to replace its replica."
 		}
 		e.add(p)
 	}
+}
+
+// possibleReplicas returns the number of working nsqds that the registry offers to primary as its replica.
+func (e *evaluation) possibleReplicas(primary *clusterinfo.Node) (count int) {
+	for _, n := range e.view.Nodes {
+		refused := slices.ContainsFunc(e.cluster.RefusedNSQDs, func(r cluster.RefusedNSQD) bool { return r.NSQD == n.Address })
+		if n != primary && n.State == clusterinfo.Up && n.Measures() && !diskHangs(n) && !refused {
+			count++
+		}
+	}
+	return count
+}
+
+// excludedReplica returns the problem among exclusions that explains why n has no replica in sync, or nil.
+func (e *evaluation) excludedReplica(n *clusterinfo.Node, exclusions []*Problem) *Problem {
+	if own := n.Replication(); len(exclusions) == 0 || (own != nil && own.Complete) {
+		return nil
+	}
+	if i := slices.IndexFunc(exclusions, func(p *Problem) bool { return p.NSQD == n.Address }); i >= 0 {
+		return exclusions[i]
+	}
+	if e.possibleReplicas(n) == 0 {
+		return exclusions[0]
+	}
+	return nil
 }

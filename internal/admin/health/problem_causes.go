@@ -20,13 +20,16 @@ func (e *evaluation) mergeProblems() {
 		}
 	}
 
-	// The silence of a missing nsqd must not hide what happens to the others.
-	var missing []*Problem
+	// The silence of a missing or excluded nsqd must not hide what happens to the others.
+	var missing, exclusions []*Problem
 	unsilenced, _ := e.verdict.Aside(e.checker.silences)
 	for _, p := range unsilenced {
 		unavailable := p.Kind == KindNSQDSilent || p.Kind == KindNSQDGone || p.Kind == KindDiskHung
-		if unavailable && p.Severity != Note && e.mainProblem(&p, open, nil) == nil {
+		if unavailable && p.Severity != Note && e.mainProblem(&p, open, nil, nil) == nil {
 			missing = append(missing, open[p.ID()])
+		}
+		if p.Kind == KindReplicaRefused && p.Severity != Note {
+			exclusions = append(exclusions, open[p.ID()])
 		}
 	}
 
@@ -37,7 +40,7 @@ func (e *evaluation) mergeProblems() {
 		if p.Severity == Note {
 			continue
 		}
-		if main := e.mainProblem(p, open, missing); main != nil {
+		if main := e.mainProblem(p, open, missing, exclusions); main != nil {
 			main.include(p)
 			merged[p.ID()] = true
 			if p.reason == progress.NotReplicated && p.NSQD != main.NSQD && slices.Contains(missing, main) {
@@ -52,7 +55,7 @@ func (e *evaluation) mergeProblems() {
 }
 
 // mainProblem returns the problem that p is part of, or nil. The result is not part of another problem.
-func (e *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing []*Problem) *Problem {
+func (e *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing, exclusions []*Problem) *Problem {
 	sameSubject := func(kind Kind) *Problem {
 		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
 	}
@@ -67,7 +70,8 @@ func (e *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 	case (p.Kind == KindNoCopies || p.reason == progress.NotReplicated) && e.unformed(): // a replica requires a cluster
 		return open[(&Problem{Kind: KindNoLeader}).ID()]
 	case p.Kind == KindNoCopies, p.reason == progress.NotReplicated, p.Kind == KindOneCopy && sameSubject(KindNoCopies) != nil:
-		return e.missingReplica(e.view.Node(p.NSQD), missing)
+		n := e.view.Node(p.NSQD)
+		return cmp.Or(e.excludedReplica(n, exclusions), e.missingReplica(n, missing))
 	case p.Kind == KindNSQDIll, p.reason == progress.WriteFailed:
 		if disk := sameSubject(KindLittleDisk); disk != nil && disk.Severity == Down {
 			return disk

@@ -170,4 +170,6 @@ type Node struct {
 // Nodes lists the registered nsqraft nsqds. Upstream nsqds are omitted.
 type Nodes struct {
 	Nodes []Node `json:"nodes"`
+	// Refused has the first source addresses of the nsqds that --allow-config-from-cidr excludes from Nodes.
+	Refused []string `json:"refused_addresses,omitempty"`
 }

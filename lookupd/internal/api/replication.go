@@ -28,6 +28,8 @@ const (
 	maxProposal = 128 << 10
 	// maxReplicaSets is the number of records above which no new one is created.
 	maxReplicaSets = 100_000
+	// maxRefusedAddresses bounds a list that nsqds put into a log line.
+	maxRefusedAddresses = 5
 	// candidatesWait bounds the wait for DNS in a list of nsqds, because publishers may be waiting for a new replica.
 	candidatesWait = 100 * time.Millisecond
 )
@@ -90,7 +92,7 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), candidatesWait)
 	defer cancel()
-	candidates, _ := s.rules.Hosts().Candidates(ctx, view)
+	candidates, refused := s.rules.Hosts().Candidates(ctx, view)
 	nodes := []replicaset.Node{}
 	for _, c := range candidates {
 		nodes = append(nodes, replicaset.Node{
@@ -104,7 +106,14 @@ func (s *Server) listReplicationNodes(r *http.Request) (any, error) {
 			State:    c.State,
 		})
 	}
-	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes}, Header: header}, nil
+	var sources []string
+	for _, r := range refused {
+		if len(sources) < maxRefusedAddresses && !slices.Contains(sources, r.From) {
+			sources = append(sources, r.From)
+		}
+	}
+	slices.Sort(sources)
+	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes, Refused: sources}, Header: header}, nil
 }
 
 // proposeReplication serves POST /replication, by which a primary or a replica changes the primary's replication

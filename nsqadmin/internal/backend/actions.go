@@ -161,6 +161,11 @@ func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	}
 
 	results := outcome.Results
+	if auth.HostDenial(r) == nil { // otherwise the daemons have refused the client, and not nsqadmin
+		for i := range results {
+			results[i].Err = withRemedy(results[i].Err)
+		}
+	}
 	now := time.Now()
 	rows := EventResults(results)
 	x.count(a.Name, overallOutcome(results))

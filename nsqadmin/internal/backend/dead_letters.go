@@ -132,7 +132,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				list.Warnings = append(list.Warnings, "nsqd "+h.Node.Address+": "+clusterinfo.Cause(err))
+				list.Warnings = append(list.Warnings, "nsqd "+h.Node.Address+": "+clusterinfo.Cause(withRemedy(err)))
 			}
 			list.Groups = list.Groups.Add(h.Groups)
 			plan.AddOverflows(list.Overflows, h, h.Groups, h.Groups.Total(), nil)

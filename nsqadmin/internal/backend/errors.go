@@ -1,8 +1,11 @@
 package backend
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
@@ -44,6 +47,17 @@ func Authorize(r *http.Request, required auth.Role) error {
 		return denial.Response(http.StatusForbidden, "FORBIDDEN: "+denial.Error())
 	}
 	return nil
+}
+
+// withRemedy adds the fix to err if a daemon has refused nsqadmin's own host. err may be nil.
+func withRemedy(err error) error {
+	if !clusterinfo.DeniedHost(err) && !errors.Is(err, clusterinfo.ErrNotAllowed) {
+		return err
+	}
+	if e, ok := errors.AsType[*clusterinfo.DaemonError](err); ok { // clusterinfo.Cause would drop the remedy
+		err = e.Err
+	}
+	return fmt.Errorf("%w; add nsqadmin's host to that daemon's --allow-config-from-cidr and restart it; %s", err, clusterinfo.KeepLoopback)
 }
 
 // VisibleEvents returns a filter for the events that the client of r may see. Actions name users and their

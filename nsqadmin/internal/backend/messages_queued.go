@@ -116,7 +116,7 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 			err = page.Incomplete
 		}
 		if err != nil {
-			l.Warnings = append(l.Warnings, "nsqd "+q.From+": "+clusterinfo.Cause(err))
+			l.Warnings = append(l.Warnings, "nsqd "+q.From+": "+clusterinfo.Cause(withRemedy(err)))
 		}
 
 		for _, m := range page.Messages {

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
@@ -97,7 +98,11 @@ func (a *API) restricted(h httpapi.Handler) httpapi.Handler {
 	return func(r *http.Request) (any, error) {
 		if denial := check(r); denial != nil {
 			a.log.Warn("request denied: "+denial.Error(), "method", r.Method, "path", r.URL.Path, "allowed", a.opts.AllowConfigFromCIDR)
-			return nil, denial.Response(http.StatusForbidden, "FORBIDDEN") // clients compare the whole message
+			if strings.HasPrefix(r.URL.Path, "/config/") { // upstream has the route, and its clients compare the whole message
+				return nil, denial.Response(http.StatusForbidden, "FORBIDDEN")
+			}
+			// The tools of 0.12.0 take the prefix "FORBIDDEN: " for the denial of a role.
+			return nil, denial.Response(http.StatusForbidden, "FORBIDDEN - "+denial.Error())
 		}
 		return h(r)
 	}

@@ -34,13 +34,14 @@ func TestEveryMessageRouteRequiresTheCIDR(t *testing.T) {
 	s := testkit.OpenServer(t, o)
 	c := testkit.NewHTTPClient(t, s)
 
+	refusal := regexp.MustCompile(`^403 {"message":"FORBIDDEN - the address [\d.]+ is not in nsqd's --allow-config-from-cidr"}`)
 	restricted := regexp.MustCompile(` /(messages|dead-letters|copies/)`)
 	for _, route := range testkit.Routes(t, s).Routes() {
 		if !restricted.MatchString(route) {
 			continue
 		}
-		if got := c.Call(route, nil); got != "403 "+testkit.ErrorBody("FORBIDDEN") {
-			t.Errorf("%s: got %s, want 403", route, got)
+		if got := c.Call(route, nil); !refusal.MatchString(got) {
+			t.Errorf("%s: got %s, want 403 with the address and the flag", route, got)
 		}
 	}
 }

@@ -41,7 +41,7 @@ type Options struct {
 	FollowChannels      string        `flag:"follow-channels" usage:"which channels of the registry are created on a topic that this nsqd already has: all, declared (only those that an operator created), or none (as in upstream NSQ); a new topic always starts with all of them"`
 	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"timeout for opening an HTTP connection to an auth server or nsqlookupd"`
 	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"timeout for an HTTP request to an auth server or nsqlookupd"`
-	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR), addresses and host names that may reconfigure and drain nsqd, read and change queued messages and, without --auth-file, fail over or delete the copies of other nsqds; empty denies all clients"`
+	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR), addresses and host names that may reconfigure and drain nsqd, read and change queued messages and, without --auth-file, fail over or delete the copies of other nsqds; the list replaces the default, so keep 127.0.0.0/8 in it; empty denies all clients"`
 
 	// Queues and disk.
 	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`

@@ -95,7 +95,7 @@ func TestMessageRoutesRequireTheConfigCIDR(t *testing.T) {
 		o.AllowConfigFromCIDR = "10.9.8.7/32"
 		c := openServer(t, o).httpClient()
 		for _, request := range []string{"GET /messages?topic=t", "POST /messages/delete?topic=t&channel=c&id=0123456789abcdef", "POST /messages/move?topic=t&channel=c&to=u&id=0123456789abcdef"} {
-			if got := strings.TrimSpace(c.Call(request, nil)); got != `403 {"message":"FORBIDDEN"}` {
+			if got := c.Call(request, nil); !strings.HasPrefix(got, `403 {"message":"FORBIDDEN - the address `) {
 				t.Errorf("%s: got %s, want 403 FORBIDDEN", request, got)
 			}
 		}

@@ -7,6 +7,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -231,6 +232,18 @@ func TestRefusalWithoutAReplicaLogsBothRemediesOncePerMinute(t *testing.T) {
 			publish("m", http.StatusServiceUnavailable, minute+1)
 			publish("m", http.StatusServiceUnavailable, minute+1)
 			time.Sleep(adviceInterval)
+		}
+	})
+}
+
+func TestRefusalLogsAnExclusionInsteadOfTheRemedies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplicationRig(t)
+		r.primary = r.start(requiringReplica)
+		r.primary.env.refusals.exclusion = func() error { return errors.New("the others are excluded") }
+		r.primary.CountRefusedPublish(progress.NotReplicated, "t", "client")
+		if log := r.log.String(); !strings.Contains(log, "the others are excluded") || strings.Contains(log, progress.ReplicaRemedies) {
+			t.Errorf("the log is %s, want only the exclusion", log)
 		}
 	})
 }

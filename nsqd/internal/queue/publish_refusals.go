@@ -15,6 +15,7 @@ import (
 // use. It is safe for concurrent use.
 type refusals struct {
 	consecutive atomic.Uint64 // refused publishes since the last accepted one
+	exclusion   func() error  // replication.Primary.Exclusion; nil without message replication
 
 	mu               sync.Mutex
 	publishes, auths tallies
@@ -68,9 +69,16 @@ func (b *Broker) CountRefusedPublish(reason, topic, client string) {
 		r.adviseAt = now + int64(adviceInterval)
 	}
 	r.mu.Unlock()
-	if advise {
-		b.log.Warn("refusing publishes, because no replica has stored their messages. " + progress.ReplicaRemedies)
+	if !advise {
+		return
 	}
+	advice := progress.ReplicaRemedies
+	if r.exclusion != nil {
+		if err := r.exclusion(); err != nil { // a further nsqd would be excluded too
+			advice = err.Error()
+		}
+	}
+	b.log.Warn("refusing publishes, because no replica has stored their messages. " + advice)
 }
 
 // adviceInterval is the shortest time between two log lines about refusals for lack of a replica.

@@ -14,6 +14,7 @@ func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 // them. It must precede Load.
 func (b *Broker) Replicate(p *replication.Primary) {
 	b.env.replication = p
+	b.env.refusals.exclusion = p.Exclusion
 	b.replication.listed = p.Listed
 	b.health.OnDamage(p.Damaged)
 	b.env.gate.held.Store(true)

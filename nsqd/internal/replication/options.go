@@ -23,6 +23,8 @@ type Options struct {
 	// Clusters returns the cluster IDs that the nsqlookupds have last reported to this process. unreachable means
 	// that the last attempt to reach each nsqlookupd has failed. It does not block.
 	Clusters func() (ids []string, unreachable bool)
+	// Refused returns the replicaset.Nodes.Refused of the last call of Registry.Nodes. It does not block, and may be nil.
+	Refused func() []string
 
 	Copies            int           // --copies
 	Required          bool          // --copies-required=2

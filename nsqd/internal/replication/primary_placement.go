@@ -250,7 +250,7 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 	none := len(best) == 0
 	worthReporting := errNodes == nil || p.o.Now().Sub(p.opened) > startupTime // errors are normal at the start
 	if none && !awaited && worthReporting {
-		p.explain("cannot find a replica: " + cmp.Or(errNodes, errors.New("no other nsqd is eligible")).Error())
+		p.explain("cannot find a replica: " + cmp.Or(errNodes, p.Exclusion(), errors.New("no other nsqd is eligible")).Error())
 	}
 
 	// Untried candidates come first in best, so a refusal by the first one means that every candidate has failed. The
@@ -260,6 +260,19 @@ func (p *Primary) noteCandidates(best []candidate, awaited bool, errNodes error)
 	if p.placement.alone && errNodes == nil { // without the registry, there may be unknown candidates
 		p.endFutileSwitchover(best)
 	}
+}
+
+// Exclusion returns an error with the remedy if the registry excludes nsqds from replication. It takes no lock.
+func (p *Primary) Exclusion() error {
+	var addresses []string
+	if p.o.Refused != nil {
+		addresses = p.o.Refused()
+	}
+	if len(addresses) == 0 {
+		return nil
+	}
+	return errors.New("nsqlookupd excludes the nsqds at " + strings.Join(addresses, ", ") +
+		"; if they are yours, add their hosts to --allow-config-from-cidr on every nsqlookupd")
 }
 
 // endFutileSwitchover ends any switchover that cannot expect a replica, so that its publishes do not wait for the
