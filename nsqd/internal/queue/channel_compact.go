@@ -56,10 +56,10 @@ func (c *Channel) compactUnlocking() {
 	// A message with an unread rewrite needs its body. Without memory for that, its flight must end first.
 	if slices.ContainsFunc(stuck, (*Message).unloaded) && !b.pressure.critical() {
 		c.reloadUnlocking(stuck)
-		stuck, tickets = b.held.oldestUnfinished(threshold)
+		stuck, tickets = b.held.oldestUnfinished(threshold) // messages may have been finished during the read
 	}
 	if i := slices.IndexFunc(stuck, (*Message).unloaded); i >= 0 {
-		stuck = stuck[:i]
+		stuck = stuck[:i] // moving the later ones would free nothing
 	}
 
 	c.env.probe.reach(Compaction)
@@ -71,7 +71,7 @@ func (c *Channel) compactUnlocking() {
 	tail := b.store.queue.Tail()
 	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 	b.compacting = 0
-	if c.mayRewriteLocked() {
+	if c.mayRewriteLocked() { // otherwise the rewrite above has failed
 		parked := make([]parkindex.Entry, len(tickets))
 		for i, ticket := range tickets {
 			parked[i], _ = b.parked.Get(ticket)

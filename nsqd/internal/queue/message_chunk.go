@@ -183,3 +183,17 @@ func volatileSize(batch []chunk) (n int64) {
 	}
 	return n
 }
+
+// eachMessage calls visit with each message of the batch. The message is valid during the call.
+func eachMessage(batch []chunk, visit func(*Message)) {
+	var packed Message
+	for _, p := range batch {
+		if p.single != nil {
+			visit(p.single)
+		}
+		for rest := p.frames; len(rest) > 0; {
+			rest = packed.unpack(rest)
+			visit(&packed)
+		}
+	}
+}

@@ -51,7 +51,7 @@ func (q Ref) redriveToSource(ctx context.Context, to *Channel, limit int) (resul
 		}
 		dead.sources[to.queueName()] = true
 	}
-	if err == nil && !dead.sources[to.queueName()] && !to.sendsDeadLettersTo(q.topic) {
+	if err == nil && !dead.sources[to.queueName()] && !to.sendsDeadLettersTo(q.topic) { // it neither was nor is a source
 		return result, false
 	}
 

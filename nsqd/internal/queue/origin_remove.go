@@ -309,7 +309,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 	unread := func() bool { return scan.LastID != "" && q.onDisk() > 0 && q.store.queue.IsUnread(scan.Last) }
 	loaded := 0
 	eachMessage(q.memory.all(), func(m *Message) {
-		if m.ticket != 0 {
+		if m.ticket != 0 { // only messages from disk count towards the bound of a step
 			loaded += weightOf(1, m.frameSize())
 		}
 	})
@@ -321,7 +321,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 		if ready, read, err = q.readBatchUnlocking(); err == nil && read == 0 && unread() {
 			err = errRedriveLater
 		}
-		if i := slices.IndexFunc(ready, func(m *Message) bool { return m.ID.String() == scan.LastID }); i >= 0 && !unread() {
+		if i := slices.IndexFunc(ready, func(m *Message) bool { return m.ID.String() == scan.LastID }); i >= 0 && !unread() { // an earlier record can have the same ID
 			ready, behind = ready[:i+1], ready[i+1:]
 		}
 		loaded += weightOf(read, diskSize(singles(ready)))

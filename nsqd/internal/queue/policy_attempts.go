@@ -76,7 +76,7 @@ func (c *Channel) countTimeoutLocked(m *Message) {
 	alone := co.alone && !co.behind
 	overtaken := !co.unsubscribed && co.overtaken > m.sent
 	failed := alone || overtaken
-	if failed && c.env.stopping.Err() == nil {
+	if failed && c.env.stopping.Err() == nil { // during a stop, nsqd itself may have prevented the response
 		return
 	}
 
@@ -85,7 +85,7 @@ func (c *Channel) countTimeoutLocked(m *Message) {
 	}
 	doubtful := b.suspects[m.ID]
 	if b.enforcer.Load().policy.Exhausted(m.Attempts) {
-		m.Attempts--
+		m.Attempts-- // a doubtful timeout must not use the last attempt
 	} else {
 		doubtful++
 	}

@@ -136,20 +136,6 @@ func (b *backlog) putStored(batch []chunk) error {
 	return err
 }
 
-// eachMessage calls visit with each message of the batch. The message is valid during the call.
-func eachMessage(batch []chunk, visit func(*Message)) {
-	var packed Message
-	for _, p := range batch {
-		if p.single != nil {
-			visit(p.single)
-		}
-		for rest := p.frames; len(rest) > 0; {
-			rest = packed.unpack(rest)
-			visit(&packed)
-		}
-	}
-}
-
 // recoverUpTo precedes the put of messages that a crash sends to this queue with new IDs, of which
 // number is the highest. Under a drop-oldest limit, they and all older messages become recovered ones. mu
 // is not held.

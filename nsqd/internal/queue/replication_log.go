@@ -2,8 +2,6 @@ package queue
 
 import (
 	"errors"
-	"sync"
-	"time"
 
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
@@ -171,32 +169,4 @@ func toBatches(queues []string, batch []chunk) []replication.Batch {
 		all[len(all)-1].Frames = m.appendFrame(all[len(all)-1].Frames)
 	}
 	return all
-}
-
-// maxIDBlock bounds the number of IDs that a topic reserves at a time.
-const maxIDBlock = 1 << 16
-
-// An idBlock holds the message IDs that a replicated topic has reserved. Its messages then have
-// consecutive IDs, which replication stores and sends as ranges. The zero value is ready to use.
-type idBlock struct {
-	mu        sync.Mutex
-	next, end uint64
-	size      int // doubles with each block, so that an idle topic wastes few IDs
-}
-
-// takeIDs is msgid.Generator.Take for the topic's messages.
-func (t *Topic) takeIDs(now time.Time, n int) uint64 {
-	if t.backlog.replication.log == nil {
-		return t.env.ids.Take(now, n)
-	}
-	b := &t.ids
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.end-b.next < uint64(n) {
-		b.size = min(max(2*b.size, 16), maxIDBlock)
-		b.next = t.env.ids.Take(now, max(b.size, n))
-		b.end = b.next + uint64(max(b.size, n))
-	}
-	b.next += uint64(n)
-	return b.next - uint64(n)
 }

@@ -189,10 +189,10 @@ func (c *Channel) borrowLocked(lent []*loan) {
 			} else {
 				b.pushBackLocked(m)
 			}
-		case m.borrowed:
+		case m.borrowed: // the topic has recalled the earlier loan
 			b.borrowed.repay(m)
 			b.borrowed.add(m, l)
-		default:
+		default: // the channel has the message without a loan
 			c.topic.repay(l)
 		}
 	}

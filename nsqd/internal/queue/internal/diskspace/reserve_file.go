@@ -129,7 +129,7 @@ func (r *Reserve) resize(wanted int64) error {
 	case size < sufficientSize:
 		refused, err = r.grow(target, RoundUp(r.reserved.Load()))
 	case hasSurplus, mustYield:
-		f.size.Store(target)
+		f.size.Store(target) // first, so that a publisher sees the new size, or this function sees its claim
 		if publisherNeedsOldSize := r.claims()+r.needed() > target; publisherNeedsOldSize {
 			f.size.Store(size)
 		} else {
