@@ -92,6 +92,7 @@ var layers = map[string][][]string{
 		{"internal/oldcopies", "internal/parts"},
 		{"internal/options", "internal/replication"},
 		{"internal/origin", "internal/redo", "internal/diskqueue", "internal/lookup", "internal/testkit/simdisk"},
+		{"internal/msglog"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},

@@ -79,7 +79,7 @@ func (l load) timeout() time.Duration {
 const (
 	extraMemory       = (32 + 16) << 20 // the heap ballast of package daemon, and the larger program
 	diskReserve       = 16 << 20        // --disk-reserve and its rounding
-	redoLog           = 33 << 20        // takes the place of the reserve with --sync-every=1
+	messageLog        = 33 << 20        // takes the place of the reserve with --sync-every=1
 	extraDiskPerQueue = 2 << 20         // finished messages in a queue's last file
 )
 
@@ -107,7 +107,7 @@ func compareLoad(t *testing.T, l load) {
 	upstreamDisk := upstream.diskUse()
 	fixed := int64(diskReserve)
 	if slices.Contains(l.Flags, "--sync-every=1") {
-		fixed = redoLog
+		fixed = messageLog
 	}
 	diskLimit := upstreamDisk + fixed + int64((l.channelCount()+l.Topics)*(extraDiskPerQueue+l.Size))
 	used := ours.awaitDiskUse(diskLimit)

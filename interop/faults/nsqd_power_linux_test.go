@@ -87,7 +87,7 @@ func (p *powerPublisher) command(serial int) (command, body string) {
 	}
 	size := []int{20, 1000, 1000, 9000}[rand.IntN(4)]
 	if rand.IntN(400) == 0 {
-		size = 300_000 // bypasses the redo log
+		size = 300_000 // needs a block of its own in the message log
 	}
 	body = checkedBody(p.round, p.number, serial, size)
 	if serial%5 == 4 {

@@ -91,7 +91,7 @@ func (h *thinHost) mustPublish(messages int) {
 	}
 }
 
-// failQueueSync lets the fsync of a queue file fail while only the redo log has acknowledged messages.
+// failQueueSync lets the fsync of a queue file fail while only the message log has acknowledged messages.
 func (h *thinHost) failQueueSync() {
 	h.mustPublish(100)
 	h.Halt() // postpones the periodic fsync

@@ -12,7 +12,7 @@ import (
 )
 
 // The replica restores the messages that its primary has lost, even if the primary has moved to
-// another replica. Publishes are unsynced, because the redo log would otherwise undo the damage after a crash.
+// another replica. Publishes are unsynced, because the message log would otherwise undo the damage after a crash.
 func TestReplicationRepairsPrimary(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(s *site, a *broker){
@@ -57,6 +57,7 @@ func TestReplicationRepairsDamageThatAConsumerFinds(t *testing.T) {
 	s := newSite(t)
 	a, _ := s.pair()
 	s.publish(a, 2000)
+	s.awaitBacklogInFiles(a, 2000)
 	a.damage(queueFiles, halve)
 	s.wantExactlyOnce()
 }

@@ -23,6 +23,7 @@ func (s *site) pairOnExt4() (primary, replica *broker, disk *harness.Volume) {
 	primary.createQueues()
 	s.awaitReplica(primary, replica)
 	s.publish(primary, 1000)
+	s.awaitBacklogInFiles(primary, 1000)
 	return primary, replica, disk
 }
 

@@ -41,7 +41,7 @@ var replicationFaults = []fault{
 	{"new address", func(c *chaos, b *broker) { c.end(b); b.move(); c.restart(b) }},
 	{"swapped addresses", (*chaos).swap},
 	{"host loss", (*chaos).loseHost},
-	{"damaged queue files", func(c *chaos, b *broker) { c.end(b); c.damage(b, "t*.diskqueue.*"); c.restart(b) }},
+	{"damaged queue files", func(c *chaos, b *broker) { c.end(b); c.damageMessages(b); c.restart(b) }},
 	{"damaged replica files", (*chaos).damageReplica},
 	{"restore", (*chaos).restore},
 	{"freeze", func(c *chaos, b *broker) {
@@ -218,6 +218,18 @@ func (c *chaos) damage(b *broker, pattern string) {
 		}
 		return nil
 	})
+}
+
+// damageMessages damages the queue files and the message log. A queue that keeps up has no file, and only a crash
+// leaves the log.
+func (c *chaos) damageMessages(b *broker) {
+	for _, pattern := range []string{"t*.diskqueue.*", "nsqd.messages.?"} {
+		if len(b.files(pattern)) > 0 {
+			c.damage(b, pattern)
+		} else {
+			c.rng.Uint64() // as damage does
+		}
+	}
 }
 
 func (c *chaos) damageReplica(primary *broker) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -192,6 +193,21 @@ func (b *broker) handOver() {
 func (b *broker) files(pattern string) []string {
 	paths, _ := filepath.Glob(filepath.Join(b.data, pattern)) // the patterns are well formed
 	return paths
+}
+
+// awaitBacklogInFiles waits until the files of each channel of topic t have the given number of messages. A message
+// that is only in the message log is delivered from memory.
+func (s *site) awaitBacklogInFiles(b *broker, messages int) {
+	s.t.Helper()
+	for _, channel := range channels {
+		s.await("the files of "+channel+" have the backlog", func() error {
+			meta, err := os.ReadFile(filepath.Join(b.data, "t:"+channel+".diskqueue.meta.dat"))
+			if err == nil && !strings.HasPrefix(string(meta), fmt.Sprintln(messages)) {
+				err = fmt.Errorf("the meta file has %q", meta)
+			}
+			return err
+		})
+	}
 }
 
 // damage changes the files in the data directory that match pattern. There must be some.

@@ -78,12 +78,13 @@ const (
 	ForgetDelays    Defect = "forget-delays"
 	WideRanges      Defect = "wide-ranges"
 
-	UnsyncedLog      Defect = "unsynced-log"
-	EmptyCheckpoint  Defect = "empty-checkpoint"
-	KeepUncommitted  Defect = "keep-uncommitted"
-	UnsyncedRecovery Defect = "unsynced-recovery"
+	UnsyncedLog    Defect = "unsynced-log"
+	UnsyncedSpill  Defect = "unsynced-spill"
+	EarlyReuse     Defect = "early-reuse"
+	MissedTransit  Defect = "missed-transit"
+	ReplayFinished Defect = "replay-finished"
 
-	// nsqd: the files that share the commits of the redo log.
+	// nsqd: the files that share the commits of the message log.
 	UnloggedPositions Defect = "unlogged-positions"
 	UnloggedReadMark  Defect = "unlogged-read-mark"
 	UnloggedState     Defect = "unlogged-state"
@@ -91,9 +92,6 @@ const (
 
 	// nsqd: the order and the failures of fsyncs.
 	ReuseFailedRange  Defect = "reuse-failed-range"
-	UnverifiedPages   Defect = "unverified-pages"
-	KeepTornWrite     Defect = "keep-torn-write"
-	SkipLoneMessage   Defect = "skip-lone-message"
 	UnloggedChecksums Defect = "unlogged-checksums"
 	UnsyncedBacklog   Defect = "unsynced-backlog"
 
@@ -135,19 +133,17 @@ var Simulated = []Description{
 	{ForgetAttempts, "a start ignores the stored attempts"},
 	{ForgetDelays, "a start ignores the stored deadlines of requeued messages"},
 	{WideRanges, "a start applies a stored range also to the records before it"},
-	{UnsyncedLog, "a commit does not sync the redo log"},
-	{EmptyCheckpoint, "a checkpoint of the redo log syncs no queue file"},
-	{KeepUncommitted, "recovery keeps the uncommitted end of a queue file"},
-	{UnsyncedRecovery, "recovery does not sync the queue files"},
-	{UnloggedPositions, "the redo log omits the positions of the disk queues"},
-	{UnloggedReadMark, "the redo log omits the read marks"},
-	{UnloggedState, "the redo log omits the state of the channels"},
-	{UnloggedOrigins, "the redo log has the size of the origins, but not their bytes"},
-	{ReuseFailedRange, "the redo log overwrites a range whose fsync has failed, without discarding it first"},
-	{UnverifiedPages, "the redo log trusts the unsynced pages of a queue file, which a failed writeback can lose"},
-	{KeepTornWrite, "the repair of a queue file keeps the remains of an uncommitted write that has lost some pages"},
-	{SkipLoneMessage, "a disk queue skips a single message between two lost writes"},
-	{UnloggedChecksums, "the redo log restores messages without their checksums, and a merge then takes them for damaged"},
+	{UnsyncedLog, "a commit does not sync the message log"},
+	{UnsyncedSpill, "the message log forgets messages without syncing their queue file"},
+	{EarlyReuse, "a snapshot of the message log overwrites the only durable generation"},
+	{MissedTransit, "a snapshot of the message log omits the messages that are on their way to a file"},
+	{ReplayFinished, "recovery ignores the finishes in the message log"},
+	{UnloggedPositions, "the message log omits the positions of the disk queues"},
+	{UnloggedReadMark, "the message log omits the read marks"},
+	{UnloggedState, "the message log omits the state of the channels"},
+	{UnloggedOrigins, "the message log does not commit the origins"},
+	{ReuseFailedRange, "the message log overwrites a range whose fsync has failed, without discarding it first"},
+	{UnloggedChecksums, "the message log does not sync the checksums of spilled messages, and a merge then takes them for damaged"},
 	{UnsyncedBacklog, "a topic saves its read position before its channels have synced the messages"},
 	{AllDeferred, "the statistics count every unread message as deferred"},
 	{ForgetPause, "a start ignores the pause of a channel in nsqd.dat"},

@@ -1,6 +1,9 @@
 package datadir
 
-import "io/fs"
+import (
+	"io"
+	"io/fs"
+)
 
 // A Journal is an FS whose files share the fsyncs of one log. Its changes become durable in their order.
 //
@@ -9,23 +12,9 @@ import "io/fs"
 type Journal interface {
 	FS
 
-	// Announce keeps an append-only file in the log until withdraw is called, also while it is closed.
-	Announce(path string) (withdraw func())
-	// CommitAppends returns nil once the appends to a file are durable in the log. Reads then return them even if
-	// the disk fails to write the file itself.
-	CommitAppends(path string) error
-	// SyncLater has an append-only file synced in its turn, which shortens a shutdown or a recovery. It does no I/O.
-	// A file that is closed without this call must be read back at its next fsync.
-	SyncLater(path string)
-	// Consumed states that the present bytes of an append-only file will not be needed again, so that they need not
-	// be read back. It does no I/O.
-	Consumed(path string)
-	// Preserve lets the log restore the appends before the call of end after a failed writeback, even if they are not
-	// committed yet. It does no I/O.
-	Preserve() (end func())
-	// Combine makes one write of the appends that extend an open file to the given size: a crash keeps all of them or
-	// none. If the file is shorter when end is called, the caller must undo them before it appends again. It does no I/O.
-	Combine(path string, size int64) (end func())
+	// OpenEnd returns an Appender for an append-only file, which need not exist, and has size durable bytes unless
+	// the log has appended to it. The Appender is valid until the file is changed in another way. It does no I/O.
+	OpenEnd(path string, size int64) Appender
 
 	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
 	// change may still take effect. The caller must not modify content afterwards.
@@ -35,6 +24,12 @@ type Journal interface {
 	Record(path string, content []byte) (await func(Urgency) error)
 	// Recorded returns the content that the log has for a small file, if any. nil means that the file is removed.
 	Recorded(path string) (content []byte, ok bool)
+}
+
+// An Appender writes to the end of a file.
+type Appender interface {
+	io.WriteCloser
+	Sync() error
 }
 
 // An Urgency states how long a change may wait for the commit of another one.

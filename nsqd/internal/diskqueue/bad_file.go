@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A .bad file starts as a hard link to a corrupt segment, which needs no disk space. When the segment is removed,
@@ -99,7 +100,7 @@ func (q *Queue) reduceBadFile(s *segment) error {
 	}
 	defer bad.Close()
 	err = q.replace(q.badFile(s.number), func(f file) error { return copySpans(f, bad, corrupt) })
-	if !isFull(err) || inUse {
+	if !datadir.IsFull(err) || inUse {
 		return err
 	}
 

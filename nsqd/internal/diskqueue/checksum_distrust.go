@@ -24,7 +24,8 @@ const (
 func (q *Queue) distrusts(s *segment, offset int64, message []byte) bool {
 	selected := false
 	if replaceable := q.replaceable.Load(); replaceable != nil {
-		mayBeTorn := !q.o.Logged || hasZeroedSector(message, offset+prefix) // see Options.Logged
+		// A log keeps a message until its checksum is synced too, so a missing one is then no sign of an incomplete write.
+		mayBeTorn := !q.Logged() || hasZeroedSector(message, offset+prefix)
 		selected = mayBeTorn && (*replaceable)(message)
 	}
 

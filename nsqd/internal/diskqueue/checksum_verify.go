@@ -5,8 +5,11 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"slices"
+
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // A checksumReader is a segment that is open for reading, together with its checksum file.
@@ -16,6 +19,7 @@ type checksumReader struct {
 	segment   *segment
 	checksums file // nil if it is missing or unreadable
 	entries   entryReader
+	stored    int64 // the offset from which the frames are in memory, and have no entries
 }
 
 func (r *checksumReader) Close() error {
@@ -28,10 +32,21 @@ func (r *checksumReader) Close() error {
 // openSegment opens s for reading and for verify. The checksum file is opened first, because it is
 // removed last.
 func (q *Queue) openSegment(s *segment) (file, error) {
+	if s.run == nil {
+		return q.openView(s, msglog.View{Stored: math.MaxInt64})
+	}
+	return q.openView(s, s.run.View())
+}
+
+// openView is openSegment for the part of s in a view, which is ignored unless s has a run.
+func (q *Queue) openView(s *segment, v msglog.View) (file, error) {
+	if v.Stored == 0 {
+		return v.Open(q.dir.fs, "")
+	}
 	if !s.checksummed.Load() {
 		return q.dir.Open(q.file(s.number), os.O_RDONLY)
 	}
-	r := &checksumReader{q: q, segment: s, entries: entryReader{q: q}}
+	r := &checksumReader{q: q, segment: s, entries: entryReader{q: q}, stored: v.Stored}
 	err := q.retryRead(func() error {
 		checksums, err := q.dir.Open(q.checksumFile(s.number), os.O_RDONLY)
 		if err == nil {
@@ -42,7 +57,12 @@ func (q *Queue) openSegment(s *segment) (file, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errBadSector) {
 		return nil, err
 	}
-	if r.file, err = q.dir.Open(q.file(s.number), os.O_RDONLY); err != nil {
+	if s.run != nil {
+		r.file, err = v.Open(q.dir.fs, q.dir.path(q.file(s.number)))
+	} else {
+		r.file, err = q.dir.Open(q.file(s.number), os.O_RDONLY)
+	}
+	if err != nil {
 		if r.checksums != nil {
 			r.checksums.Close()
 		}
@@ -73,10 +93,10 @@ func (m *mismatch) repair(message []byte) bool {
 // of openSegment, offset is that of the message's frame, and end is at most the size of the segment.
 func verify(f io.ReaderAt, message []byte, offset, end int64) (*mismatch, error) {
 	r, ok := f.(*checksumReader)
-	if !ok {
+	if !ok || offset >= r.stored {
 		return nil, nil
 	}
-	m, err := r.compare(message, offset, end)
+	m, err := r.compare(message, offset, min(end, r.stored))
 	if m != nil && m.header == nil {
 		r.q.noteLoss(r.segment, offset, m.next)
 	}

@@ -19,14 +19,6 @@ type checksumWriter struct {
 
 func (w *checksumWriter) Close() error { return errors.Join(w.checksums.Close(), w.file.Close()) }
 
-// eachPath calls visit with the path of an open segment, and with that of its checksum file if it has one.
-func eachPath(f file, visit func(path string)) {
-	visit(f.Name())
-	if w, ok := f.(*checksumWriter); ok {
-		visit(w.checksums.Name())
-	}
-}
-
 // withChecksums prepares f, the open file of s, for appending. With Options.Checksums, it returns a *checksumWriter,
 // and otherwise f. After an error, f is still open.
 //
@@ -130,6 +122,10 @@ func (q *Queue) findChecksums(recorded position) error {
 		return nil
 	}
 	for i, s := range q.segments {
+		if s.run != nil {
+			s.checksummed.Store(true)
+			continue
+		}
 		name := q.checksumFile(s.number)
 		_, err := q.dir.Size(name)
 		if !errors.Is(err, fs.ErrNotExist) {

@@ -32,8 +32,8 @@ type directory struct {
 
 func (d directory) path(name string) string { return filepath.Join(d.root, name) }
 
-// journal returns the file system if it has a log, and otherwise nil. A log makes the creation of a segment durable
-// with its first message, and the positions together with their directory entry.
+// journal returns the file system if it has a log, and otherwise nil. A log makes the positions durable together
+// with their directory entry.
 func (d directory) journal() datadir.Journal {
 	journal, _ := d.fs.(datadir.Journal)
 	return journal
@@ -100,7 +100,7 @@ func (q *Queue) replace(name string, write func(file) error) error {
 	}
 	if err != nil {
 		q.dir.Remove(temporary) // the first error is reported
-	} else if q.dir.journal() != nil { // logged positions must not become durable before it
+	} else if q.Logged() { // logged positions must not become durable before it
 		err = q.dir.Sync()
 	}
 	return err

@@ -12,7 +12,8 @@
 //     with the suffix .bad. Corruption inside a message is detected only with checksums.
 //   - A write that a crash has left incomplete does not count as corruption; see Damage.Unsynced.
 //   - A segment is never extended after a failed fsync, or by a later process.
-//   - A segment that is deleted while it is open for writing is restored by the next sync or read.
+//   - A segment that is deleted while it is open for writing is restored by the next sync or read. With a log,
+//     no segment stays open.
 //   - After a crash, messages read during the last SyncTimeout may be returned again.
 //
 // The caller defines the message format, locks the directory against other processes, and
@@ -34,7 +35,7 @@
 //   - An entry is the record of one frame in a checksum file; see below.
 //   - A segment is missing if its file was deleted. If the writer still has that file open, a round can restore the
 //     segment from the descriptor.
-//   - The log, or journal, is nsqd's optional redo log, which wraps the file system; see datadir.Journal.
+//   - The log, or journal, is nsqd's optional message log, which wraps the file system; see logged.go.
 //
 // # Files
 //
@@ -63,7 +64,7 @@
 // meta file is then truncated before the removal and rewritten after it. If Open finds it
 // empty, the queue reads all remaining segments.
 //
-// If the file system has a log, a commit of that log replaces each of these fsyncs; see datadir.Journal.
+// If the file system has a log, a commit of that log replaces each of these fsyncs.
 //
 // # Checksum files, format 1
 //

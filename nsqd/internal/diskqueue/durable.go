@@ -8,6 +8,7 @@ type failedSync struct {
 	err     error
 	end     position
 	damaged bool // a read has since skipped data, so messages may be lost
+	logged  bool // only commits of a log have failed, which keeps the messages for its next one
 }
 
 // Durable syncs the queue, and returns nil if every message that it has accepted is on disk or was

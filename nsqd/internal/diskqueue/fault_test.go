@@ -317,7 +317,7 @@ func TestInterruptedUndoLeavesNoGap(t *testing.T) {
 			t.Errorf("a crash would leave the segments %v", left)
 		}
 	}
-	if err := q.Put(slices.Repeat([][]byte{[]byte("body")}, 20)...); !isFull(err) {
+	if err := q.Put(slices.Repeat([][]byte{[]byte("body")}, 20)...); !datadir.IsFull(err) {
 		t.Fatalf("Put returned %v, want a full disk", err)
 	}
 }

@@ -3,7 +3,6 @@ package diskqueue
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -106,15 +105,15 @@ func TestSkippedMessagesAreCountedOnce(t *testing.T) {
 		"zeroed end":    zero(16384, 20*largeFrameSize),
 		"truncated":     func(b []byte) []byte { return b[:7500] },
 	} {
-		for _, when := range []string{"open", "closed", "closed without checksums", "restored by a redo log"} {
-			if name == "truncated" && when == "restored by a redo log" {
+		for _, when := range []string{"open", "closed", "closed without checksums", "restored by a log"} {
+			if name == "truncated" && when == "restored by a log" {
 				continue // the log restores the size
 			}
 			t.Run(name+"/"+when, func(t *testing.T) {
 				var skipped int64
 				dir, o := t.TempDir(), checksumOptions(new(reports))
 				o.Skipped = func(n int64) { skipped += n }
-				o.Checksums, o.Restored = when != "closed without checksums", when == "restored by a redo log"
+				o.Checksums, o.Restored = when != "closed without checksums", when == "restored by a log"
 				q := mustOpen(t, dir, o)
 				mustPut(t, q, largeMessages(0, 20)...)
 				if o.Restored {
@@ -207,34 +206,29 @@ func TestGapFormat1(t *testing.T) {
 	}
 }
 
-func TestLoggedQueueTrustsIntactMessagesWithoutChecksums(t *testing.T) {
-	for _, logged := range []bool{false, true} {
-		t.Run(fmt.Sprint(logged), func(t *testing.T) {
-			dir, o, all := t.TempDir(), checksumOptions(new(reports)), largeMessages(0, 5)
-			o.Logged = logged
-			q := mustOpen(t, dir, o)
-			mustPut(t, q, all...)
-			must(t, os.Truncate(filepath.Join(dir, checksumName(0)), 0))
-			edit(t, dir, segmentName(0), zero(2048, 2560))
+func TestDistrustSkipsAllMessagesWithoutChecksums(t *testing.T) {
+	dir, o := t.TempDir(), checksumOptions(new(reports))
+	q := mustOpen(t, dir, o)
+	mustPut(t, q, largeMessages(0, 5)...)
+	must(t, os.Truncate(filepath.Join(dir, checksumName(0)), 0))
+	edit(t, dir, segmentName(0), zero(2048, 2560))
 
-			q.Distrust(func([]byte) bool { return true })
-			want(t, drain(t, q), map[bool][]string{true: without(all, 2)}[logged])
-			noBad(t, dir)
-		})
-	}
+	q.Distrust(func([]byte) bool { return true })
+	want(t, drain(t, q), nil)
+	noBad(t, dir)
 }
 
 // The corrupt length makes a complete frame look like a torn write.
 func TestOpenKeepsACorruptLastFrameThatNoCrashExplains(t *testing.T) {
 	const last = 4 * largeFrameSize
-	for _, scenario := range []string{"restored by a redo log", "corrupt meta file", "negative depth"} {
+	for _, scenario := range []string{"restored by a log", "corrupt meta file", "negative depth"} {
 		t.Run(scenario, func(t *testing.T) {
 			var r reports
 			dir, o, all := t.TempDir(), checksumOptions(&r), largeMessages(0, 5)
 			q := mustOpen(t, dir, o)
 			mustPut(t, q, all...)
 			switch scenario {
-			case "restored by a redo log":
+			case "restored by a log":
 				dir, o.Restored = crash(t, dir), true
 			case "corrupt meta file":
 				must(t, q.Close())

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
+
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // Next returns messages from the head of the queue: at most maxMessages and maxBytes, but at least
@@ -89,9 +92,25 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 
 		// The size covers only completed puts, so the window never returns the bytes of a Put that may still fail.
 		s := q.segments[q.indexLocked(head.segment)]
-		q.window.end = s.size
+		end := s.size
+		if s.run != nil {
+			v := s.run.View()
+			if head.offset >= v.Stored {
+				messages = q.takeLoggedLocked(s, v, maxMessages, maxBytes)
+				damage = q.appendMissedLocked(damage)
+				q.mu.Unlock()
+				q.closeReader()
+				return messages, damage, nil
+			}
+			end = v.Stored
+		}
+		spilled := s.run != nil && end != q.window.end // q.in reads only what was stored when it was opened
+		q.window.end = end
 		q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
 		q.mu.Unlock()
+		if spilled {
+			q.closeReader()
+		}
 
 		// locate loads the frame at the head into the window. If no valid frame starts there, invalid has the reason.
 		// skipUnreadable handles a truncated or missing file and a bad sector, and skipInvalid handles an invalid
@@ -145,7 +164,11 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 // proves that data is lost. skipUnreadable returns any other error as err, and then changes no position. damage
 // is the loss to report, or nil. q.reading is held.
 func (q *Queue) skipUnreadable(s *segment, head position, cause error) (damage, err error) {
-	if short, ok := errors.AsType[*shortError](cause); ok {
+	short, ok := errors.AsType[*shortError](cause)
+	if ok && s.run != nil { // the file is missing, but the log may have later messages of s
+		return q.skip(s, head.offset, q.window.end, 0, "the file was truncated or deleted"), q.recount(s)
+	}
+	if ok {
 		damage = q.shrink(s, short.end)
 		return damage, q.recount(s)
 	}
@@ -196,7 +219,7 @@ func (q *Queue) consumeLocked(s *segment, head position, to int64) {
 	}
 	q.advanceLocked()
 	q.changedLocked()
-	if q.o.Budget != nil && q.head == q.tailLocked() {
+	if q.o.Budget != nil && !q.Logged() && q.head == q.tailLocked() {
 		q.recent.following = true
 	}
 }
@@ -242,7 +265,11 @@ func (q *Queue) locate(s *segment, offset int64, admit func(int64) bool) (reason
 		// This check precedes the open. Another reader may restore the file directly after a failed open, and a later
 		// check would then mistake the file for a lost one.
 		restorable := q.mayRestore(s)
-		f, err := q.openSegment(s)
+		stored := int64(math.MaxInt64)
+		if s.run != nil {
+			stored = q.window.end
+		}
+		f, err := q.openView(s, msglog.View{Stored: stored}) // without the extents, which it would retain
 		if errors.Is(err, fs.ErrNotExist) {
 			if restorable {
 				return "", &unlinkedError{s}
@@ -467,6 +494,9 @@ func (q *Queue) Release(n int64) {
 		first.number += n
 		q.holding -= n
 		n = 0
+	}
+	if q.Logged() && q.o.MayLetGo == nil { // otherwise a round asks first
+		q.releaseLoggedLocked(q.releasedLocked())
 	}
 	q.changedLocked()
 	q.applyBudgetLocked()

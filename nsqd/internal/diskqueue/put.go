@@ -10,6 +10,9 @@ import (
 	"os"
 	"slices"
 	"sync"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
@@ -56,6 +59,14 @@ func (q *Queue) Put(messages ...[]byte) error {
 // PutFrames is like Put for n messages that are already encoded, each preceded by its length as a
 // big-endian int32.
 func (q *Queue) PutFrames(frames []byte, n int) error {
+	if err := q.checkFrames(frames, n); err != nil || n == 0 {
+		return err
+	}
+	return q.put(frames, int64(n))
+}
+
+// checkFrames returns an error unless frames has exactly n messages of allowed lengths.
+func (q *Queue) checkFrames(frames []byte, n int) error {
 	found := 0
 	for rest := frames; len(rest) > 0; found++ {
 		if len(rest) < prefix {
@@ -73,10 +84,7 @@ func (q *Queue) PutFrames(frames []byte, n int) error {
 	if found != n {
 		return fmt.Errorf("put to disk queue %s: found %d messages, expected %d", q.name, found, n)
 	}
-	if n == 0 {
-		return nil
-	}
-	return q.put(frames, int64(n))
+	return nil
 }
 
 func (q *Queue) checkLength(n int) error {
@@ -90,6 +98,9 @@ func (q *Queue) checkLength(n int) error {
 // put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. It promises
 // durability only if SyncEvery is 1, and so returns the error of an fsync only in that case.
 func (q *Queue) put(frames []byte, n int64) error {
+	if q.Logged() {
+		return q.PutShared([]msglog.Write{{Data: slices.Clone(frames), Messages: n}})
+	}
 	// Each rolled segment stays open until a round has synced it. Once there are maxRolled of them, this put first
 	// waits for a round, which bounds the open files.
 	q.mu.Lock()
@@ -103,13 +114,14 @@ func (q *Queue) put(frames []byte, n int64) error {
 	}
 
 	// batch is the group of puts that share the next fsync, and unsynced is the number of its messages.
-	batch, unsynced, err := q.append(frames, n)
-	if isFull(err) && q.GiveBack() {
-		// GiveBack has removed consumed segments. The failed append was undone, so a second one adds no duplicates.
+	var batch *batch
+	var unsynced int64
+	err := q.putOrGiveBack(func() (err error) {
 		batch, unsynced, err = q.append(frames, n)
-	}
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("put to disk queue %s: %w", q.name, err)
+		return err
 	}
 
 	every := q.o.SyncEvery // if negative, no case applies
@@ -130,6 +142,19 @@ func (q *Queue) put(frames []byte, n int64) error {
 		q.mu.Unlock()
 	}
 	return err
+}
+
+// putOrGiveBack calls an append, and repeats it if the disk is full and consumed segments can be removed. A failed
+// append is undone, so the second one adds no duplicates.
+func (q *Queue) putOrGiveBack(appendFrames func() error) error {
+	err := appendFrames()
+	if datadir.IsFull(err) && q.GiveBack() {
+		err = appendFrames()
+	}
+	if err != nil {
+		return fmt.Errorf("put to disk queue %s: %w", q.name, err)
+	}
+	return nil
 }
 
 // A piece is the part of a Put that is written to one segment.
@@ -172,7 +197,7 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	}
 	if last := pieces[len(pieces)-1]; last.created {
 		next = last.segment.number + 1
-		q.announce(last.segment.number, next)
+
 	}
 
 	// One critical section adds the messages to the queue and to the batch. A round that saves a tail after
@@ -308,15 +333,10 @@ const retrySize = 64 << 10
 // writeAt writes all of b. If the disk is full, it writes b again in parts, for each of which
 // Options.RetryWrite can free space.
 func (q *Queue) writeAt(f file, b []byte, offset int64) error {
-	if err := writeAll(f, b, offset); !isFull(err) || q.o.RetryWrite == nil {
+	if err := writeAll(f, b, offset); !datadir.IsFull(err) || q.o.RetryWrite == nil {
 		return err
 	}
 
-	// A part can end within a message, so neither a failed writeback nor a crash may keep only some of the parts.
-	if journal := q.dir.journal(); journal != nil && len(b) > retrySize {
-		defer journal.Preserve()()
-		defer journal.Combine(f.Name(), offset+int64(len(b)))()
-	}
 	for done := 0; done < len(b); done += retrySize {
 		part := b[done:min(len(b), done+retrySize)]
 		at := offset + int64(done)
@@ -340,11 +360,7 @@ func writeAll(f file, b []byte, offset int64) error {
 // segment accepts a frame of any size.
 func (q *Queue) fit(frames []byte, size int64) (bytes, messages int64) {
 	if size+int64(len(frames)) <= q.o.MaxBytesPerFile {
-		// Everything fits, so only count the messages.
-		for rest := frames; len(rest) > 0; messages++ {
-			rest = rest[prefix+int(binary.BigEndian.Uint32(rest)):]
-		}
-		return int64(len(frames)), messages
+		return int64(len(frames)), int64(CountFrames(frames))
 	}
 	for bytes < int64(len(frames)) {
 		frame := prefix + int64(binary.BigEndian.Uint32(frames[bytes:]))

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // ErrClosed is returned by operations on a queue after Close or Delete.
@@ -80,11 +81,7 @@ type Options struct {
 	// have one too, so Sync then also covers the checksums.
 	SkipTorn bool
 
-	// Logged states that FS has a redo log, which makes a message and its checksum durable together. A missing
-	// checksum is then no sign of an incomplete write, so Distrust applies only to messages with a zeroed sector.
-	Logged bool
-
-	// Restored states that a redo log has removed all incomplete writes and synced the files. Any gap that Open
+	// Restored states that a log has removed all incomplete writes and synced the files. Any gap that Open
 	// finds is then corruption.
 	Restored bool
 
@@ -96,12 +93,9 @@ type Options struct {
 	// all consumed segments, and otherwise only the segments directly before the read position.
 	Listed []int64
 
-	// FS is the file system of the directory. The default is that of the operating system.
+	// FS is the file system of the directory. The default is that of the operating system. A *msglog.Log makes the
+	// queue Logged, which requires Hold, Checksums and a negative SyncEvery; see logged.go.
 	FS datadir.FS
-
-	// Announce, if not nil, receives the paths of the files to which the next Put may write, so that FS can
-	// prepare for that. The queue calls withdraw when a path is outdated. Neither may call the queue.
-	Announce func(path string) (withdraw func())
 
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
@@ -186,6 +180,8 @@ type segment struct {
 	distrusted  spans       // see Distrust
 
 	extents []*extent // of the snapshots that still have to read it
+
+	run *msglog.Run // read-only; nil unless the log has had a part of the segment in this process
 }
 
 // A position is a location in the queue. A position at the end of a segment, or in a missing
@@ -200,15 +196,15 @@ type Queue struct {
 	name   string
 	o      Options
 	format format
+	stream *msglog.Stream // nil unless the queue is Logged
 
 	unchecked bool // Options.Unchecked has applied to a segment; see RecordUnchecked
 	unsettled bool // Open has reported damage that the next Open would find again, unless the positions are written
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in writePieces.
-	writing   iolock.Mutex
-	begun     bool     // a meta file exists, possibly an empty one
-	announced []func() // the results of Options.Announce
+	writing iolock.Mutex
+	begun   bool // a meta file exists, possibly an empty one
 
 	// reading serializes reads. It is held during pread(2).
 	reading  iolock.Mutex
@@ -238,6 +234,9 @@ type Queue struct {
 	moved    bool    // the positions differ from those in the meta file
 	full     bool    // the disk is full, so the next round frees all the space that it can
 
+	bare bool                  // the queue has had no file since the meta file last referred to none; only for a Logged queue
+	runs map[int64]*msglog.Run // those of an earlier process, by segment; nil after Open
+
 	batch    *batch // the puts since the last round began
 	running  *batch // the batch of the round in progress; nil if there is none
 	unsynced int64  // number of messages in batch
@@ -251,9 +250,10 @@ type Queue struct {
 	charged  int64 // bytes that count towards Options.Budget
 	freeing  bool  // the budget has requested a round, which has not succeeded yet
 
-	lastTail position // at the previous round; owned by the round in progress
-	hasMeta  bool     // Open has read a non-empty meta file, or a round has synced one; owned by the round in progress
-	keeping  bool     // Options.MayLetGo has refused; owned by the round in progress
+	hasMeta bool // Open has read a non-empty meta file, or a round has synced one; owned by the round in progress
+	keeping bool // Options.MayLetGo has refused; owned by the round in progress
+
+	uncommitted error // the log has failed to commit the last positions; owned by the round in progress
 
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
 	orphans   []*segment // segments of failed puts whose removal has failed; changed only under writing
@@ -283,10 +283,25 @@ type Queue struct {
 // the last SyncTimeout, or read and not released, may be returned again. Open truncates and reports
 // an incomplete message at the end of a segment. It also reports missing and truncated segments.
 func Open(dir, name string, o Options) (*Queue, error) {
-	o = o.withDefaults()
 	if o.Checksums && o.MinMessage < headerSize {
 		return nil, fmt.Errorf("open disk queue %s: Options.Checksums requires a MinMessage of at least %d", name, headerSize)
 	}
+	q := newQueue(dir, name, o)
+	if log, ok := o.FS.(*msglog.Log); ok {
+		q.stream = log.Stream(name + StreamSuffix)
+	}
+	if err := q.recover(); err != nil {
+		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
+	}
+
+	o.Budget.addOpen(1)
+	q.trimAfterOpen()
+	q.settleAfterOpen()
+	return q, nil
+}
+
+func newQueue(dir, name string, o Options) *Queue {
+	o = o.withDefaults()
 	q := &Queue{
 		dir:    directory{o.FS, dir},
 		name:   name,
@@ -295,15 +310,7 @@ func Open(dir, name string, o Options) (*Queue, error) {
 		batch:  newBatch(),
 	}
 	q.window.format = q.format
-	if err := q.recover(); err != nil {
-		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
-	}
-	q.lastTail = position{segment: q.next}
-	o.Budget.addOpen(1)
-	q.announce(q.next)
-	q.trimAfterOpen()
-	q.settleAfterOpen()
-	return q, nil
+	return q
 }
 
 func (q *Queue) file(number int64) string {
@@ -378,6 +385,10 @@ func (q *Queue) drop(deleting bool) error {
 	written := false
 	if !deleting {
 		written = q.writeMeta(state, datadir.Now) == nil
+	} else if q.Logged() { // a crash must not bring back the messages for a later queue with this name
+		errs = append(errs, q.stream.Sync(true, datadir.Now))
+		q.uncommitted = nil // no later round could remove the files
+		defer q.stream.Close()
 	}
 	if !written && len(segments) > 0 {
 		// The write has failed or the queue is being deleted, so the meta file still refers to the segments that are
@@ -430,6 +441,9 @@ func (q *Queue) clearAndUnlock() ([]*segment, state) {
 	q.missed = nil
 	q.head = position{segment: q.next}
 	q.forgetRecentLocked()
+	if q.Logged() {
+		q.releaseLoggedLocked(q.head)
+	}
 	q.moved = true
 	s := q.stateLocked()
 	q.mu.Unlock()
@@ -446,7 +460,11 @@ func (q *Queue) Close() error {
 	q.closing.Do(func() {
 		q.o.Log.Debug(fmt.Sprintf("DISKQUEUE(%s): closing", q.name))
 		q.stop()
-		q.closeErr = q.flush(true)
+		if q.Logged() {
+			q.closeErr = q.closeLogged()
+		} else {
+			q.closeErr = q.flush(true)
+		}
 	})
 	return q.closeErr
 }
@@ -468,7 +486,7 @@ func (q *Queue) stop() {
 	q.writing.Lock()
 	q.reading.Lock()
 	q.lengths = nil
-	q.announce()
+
 	q.mu.Lock()
 	q.forgetRecentLocked()
 	q.mu.Unlock()

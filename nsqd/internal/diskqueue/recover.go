@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -36,7 +37,16 @@ type state struct {
 	tail     position
 }
 
+// stateLocked returns the content of the meta file.
 func (q *Queue) stateLocked() state {
+	if q.Logged() {
+		return q.storedLocked(q.wholeStateLocked())
+	}
+	return q.wholeStateLocked()
+}
+
+// wholeStateLocked is stateLocked with the messages that are only in a log.
+func (q *Queue) wholeStateLocked() state {
 	return state{depth: q.depth + q.holding, released: q.releasedLocked(), tail: q.tailLocked()}
 }
 
@@ -101,19 +111,36 @@ func (p position) before(o position) bool {
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
 func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
+	q.mu.Lock()
+	wasBare := q.bare
+	q.bare = q.Logged() && s.bare() // before the write, so that a spill during it counts
+	q.mu.Unlock()
+
 	err := q.saveGaps(s.released.segment) // with the new positions, Open could no longer determine them
-	if err == nil {
+	switch {
+	case err != nil:
+	case wasBare && s.bare(): // only the number of the next segment has changed, which the stream has
+		err = q.stream.Sync(true, u)
+	default:
 		err = q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String()), u) })
 	}
+
+	// A recovery would miss the files that the log still refers to, so they stay. Only a full disk needs their removal.
+	q.uncommitted = nil
+	if q.Logged() && !datadir.IsFull(err) {
+		q.uncommitted = err
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if err != nil {
+		q.bare = q.bare && wasBare
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
 	}
 
 	// Positions or gaps that have changed during the write need another one.
-	q.mu.Lock()
-	q.moved = q.stateLocked() != s ||
+	q.moved = q.stateLocked() != s || q.holdsRunLocked() ||
 		slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
-	q.mu.Unlock()
 	return nil
 }
 
@@ -193,6 +220,9 @@ func (q *Queue) recover() error {
 	if err != nil {
 		return err
 	}
+	if q.Logged() {
+		meta = q.adoptLogged(meta)
+	}
 	// q.find fills in q.segments. It omits the segments before a valid released position, although their files may
 	// still exist. complete means that the positions are valid, and that no segment to which they refer is missing or
 	// truncated.
@@ -205,7 +235,7 @@ func (q *Queue) recover() error {
 	}
 
 	// Only valid positions can prove that data is missing, and only if they are not outdated. q.forgotten detects
-	// outdated ones: the redo log has supplied an old copy of the meta file, which still refers to segments that the
+	// outdated ones: the log has supplied an old copy of the meta file, which still refers to segments that the
 	// earlier process had consumed and removed.
 	var missing []*Damage
 	if meta.valid && !complete && !q.forgotten(meta.state) {
@@ -457,6 +487,7 @@ func (q *Queue) settleAfterOpen() {
 	if q.unsettled {
 		q.changedLocked()
 	}
+	q.runs = nil
 }
 
 // find fills in q.segments with the existing segments from the released position on, in order. complete reports that
@@ -558,13 +589,17 @@ func (q *Queue) findListed(meta storedMeta) (complete bool, err error) {
 // exist.
 func (q *Queue) addSegment(number int64) (*segment, error) {
 	size, err := q.dir.Size(q.file(number))
+	run := q.runs[number]
+	if run != nil { // the file may be missing, or have the remains of an interrupted spill
+		size, err = run.View().Size(), nil
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	s := &segment{number: number, size: size}
+	s := &segment{number: number, size: size, run: run}
 	q.segments = append(q.segments, s)
 	return s, nil
 }
@@ -575,7 +610,7 @@ func (q *Queue) list() ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	var numbers []int64
+	numbers := slices.Collect(maps.Keys(q.runs))
 	for _, name := range names {
 		digits, ok := strings.CutPrefix(name, q.name+".diskqueue.")
 		if !ok {
@@ -592,7 +627,7 @@ func (q *Queue) list() ([]int64, error) {
 		}
 	}
 	slices.Sort(numbers)
-	return numbers, nil
+	return slices.Compact(numbers), nil
 }
 
 // removeStale removes the consumed segments numbered below first. A crash leaves them behind if it

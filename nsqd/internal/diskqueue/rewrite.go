@@ -39,7 +39,8 @@ func (q *Queue) checkRewrites(s state, errSync error) error {
 	r.synced = s.tail
 
 	// The earlier records are needed until the doubtful new ones are released too.
-	if r.failed == nil || !s.released.before(r.failed.end) {
+	repeated := q.Logged() && errSync == nil // a commit includes the appends of the failed ones
+	if r.failed == nil || repeated || !s.released.before(r.failed.end) {
 		r.failed = nil
 		return nil
 	}

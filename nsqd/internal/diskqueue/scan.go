@@ -211,12 +211,7 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	if err := w.load(offset, next-offset+peek); err != nil { // includes the next header, for w.confirms
 		return 0, false, err
 	}
-	if loaded := int64(binary.BigEndian.Uint32(w.bytes(offset, prefix))); loaded != n {
-		// The second load has read the length again, and the length has changed. A Put can return before the redo
-		// log commits it. If the disk then loses a page of that write, the log's repair zeroes the whole write, and
-		// may do so between the two loads.
-		return loaded, false, nil
-	}
+
 	if w.lost.overlaps(span{offset, next}) { // the message is torn, and may have no checksum that reveals it
 		return n, false, nil
 	}

@@ -1,7 +1,6 @@
 package diskqueue
 
 import (
-	"bytes"
 	"encoding/binary"
 	"os"
 	"path/filepath"
@@ -48,21 +47,5 @@ func TestMessageBetweenTwoGapsIsCountedAndReturned(t *testing.T) {
 			}
 			want(t, drain(t, q), messages[3:])
 		})
-	}
-}
-
-// A vanishingFile has only zeros after its first read.
-type vanishingFile []byte
-
-func (f vanishingFile) ReadAt(b []byte, offset int64) (int, error) {
-	defer clear(f)
-	return bytes.NewReader(f).ReadAt(b, offset)
-}
-
-func TestFrameThatIsClearedDuringItsReadIsCorrupt(t *testing.T) {
-	f := vanishingFile(frameOf(nsqMessage(1, 0, 1, strings.Repeat("x", windowSize))))
-	w := window{format: format{min: headerSize, max: 1 << 20, plausible: hasHexID}, file: f, end: int64(len(f))}
-	if _, ok, err := w.frame(0); ok || err != nil {
-		t.Errorf("frame = %v, %v; want corruption", ok, err)
 	}
 }

@@ -34,11 +34,7 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
 	}
-	f, err := q.dir.Open(q.file(s.number), os.O_RDWR) // for the truncation and the fsync
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
+
 	reader, err := q.openSegment(s) // with its checksums, so that the count agrees with Next
 	if err != nil {
 		return 0, err
@@ -59,7 +55,7 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 	// The bytes after validEnd can be a torn write only if they start in the unrecorded part. The earlier data was
 	// synced, so its loss is corruption. If u.unsynced is false, the queue has no torn writes at all.
 	// A complete frame with a corrupt length also looks torn, so only a torn write is truncated.
-	crashExplainsEnd := u.unsynced && validEnd >= u.offsetIn(s)
+	crashExplainsEnd := u.unsynced && s.run == nil && validEnd >= u.offsetIn(s)
 	truncate := looksTorn && crashExplainsEnd
 	// explainGaps examines the unrecorded part of s up to end, and counts the lost messages. A torn write at the end
 	// of s is left out, because it is truncated below and is no loss to count.
@@ -82,7 +78,7 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 			File: q.file(s.number), From: validEnd, To: s.size, Unsynced: true,
 			Reason: "removed an incomplete message from the end of the file",
 		})
-		if err := f.Truncate(validEnd); err != nil { // after a failure, s.size still hides the excess bytes
+		if err := q.dir.fs.Truncate(q.dir.path(q.file(s.number)), validEnd); err != nil { // after a failure, s.size still hides the excess bytes
 			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 		}
 		s.size = validEnd
@@ -92,15 +88,20 @@ func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
 
 	// A killed process may have left these messages only in the page cache. With Restored, the recovery of the log
 	// has already synced them, and only a truncation needs the fsync.
-	if truncate || !q.o.Restored {
-		q.syncInherited(s, f)
+	if truncate || (!q.o.Restored && s.run == nil) {
+		return n, q.syncInherited(s)
 	}
 	return n, nil
 }
 
-// syncInherited syncs s, whose open file is f. A killed process has left its messages in the page cache, and their
-// source may release them now.
-func (q *Queue) syncInherited(s *segment, f file) {
+// syncInherited syncs s. A killed process has left its messages in the page cache, and their source may release them
+// now. It reports a failed fsync instead of returning it.
+func (q *Queue) syncInherited(s *segment) error {
+	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
 	if checksums, err := q.dir.Open(q.checksumFile(s.number), os.O_RDWR); err == nil {
 		q.syncChecksums(&checksumWriter{checksums: checksums})
 		checksums.Close()
@@ -109,6 +110,7 @@ func (q *Queue) syncInherited(s *segment, f file) {
 		q.report(fmt.Errorf("sync disk queue %s: %w", q.name, err))
 		q.unsafe = &failedSync{err: err, end: position{s.number, s.size}}
 	}
+	return nil
 }
 
 // explainGaps decides for each gap in part whether a crash or corruption has caused it. part is a range of s after

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"syscall"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
@@ -123,7 +122,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	q.rolled = nil
 	q.created = false
 	q.advanceLocked()
-	state := q.stateLocked()
+	state, whole := q.stateLocked(), q.wholeStateLocked()
 	moved := q.moved
 	full := q.full
 	hasOrphans := len(q.orphans) > 0
@@ -133,21 +132,16 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	urgency := q.urgencyLocked(b, full) // how soon a log must commit the positions
 	q.mu.Unlock()
 
-	// files.early makes a log sync the last segment before its checkpoint. It is set unless the reader keeps up with
-	// the writer. In that case, the segment is probably removed before the checkpoint, and needs no fsync.
-	drained := state.released == state.tail
-	if shut {
-		// The file is about to be closed. A postponed fsync would use a new descriptor, which may miss a write error,
-		// so the log would have to read the unreleased messages back from the disk. A drained queue has none.
-		files.early = !drained
+	var errSync error
+	if q.Logged() {
+		errSync = q.stream.Sync(false, urgency)
 	} else {
-		// The reader also keeps up if it has released a message that was put after the previous round began.
-		keepsUp := drained || q.lastTail.before(state.released)
-		files.early = !keepsUp
+		errSync = q.syncMessages(files)
 	}
-	q.lastTail = state.tail
-
-	errSync := q.syncMessages(files)
+	if errSync != nil {
+		errSync = fmt.Errorf("sync disk queue %s: %w", q.name, errSync)
+		q.report(errSync)
+	}
 	if hasOrphans { // a failed Put could not remove its new segments, so each round tries again
 		q.writing.Lock()
 		q.removeOrphans()
@@ -156,7 +150,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	// To rewrite held messages is to put them again and to release their earlier frames. While a failed fsync may have
 	// lost the new frames, errRewrites is not nil. checkRewrites needs the result of every fsync, so it runs even if
 	// this round writes no positions.
-	errRewrites := q.checkRewrites(state, errSync)
+	errRewrites := q.checkRewrites(whole, errSync)
 
 	var errMeta error
 	if positions {
@@ -169,6 +163,11 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
+			if errMeta == nil && q.Logged() {
+				q.mu.Lock()
+				q.releaseLoggedLocked(whole.released)
+				q.mu.Unlock()
+			}
 		}
 		if errMeta == nil {
 			errMeta = q.settle(state, moved, full, urgency) // writes the positions and removes the segments
@@ -176,8 +175,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		}
 	}
 	if shut {
-		savedAsDrained := drained && positions && errMeta == nil // no later Open needs the messages in these files
-		q.shut(savedAsDrained)
+		q.shut()
 	}
 
 	q.mu.Lock()
@@ -209,13 +207,16 @@ func (q *Queue) urgencyLocked(b *batch, full bool) datadir.Urgency {
 func (q *Queue) recordSyncLocked(errSync error) {
 	earlier := q.unsafeLocked() // the error of an earlier fsync, or nil if that error no longer matters
 	if errSync == nil {
+		if q.Logged() && earlier != nil && q.unsafe.logged { // the commit has repeated the failed one
+			q.unsafe = nil
+		}
 		return
 	}
 	// If a read has skipped data since the earlier failure, messages may be lost. Durable must keep reporting that
 	// loss, although the new record replaces the earlier one.
 	damaged := earlier != nil && q.unsafe.damaged
 	// The failure extends to the current tail, because puts may have reached the same file during the round.
-	q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: damaged}
+	q.unsafe = &failedSync{err: errSync, end: q.tailLocked(), damaged: damaged, logged: q.Logged() && (earlier == nil || q.unsafe.logged)}
 }
 
 // A syncSet describes what one round must sync.
@@ -224,22 +225,17 @@ type syncSet struct {
 	out       file   // the last segment; nil if it is closed
 	created   bool   // a segment is new, so its directory entry is not durable yet
 	checksums bool   // the checksum file of out must be synced too
-	early     bool   // a log should not leave the fsync of out to its checkpoint; see syncSegment
+
 }
 
-// syncMessages makes the messages in the files durable, and reports and returns any failure. It continues after a
-// failure, because no later round syncs the rolled segments. It is called in a round.
-//
-// With a log, syncSegment commits that log. The commit also covers the checksum files and the directory, so they need
-// no fsync of their own.
+// syncMessages makes the messages in the files durable. It continues after a failure, because no later round syncs the
+// rolled segments. It is called in a round.
 func (q *Queue) syncMessages(files syncSet) error {
-	logged := q.dir.journal() != nil
 	var errs []error
 	for _, f := range files.rolled {
-		errs = append(errs, q.syncSegment(f, true)) // early, because f is closed below
-		if !logged {
-			q.syncChecksums(f) // a failure needs no sealFile, because f accepts no more messages
-		}
+		errs = append(errs, f.Sync())
+		q.syncChecksums(f) // a failure needs no sealFile, because f accepts no more messages
+
 		// If the file was deleted, the descriptor has the only copy of the messages. They are restored before Close.
 		q.restoreUnlinked(f)
 		f.Close()
@@ -247,18 +243,18 @@ func (q *Queue) syncMessages(files syncSet) error {
 
 	if out := files.out; out != nil {
 		q.restoreUnlinked(out) // first, because abandon closes the descriptor
-		if err := q.syncSegment(out, files.early); err != nil {
+		if err := out.Sync(); err != nil {
 			errs = append(errs, err)
 			// The segment must not be extended, because a later fsync could succeed without the lost pages.
 			q.abandon(out, err)
-		} else if files.checksums && !logged && !q.syncChecksums(out) {
+		} else if files.checksums && !q.syncChecksums(out) {
 			// The checksum file must not be extended either, so the next Put starts a new segment. The round succeeds,
 			// because messages without an entry are still returned.
 			q.sealFile(out)
 		}
 	}
 
-	if files.created && !logged {
+	if files.created {
 		if err := q.dir.Sync(); err != nil {
 			errs = append(errs, err)
 			q.mu.Lock()
@@ -266,28 +262,7 @@ func (q *Queue) syncMessages(files syncSet) error {
 			q.mu.Unlock()
 		}
 	}
-
-	err := errors.Join(errs...)
-	if err != nil {
-		err = fmt.Errorf("sync disk queue %s: %w", q.name, err)
-		q.report(err)
-	}
-	return err
-}
-
-// syncSegment makes the messages in f durable. A log commits them with their checksums, and syncs the files at
-// its next checkpoint. With early, it syncs them in their turn instead.
-func (q *Queue) syncSegment(f file, early bool) error {
-	journal := q.dir.journal()
-	if journal == nil {
-		return f.Sync()
-	}
-
-	err := journal.CommitAppends(f.Name())
-	if early {
-		eachPath(f, journal.SyncLater)
-	}
-	return err
+	return errors.Join(errs...)
 }
 
 // settle writes the positions s if they have moved, and removes the segments before them. If the
@@ -315,7 +290,7 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 		err = errors.Join(err, errRemove)
 	}
 
-	if full || isFull(err) {
+	if full || datadir.IsFull(err) {
 		if drained, errDrained := q.removeDrained(s.released, true); drained {
 			return errDrained
 		}
@@ -324,11 +299,6 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 		err = q.removeTrimmed(s.released)
 	}
 	return err
-}
-
-// isFull reports whether err means that the disk is full or the quota is exceeded.
-func isFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // GiveBack frees space on a full disk by removing all consumed segments immediately. Normally, a
@@ -410,12 +380,11 @@ func (q *Queue) sealFile(f file) {
 // removeReleased removes the segments before the position from.
 func (q *Queue) removeReleased(from position) error {
 	q.mu.Lock()
-	n := q.indexLocked(from.segment)
-	gone := q.withBypassedLocked(q.segments[:n], from.segment)
+	gone := q.withBypassedLocked(q.segments[:q.indexLocked(from.segment)], from.segment)
 	q.mu.Unlock()
 	err := q.removeSegments(gone)
 	q.mu.Lock()
-	q.segments = slices.Delete(q.segments, 0, n)
+	q.segments = slices.Delete(q.segments, 0, q.indexLocked(from.segment))
 	q.mu.Unlock()
 	return err
 }
@@ -437,22 +406,30 @@ func (q *Queue) removeSegments(gone []*segment) error {
 // syncBeforeRemoval makes the meta file's directory entry durable. A power failure could otherwise bring back
 // positions that refer to the removed segments, and Open would report their messages as missing.
 func (q *Queue) syncBeforeRemoval(gone []*segment) {
-	if len(gone) > 0 && q.dir.journal() == nil {
+	if len(gone) > 0 && !q.Logged() {
 		q.dir.Sync() // a failure must not keep a full disk from draining
 	}
 }
 
 // removeFiles removes a segment with its checksum file and its gap file.
 func (q *Queue) removeFiles(s *segment) error {
+	if s.run != nil {
+		if !s.run.HasFile() {
+			return nil
+		}
+		q.stream.AwaitSpill()
+	}
+	if q.uncommitted != nil {
+		return q.uncommitted
+	}
 	if err := q.removeSegmentFile(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return errors.Join(q.removeChecksums(s), q.dir.Remove(q.gapFile(s.number)))
 }
 
-// shut closes the files of an idle queue. The next Put or Next reopens them. consumed means that the round
-// has stored a read position after all messages.
-func (q *Queue) shut(consumed bool) {
+// shut closes the files of an idle queue. The next Put or Next reopens them.
+func (q *Queue) shut() {
 	q.writing.Lock()
 	q.mu.Lock()
 	var files []file
@@ -462,9 +439,7 @@ func (q *Queue) shut(consumed bool) {
 	q.mu.Unlock()
 	for _, f := range files {
 		f.Close()
-		if journal := q.dir.journal(); journal != nil && consumed {
-			eachPath(f, journal.Consumed)
-		}
+
 	}
 	q.writing.Unlock()
 

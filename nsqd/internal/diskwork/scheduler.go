@@ -22,11 +22,11 @@ const (
 )
 
 // A Scheduler has one Lane for each kind of work. The lanes are independent, because a compaction can wait for a
-// commit, and a commit for a checkpoint. It is safe for concurrent use.
+// spill. It is safe for concurrent use.
 type Scheduler struct {
-	Checkpoints  Lane // fsyncs that let the redo log reuse its space
-	Syncs        Lane // earlier fsyncs of files whose writes the redo log has committed
-	Overwrites   Lane // updates of small files whose content the redo log has committed
+	Spills       Lane // writes of the largest backlogs in the message log, which free its memory
+	Syncs        Lane // writes of the old messages in that log
+	Overwrites   Lane // updates of small files whose content the message log has committed
 	Replacements Lane // those updates that need a new file
 	Expiry       Lane // reads of expired messages
 	Compactions  Lane // rewrites in idle channels
@@ -41,7 +41,7 @@ type Scheduler struct {
 // New returns an idle Scheduler, which has no goroutine.
 func New() *Scheduler {
 	s := &Scheduler{
-		Checkpoints:  Lane{limit: 16}, // concurrent fsyncs share the commits of the file system's journal
+		Spills:       Lane{limit: 1},
 		Syncs:        Lane{limit: 1},
 		Overwrites:   Lane{limit: 1},
 		Replacements: Lane{limit: 1},
@@ -69,7 +69,7 @@ func (s *Scheduler) Yield() {
 // have nothing to do. Close may be called twice.
 func (s *Scheduler) Close() {
 	s.close()
-	for _, l := range []*Lane{&s.Recounts, &s.Compactions, &s.Expiry, &s.Overwrites, &s.Replacements, &s.Syncs, &s.Checkpoints} {
+	for _, l := range []*Lane{&s.Recounts, &s.Compactions, &s.Expiry, &s.Overwrites, &s.Replacements, &s.Syncs, &s.Spills} {
 		l.wait()
 	}
 }

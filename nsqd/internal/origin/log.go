@@ -43,7 +43,6 @@ type Log struct {
 	listed     bool // the file's directory entry is durable
 	synced     bool // the last fsync of the file is known to have succeeded
 	removed    bool
-	withdraw   func() // ends the announcement of the file to a journal; may be nil
 }
 
 // An index locates the entries in a file.
@@ -144,12 +143,11 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 	} else {
 		l.listed, l.synced = false, false
 		l.fs.Remove(l.path)
-		l.withdrawLocked()
 	}
 	return err
 }
 
-// truncateLocked removes the bytes after the last entry. A journal sees that only through an open file.
+// truncateLocked removes the bytes after the last entry. A journal sees that only through OpenFile.
 func (l *Log) truncateLocked() error {
 	f, err := l.fs.OpenFile(l.path, os.O_WRONLY)
 	if err != nil {
@@ -158,18 +156,7 @@ func (l *Log) truncateLocked() error {
 	return errors.Join(f.Truncate(l.end), f.Close())
 }
 
-func (l *Log) withdrawLocked() {
-	if l.withdraw != nil {
-		l.withdraw()
-		l.withdraw = nil
-	}
-}
-
 func (l *Log) writeLocked(b []byte) error {
-	journal, logged := l.fs.(datadir.Journal)
-	if logged && l.withdraw == nil {
-		l.withdraw = journal.Announce(l.path)
-	}
 
 	if !l.synced { // a failed Append, also one of an earlier process, may not have been undone
 		if err := errors.Join(l.truncateLocked(), datadir.SyncAndEvict(l.fs, l.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -177,18 +164,22 @@ func (l *Log) writeLocked(b []byte) error {
 		}
 	}
 
+	if journal, ok := l.fs.(datadir.Journal); ok { // it commits the entries no later than their messages
+		l.synced = true
+		_, err := journal.OpenEnd(l.path, l.end).Write(b)
+		return err
+	}
+
 	f, err := l.fs.OpenFile(l.path, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return err
 	}
-	if logged { // a failed writeback could otherwise lose the origins and spare their messages
-		defer journal.Preserve()()
-	}
-	if _, err = f.WriteAt(b, l.end); err == nil && !logged {
+
+	if _, err = f.WriteAt(b, l.end); err == nil {
 		err = f.SyncData()
 	}
 	l.synced = err == nil
-	if err = errors.Join(err, f.Close()); err == nil && !logged && !l.listed {
+	if err = errors.Join(err, f.Close()); err == nil && !l.listed {
 		err = l.fs.SyncDir(filepath.Dir(l.path))
 		l.listed = err == nil
 	}
@@ -305,7 +296,6 @@ func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func(
 func (l *Log) replaceLocked(x index) {
 	l.index = x
 	l.listed = false
-	l.withdrawLocked()
 	l.generation++
 	l.entries.Store(x.count)
 }

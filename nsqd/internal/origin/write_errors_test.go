@@ -1,14 +1,14 @@
 package origin
 
 import (
-	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskwork"
-	"nsqraft/nsqd/internal/redo"
+	"nsqraft/nsqd/internal/msglog"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -58,13 +58,13 @@ func TestUncommittedOriginsSurviveAFailedWriteback(t *testing.T) {
 	for seed := range uint64(10) {
 		disk := simdisk.New(simdisk.Config{Size: 1 << 24, BlockSize: 4096, ReportsLostBlocks: seed%2 == 0, Rand: seeded.Rand(t, seed, 0)})
 		mount := disk.Mount(t.Context())
-		recovery, err := redo.Recover(mount, simdisk.Root)
-		must(t, err)
-		journal := redo.New(redo.Config{
-			FS: mount, Dir: simdisk.Root, Size: 1 << 20, Work: diskwork.New(), Buffered: ".crc",
-			Claim: func() error { return nil }, Lost: func() bool { return false }, Failed: func(error) {},
-			Covers: func(name string) bool { return strings.HasSuffix(name, Suffix) },
-		}, recovery)
+		journal := msglog.New(msglog.Config{
+			FS: mount, Dir: simdisk.Root, Size: 1 << 20, MaxAge: time.Hour, Work: diskwork.New(),
+			Claim: func() error { return nil }, CheckDir: func() error { return nil }, Failed: func(error) {},
+			Store: func(name string, at msglog.Position, parts [][]byte) error {
+				return msglog.StoreFile(mount, simdisk.Root+"/"+name, at.Offset, parts)
+			},
+		}, msglog.Recovery{})
 		l, err := Open(journal, simdisk.Root+"/t"+Suffix)
 		must(t, err)
 
@@ -72,18 +72,23 @@ func TestUncommittedOriginsSurviveAFailedWriteback(t *testing.T) {
 		must(t, l.Append(entries, func() bool { return true }))
 		disk.FailWritebackPartly()
 		disk.SetCondition(simdisk.LosingWrites)
-		if journal.Commit(journal.Mark()) == nil {
+		if journal.Commit() == nil {
 			t.Fatal("Commit has succeeded without an fsync")
 		}
 		disk.SetCondition(simdisk.Working)
 		disk.Evict()
 		for range 3 { // each file reports its failed writeback to one commit
-			journal.Commit(journal.Mark())
+			journal.Commit()
 		}
 
 		if found, err := l.Reader().Find(entries[0].Key); found == nil {
 			t.Errorf("seed %d: the origin is lost: %v", seed, err)
 		}
 		must(t, journal.Close())
+		disk.Remount()
+		l, err = Open(mount, simdisk.Root+"/t"+Suffix)
+		if err != nil || l.Len() != 200 {
+			t.Errorf("seed %d: the file has %d origins, error %v; want 200", seed, l.Len(), err)
+		}
 	}
 }

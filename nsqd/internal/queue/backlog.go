@@ -544,7 +544,7 @@ func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left 
 	defer b.store.reserve.Release(size)
 	if size > 0 {
 		defer b.store.queue.BeginRewrite()()
-		defer b.store.dir.PreserveWrites()()
+
 	}
 	return b.writeWith(put, batch)
 }

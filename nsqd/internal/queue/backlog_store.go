@@ -10,6 +10,8 @@ import (
 
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
+	"nsqraft/nsqd/internal/msglog"
+	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
@@ -107,6 +109,9 @@ func (s *store) putRecords(batch []chunk) error {
 	if len(batch) > 0 && s.queue.Depth() == 0 {
 		s.noteHead(&batch[0])
 	}
+	if s.queue.Logged() {
+		return s.queue.PutShared(sharedWrites(batch))
+	}
 	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
 		return s.queue.PutFrames(batch[0].frames, batch[0].count)
 	}
@@ -122,6 +127,31 @@ func (s *store) putRecords(batch []chunk) error {
 	}
 	*buf = b
 	return s.queue.PutFrames(b, countOf(batch))
+}
+
+// sharedWrites returns the batch in the disk queue format. Packed messages are not copied. The others are packed into
+// small parts, because a message in flight retains its whole part.
+func sharedWrites(batch []chunk) []msglog.Write {
+	writes := make([]msglog.Write, 0, min(len(batch), 8))
+	for len(batch) > 0 {
+		if batch[0].single == nil {
+			writes = append(writes, msglog.Write{Data: batch[0].frames, Messages: int64(batch[0].count)})
+			batch = batch[1:]
+			continue
+		}
+
+		n, size := 1, batch[0].size()
+		for ; n < len(batch) && batch[n].single != nil && size+batch[n].size() <= protocol.BodyChunk; n++ {
+			size += batch[n].size()
+		}
+		packed := make([]byte, 0, size)
+		for i := range batch[:n] {
+			packed = batch[i].appendTo(packed)
+		}
+		writes = append(writes, msglog.Write{Data: packed, Messages: int64(n)})
+		batch = batch[n:]
+	}
+	return writes
 }
 
 func hasDeferred(batch []chunk) bool {

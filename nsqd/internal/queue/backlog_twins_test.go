@@ -104,12 +104,12 @@ func TestTwinIsNotTakenForTheCopyOfAFinishedMessage(t *testing.T) {
 func TestLedgerDoesNotDiscardTheTwinOfAFinishedTornRecord(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		synced := func(o *options.Options) { o.SyncEvery, o.SyncTimeout = 1, time.Hour }
-		r := newReplicatedPair(t, synced)
+		r := newReplicatedPair(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = 2500, time.Hour }) // a log leaves no torn record
 		topic, _ := r.queue(r.primary, "t", "c")
 		bodies := r.publishSized(topic, 1, 3000, 0)
 		dir := r.crash()
 		r.must(r.replica.Close())
-		r.must(os.Remove(filepath.Join(dir, "nsqd.redo.1"))) // it would repair the record; older versions leave none
+
 		r.must(os.Truncate(filepath.Join(dir, "t:c.diskqueue.000000.crc"), 0))
 		tear(t, filepath.Join(dir, "t:c.diskqueue.000000.dat"), 1024)
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -126,13 +127,13 @@ func New(c Config) *Broker {
 	return b
 }
 
-// Prepare checks the format of the data directory, recovers the redo log, preallocates the disk reserve and
+// Prepare checks the format of the data directory, recovers the message log, preallocates the disk reserve and
 // loads the policies. The caller must have locked the directory.
 func (b *Broker) Prepare() error {
 	if warning := options.LossWarning(b.opts); warning != "" {
 		b.log.Warn(warning)
 	}
-	return b.env.dir.Prepare(b.env.probe.RedoSize)
+	return b.env.dir.Prepare(cmp.Or(b.env.probe.LogSize, b.env.logMemory()))
 }
 
 // Load opens the stored topics and channels.
@@ -163,8 +164,8 @@ func (b *Broker) Start(checkDataPath func() error) {
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
 func (b *Broker) SpendReserve() (end func()) { return b.reserve.BeginSpending() }
 
-// CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the redo log.
-func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.dir.CloseRedo()) }
+// CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the message log.
+func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.dir.CloseLog()) }
 
 // Release waits for the broker's goroutines, stores the last policies and releases the disk reserve.
 func (b *Broker) Release() {

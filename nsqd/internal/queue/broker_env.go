@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,6 +54,21 @@ type queueEnv struct {
 
 // clock returns the monotonic time since the server was created, in nanoseconds.
 func (e *queueEnv) clock() int64 { return int64(time.Since(e.started)) }
+
+// logMemory returns the bytes that the messages in the message log may take in memory.
+func (e *queueEnv) logMemory() int64 {
+	limit := int64(math.MaxInt64)
+	if g := e.pressure.gauge; g != nil {
+		limit = g.Limit() / logMemoryDivisor
+	}
+	if e.budget.limit > 0 {
+		limit = min(limit, max(e.budget.limit, readSizeLimit)) // less would cost an fsync for each publish
+	}
+	return limit
+}
+
+// logMemoryDivisor gives the part of the memory limit that the message log may take.
+const logMemoryDivisor = 16
 
 // memoryFor returns the limit on memory-only messages for a topic or channel with the given store,
 // which is nil for an ephemeral queue.

@@ -186,7 +186,9 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 		}
 		state := c.heldStateLocked(ticket, r, t)
 		if state.Kind != chanstate.Unchanged {
-			if state != previous {
+			// A log can store a read position between two captures, and a start ignores a range that is partly released.
+			// Only a range of unfinished messages can be.
+			if state != previous || state.Kind == chanstate.Retried {
 				ranges = append(ranges, chanstate.Range{Change: state})
 				firsts = append(firsts, int(ticket-b.held.first))
 			}

@@ -55,6 +55,12 @@ func TestHealthRecoversWhenPermissionsAreRepaired(t *testing.T) {
 				time.Sleep(3 * l.opts.SyncTimeout) // an idle queue closes its files
 
 				disk.denied.Store("*")
+				want := []string{"before", "later"}
+				if l.opts.SyncEvery == 1 { // the log is open, so only the spill of a message meets the error
+					l.Publish("t", "logged")
+					time.Sleep(2 * l.opts.SyncTimeout)
+					want = []string{"before", "logged", "later"}
+				}
 				if err := l.FindTopic("t").Publish([][]byte{[]byte("refused")}, 0); !errors.Is(err, fs.ErrPermission) {
 					l.T.Errorf("the publish returned %v, want a permission error", err)
 				}
@@ -65,8 +71,8 @@ func TestHealthRecoversWhenPermissionsAreRepaired(t *testing.T) {
 				l.wantSteadyHealth("after the repair of all files", nil)
 
 				l.Publish("t", "later")
-				if got := l.bodies("t", "c"); !slices.Equal(got, []string{"before", "later"}) {
-					l.T.Errorf("delivered %q, want before and later", got)
+				if got := l.bodies("t", "c"); !slices.Equal(got, want) {
+					l.T.Errorf("delivered %q, want %q", got, want)
 				}
 			})
 		})

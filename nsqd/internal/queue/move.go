@@ -179,7 +179,6 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		bodies = bodies[:n]
 	}
 
-	commit := t.env.dir.BeginCommit()
 	s, receipt, err := d.write(channels, bodies)
 
 	// On a full disk, only a move that fits can free the source's space.
@@ -204,7 +203,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	// The source finishes the messages next, so they must be durable in every mode.
 	var queues []*diskqueue.Queue
 	t.eachDestination(channels, func(st *store) { queues = append(queues, st.queue) })
-	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), commit.Sync(queues...)); err != nil {
+	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), t.env.dir.Sync(queues...)); err != nil {
 		return 0, err
 	}
 

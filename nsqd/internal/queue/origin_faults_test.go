@@ -17,6 +17,7 @@ import (
 func breakOrigins(t testing.TB, dir string) (repair func()) {
 	t.Helper()
 	path := filepath.Join(dir, "dead"+origin.Suffix)
+	time.Sleep(5 * time.Second) // the origins move from the message log to their file
 	if err := errors.Join(os.Rename(path, path+".away"), os.Mkdir(path, 0o700)); err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 // of messages.
 type Probe struct {
 	CompactThreshold, ParkThreshold int   // weights; 0 keeps the default
-	RedoSize                        int64 // in bytes; 0 keeps the default
+	LogSize                         int64 // of the message log, in bytes; 0 keeps the default
 
 	Memory MemoryGauge // nil keeps the gauge of the process
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -64,11 +63,11 @@ func (t *Topic) PublishBatch(b *Batch, delay time.Duration) error {
 
 // A Pending is a publish that is stored, but not acknowledged. It may be copied until Acknowledge is called.
 type Pending struct {
-	topic   *Topic
-	count   int
-	size    int64
-	waits   bool
-	commit  datapath.Commit
+	topic *Topic
+	count int
+	size  int64
+	waits bool
+
 	receipt *replication.Receipt // nil if the messages are not subject to replication
 }
 
@@ -78,7 +77,6 @@ type Pending struct {
 // topic has several channels: some of them may then have the messages.
 func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 	t.env.pressure.allocated(b.count, b.size)
-	commit := t.env.dir.BeginCommit()
 
 	channels, receipt, err := t.admitAndStore(b, delay)
 	if err != nil {
@@ -90,7 +88,11 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 		}
 		return Pending{}, err
 	}
-	return Pending{topic: t, count: b.count, size: b.size, waits: t.awaitsDisk(channels), commit: commit, receipt: receipt}, nil
+	waits := t.awaitsDisk(channels)
+	if waits {
+		t.env.dir.NotePublish()
+	}
+	return Pending{topic: t, count: b.count, size: b.size, waits: waits, receipt: receipt}, nil
 }
 
 // admitAndStore is the stage "admit". It keeps what the publish was granted until the messages are stored, and
@@ -187,7 +189,7 @@ func (t *Topic) storeAdmitted(b *Batch, delay time.Duration, channels []*Channel
 	if t.lastPublish.Load() != now.Unix() { // publishers do not contend for a value that they only read
 		t.lastPublish.Store(now.Unix())
 	}
-	if !kept {
+	if !kept && !options.SyncsPublishes(t.env.opts) { // the message log keeps them too
 		b.recycle()
 	}
 	return receipt, nil
@@ -214,7 +216,7 @@ func (t *Topic) fanOut(channels []*Channel, batch []chunk, place placement) (kep
 }
 
 // forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
-// message may replace the deadline file of each channel, and with a redo log these steps then share their commits.
+// message may replace the deadline file of each channel, and with a message log these steps then share their commits.
 func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i int, c *Channel)) {
 	if options.SyncsPublishes(e.opts) && hasDeferred(batch) {
 		parallel.Each(channels, parallel.Limit, put)
@@ -226,8 +228,8 @@ func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i
 }
 
 // awaitsDisk reports whether a publish to the channels, or to the topic if channels is nil, needs the stage "sync".
-// With a redo log, that includes a durable channel of an ephemeral topic, because a recovery would otherwise cut the
-// messages off that channel.
+// With a message log, that includes a durable channel of an ephemeral topic, because its messages would otherwise be
+// only in memory.
 func (t *Topic) awaitsDisk(channels []*Channel) bool {
 	writes := options.WritesPublishes(t.env.opts)
 	if t.ephemeral {
@@ -246,7 +248,7 @@ func (p *Pending) Sync() error {
 	if !p.waits {
 		return nil
 	}
-	return p.commit.AwaitPublished()
+	return p.topic.env.dir.AwaitPublished()
 }
 
 // Replicating returns a channel that is closed when Acknowledge no longer has to wait, or nil if that is already so.

@@ -166,7 +166,7 @@ func TestPublishToEphemeralQueuesNeedsNoDisk(t *testing.T) {
 			tail := r.Consumer("tailed", "c#ephemeral", 10)
 			r.Publish("busy", "m")
 
-			// Both the redo log and nsqd.dat have changes that cannot be written.
+			// Both the message log and nsqd.dat have changes that cannot be written.
 			fail(r.disk)
 			r.Dial(testkit.Pub("busy", strings.Repeat("x", 500_000)))
 			r.Dial(testkit.Sub("busy", "new"))

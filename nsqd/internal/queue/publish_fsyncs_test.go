@@ -18,7 +18,7 @@ func TestFsyncsDoNotGrowWithTheNumberOfActiveQueues(t *testing.T) {
 	const topics, publishes = 25, 400
 	var ofLog, others atomic.Int64
 	counting := unsyncableFS{datadir.OS, func(path string) bool {
-		if strings.Contains(path, "nsqd.redo.") {
+		if strings.Contains(path, "nsqd.messages.") {
 			ofLog.Add(1)
 		} else {
 			others.Add(1)

@@ -19,7 +19,7 @@ func (b *Broker) Replicate(p *replication.Primary) {
 	b.health.OnDamage(p.Damaged)
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
-	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.
+	// --sync-every=1, the message log prevents torn messages, so a zeroed sector is part of an intact body.
 	if p.HasHolders() && !options.SyncsPublishes(b.opts) {
 		b.env.dir.SkipTorn()
 	}

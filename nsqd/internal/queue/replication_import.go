@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/origin"
-	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
@@ -22,7 +21,6 @@ type importPart struct {
 	queue   string
 	batches []replication.Batch
 	foreign bool // the messages get new IDs
-	commit  datapath.Commit
 
 	topic   *Topic
 	channel *Channel // nil for the topic's own queue
@@ -54,7 +52,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
-		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.dir.BeginCommit()}
+		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign}
 		p.err = p.open(q)
 		parts = append(parts, p)
 	}
@@ -152,7 +150,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	if c := p.channel; c != nil {
 		enqueue = c.enqueue
 		channels = []*Channel{c}
-	} else if origins != nil {
+	} else if origins != nil { // nsqd.dat must mark the topic before it has dead letters
 		if err := t.beginDeadLetterImport(); err != nil {
 			return receipt, err
 		}
@@ -187,7 +185,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	err = t.withOrigins(batch, origins, 1, func() error {
 		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
 		_, err := enqueue(batch, movedOnDisk)
-		if err != nil && p.foreign {
+		if err != nil && p.foreign { // a restored message stays in the ledger, so that it is restored again
 			p.ref().replication.withdraw(batch)
 		}
 		return err
@@ -200,5 +198,5 @@ func (p *importPart) sync() error {
 	if written == nil {
 		return nil
 	}
-	return p.commit.Sync(written.queue)
+	return p.topic.env.dir.Sync(written.queue)
 }

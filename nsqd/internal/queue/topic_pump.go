@@ -158,7 +158,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	t.mu.Lock()
 	t.backlog.offered = t.backlog.writing
 	t.mu.Unlock()
-	defer t.env.dir.PreserveWrites()()
+
 	errs := make([]error, len(channels))
 	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
 		switch {

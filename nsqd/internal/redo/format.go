@@ -21,8 +21,8 @@ const (
 	maxOffset = 1 << 60
 )
 
-// fileNames has the file of the even generations, and that of the odd ones.
-var fileNames = [2]string{"nsqd.redo.0", "nsqd.redo.1"}
+// FileNames has the file of the even generations, and that of the odd ones.
+var FileNames = [2]string{"nsqd.redo.0", "nsqd.redo.1"}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -32,17 +32,6 @@ func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 type header struct {
 	id, generation uint64
 	previous       int64 // bytes of the previous generation that recovery needs
-}
-
-// seal fills in the first headerSize bytes of a frame.
-func (h header) seal(frame []byte) {
-	copy(frame, magic)
-	frame[len(magic)] = Format
-	binary.BigEndian.PutUint64(frame[8:], h.id)
-	binary.BigEndian.PutUint64(frame[16:], h.generation)
-	binary.BigEndian.PutUint64(frame[24:], uint64(h.previous))
-	binary.BigEndian.PutUint32(frame[32:], uint32(len(frame)-headerSize))
-	binary.BigEndian.PutUint32(frame[4:], checksum(frame[8:]))
 }
 
 // parseHeader returns the unverified header at the start of b.
@@ -79,19 +68,6 @@ const (
 	kindContent
 	kindRemoved
 )
-
-// appendRecord appends a record, except for the bytes of a kindData or kindContent.
-func appendRecord(frame []byte, k kind, name string, numbers ...int64) []byte {
-	frame = binary.AppendUvarint(append(frame, byte(k)), uint64(len(name)))
-	frame = append(frame, name...)
-	for _, n := range numbers {
-		frame = binary.AppendUvarint(frame, uint64(n))
-	}
-	return frame
-}
-
-// sizeRecordBytes returns an upper bound on the length of a file's kindSize record.
-func sizeRecordBytes(name string) int64 { return int64(3 + len(name) + binary.MaxVarintLen64) }
 
 // A record is a decoded change of a file.
 type record struct {

@@ -132,7 +132,7 @@ func hasFrameAfter(b []byte, h header) bool {
 // readPlan reads the log in dir. A missing log gives an empty plan.
 func readPlan(fsys datadir.FS, dir string) (plan, error) {
 	var stored [2][]byte
-	for i, name := range fileNames {
+	for i, name := range FileNames {
 		var err error
 		if stored[i], err = datadir.ReadFile(fsys, filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return plan{}, err
@@ -173,7 +173,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 		// An intact frame that is later than p.last follows some unreadable bytes. A frame is written only after the
 		// previous frame is durable, so those bytes were a completed commit. In newer.rest, they continued the newer
 		// generation. In older.rest, they began a generation after the newer one.
-		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, fileNames[p.last.generation%2])
+		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, FileNames[p.last.generation%2])
 	}
 
 	// The older generation is applied only if it directly precedes the newer one and has the length that the newer

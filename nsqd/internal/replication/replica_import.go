@@ -153,10 +153,11 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 		}
 	}
 
+	// A batch can briefly take three times its size: in its queues, and in both files of the message log.
 	if tight {
 		return wanted, s.free / 4, blocked
 	}
-	return wanted, s.spare(), blocked
+	return wanted, s.spare()/4 + 1, blocked
 }
 
 // moveToQueues moves messages from the copy into this nsqd's queues. It finishes a message in the copy only after

@@ -162,22 +162,22 @@ func (w *world) checkRecovered() error {
 }
 
 // checkBadFiles checks that nsqd reports no damage, unless a fault may have caused some. The operator then
-// removes the .bad files, because they can fill a small disk. See badFile and lostUncommitted.
+// removes the .bad files, because they can fill a small disk. See badFile.
 func (h *host) checkBadFiles() error {
 	d := h.currentDisk()
 	if h.is(&h.corrupted) || h.is(&h.failedReads) || (h.w.SyncEvery > 1 && h.is(&h.failedDisk)) {
 		d.RemoveFiles(preservesDamage)
 		return nil
 	}
-	d.RemoveFiles(h.appends.explainsBadFile)
+
 	for path := range d.Files() {
-		if preservesDamage(path) && !h.appends.explainsBadFile(path) {
+		if preservesDamage(path) {
 			return fmt.Errorf("damage: %v keeps %s, although no fault has damaged that file", h, path)
 		}
 	}
 	if p := h.serving(); p != nil {
-		if n, lost := p.server.Stats(stats.Filter{}).Damage.Messages, h.appends.affectedMessages(); int(n) > lost {
-			return fmt.Errorf("damage: %v reports %d damaged messages, although faults have damaged at most %d", h, n, lost)
+		if n := p.server.Stats(stats.Filter{}).Damage.Messages; n > 0 {
+			return fmt.Errorf("damage: %v reports %d damaged messages, although no fault has damaged any", h, n)
 		}
 	}
 	return nil

@@ -45,7 +45,7 @@ type config struct {
 	RoundTrip   time.Duration   // of the network, during the opening of a run with zones
 
 	CompactThreshold, ParkThreshold int   // see queue.Probe
-	RedoSize                        int64 // likewise
+	LogSize                         int64 // likewise
 
 	Backlog    bool // orders/b has no consumer until the end
 	Abandoned  bool // orders/old exists, and has no consumer until the end
@@ -142,8 +142,8 @@ func (c *config) vary(seed uint64) opening {
 		o.configure(c)
 	}
 	if c.SyncEvery == 1 {
-		c.RedoSize = pick[int64](rng, 0, 4<<10, 64<<10)
-		for _, a := range redoActions {
+		c.LogSize = pick[int64](rng, 0, 4<<10, 64<<10)
+		for _, a := range logActions {
 			if rng.IntN(2) == 0 {
 				c.Actions = append(c.Actions, a.name)
 			}

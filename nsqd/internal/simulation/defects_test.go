@@ -26,17 +26,16 @@ var (
 func checksOf(d defect.Defect) *regexp.Regexp {
 	checks := "loss|status|stats|idle"
 	switch d {
-	case defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange, defect.UnverifiedPages:
+	case defect.UnsyncedSpill, defect.EarlyReuse, defect.ReuseFailedRange:
 		checks += "|corruption|deferral|damage|duplicates|attempts|origin" // the log also has the state and the origins
-	case defect.TruncatedCopies, defect.KeepUncommitted:
+	case defect.MissedTransit:
+		checks += "|acknowledgement|corruption|damage"
+	case defect.TruncatedCopies:
 		checks = "corruption|damage"
-	case defect.KeepTornWrite:
-		checks = "corruption"
-	case defect.SkipLoneMessage:
-		checks += "|damage"
+
 	case defect.ImportUndeferred, defect.ForgetDelays:
 		checks = "deferral|stats"
-	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions, defect.UnloggedState:
+	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions, defect.UnloggedState, defect.ReplayFinished:
 		checks = "duplicates|deferral|attempts"
 	case defect.IgnoreFailover, defect.NoStartHold:
 		checks = "duplicates|deferral|attempts"
@@ -93,14 +92,13 @@ func (c config) mayShowDefect() bool {
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
 		return c.Opening == "crashes"
-	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
-		return c.Opening == "commits" || (!c.Replicated && slices.Contains(c.Actions, redoActions[0].name))
+	case defect.On(defect.UnsyncedLog), defect.On(defect.UnsyncedSpill), defect.On(defect.EarlyReuse), defect.On(defect.MissedTransit), defect.On(defect.ReplayFinished):
+		return c.Opening == "commits" || (!c.Replicated && slices.Contains(c.Actions, logActions[0].name))
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
 		return c.Opening == "commits"
-	case defect.On(defect.UnverifiedPages), defect.On(defect.KeepTornWrite), defect.On(defect.SkipLoneMessage):
-		return c.Opening == "lost writes" && c.SyncEvery == 1 && !c.Replicated
+
 	case defect.On(defect.ReuseFailedRange):
-		return c.Opening == "lost writes"
+		return c.Opening == "lost writes" && c.SyncEvery == 1
 	case defect.On(defect.UnloggedChecksums):
 		return c.production()
 	case defect.On(defect.UnsyncedBacklog):

@@ -99,7 +99,7 @@ func (f *fault) mayUndo(m *message, r response) bool {
 func (l *ledger) noteTorn(h *host) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if h.w.SyncEvery > 1 && !slices.Contains(l.torn, h) { // the redo log undoes an incomplete write
+	if h.w.SyncEvery > 1 && !slices.Contains(l.torn, h) { // the message log undoes an incomplete write
 		l.torn = append(l.torn, h)
 	}
 }

@@ -46,8 +46,7 @@
 //     refused it, or if it followed a fatal refusal of a topic name or by a size limit. A graceful stop answers
 //     every publish that it has stored.
 //   - Origin: A dead letter names the channel that gave it up. Where two channels share a dead-letter topic, only a
-//     redrive to the source delivers it. Only a corrupt disk or the loss of an uncommitted write may lose an
-//     origin.
+//     redrive to the source delivers it. Only a corrupt disk may lose an origin.
 //   - Corruption: Each delivered body was published to that topic. Only a power failure may zero a part of one, if
 //     the nsqd lacks --sync-every=1 and then starts without a replica.
 //   - Duplicates: A graceful restart or drain repeats only in-flight messages. A slow disk, a slow link or a
@@ -59,8 +58,8 @@
 //     a fault, neither is a requeued message.
 //   - Crash: A kill undoes no finish, deletion, attempt or REQ delay that a working disk has had 3 s to store. A
 //     power failure reaches back to the last commit of the journal, and a failover to the last time in sync.
-//   - Damage: A kill or a power failure leaves no .bad file and no count of damaged messages. A write that is lost
-//     before its commit excuses only its own file and messages.
+//   - Damage: A kill or a power failure leaves no .bad file and no count of damaged messages. With --sync-every=1,
+//     neither does a lost write.
 //   - Statistics: After each start and failover, pauses equal the acknowledged commands, and the depth and the
 //     deferred count each cover the undelivered messages. For a channel without consumers, a ninth of the seeds
 //     compare exact counts.

@@ -26,7 +26,7 @@ type action struct {
 	run func(w *world, h *host, rng *rand.Rand) bool
 }
 
-var actions = slices.Concat(plainActions, aimedActions, redoActions, zoneActions)
+var actions = slices.Concat(plainActions, aimedActions, logActions, zoneActions)
 
 var plainActions = []action{
 	{"restart", false, (*world).restart},
@@ -209,7 +209,7 @@ func (w *world) beginPowerFailure(h *host, alone bool) (end func()) {
 	if !h.is(&h.detectsTears) {
 		w.ledger.noteTorn(h)
 	}
-	w.ledger.countRecords(h.currentDisk()) // the redo log can restore them
+	w.ledger.countRecords(h.currentDisk()) // the message log can restore them
 
 	h.currentDisk().LosePower()
 	h.set(&h.lostPower, true)
@@ -292,9 +292,9 @@ func (w *world) loseWriteback(h *host, rng *rand.Rand) {
 	w.disturb()
 	h.set(&h.failedDisk, true)
 	pick(rng, d.FailWriteback, d.FailWritebackPartly)()
-	h.appends.expose() // nsqd itself evicts the pages of a file that it verifies
+
 	time.Sleep(upTo(rng, syncTimeout))
-	h.evict()
+	h.currentDisk().Evict()
 	w.last(rng)
 }
 
@@ -476,6 +476,16 @@ func (w *world) corrupt(h *host, rng *rand.Rand) bool {
 	h.set(&h.damaged, true)
 	h.set(&h.corrupted, true)
 	w.oldState.CompareAndSwap(oldDeleted, oldMayReturn) // a copy may lose the record of the deletion
+	if w.SyncEvery == 1 && rng.IntN(3) == 0 {           // only the start after a crash reads the log
+		defer w.beginCrash(h)()
+		p, release := h.hold()
+		defer release()
+		p.kill(false)
+		w.originsCorrupt.Store(true)
+		path, offset := h.currentDisk().Corrupt(isMessageLog)
+		w.record("%s is corrupt at offset %d", path, offset)
+		return true
+	}
 	path, offset := h.currentDisk().Corrupt(holdsMessages)
 	if strings.HasSuffix(path, origin.Suffix) {
 		w.originsCorrupt.Store(true)

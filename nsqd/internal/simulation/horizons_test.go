@@ -90,7 +90,7 @@ func (w *world) separation() fault {
 // crash is a fault that ends or blocks the host's nsqd. See recentChange.
 func (h *host) crash() fault { return h.faultSince(h.stored.time()) }
 
-// powerFailure is a fault that also undoes changes of directories, unless the redo log has them. See uncommitted.
+// powerFailure is a fault that also undoes changes of directories, unless the message log has them. See uncommitted.
 func (h *host) powerFailure() fault {
 	if h.w.SyncEvery == 1 {
 		return h.crash()

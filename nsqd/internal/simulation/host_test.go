@@ -61,8 +61,7 @@ type host struct {
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 
-	writes  writeLog
-	appends appendLog
+	writes writeLog
 }
 
 func (h *host) String() string      { return h.name }
@@ -149,7 +148,7 @@ func (h *host) newProcess() *process {
 	env := nsqdenv.Env{Hostname: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial}
 	p.server = nsqd.NewParts(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p}, env)
 	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{
-		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, RedoSize: w.RedoSize,
+		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, LogSize: w.LogSize,
 		Memory: w.Memory.gauge(), Reached: p.reach,
 	})
 	return p
@@ -357,6 +356,5 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	h.disk = h.w.newDisk(h.disk.Size(), fork(rng))
 	h.retired, h.detectsTears, h.failedDisk, h.lostPower = false, false, false, false
 	h.corrupted, h.failedReads = false, false
-	h.appends.reset()
 	h.w.record("%v gets an empty disk", h)
 }

@@ -50,9 +50,8 @@ const (
 	unheardPrimary limit = "primary lost while its replica was stopped"
 	badFile        limit = "file kept as damaged"
 
-	lostUncommitted limit = "write lost before its commit"
-	lateRepair      limit = "resynchronization when a read meets the damage of a crash"
-	beingRead       limit = "deferred message counted as depth during its read"
+	lateRepair limit = "resynchronization when a read meets the damage of a crash"
+	beingRead  limit = "deferred message counted as depth during its read"
 )
 
 const (
@@ -65,35 +64,34 @@ const (
 
 // documented has the section of the manual that states each limit.
 var documented = map[limit]struct{ page, heading string }{
-	removed:         {guaranteesPage, "Retention and backpressure"},
-	dropped:         {guaranteesPage, "Message delivery"},
-	inMemory:        {storagePage, "Lost messages"},
-	unflushed:       {storagePage, "Shutdown on a full disk"},
-	unsynced:        {storagePage, "Lost messages"},
-	oneCopy:         {guaranteesPage, "Durability"},
-	releasedCopy:    {"reference/replication.md", "Disk space"},
-	tornBody:        {storagePage, "Other effects of a power failure"},
-	repeated:        {guaranteesPage, "Duplicates"},
-	inFlight:        {guaranteesPage, "Duplicates"},
-	lostDeadline:    {guaranteesPage, "Deferred messages"},
-	recentChange:    {guaranteesPage, "Duplicates after a crash"},
-	uncommitted:     {storagePage, "Other effects of a power failure"},
-	outdatedCopy:    {guaranteesPage, "Duplicates after a crash"},
-	lostState:       {guaranteesPage, "Duplicates after a crash"},
-	longStop:        {replicationPage, "Restarts and reboots"},
-	unheardPrimary:  {replicationPage, "Failover delays"},
-	unsavedPause:    {storagePage, "Disk reserve"},
-	badFile:         {storagePage, "Damaged files"},
-	lostUncommitted: {storagePage, "Temporary write errors"},
-	lateRepair:      {storagePage, "Damaged files"},
-	beingRead:       {"reference/http-api.md", "Health and diagnostics"},
-	alternation:     {designPage, "Order"},
-	redelivered:     {designPage, "Order"},
-	deferred:        {designPage, "Order"},
-	beforeGap:       {designPage, "Order"},
-	relocated:       {designPage, "Order"},
-	bypassed:        {designPage, "Order"},
-	restored:        {designPage, "Order"},
+	removed:        {guaranteesPage, "Retention and backpressure"},
+	dropped:        {guaranteesPage, "Message delivery"},
+	inMemory:       {storagePage, "Lost messages"},
+	unflushed:      {storagePage, "Shutdown on a full disk"},
+	unsynced:       {storagePage, "Lost messages"},
+	oneCopy:        {guaranteesPage, "Durability"},
+	releasedCopy:   {"reference/replication.md", "Disk space"},
+	tornBody:       {storagePage, "Other effects of a power failure"},
+	repeated:       {guaranteesPage, "Duplicates"},
+	inFlight:       {guaranteesPage, "Duplicates"},
+	lostDeadline:   {guaranteesPage, "Deferred messages"},
+	recentChange:   {guaranteesPage, "Duplicates after a crash"},
+	uncommitted:    {storagePage, "Other effects of a power failure"},
+	outdatedCopy:   {guaranteesPage, "Duplicates after a crash"},
+	lostState:      {guaranteesPage, "Duplicates after a crash"},
+	longStop:       {replicationPage, "Restarts and reboots"},
+	unheardPrimary: {replicationPage, "Failover delays"},
+	unsavedPause:   {storagePage, "Disk reserve"},
+	badFile:        {storagePage, "Damaged files"},
+	lateRepair:     {storagePage, "Damaged files"},
+	beingRead:      {"reference/http-api.md", "Health and diagnostics"},
+	alternation:    {designPage, "Order"},
+	redelivered:    {designPage, "Order"},
+	deferred:       {designPage, "Order"},
+	beforeGap:      {designPage, "Order"},
+	relocated:      {designPage, "Order"},
+	bypassed:       {designPage, "Order"},
+	restored:       {designPage, "Order"},
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
@@ -116,10 +114,7 @@ func (l *ledger) stored(d *simdisk.Disk) map[*message][]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	paths := make(map[*message][]string)
-	d.Walk(func(path string, data []byte) {
-		if isRedoLog(path) { // it only repeats the queue files
-			return
-		}
+	walkQueues(d, func(path string, data []byte) {
 		for rest := data; ; rest = rest[1:] {
 			i := bytes.Index(rest, serialPrefix)
 			if i < 0 {

@@ -159,7 +159,7 @@ func configureCommits(c *config) {
 	c.LargestBody = max(c.LargestBody, 5000)                                                       // a write of several blocks can tear
 }
 
-// openWithCommits cuts the power in several commits of the redo log.
+// openWithCommits cuts the power in several commits of the message log.
 func (w *world) openWithCommits(h *host, rng *rand.Rand) {
 	for range 3 {
 		ctxtime.Sleep(w.running, upTo(rng, 8*time.Second))

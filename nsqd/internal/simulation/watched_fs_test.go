@@ -3,7 +3,6 @@
 package simulation
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"path"
@@ -34,7 +33,6 @@ type watchedFile struct {
 	datadir.File
 	p          *process
 	beginsFile atomic.Bool
-	frame      []byte // the last write to a redo log, which has one user at a time
 }
 
 func (f *watchedFile) Write(b []byte) (int, error) {
@@ -49,21 +47,13 @@ func (f *watchedFile) Write(b []byte) (int, error) {
 func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
 	f.beginsFile.Store(offset == 4096)
 	n, err := f.File.WriteAt(b, offset)
-	messages := f.noteWritten(b[:n])
-	if h := f.p.host; isRedoLog(f.Name()) {
-		f.frame = bytes.Clone(b)
-	} else if err == nil && h.w.SyncEvery == 1 && !strings.Contains(f.Name(), "/replicas/") { // the redo log does not cover copies
-		h.appends.add(f.Name(), b, offset, messages)
-	}
+	f.noteWritten(b[:n])
 	return n, f.watchSpace(err)
 }
 
-// noteWritten returns the number of messages that begin in data.
-func (f *watchedFile) noteWritten(data []byte) int {
+func (f *watchedFile) noteWritten(data []byte) {
 	h := f.p.host
-	messages := h.w.ledger.noteWritten(h, data)
-	h.writes.add(f.Name(), messages)
-	return len(messages)
+	h.writes.add(f.Name(), h.w.ledger.noteWritten(h, data))
 }
 
 func (f *watchedFile) Allocate(offset, n int64) error {
@@ -87,11 +77,9 @@ func (f *watchedFile) Sync() error {
 	}
 
 	covered, end := f.p.host.writes.beginSync(f.Name())
-	succeeded := f.p.host.appends.beginSync(f.Name(), f.frame)
+
 	err := f.File.Sync()
-	if err == nil {
-		succeeded()
-	}
+
 	if err == nil || f.p.alive.Err() == nil { // a kill interrupts the fsync, and leaves the writes for the next one
 		end()
 	}

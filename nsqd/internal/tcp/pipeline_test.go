@@ -26,7 +26,7 @@ import (
 
 const commitTime = 100 * time.Millisecond
 
-// A slowLog is a file system on which the fsyncs of the redo log are slow, hang or fail.
+// A slowLog is a file system on which the fsyncs of the message log are slow, hang or fail.
 type slowLog struct {
 	datadir.FS
 	delay   atomic.Int64
@@ -42,7 +42,7 @@ type slowLogFile struct {
 
 func (d *slowLog) OpenFile(path string, flag int) (datadir.File, error) {
 	f, err := d.FS.OpenFile(path, flag)
-	if err != nil || !strings.Contains(path, "nsqd.redo.") {
+	if err != nil || !strings.Contains(path, "nsqd.messages.") {
 		return f, err
 	}
 	return slowLogFile{f, d}, nil
@@ -283,7 +283,7 @@ func TestFailedCommitIsTheLastResponse(t *testing.T) {
 		disk.failing.Store(false)
 		p.Send(testkit.Pub("t", "synced later") + testkit.Sub("new", "c"))
 
-		p.Want("OK", "E_MPUB_FAILED MPUB failed commit the redo log: "+syscall.EIO.Error())
+		p.Want("OK", "E_MPUB_FAILED MPUB failed commit the message log: "+syscall.EIO.Error())
 		p.WantClosed()
 		if topics := l.Stats(stats.Filter{Topic: "new"}).Topics; len(topics) > 0 {
 			l.T.Error("SUB ran after the failure")

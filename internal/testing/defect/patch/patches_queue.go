@@ -6,7 +6,7 @@ var queuePatches = []patch{
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
 		if defect.OneIn(100, defect.CorruptMessages) { b.chunks[0].frames[frameHeader] ^= 1 }`),
 
-	before("nsqd/internal/queue", `return p.commit.Sync(written.queue)`,
+	before("nsqd/internal/queue", `return p.topic.env.dir.Sync(written.queue)`,
 		`if defect.On(defect.UnsyncedImport) { return nil }`),
 	{"nsqd/internal/queue", "t.excludePuts()()\n\tb, inMemory :=",
 		"if !defect.On(defect.RacySnapshot) { t.excludePuts()() }\n\tb, inMemory :="},
@@ -41,8 +41,6 @@ var queuePatches = []patch{
 		`if len(p.ranges) > 0 && defect.On(defect.WideRanges) { return p.ranges[0].Change }`),
 	{"nsqd/internal/queue", `func(st *store) { queues = append(queues, st.queue) }`,
 		`func(st *store) { if !defect.On(defect.UnsyncedMove) { queues = append(queues, st.queue) } }`},
-	after("nsqd/internal/queue/internal/datapath", `func isLogged(name string) bool {`,
-		`if defect.On(defect.UnloggedChecksums) && strings.HasSuffix(name, ".crc") { return false }`),
 
 	after("nsqd/internal/queue", `func (b *backlog) deferredOnDiskLocked(now int64) int64 {`,
 		`if defect.On(defect.AllDeferred) { return b.backendDepthLocked() }`),

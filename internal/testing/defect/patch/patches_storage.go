@@ -1,33 +1,38 @@
 package patch
 
-// storagePatches holds the defects of nsqd's disk queues and its redo log.
+// storagePatches holds the defects of nsqd's disk queues and its message log.
 var storagePatches = []patch{
-	{"nsqd/internal/redo", `f.file.SyncData()`,
-		`func() error { if defect.On(defect.UnsyncedLog) { return nil }; return f.file.SyncData() }()`},
-	before("nsqd/internal/redo", `c := new(checkpoint)`,
-		`if defect.On(defect.EmptyCheckpoint) { upTo = 0 }`),
-	before("nsqd/internal/redo", `if info.Size() > c.size {`,
-		`if defect.On(defect.KeepUncommitted) { return errors.Join(c.writeTo(f), f.Sync()) }`),
-	before("nsqd/internal/redo", `return f.Sync()`,
-		`if defect.On(defect.UnsyncedRecovery) { return nil }`),
-	after("nsqd/internal/redo", `func (s *smallFile) appendRecordLocked(frame []byte) []byte {`,
-		`omits := func(d defect.Defect, pattern string) bool { ok, _ := filepath.Match(pattern, s.name); return ok && defect.On(d) }
-		if omits(defect.UnloggedPositions, "*.meta.dat") || omits(defect.UnloggedReadMark, "*.read.dat") || omits(defect.UnloggedState, "*.state.dat") { return frame }`),
-	before("nsqd/internal/redo", `at, found := b.bodies[sum]`,
-		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { b.frame = appendRecord(b.frame, kindSize, name, offset+int64(len(data))); return true }`),
-
-	after("nsqd/internal/redo", `func (s *pageSums) appendLocked(b []byte, offset int64) {`,
-		`if defect.On(defect.UnverifiedPages) { return }`),
-	before("nsqd/internal/redo", `clear(tail[index(w.from):index(w.to)])`,
-		`if defect.On(defect.KeepTornWrite) { return }`),
-	before("nsqd/internal/diskqueue", `e, err := r.entries.find(offset, prefix+n, w.end)`,
-		`if defect.On(defect.SkipLoneMessage) { return false, nil }`),
-	{"nsqd/internal/redo", `f.Truncate(from)`,
-		`func() error { if defect.On(defect.ReuseFailedRange) { return nil }; return f.Truncate(from) }()`},
-	{"nsqd/internal/redo", `if info.Size() <= offset {`,
+	{"nsqd/internal/msglog", `e.err = f.file.SyncData()`,
+		`if !defect.On(defect.UnsyncedLog) { e.err = f.file.SyncData() }`},
+	{"nsqd/internal/datadir", `err = f.SyncData()`,
+		`if !defect.On(defect.UnsyncedSpill) { err = f.SyncData() }`},
+	after("nsqd/internal/msglog", `func (w *writer) begin(c commit) error {`,
+		`if defect.On(defect.EarlyReuse) { w.current = 1 - w.current }`),
+	before("nsqd/internal/msglog", `extents := r.view.Extents
+		if !all {`,
+		`if all && r.hasFile && defect.On(defect.MissedTransit) { continue }`),
+	before("nsqd/internal/msglog", `s.released, s.stored = released, stored`,
+		`if defect.On(defect.ReplayFinished) { released = Position{} }`),
+	before("nsqd/internal/msglog", `c.small = append(c.small, smallState{s.name, s.content})`,
+		`omits := func(d defect.Defect, suffix string) bool { return len(s.name) > len(suffix) && s.name[len(s.name)-len(suffix):] == suffix && defect.On(d) }
+		if omits(defect.UnloggedPositions, ".meta.dat") || omits(defect.UnloggedReadMark, ".read.dat") || omits(defect.UnloggedState, ".state.dat") { continue }`),
+	after("nsqd/internal/msglog", `func (a appender) Write(b []byte) (int, error) {`,
+		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(a.run.stream.name), []byte(".origins.dat")) { defer a.run.stream.omitFromCommits() }`),
+	before("nsqd/internal/msglog", `func (s *Stream) listLocked() {`,
+		`func (s *Stream) omitFromCommits() {
+			s.log.mu.Lock()
+			defer s.log.mu.Unlock()
+			s.file.logged = s.file.view.Size()
+		}`),
+	{"nsqd/internal/datadir", `if info.Size() <= offset {`,
 		`if info.Size() <= offset || defect.On(defect.ReuseFailedRange) {`},
-	{"nsqd/internal/diskqueue", `!q.o.Logged || hasZeroedSector(`,
-		`!q.o.Logged || defect.On(defect.UnloggedChecksums) || hasZeroedSector(`},
+	before("nsqd/internal/datadir", `info, err := f.Stat()
+	if err == nil && info.Size() > offset {`,
+		`if defect.On(defect.ReuseFailedRange) { return errors.Join(write(f), f.SyncData(), fsys.SyncDir(filepath.Dir(path))) }`),
+	before("nsqd/internal/diskqueue", `return cmp.Or(err, checksums.SyncData())`,
+		`if defect.On(defect.UnloggedChecksums) { return err }`),
+	{"nsqd/internal/diskqueue", `!q.Logged() || hasZeroedSector(`,
+		`!q.Logged() || defect.On(defect.UnloggedChecksums) || hasZeroedSector(`},
 	{"nsqd/internal/diskqueue", `d.Unsynced = reason == reasonReplaceable`,
 		`d.Unsynced = !defect.On(defect.UnloggedChecksums) && reason == reasonReplaceable`},
 	after("nsqd/internal/diskqueue", `func (q *Queue) letGo() error {`,

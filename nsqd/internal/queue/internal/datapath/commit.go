@@ -3,57 +3,45 @@ package datapath
 import (
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
-	"nsqraft/nsqd/internal/redo"
 )
 
-// A Commit makes the writes durable that follow BeginCommit. After an error, their messages stay queued, but a
-// crash may lose them.
-type Commit struct {
-	dir  *Directory
-	mark redo.Mark
-}
-
-// BeginCommit precedes the writes that the commit is to cover.
-func (d *Directory) BeginCommit() Commit {
-	if d.redo == nil {
-		return Commit{dir: d}
+// Commit waits until the message log, if there is one, has committed all earlier writes. After an error, their messages
+// stay queued, but a crash may lose them.
+func (d *Directory) Commit() error {
+	if d.messages == nil {
+		return nil
 	}
-	return Commit{d, d.redo.Mark()}
-}
-
-// PreserveWrites precedes writes of acknowledged messages that no commit follows at once. Until end is called, the redo
-// log, if there is one, protects all writes against a failed writeback.
-func (d *Directory) PreserveWrites() (end func()) {
-	if d.redo == nil {
-		return func() {}
-	}
-	return d.redo.Preserve()
-}
-
-// await waits for the redo log, which must exist.
-func (c Commit) await() error {
-	err := c.dir.redo.Commit(c.mark)
+	err := d.messages.Commit()
 	if err != nil {
-		c.dir.disk.Health().Failed(redoName, err)
+		d.disk.Health().Failed(commitName, err)
 	} else {
-		c.dir.disk.Health().Succeeded(redoName)
+		d.disk.Health().Succeeded(commitName)
 	}
 	return err
 }
 
-// AwaitPublished waits until nsqd.dat lists the queues that were written, and until the redo log, if there is one,
-// has committed the writes.
-func (c Commit) AwaitPublished() error {
-	if err := c.dir.metadata.Persist(); err != nil || c.dir.redo == nil {
+// commitName is the key of the log's commits in the server's health. No queue has this name.
+const commitName = "message log commit"
+
+// NotePublish follows the writes of a publish that will call AwaitPublished.
+func (d *Directory) NotePublish() {
+	if d.messages != nil {
+		d.messages.NotePublish()
+	}
+}
+
+// AwaitPublished is Commit, and also waits until nsqd.dat lists the queues that were written.
+func (d *Directory) AwaitPublished() error {
+	if err := d.metadata.Persist(); err != nil {
 		return err
 	}
-	return c.await()
+	return d.Commit()
 }
 
 // Sync waits until the writes to the queues survive a power failure, with any options.
-func (c Commit) Sync(queues ...*diskqueue.Queue) error {
-	if c.dir.redo != nil {
-		return c.await()
+func (d *Directory) Sync(queues ...*diskqueue.Queue) error {
+	if d.messages != nil {
+		return d.Commit()
 	}
 	return parallel.Try(queues, (*diskqueue.Queue).Sync)
 }

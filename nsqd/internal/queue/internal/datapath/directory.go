@@ -16,9 +16,9 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/diskwork"
+	"nsqraft/nsqd/internal/msglog"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
-	"nsqraft/nsqd/internal/redo"
 )
 
 // A Config holds the dependencies of a Directory. All fields are required.
@@ -43,12 +43,13 @@ type TopicSource interface {
 
 // A Directory is the data directory of one nsqd.
 //
-// Its owner calls Prepare, Load and Run to start it, and RecordExit, CloseRedo and Release to stop it. The other
+// Its owner calls Prepare, Load and Run to start it, and RecordExit, CloseLog and Release to stop it. The other
 // methods are safe for concurrent use.
 type Directory struct {
 	// Read-only once a queue is open.
-	fs       datadir.FS // redo, if that is not nil
-	redo     *redo.Log  // nil unless options.SyncsPublishes
+	fs       datadir.FS // messages, if that is not nil, and otherwise base
+	base     datadir.FS
+	messages *msglog.Log // nil unless options.SyncsPublishes
 	opts     *options.Options
 	log      hclog.Logger
 	disk     *diskspace.Monitor
@@ -58,7 +59,7 @@ type Directory struct {
 	crashes  crashRecord
 	crashed  bool // see FollowsCrash
 	damage   *damageReport
-	restored bool // a redo log has restored the queue files at the start
+	restored bool // a log was recovered at the start, so the queue files have no torn write
 	skipTorn bool
 	segments map[string][]int64 // at the start; see listFiles
 
@@ -68,7 +69,7 @@ type Directory struct {
 // New returns the directory at Options.DataPath. It opens no file and starts no goroutine.
 func New(c Config) *Directory {
 	return &Directory{
-		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk, damage: newDamageReport(c.FS, c.Options.DataPath),
+		fs: c.FS, base: c.FS, opts: c.Options, log: c.Log, disk: c.Disk, damage: newDamageReport(c.FS, c.Options.DataPath),
 		work: diskwork.New(),
 		metadata: &Metadata{
 			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(), reserve: c.Disk.Reserve(),
@@ -81,15 +82,15 @@ func New(c Config) *Directory {
 	}
 }
 
-// Prepare checks the format, recovers the redo log, loads the policies and preallocates the reserves. The caller
-// must have locked the directory. redoSize is the size of each file of the redo log in bytes, or 0 for the default.
-func (d *Directory) Prepare(redoSize int64) error {
+// Prepare checks the format, recovers the message log, loads the policies and preallocates the reserves. The caller
+// must have locked the directory. logMemory bounds the memory of the log's messages in bytes, unless it is 0.
+func (d *Directory) Prepare(logMemory int64) error {
 	topics, err := d.metadata.read() // first, so that a directory of a later version stays unchanged
 	if err != nil {
 		return err
 	}
 	d.crashes.synced = d.metadata.claim.needsRecovery() // unlike the crash file, this survives a power failure
-	if err := d.openRedo(redoSize); err != nil {
+	if err := d.openLog(logMemory); err != nil {
 		return err
 	}
 	if d.opts.Copies <= 1 { // before the reserve takes the free space

@@ -5,5 +5,5 @@
 //
 //	Metadata    nsqd.dat, which lists the topics and channels
 //	PolicyFile  the queue policies
-//	Commit      the wait until writes are durable, through the redo log if there is one
+//	Commit      the wait until writes are durable, through the message log if there is one
 package datapath

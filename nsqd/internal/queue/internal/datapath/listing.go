@@ -83,8 +83,8 @@ func (d *Directory) MayHaveFile(name string) bool {
 		return true
 	}
 	_, found := slices.BinarySearch(files.names, name)
-	if !found && d.redo != nil {
-		_, found = d.redo.Recorded(d.Path(name))
+	if !found && d.messages != nil {
+		_, found = d.messages.Recorded(d.Path(name))
 	}
 	return found
 }

@@ -43,7 +43,7 @@ type Metadata struct {
 	saved   atomic.Int64 // the file includes all changes up to this version
 	written atomic.Bool  // this server has written the file
 	writing iolock.Mutex // held while the file is written
-	claim   redoClaim    // guarded by writing once the redo log is open
+	claim   logClaim     // guarded by writing once the message log is open
 
 	mu     sync.Mutex
 	events []Event // sent to the nsqlookupds after the file is written
@@ -80,7 +80,7 @@ type SavedChannel struct {
 }
 
 type savedMetadata struct {
-	redoClaim
+	logClaim
 	Topics  []SavedTopic `json:"topics"`
 	Version string       `json:"version"`
 
@@ -92,15 +92,15 @@ type savedMetadata struct {
 // dataFormat is the format version of all files in the data directory. A change to the format of
 // any file must increment it, and must record it in nsqd.dat before the first file in the new
 // format is written. Format 1 consists of upstream's files plus *.deferred.dat, and is not recorded
-// in nsqd.dat. Format 2 is taken: it is format 1 with a redo log; see redoClaim.
+// in nsqd.dat. Formats 2 and 3 are taken: they are format 1 with a log; see logClaim.
 const dataFormat = 1
 
 // formatOf returns the format version recorded in the content of an nsqd.dat, or 0 if there is
 // none. It ignores all other fields.
 func formatOf(b []byte) int { return claimOf(b).Format }
 
-// claimOf is like formatOf, but also returns the format of the redo log.
-func claimOf(b []byte) (named redoClaim) {
+// claimOf is like formatOf, but also returns the format of the log.
+func claimOf(b []byte) (named logClaim) {
 	json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &named) // decodeMetadata reports a corrupt file
 	return named
 }
@@ -134,8 +134,8 @@ func (m *Metadata) read() ([]SavedTopic, error) {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
 
-	if !m.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
-		m.claim = saved.redoClaim
+	if !m.found && (saved.needsRecovery() || saved.Format == 0) {
+		m.claim = saved.logClaim
 	}
 	m.found = true
 	m.checksums.found = m.checksumStateOf(saved)
@@ -218,7 +218,7 @@ func (m *Metadata) encode(b []byte) ([]byte, error) {
 	if err := m.topics.refresh(); err != nil {
 		return nil, err
 	}
-	rest, err := json.Marshal(savedMetadata{redoClaim: m.claim, Version: version.Version, Checksums: m.checksums.key()})
+	rest, err := json.Marshal(savedMetadata{logClaim: m.claim, Version: version.Version, Checksums: m.checksums.key()})
 	if err != nil {
 		return nil, err
 	}
@@ -226,10 +226,11 @@ func (m *Metadata) encode(b []byte) ([]byte, error) {
 	return append(m.topics.appendArray(append(b, before...)), after...), nil
 }
 
-// hasContent reports whether the file at path holds exactly b, apart from a blanked claim.
+// hasContent reports whether the file at path holds exactly b, apart from the spaces of an overwritten claim.
 func hasContent(fsys datadir.FS, path string, b []byte) bool {
 	stored, err := datadir.ReadFile(fsys, path)
-	return err == nil && bytes.Equal(bytes.Replace(stored, blankClaim, []byte("{"), 1), b)
+	var compact bytes.Buffer
+	return err == nil && json.Compact(&compact, stored) == nil && bytes.Equal(compact.Bytes(), b)
 }
 
 // PersistSetting is Persist after a pause or unpause, which has already taken effect. A full disk is not

@@ -79,7 +79,7 @@ func (m *Metadata) endChecksums(topics []SavedTopic) error {
 		return nil
 	}
 	b, err := json.Marshal(savedMetadata{
-		redoClaim: m.claim, Topics: topics, Version: version.Version, Checksums: new(false),
+		logClaim: m.claim, Topics: topics, Version: version.Version, Checksums: new(false),
 	})
 	if err == nil {
 		err = datadir.ReplaceFile(m.fs, m.path(), b)
@@ -151,7 +151,7 @@ func (d *Directory) recordUnlisted(files dataFiles) error {
 		}
 	}
 	return parallel.Try(slices.Sorted(maps.Keys(unlisted)), func(name string) error {
-		q, err := diskqueue.Open(d.opts.DataPath, name, d.diskQueueOptions(name))
+		q, err := d.OpenQueue(name, QueueHooks{})
 		if err != nil {
 			return err
 		}

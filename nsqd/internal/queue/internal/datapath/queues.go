@@ -26,15 +26,15 @@ func (d *Directory) diskQueueOptions(name string) diskqueue.Options {
 		Budget:          d.disk.Budget(),
 		RetryWrite:      d.disk.Reserve().Spend,
 		Plausible:       Plausible,
-		Checksums:       options.WritesPublishes(o),
+		Checksums:       options.WritesPublishes(o) || d.messages != nil,
 		Unchecked:       d.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        d.skipTorn,
-		Logged:          d.redo != nil,
-		Restored:        d.restored,
-		Skipped:         func(messages int64) { d.damage.skipped(name, messages) },
-		Preserved:       d.damage.preserved,
-		Listed:          d.segments[name],
-		Log:             d.log,
+
+		Restored:  d.restored,
+		Skipped:   func(messages int64) { d.damage.skipped(name, messages) },
+		Preserved: d.damage.preserved,
+		Listed:    d.segments[name],
+		Log:       d.log,
 	}
 }
 
@@ -61,9 +61,8 @@ type QueueHooks struct {
 // OpenQueue opens the disk queue of the named topic or channel. Its failures show in the server's health.
 func (d *Directory) OpenQueue(name string, hooks QueueHooks) (*diskqueue.Queue, error) {
 	settings := d.diskQueueOptions(name)
-	if d.redo != nil { // a commit replaces the fsync of each put
+	if d.messages != nil { // a commit replaces the fsync of each put
 		settings.SyncEvery = -1
-		settings.Announce = d.redo.Announce
 
 		// A change can just miss a round. That round and the next each linger for the positions and the channel state.
 		settings.SyncTimeout -= 4 * d.linger()

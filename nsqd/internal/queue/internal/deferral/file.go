@@ -33,7 +33,8 @@ const (
 type file struct {
 	fs      datadir.FS
 	path    string
-	handle  datadir.File // nil before the first append, and after a failure
+	handle  datadir.Appender // nil before the first append, and after a failure
+	absent  bool             // the file is known not to exist
 	entries int
 }
 
@@ -46,6 +47,7 @@ func appendEntry(b []byte, id protocol.MessageID, until int64) []byte {
 func (f *file) load(visit func(key uint64, until int64)) error {
 	in, err := f.fs.OpenFile(f.path, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
+		f.absent = true
 		return nil
 	}
 	if err != nil {
@@ -96,8 +98,19 @@ func (f *file) sync() error {
 
 // restart is replace, and makes the file appendable.
 func (f *file) restart(entries []byte) error {
+	journal, logged := f.fs.(datadir.Journal)
+	if logged && f.absent {
+		f.handle, f.absent, f.entries = journal.OpenEnd(f.path, 0), false, 0
+		return f.append(entries)
+	}
+
 	if err := f.replace(entries); err != nil {
 		return err
+	}
+	f.absent = false
+	if logged {
+		f.handle = journal.OpenEnd(f.path, int64(len(entries)))
+		return nil
 	}
 	handle, err := f.fs.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
 	if err != nil {
@@ -110,6 +123,7 @@ func (f *file) restart(entries []byte) error {
 // resume makes the present file appendable without an fsync, or creates it. It removes a partial entry.
 func (f *file) resume() error {
 	f.close()
+	f.absent = false
 	handle, err := f.fs.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
 	if err != nil {
 		return err
@@ -131,6 +145,7 @@ func (f *file) resume() error {
 func (f *file) replace(entries []byte) error {
 	f.close()
 	f.entries = len(entries) / EntrySize
+	f.absent = false
 	if len(entries) > 0 {
 		return datadir.ReplaceFile(f.fs, f.path, entries)
 	}

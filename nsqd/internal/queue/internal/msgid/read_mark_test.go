@@ -8,7 +8,7 @@ import (
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskwork"
-	"nsqraft/nsqd/internal/redo"
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // The stored text of format 1 is a fixture: later versions must read it.
@@ -31,11 +31,10 @@ func TestReadMarkFormat(t *testing.T) {
 
 func TestReadMarkIsExactAgainAfterAFailedCommit(t *testing.T) {
 	dir, failure := t.TempDir(), error(syscall.EIO)
-	log := redo.New(redo.Config{
-		FS: datadir.OS, Dir: dir, Size: 1 << 20, Covers: func(string) bool { return false },
-		Lost: func() bool { return false }, Claim: func() error { return failure },
+	log := msglog.New(msglog.Config{
+		FS: datadir.OS, Dir: dir, Size: 1 << 20, CheckDir: func() error { return nil }, Claim: func() error { return failure },
 		Work: diskwork.New(), Failed: func(err error) { t.Error(err) },
-	}, redo.Recovery{})
+	}, msglog.Recovery{})
 	defer log.Close()
 	open := func() *ReadMark { return NewReadMark(log, filepath.Join(dir, "t"+ReadMarkSuffix), new(Generator)) }
 	mark := open()

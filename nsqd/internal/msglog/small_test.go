@@ -1,4 +1,6 @@
-package redo
+//go:build invariants
+
+package msglog
 
 import (
 	"bytes"
@@ -6,8 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -30,6 +30,9 @@ func (r *rig) latest(name string) string {
 	return string(content)
 }
 
+// A history has the contents that each small file may have after a crash.
+type history map[string][]string
+
 // changeSmall runs a random operation, each of which is durable once it has succeeded.
 func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 	name := fmt.Sprint("small", rng.IntN(len(h)))
@@ -41,7 +44,7 @@ func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 	case 1:
 		content, err = "-", r.log.Replace(path, nil, datadir.Soon)
 	case 2:
-		if err = removeIfExists(r.log, path); err == nil {
+		if err = datadir.RemoveIfExists(r.log, path); err == nil {
 			err = r.log.SyncDir(simdisk.Root)
 		}
 		content = "-"
@@ -62,7 +65,7 @@ func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 
 func TestCrashAtAnyOperationKeepsTheLastContentOfSmallFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for seed := range *seeds {
+		for seed := range uint64(200) {
 			rng := seeded.Rand(t, seed, 3)
 			r := newRig(t, seed, []int64{500, 8000}[rng.IntN(2)])
 			h := history{"small0": {"-"}, "small1": {"-"}, "small2": {"-"}}
@@ -87,7 +90,7 @@ func TestCrashAtAnyOperationKeepsTheLastContentOfSmallFiles(t *testing.T) {
 			}
 
 			want := r.latest("small0")
-			r.must(errors.Join(r.log.Close(), Remove(r.mount, simdisk.Root)))
+			r.must(errors.Join(r.log.Close(), datadir.StoreFiles(r.mount, simdisk.Root, map[string][]byte{FileNames[0]: nil, FileNames[1]: nil})))
 			r.wantAfterPowerFailure("small0", strings.TrimPrefix(want, "-"))
 		}
 	})
@@ -101,7 +104,7 @@ func TestSmallFileIsRecoveredOnAFullDisk(t *testing.T) {
 			r.crash(true)
 			r.disk.KeepFull()
 			r.must(r.open())
-			r.must(r.log.Commit(r.log.Mark()))
+			r.must(r.log.Commit())
 			if got := r.latest("small"); got != "new" {
 				t.Fatalf("seed %d: the file has %q, want new", seed, got)
 			}
@@ -109,7 +112,7 @@ func TestSmallFileIsRecoveredOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestCheckpointsDropUnusedSmallFiles(t *testing.T) {
+func TestUnusedSmallFilesAreRetired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 1, 1000)
 		for i := range 500 {
@@ -121,23 +124,6 @@ func TestCheckpointsDropUnusedSmallFiles(t *testing.T) {
 		}
 		r.wantAfterPowerFailure("small0", strings.Repeat("x", 100))
 	})
-}
-
-// The fixture has a torn file, a file that is only in the log, and a file whose removal a power failure has undone.
-func TestFormat2IsRecovered(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("testdata/format-2")); err != nil {
-		t.Fatal(err)
-	}
-	r, err := Recover(datadir.OS, dir)
-	if err = errors.Join(err, r.Finish(datadir.OS, dir)); err != nil {
-		t.Fatal(err)
-	}
-	for name, want := range map[string]string{"a.dat": "appended", "replaced": "second", "recorded": "only logged", "removed": ""} {
-		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want || (err != nil) != (want == "") {
-			t.Errorf("%s has %q, %v; want %q", name, got, err, want)
-		}
-	}
 }
 
 func TestCloseStoresSmallFilesUnlessTheDirectoryIsLost(t *testing.T) {

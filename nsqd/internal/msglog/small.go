@@ -1,7 +1,7 @@
-package redo
+package msglog
 
 import (
-	"cmp"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -11,8 +11,9 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 )
 
-// The log has the whole content of each small file that was replaced recently, and repeats it at the start of each
-// generation. Neither a checkpoint nor a recovery therefore has to write or sync such a file.
+// The log has the whole content of each small file that was replaced recently, and repeats it in each snapshot. Neither
+// a new generation nor a recovery therefore has to write or sync such a file. To retire a small file is to sync it and
+// to drop it from the log.
 
 const (
 	// alwaysSmall is the size in bytes up to which the log accepts any number of files. Each queue has only two.
@@ -21,11 +22,11 @@ const (
 	// maxSmall is the size in bytes above which a file is synced by itself.
 	maxSmall = 32 << 10
 
-	// retireAfter is how long a small file must be unchanged before a checkpoint syncs it and drops it from the log.
-	retireAfter = time.Minute
+	// maxSmallTotal bounds the bytes of all small files, apart from those within alwaysSmall.
+	maxSmallTotal = 2 << 20
 
-	// maxRetired bounds the small files that one checkpoint syncs, because commits may wait for it.
-	maxRetired = 128
+	// retireAfter is how long a small file must be unchanged before it is retired.
+	retireAfter = time.Minute
 )
 
 // A smallFile is the state of a file whose content is in the log.
@@ -34,21 +35,18 @@ type smallFile struct {
 	writing iolock.Mutex // held while the file itself changes; never held during a commit
 	written uint64       // the change that the file itself has; guarded by writing
 
-	awaitsOverwrite, awaitsReplacement atomic.Bool // see updateLater
+	awaitsOverwrite, awaitsReplacement, awaitsRetirement atomic.Bool
 
 	// Guarded by Log.mu.
 	content []byte // nil if the file is removed
 	last    uint64 // the last change
 	changed time.Time
+	pending bool // it is in Log.pending
 	ended   bool // it is no longer in Log.small
 }
 
-func (s *smallFile) appendRecordLocked(frame []byte) []byte {
-	if s.content == nil {
-		return appendRecord(frame, kindRemoved, s.name)
-	}
-	return append(appendRecord(frame, kindContent, s.name, int64(len(s.content))), s.content...)
-}
+// recordSize bounds the size of the file's record without its content, in bytes.
+func (s *smallFile) recordSize() int64 { return int64(len(s.name)) + 8 }
 
 // setSmallLocked records the content of a file.
 func (l *Log) setSmallLocked(name string, content []byte) *smallFile {
@@ -56,15 +54,16 @@ func (l *Log) setSmallLocked(name string, content []byte) *smallFile {
 	if s == nil {
 		s = &smallFile{name: name}
 		l.small[name] = s
-		l.tableBytes += sizeRecordBytes(name)
+		l.tableBytes += s.recordSize()
 	}
 	l.smallBytes += int64(len(content) - len(s.content))
 	l.changes++
 	s.content = content
 	s.last = l.changes
 	s.changed = time.Now()
-	if l.pending.hasSpace() {
-		l.pending.frame = s.appendRecordLocked(l.pending.frame)
+	if !s.pending {
+		s.pending = true
+		l.pending.small = append(l.pending.small, s)
 	}
 	return s
 }
@@ -73,15 +72,12 @@ func (l *Log) setSmallLocked(name string, content []byte) *smallFile {
 func (l *Log) endSmallLocked(s *smallFile) {
 	s.ended = true
 	delete(l.small, s.name)
-	l.tableBytes -= sizeRecordBytes(s.name)
+	l.tableBytes -= s.recordSize()
 	l.smallBytes -= int64(len(s.content))
 
 	l.dirChanged.Store(true)
-	l.changes++
-	l.lastRetired = l.changes
-	if l.pending.hasSpace() {
-		l.pending.frame = appendRecord(l.pending.frame, kindEnd, s.name)
-	}
+	l.endLocked(s.name)
+	l.lastEnd = l.changes
 }
 
 func (l *Log) smallAtLocked(path string) *smallFile {
@@ -137,7 +133,7 @@ func (l *Log) Replace(path string, content []byte, u datadir.Urgency) error {
 func (l *Log) isSmall(n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return n <= alwaysSmall || (n <= maxSmall && l.smallBytes+int64(n) <= min(maxFrame, l.config.Size))
+	return n <= alwaysSmall || (n <= maxSmall && l.smallBytes+int64(n) <= min(maxSmallTotal, l.config.Size))
 }
 
 // bypassSmall precedes a change of a file that the log does not see, which a recovery would otherwise undo. It
@@ -149,41 +145,39 @@ func (l *Log) bypassSmall(path string) {
 		content := s.content
 		l.mu.Unlock()
 		s.writing.Lock()
-		storeOrEmpty(l.FS, path, content) // the caller's own change reports a failing disk
+		datadir.StoreOrEmpty(l.FS, path, content) // the caller's own change reports a failing disk
 		l.mu.Lock()
 		if !s.ended {
 			l.endSmallLocked(s)
 		}
 		s.writing.Unlock()
 	}
-	l.awaitUnlocking(l.lastRetired) // also for a file that a checkpoint has retired, whose end may not be committed
+	l.awaitUnlocking(l.lastEnd) // also for a retired file, whose end may not be committed
 }
 
 // mayRetireLocked reports whether the last change of a file is committed, and either removed it or is old.
 func (l *Log) mayRetireLocked(s *smallFile) bool {
-	if s.ended || s.last > l.committed {
+	if l.closed || s.ended || s.last > l.committed {
 		return false
 	}
 	return s.content == nil || time.Since(s.changed) >= retireAfter
 }
 
-// retirableSmall returns the files for which one checkpoint calls retireSmall.
-func (l *Log) retirableSmall() []*smallFile {
-	stored := 0
-	return l.selectSmall(func(s *smallFile) bool {
-		if !l.mayRetireLocked(s) || (s.content != nil && stored == maxRetired) {
-			return false
+// retireSmallLocked asks for the retirement of the files that have not changed for a while.
+func (l *Log) retireSmallLocked() {
+	for _, name := range slices.Sorted(maps.Keys(l.small)) {
+		if s := l.small[name]; l.mayRetireLocked(s) {
+			l.config.Work.Replacements.GoOnce(&s.awaitsRetirement, func() {
+				l.retireSmall(s)
+				l.config.Work.Yield()
+			})
 		}
-		if s.content != nil {
-			stored++
-		}
-		return true
-	})
+	}
 }
 
 // retireSmall stores a file and drops it from the log. A file that has changed or cannot be stored stays.
 func (l *Log) retireSmall(s *smallFile) {
-	if l.config.Lost() {
+	if l.config.CheckDir() != nil {
 		return
 	}
 	s.writing.Lock()
@@ -196,24 +190,11 @@ func (l *Log) retireSmall(s *smallFile) {
 
 	content, last := s.content, s.last
 	l.mu.Unlock()
-	err := store(l.FS, filepath.Join(l.config.Dir, s.name), content)
+	err := datadir.Store(l.FS, filepath.Join(l.config.Dir, s.name), content)
 	l.mu.Lock()
 	if err == nil && s.last == last {
 		l.endSmallLocked(s)
 	}
-}
-
-// selectSmall returns the matching small files, by name. match is called with mu held.
-func (l *Log) selectSmall(match func(*smallFile) bool) (list []*smallFile) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, s := range l.small {
-		if match(s) {
-			list = append(list, s)
-		}
-	}
-	slices.SortFunc(list, func(a, b *smallFile) int { return cmp.Compare(a.name, b.name) })
-	return list
 }
 
 // smallContents returns the contents of all small files, by name.

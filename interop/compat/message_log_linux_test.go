@@ -8,13 +8,13 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-func TestCrashDuringTheRemovalOfTheRedoLogLeavesNoBadFile(t *testing.T) {
-	data, flags := killedWithRedoLog(t)
+func TestCrashDuringTheRemovalOfTheMessageLogLeavesNoBadFile(t *testing.T) {
+	data, flags := killedWithMessageLog(t)
 	d := harness.StartNSQDWith(t, "ours", flags)
 	d.Inject("unlinkat", "error=EIO") // the files remain as after a crash at that step
 	d.MustSignal(syscall.SIGTERM)
 	d.WantExit(1)
-	if left, _ := filepath.Glob(filepath.Join(data, "nsqd.redo.*")); len(left) != 2 {
+	if left, _ := filepath.Glob(filepath.Join(data, "nsqd.messages.*")); len(left) != 2 {
 		t.Fatalf("the log consists of %q, want two files", left)
 	}
 

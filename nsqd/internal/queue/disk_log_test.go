@@ -51,19 +51,19 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	if err := env.dir.Prepare(0); err != nil {
 		t.Fatal(err)
 	}
-	defer env.dir.CloseRedo()
+	defer env.dir.CloseLog()
 	s, err := env.openStore("t:c", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
 	deadline := time.Now().Add(time.Hour).UnixNano()
-	b, commit := backlog{store: s}, env.dir.BeginCommit()
+	b := backlog{store: s}
 	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
 		t.Fatal(err)
 	}
 	failing.Store(true)
-	if err := commit.Sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
+	if err := env.dir.Sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
 		t.Fatalf("the commit returned %v, and the health is %v; want the error of the fsync", err, env.health.Err())
 	}
 	read, err := s.next(1)
@@ -74,7 +74,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 		t.Errorf("the deadline is %d, want %d", read[0].notBefore, deadline)
 	}
 	failing.Store(false)
-	if err := errors.Join(env.dir.BeginCommit().Sync(s.queue), env.health.Err()); err != nil {
+	if err := errors.Join(env.dir.Sync(s.queue), env.health.Err()); err != nil {
 		t.Errorf("after the disk has recovered: %v", err)
 	}
 }
@@ -107,6 +107,8 @@ func (f *lossyFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.File.WriteAt(b, offset)
 }
 
+func (f *lossyFile) SyncData() error { return f.Sync() }
+
 func (f *lossyFile) Sync() error {
 	if f.unreported.Swap(false) {
 		return syscall.EIO
@@ -115,7 +117,7 @@ func (f *lossyFile) Sync() error {
 }
 
 func TestAcknowledgedMessageSurvivesTheLossOfItsNextRecord(t *testing.T) {
-	body := bytes.Repeat([]byte("m"), 300_000) // too large for a frame of the redo log
+	body := bytes.Repeat([]byte("m"), 300_000)
 	for name, write := range map[string]func(*Topic, *Channel) error{
 		"from the topic's backlog": func(topic *Topic, _ *Channel) error {
 			return errors.Join(topic.SetPaused(true), topic.Publish([][]byte{body}, 0), topic.SetPaused(false))
@@ -136,6 +138,7 @@ func TestAcknowledgedMessageSurvivesTheLossOfItsNextRecord(t *testing.T) {
 				if err == nil {
 					err = write(topic, c)
 				}
+				time.Sleep(3 * l.opts.SyncTimeout) // for the spill and its second attempt
 				synctest.Wait()
 				if err != nil || !lost.Load() {
 					l.T.Fatalf("the write returned %v, and was lost: %v", err, lost.Load())

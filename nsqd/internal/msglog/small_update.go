@@ -1,4 +1,4 @@
-package redo
+package msglog
 
 import (
 	"errors"
@@ -38,7 +38,7 @@ func (l *Log) update(s *smallFile, write func(path string, content []byte) error
 func (l *Log) updateLater(s *smallFile) {
 	work := l.config.Work
 	work.Overwrites.GoOnce(&s.awaitsOverwrite, func() {
-		if l.config.Lost() {
+		if l.config.CheckDir() != nil {
 			return
 		}
 		if _, err := l.update(s, l.updateInPlace); !errors.Is(err, errNotInPlace) {
@@ -47,7 +47,7 @@ func (l *Log) updateLater(s *smallFile) {
 
 		work.Replacements.GoOnce(&s.awaitsReplacement, func() {
 			written := false
-			if !l.config.Lost() {
+			if l.config.CheckDir() == nil {
 				written, _ = l.update(s, l.updateFile)
 			}
 			if written {
@@ -62,7 +62,7 @@ func (l *Log) updateLater(s *smallFile) {
 // file has nothing to lose.
 func (l *Log) updateInPlace(path string, content []byte) error {
 	if content == nil {
-		return removeIfExists(l.FS, path)
+		return datadir.RemoveIfExists(l.FS, path)
 	}
 	info, err := l.FS.Stat(path)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/msglog"
 )
 
 // stuckFS is a full file system on which no file can be removed.
@@ -22,15 +23,15 @@ func (s stuckFS) OpenFile(path string, flag int) (datadir.File, error) {
 
 func (stuckFS) Remove(string) error { return syscall.EIO }
 
-func TestInterruptedRemovalOfTheRedoLogOnAFullDiskLeavesNoBadFile(t *testing.T) {
+func TestInterruptedRemovalOfTheMessageLogOnAFullDiskLeavesNoBadFile(t *testing.T) {
 	d := newTestDirectory(t, nil)
 	dir := d.opts.DataPath
 	metadata := append(currentClaim.text(), `"topics":[]}`...)
-	if err := errors.Join(os.WriteFile(d.metadata.path(), metadata, 0o600), os.WriteFile(filepath.Join(dir, "nsqd.redo.0"), nil, 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(d.metadata.path(), metadata, 0o600), os.WriteFile(filepath.Join(dir, "nsqd.messages.0"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	d.fs, d.metadata.fs = stuckFS{datadir.OS}, stuckFS{datadir.OS}
-	if err := d.removeRedo(); !errors.Is(err, syscall.EIO) {
+	d.base, d.metadata.fs = stuckFS{datadir.OS}, stuckFS{datadir.OS}
+	if err := d.removeLog(retiredLog, msglog.FileNames, ""); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("the removal returned %v, want the injected error", err)
 	}
 
@@ -39,7 +40,7 @@ func TestInterruptedRemovalOfTheRedoLogOnAFullDiskLeavesNoBadFile(t *testing.T) 
 	if err := next.Prepare(0); err != nil {
 		t.Fatal(err)
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, "nsqd.redo.*")); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(dir, "nsqd.messages.*")); err != nil || len(left) > 0 {
 		t.Errorf("the next start left %q, %v", left, err)
 	}
 }

@@ -1,0 +1,164 @@
+package msglog
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// urgentSpills is the number of streams that are spilled at a time when appends are about to wait.
+const urgentSpills = 16
+
+// Spill commits the appends of the stream, and then stores those that precede the call and are not released.
+func (s *Stream) Spill() error {
+	l := s.log
+	s.spilling.Lock()
+	defer s.spilling.Unlock()
+	l.mu.Lock()
+	if err := l.awaitUnlocking(s.lastAppend); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+
+	var err error
+	stored, created := false, false
+	for _, r := range slices.Clone(s.runs) {
+		extents := r.view.Extents[:len(r.view.Extents)-len(r.view.From(r.logged))]
+		isFirst := len(s.runs) > 0 && s.runs[0] == r // the stored bytes of a stream have no gap
+		if !isFirst || r.segment < s.released.Segment || len(extents) == 0 {
+			continue
+		}
+		r.hasFile = true
+		if err = l.callUnlocking(func() error { return s.store(r.segment, extents) }); err != nil {
+			break
+		}
+		r.storedLocked(len(extents))
+		stored, created = true, created || extents[0].Offset == 0
+	}
+	s.failed = err != nil
+	spilled := s.spilled
+	l.mu.Unlock()
+
+	if stored && spilled != nil {
+		spilled(created)
+	}
+	if err != nil {
+		err = fmt.Errorf("write the messages of %s from the message log to their file: %w", s.name, err)
+		l.config.Failed(err)
+	}
+	return err
+}
+
+// store durably appends extents to the file of a segment.
+func (s *Stream) store(segment int64, extents []Extent) error {
+	c := &s.log.config
+	parts := make([][]byte, len(extents))
+	for i, x := range extents {
+		parts[i] = x.Data
+	}
+	if err := c.CheckDir(); err != nil {
+		return err
+	}
+	if err := c.Store(s.name, Position{segment, extents[0].Offset}, parts); err != nil {
+		return err
+	}
+	return c.CheckDir() // otherwise the file may be in another directory than the log
+}
+
+// storedLocked records that the file has the first n extents of the run.
+func (r *Run) storedLocked(n int) {
+	s, l := r.stream, r.stream.log
+	if len(s.runs) == 0 || s.runs[0] != r { // it was released during the write
+		return
+	}
+	extents := r.view.Extents
+	owed := l.owed
+	s.dropLocked(n)
+	l.free -= owed - l.owed
+
+	r.view = View{Stored: extents[n-1].end(), Extents: append([]Extent(nil), extents[n:]...)}
+	r.since = l.ticks
+	s.stored = Position{r.segment, r.view.Stored}
+	s.changedLocked()
+}
+
+// AwaitSpill returns when no spill of a released segment is in progress, so that its file can be removed.
+func (s *Stream) AwaitSpill() {
+	s.spilling.Lock()
+	defer s.spilling.Unlock()
+}
+
+// relieve spills the largest streams until the runs take at most half of Config.Size. It writes one file at a time, so
+// that a commit waits for few operations of the disk, unless appends are about to wait. It returns the first error.
+func (l *Log) relieve() (err error) {
+	l.relieving.Lock()
+	defer l.relieving.Unlock()
+	if l.spillsNeeded() == 0 {
+		return nil
+	}
+
+	err = l.Commit() // which frees the runs that were released before their commit
+	streams := l.selectStreams(func(s *Stream) bool { return len(s.runs) > 0 })
+	for n := l.spillsNeeded(); n > 0 && len(streams) > 0; n = l.spillsNeeded() {
+		n = min(n, len(streams))
+		err = cmp.Or(err, datadir.ForEach(streams[:n], (*Stream).Spill))
+		streams = streams[n:]
+	}
+	if err != nil {
+		l.config.Work.Yield() // each append asks for another attempt
+	}
+	return err
+}
+
+// spillsNeeded returns how many streams relieve should spill now.
+func (l *Log) spillsNeeded() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch size := l.config.Size; {
+	case l.closed || l.failing || l.live <= size/2:
+		return 0
+	case l.live < size-size/4:
+		return 1
+	}
+	return urgentSpills
+}
+
+// tick runs twice per Config.MaxAge while there are runs, and asks for the spills of the old ones. The log then stays
+// small, and programs that ignore it find most of a backlog.
+func (l *Log) tick() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ticks++
+	if l.closed || l.live == 0 {
+		l.timer = nil
+		return
+	}
+	l.timer.Reset(l.config.MaxAge / 2)
+
+	var old []*Stream
+	for _, s := range l.streams {
+		if s.isOldLocked() {
+			old = append(old, s)
+		}
+	}
+	slices.SortFunc(old, func(a, b *Stream) int { return cmp.Compare(a.name, b.name) })
+	for _, s := range old {
+		l.config.Work.Syncs.GoOnce(&s.awaitsSpill, s.spillInTurn)
+	}
+}
+
+func (s *Stream) isOldLocked() bool {
+	return !s.log.closed && len(s.runs) > 0 && s.log.ticks-s.runs[0].since > 2
+}
+
+func (s *Stream) spillInTurn() {
+	s.log.mu.Lock()
+	old := s.isOldLocked()
+	s.log.mu.Unlock()
+	if old {
+		s.Spill() // Config.Failed receives the error
+		s.log.config.Work.Yield()
+	}
+}
