@@ -44,6 +44,16 @@ func NewQuota(fsys FS, c QuotaConfig) *Quota {
 	return &Quota{FS: fsys, c: c, grown: c.Size} // the first use lists the directory
 }
 
+// FullError returns QuotaConfig.Full if fsys is a Meter of a Quota, and otherwise nil.
+func FullError(fsys FS) error {
+	if m, ok := fsys.(*Meter); ok {
+		if q, ok := m.FS.(*Quota); ok {
+			return q.c.Full
+		}
+	}
+	return nil
+}
+
 // pageSize is the unit in which a file system in memory allocates.
 var pageSize = int64(os.Getpagesize())
 

@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"bytes"
+	"cmp"
 	"hash/crc32"
 	"io/fs"
 	"math"
@@ -16,6 +17,10 @@ const (
 	messageSpace = 38       // of a message's checksum on the disk
 	runSpace     = 16 << 10 // of the partial blocks and the positions that a spill leaves on the disk
 )
+
+// maxOwed bounds the bytes that the spills of all runs write, and so the time for which an append or a shutdown waits
+// for them. A body takes memory once, but is written for each of its channels.
+const maxOwed = 256 << 20
 
 // measureInterval is the time for which a measurement of the free space is used.
 const measureInterval = 100 * time.Millisecond
@@ -89,6 +94,9 @@ func (s *Stream) Admit(writes []Write) (err error) {
 	for measured := false; err == nil; {
 		memory, space := l.shareLocked(writes)
 		fileSize := l.snapshotSizeLocked(memory + int64(len(writes))*(extentMemory+s.recordSize()) + s.recordSize())
+		if fileSize > l.reserved { // the growth of the log must not take the space of the spills
+			space += 2 * (fileSize + min(fileSize/4, maxGrowth) - l.reserved)
+		}
 		fits := l.owed+space <= l.free
 
 		switch {
@@ -98,16 +106,16 @@ func (s *Stream) Admit(writes []Write) (err error) {
 			err = l.awaitUnlocking(l.changes)
 		case s.failed:
 			err = l.callUnlocking(s.Spill)
-		case memory > 0 && l.live >= l.config.Size: // the other channels of a topic need not wait for the first one
+		case l.mustWaitLocked(memory):
 			err = l.callUnlocking(l.relieve)
-			if l.live < l.config.Size {
+			if !l.mustWaitLocked(memory) {
 				err = nil // the failure of another stream has left enough memory
 			}
 		case !measured && (!fits || time.Since(l.measured) > measureInterval):
 			l.measureUnlocking()
 			measured = true
 		case !fits:
-			return &fs.PathError{Op: "write", Path: l.config.Dir, Err: syscall.ENOSPC}
+			return &fs.PathError{Op: "write", Path: l.config.Dir, Err: cmp.Or[error](l.config.Full, syscall.ENOSPC)}
 		case fileSize > l.reserved:
 			err = l.callUnlocking(func() error { return l.reserve(fileSize) })
 			l.measured, measured = time.Time{}, false
@@ -119,6 +127,24 @@ func (s *Stream) Admit(writes []Write) (err error) {
 		}
 	}
 	return err
+}
+
+// mustWaitLocked reports whether an append of new bodies with the given memory must wait for spills. The other channels
+// of a topic add no memory, and so need not wait for the first one.
+func (l *Log) mustWaitLocked(memory int64) bool {
+	return l.owed >= maxOwed || (memory > 0 && l.live >= l.config.Size)
+}
+
+// fillLocked returns how much of their bounds the runs take, from 0 to about 1.
+func (l *Log) fillLocked() float64 {
+	return max(float64(l.live)/float64(l.config.Size), float64(l.owed)/maxOwed)
+}
+
+// Owed returns the disk space that the spills of all runs need, in bytes. It does no I/O.
+func (l *Log) Owed() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.owed
 }
 
 // callUnlocking calls f without mu.

@@ -141,6 +141,7 @@ func (l *Log) commitUnlocking(r *round, snapshot bool) error {
 	}
 	r.upTo = l.changes
 	c := l.captureLocked(snapshot)
+	l.writer.mayGrow = snapshot || l.free-l.owed > 3*l.config.Size+maxGrowth // a long generation must leave space for the spills
 
 	l.mu.Unlock()
 	err := l.prepare()

@@ -16,6 +16,11 @@ import (
 // OpenEnd implements datadir.Journal for a file in Config.Dir.
 func (l *Log) OpenEnd(path string, size int64) datadir.Appender {
 	s := l.Stream(filepath.Base(path))
+	if released, _ := s.Adopt(nil); released.Segment > 0 { // a crash has interrupted Remove
+		s.Close()
+		s = l.Stream(s.name)
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.file == nil {

@@ -14,7 +14,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 )
 
-// A Config describes a Log. All fields are required.
+// A Config describes a Log. All fields but Full are required.
 type Config struct {
 	FS  datadir.FS
 	Dir string
@@ -36,6 +36,9 @@ type Config struct {
 
 	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
 	Claim func() error
+
+	// Full is the error of an append that lacks disk space. It must wrap syscall.ENOSPC, which nil stands for.
+	Full error
 
 	// Work runs the background I/O.
 	Work *diskwork.Scheduler

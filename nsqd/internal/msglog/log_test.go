@@ -228,6 +228,47 @@ func TestFullDiskRefusesAppendsButNotOtherChanges(t *testing.T) {
 	})
 }
 
+func TestLogLeavesTheSpaceForItsSpills(t *testing.T) {
+	for _, free := range []int64{2_600_000, 3 << 20, 5 << 20} {
+		r := newRig(t, 1, 32<<20)
+		r.disk.Fill(free)
+		for i := 0; r.commit("a", fmt.Sprintf("%4000d", i)) == nil; i++ {
+			if i == 150 {
+				r.commit("b", strings.Repeat("b", 1<<20)) // may be refused
+			}
+		}
+		if err := r.log.Close(); err != nil {
+			t.Errorf("with %d free bytes: %v", free, err)
+		}
+	}
+}
+
+func TestSharedBodiesOweABoundedSpace(t *testing.T) {
+	r, body := newRig(t, 1, 32<<20), make([]byte, 8<<20)
+	r.disk.Resize(1 << 40)
+	r.log.config.Store = func(string, Position, [][]byte) error { return nil }
+	for i := range 200 {
+		s := r.log.Stream(fmt.Sprint("channel", i))
+		writes := []Write{{Data: body, Run: s.NewRun(0, 0)}}
+		r.must(s.Admit(writes))
+		s.Append(writes)
+		if owed := r.log.Owed(); owed > maxOwed+9<<20 {
+			t.Fatalf("the spills need %d bytes", owed)
+		}
+	}
+	r.crash(false)
+}
+
+func TestFileIsLoggedAgainAfterAnInterruptedRemoval(t *testing.T) {
+	r := newRig(t, 1, 1<<20)
+	r.must(r.commit("a", "removed"))
+	r.log.Stream("a").Release(Position{Segment: 1}) // the first step of Remove
+	r.must(r.commit("other", "x"))
+	r.wantAfterPowerFailure("a", "")
+	r.must(errors.Join(r.commit("a", "one"), r.commit("a", "two")))
+	r.wantAfterPowerFailure("a", "onetwo")
+}
+
 func TestAppendsStopWhileTheirFileCannotBeWritten(t *testing.T) {
 	r := newRig(t, 1, 1<<20)
 	r.must(r.commit("a", "one"))

@@ -90,7 +90,7 @@ func (s *Stream) AwaitSpill() {
 	defer s.spilling.Unlock()
 }
 
-// relieve spills the largest streams until the runs take at most half of Config.Size. It writes one file at a time, so
+// relieve spills the largest streams until the runs take at most half of their bounds. It writes one file at a time, so
 // that a commit waits for few operations of the disk, unless appends are about to wait. It returns the first error.
 func (l *Log) relieve() (err error) {
 	l.relieving.Lock()
@@ -116,10 +116,10 @@ func (l *Log) relieve() (err error) {
 func (l *Log) spillsNeeded() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch size := l.config.Size; {
-	case l.closed || l.failing || l.live <= size/2:
+	switch fill := l.fillLocked(); {
+	case l.closed || l.failing || fill <= 0.5:
 		return 0
-	case l.live < size-size/4:
+	case fill < 0.75:
 		return 1
 	}
 	return urgentSpills

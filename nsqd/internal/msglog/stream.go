@@ -127,7 +127,7 @@ func (s *Stream) Append(writes []Write) {
 	s.changedLocked()
 	s.lastAppend, l.lastAppend = s.last, s.last
 
-	if l.live > l.config.Size/2 {
+	if l.fillLocked() > 0.5 {
 		l.config.Work.Spills.GoOnce(&l.awaitsRelief, func() { l.relieve() }) // Config.Failed receives the errors
 	}
 }

@@ -81,7 +81,8 @@ type writer struct {
 	length     int64  // of that generation
 	base       int64  // the length of its snapshot
 
-	buffer []byte // is reused
+	buffer  []byte // is reused
+	mayGrow bool   // the present commit may extend its file
 }
 
 // open opens or creates the files, and syncs the directory. It can be repeated after an error.
@@ -168,7 +169,7 @@ func (w *writer) begin(c commit) error {
 // end mark change only after the fsync, so that neither refers to a commit that a crash can undo.
 func (w *writer) write(c commit, file int, at int64) error {
 	f := &w.files[file]
-	e := encoder{sizing: &w.sizing, file: f, header: header{id: w.id, generation: w.generation, commit: at}, at: at}
+	e := encoder{sizing: &w.sizing, mayGrow: w.mayGrow, file: f, header: header{id: w.id, generation: w.generation, commit: at}, at: at}
 	e.buffer = append(w.buffer[:0], zeroPage[:headerSize]...)
 	e.encode(c)
 	if cap(e.buffer) <= 2*writeSize {
@@ -191,13 +192,14 @@ func (w *writer) write(c commit, file int, at int64) error {
 
 // An encoder writes the blocks of one commit.
 type encoder struct {
-	sizing *iolock.Mutex
-	file   *logFile
-	header header
-	at     int64  // the position of buffer in the generation
-	buffer []byte // sealed blocks, and the start of another
-	block  int    // the index of that start
-	err    error  // the first one
+	sizing  *iolock.Mutex
+	mayGrow bool
+	file    *logFile
+	header  header
+	at      int64  // the position of buffer in the generation
+	buffer  []byte // sealed blocks, and the start of another
+	block   int    // the index of that start
+	err     error  // the first one
 }
 
 func (e *encoder) encode(c commit) {
@@ -264,7 +266,11 @@ func (e *encoder) flush() {
 	end := e.at + int64(len(e.buffer))
 	if e.err == nil {
 		e.sizing.Lock()
-		e.err = e.file.grow(firstBlock + end)
+		if e.mayGrow {
+			e.err = e.file.grow(firstBlock + end)
+		} else if firstBlock+end > e.file.size {
+			e.err = errNoGrowth
+		}
 		e.sizing.Unlock()
 	}
 	if e.err == nil {

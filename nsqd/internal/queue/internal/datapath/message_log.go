@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"nsqraft/internal/fsutil"
@@ -17,6 +18,7 @@ import (
 	"nsqraft/nsqd/internal/msglog"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
 )
 
@@ -54,7 +56,9 @@ func (d *Directory) openLog(memory int64) error {
 		err = d.startLog(dir, size, recovery)
 	}
 	if err == nil && !syncs {
-		err = d.CloseLog()
+		if err = d.CloseLog(); err != nil {
+			err = fmt.Errorf("%w; a start with --sync-every=1 needs no space for them", err)
+		}
 		d.fs, d.messages = d.base, nil
 	}
 	if err != nil {
@@ -85,7 +89,7 @@ func (d *Directory) recoverRedo(dir string) (err error) {
 				"its files get the suffix .bad", "err", err)
 			suffix = ".bad"
 		} else if err != nil {
-			return err
+			return fmt.Errorf("%w; version 0.12.0 can deliver these messages from a full disk", err)
 		} else if d.restored {
 			d.log.Info("recovered the queue files from the redo log")
 		}
@@ -127,8 +131,21 @@ func (d *Directory) recoverLog(dir string) (msglog.Recovery, error) {
 		d.restored = true
 		return recovery, nil
 	default:
-		d.log.Warn("nsqd.dat refers to a message log that is missing or empty; the queue files are used as they are")
+		d.log.Warn("nsqd.dat refers to a message log that is missing or empty; " +
+			"if its files were deleted, the newest messages are lost unless a replica has them")
 		return recovery, nil
+	}
+
+	// A start that fails halfway would append the same messages again with each attempt.
+	var needed int64
+	for _, parts := range recovery.Unstored() {
+		needed += 4 * diskspace.BlockSize
+		for _, part := range parts {
+			needed += 5 * int64(len(part)) / 2 // the checksum of a small message is larger than the message
+		}
+	}
+	if free, err := d.base.FreeSpace(dir); err == nil && free < needed {
+		return msglog.Recovery{}, fmt.Errorf("%w: its messages may need %d more bytes", syscall.ENOSPC, needed-free)
 	}
 
 	d.segments = d.listFiles().segments
@@ -171,6 +188,7 @@ func (d *Directory) startLog(dir string, size int64, recovery msglog.Recovery) e
 	}
 	d.messages = msglog.New(msglog.Config{
 		FS: d.base, Dir: dir, Size: size, MaxAge: d.opts.SyncTimeout, Linger: d.linger(), CheckDir: checkDir, Work: d.work,
+		Full:   datadir.FullError(d.base),
 		Claim:  func() error { return d.metadata.setClaim(currentClaim) },
 		Failed: func(err error) { d.disk.Health().Failed(logName, err) },
 		Store: func(name string, at msglog.Position, parts [][]byte) error {
@@ -181,6 +199,7 @@ func (d *Directory) startLog(dir string, size int64, recovery msglog.Recovery) e
 		},
 	}, recovery)
 	d.fs = d.messages
+	d.disk.MoveReserve().SetOwed(d.messages.Owed)
 	return nil
 }
 

@@ -33,7 +33,8 @@ type MoveReserve struct {
 	// Read-only.
 	config  Config
 	health  *Health
-	reserve *Reserve // may be nil
+	reserve *Reserve     // may be nil
+	owed    func() int64 // see SetOwed; may be nil
 
 	file    reserveFile // its headroom is the full size, and spending counts the moves that use freed space
 	lacking atomic.Bool // the file is incomplete, because moves use its space or the disk is full
@@ -69,6 +70,13 @@ func (m *MoveReserve) open(fsys datadir.FS, dir string) error {
 	return m.adjust()
 }
 
+// SetOwed sets the function that returns the free bytes that the message log needs. It must precede Monitor.Open.
+func (m *MoveReserve) SetOwed(owed func() int64) {
+	if m != nil {
+		m.owed = owed
+	}
+}
+
 // spare returns the free bytes that the messages in memory do not need. Unknown free space counts as unlimited.
 func (m *MoveReserve) spare() int64 {
 	if r := m.reserve; r != nil {
@@ -80,6 +88,9 @@ func (m *MoveReserve) spare() int64 {
 	free, err := m.config.FS.FreeSpace(filepath.Clean(m.config.Options.DataPath))
 	if err != nil {
 		return unlimited
+	}
+	if m.owed != nil {
+		free -= m.owed()
 	}
 	return min(free, unlimited)
 }
