@@ -28,7 +28,7 @@ type rule struct {
 // rules are in order of precedence: a subdirectory comes before its parent.
 var rules = []rule{
 	{dir: "fsm"},
-	{dir: "nsqd/internal/diskqueue", may: []string{"internal/fsutil", "nsqd/internal/datadir", "nsqd/internal/iolock"}},
+	{dir: "nsqd/internal/diskqueue", may: []string{"internal/fsutil", "nsqd/internal/datadir", "nsqd/internal/iolock", "nsqd/internal/msglog"}, tests: []string{"nsqd/internal/diskwork"}},
 	{dir: "lookupd/internal/liveness"}, // a pure function
 	{dir: "lookupd/internal/testkit", may: []string{"lookupd", "fsm", "internal"}},
 	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "internal/drill/history"}},

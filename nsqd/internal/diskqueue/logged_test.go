@@ -41,7 +41,7 @@ type loggedRig struct {
 func newLoggedRig(t *testing.T, rng *rand.Rand, logSize, maxBytesPerFile int64) *loggedRig {
 	r := &loggedRig{T: t, logSize: logSize, disk: simdisk.New(simdisk.Config{
 		Size: 64 << 20, BlockSize: 512, Journal: simdisk.Journal(rng.IntN(2)), ReportsLostBlocks: rng.IntN(2) == 0,
-		Rand: rand.New(rand.NewPCG(rng.Uint64(), 0)),
+		Rand: seeded.Rand(t, rng.Uint64(), 0),
 	})}
 	r.options = Options{
 		MaxBytesPerFile: maxBytesPerFile, MinMessage: headerSize, SyncEvery: -1, Hold: true, Checksums: true, Restored: true,
