@@ -165,14 +165,14 @@ func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 			inLab(t, options, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.put(2000, 'm', 1000, 0)
-				q, err := replication.Disk{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.AdmitWrite}.Create("replica")
+				q, err := replication.Disk{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.AdmitWrite}.CreateSegment("replica")
 				r.check(err)
 				body := make([]byte, 50_000)
 				for n := 0; err == nil && n <= smallVolumeSize; n += len(body) {
 					if writer == "failover" {
 						err = l.replication.Import([]replication.Batch{{Queues: []string{"u:c"}, Frames: (&Message{Body: body}).appendFrame(nil)}})
 					} else {
-						_, err = q.Write(body)
+						_, err = q.Append(body)
 					}
 				}
 				if !errors.Is(err, syscall.ENOSPC) {

@@ -88,13 +88,13 @@ func (d Disk) makeDir(dir string) error {
 	return d.SyncDir(parent)
 }
 
-// createSegment creates a file in an existing directory. Its name is durable after SyncDir.
-func (d Disk) createSegment(name string) (*segmentFile, error) {
+// CreateSegment creates a file in an existing directory. Its name is durable after SyncDir.
+func (d Disk) CreateSegment(name string) (*SegmentFile, error) {
 	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, err
 	}
-	return &segmentFile{File: f, admit: d.Admit}, nil
+	return &SegmentFile{File: f, admit: d.Admit}, nil
 }
 
 // SyncFile makes the content of an existing file durable. If it succeeds, reads no longer return the bytes that

@@ -36,8 +36,8 @@ type store struct {
 	ledger      ledger
 	segments    []*segment     // oldest first
 	next        int            // number of the next segment
-	file        *segmentFile   // of the last segment; nil if the next append starts a new one
-	sealed      []*segmentFile // earlier segments that may not be synced yet
+	file        *SegmentFile   // of the last segment; nil if the next append starts a new one
+	sealed      []*SegmentFile // earlier segments that may not be synced yet
 	created     bool           // a segment was created since the last sync
 	unsynced    int64          // bytes appended since the last sync
 	dropped     int64          // bytes of the removed segments that a power failure may restore
@@ -194,7 +194,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	if s.file == nil {
 		name := fmt.Sprintf("%012d.log", s.next)
 		s.next++
-		f, err := s.disk.createSegment(path.Join(s.dir, name))
+		f, err := s.disk.CreateSegment(path.Join(s.dir, name))
 		if err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 
 	seg := s.segments[len(s.segments)-1]
 	offset := seg.size
-	n, err := s.file.append(b)
+	n, err := s.file.Append(b)
 	seg.size += int64(n)
 	s.unsynced += int64(n)
 	partial := err != nil && n > 0 // a reader stops at such an entry, so nothing may follow it

@@ -19,16 +19,16 @@ const (
 	commitsPerFill = 8
 )
 
-// A segmentFile writes the entries of one segment.
-type segmentFile struct {
+// A SegmentFile writes the entries of one segment.
+type SegmentFile struct {
 	datadir.File
 	admit  func(size int64) (done func(), err error) // see Disk.Admit
 	end    int64                                     // of the entries
 	length int64                                     // of the file; endMark and zeros follow end if it is larger
 }
 
-// append writes an entry, and returns how many of its bytes were written. It may use the capacity of entry.
-func (f *segmentFile) append(entry []byte) (int, error) {
+// Append writes an entry, and returns how many of its bytes were written. It may use the capacity of entry.
+func (f *SegmentFile) Append(entry []byte) (int, error) {
 	size := len(entry)
 	if f.end+int64(size) < f.length {
 		entry = append(entry, endMark...)
@@ -41,7 +41,7 @@ func (f *segmentFile) append(entry []byte) (int, error) {
 
 // fill writes up to limit zeros after the entries if none are left, and if commits of the given size would gain from
 // them.
-func (f *segmentFile) fill(commit, limit int64) {
+func (f *SegmentFile) fill(commit, limit int64) {
 	size := min(f.end/fillDivisor, maxFill, limit)
 	if f.length > f.end+entryHeader || size < commitsPerFill*max(commit, entryHeader) {
 		return
@@ -54,14 +54,14 @@ func (f *segmentFile) fill(commit, limit int64) {
 }
 
 // trim removes the mark and the zeros. A failure only wastes their space.
-func (f *segmentFile) trim() {
+func (f *SegmentFile) trim() {
 	if f.length > f.end && f.checkLength() == nil && f.Truncate(f.end) == nil {
 		f.length = f.end
 	}
 }
 
 // writeAtEnd writes b after the entries.
-func (f *segmentFile) writeAtEnd(b []byte) (int, error) {
+func (f *SegmentFile) writeAtEnd(b []byte) (int, error) {
 	if f.end+int64(len(b)) >= f.length { // this write would restore the length of a truncated file, and so hide the damage
 		if err := f.checkLength(); err != nil {
 			return 0, err
@@ -78,7 +78,7 @@ func (f *segmentFile) writeAtEnd(b []byte) (int, error) {
 }
 
 // checkLength returns errDamaged if another program has truncated the file.
-func (f *segmentFile) checkLength() error {
+func (f *SegmentFile) checkLength() error {
 	info, err := f.Stat()
 	if err == nil && info.Size() < f.length {
 		return errDamaged
