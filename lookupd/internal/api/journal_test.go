@@ -117,7 +117,7 @@ func TestSilenceBeyondTheLimitIsRefusedUnlessAnotherHasExpired(t *testing.T) {
 		testkit.WantResponse(t, silence("new"), 200, "")
 		testkit.WantResponse(t, silence("another"), 409, "TOO_MANY_SILENCES")
 		if got := reg.View().Notices(); len(got) != 1000 || got[0].ID != "oldest" || got[1].ID != "invalid" || got[2].ID != "0" {
-			t.Errorf("%d silences begin with %q, want 1000 without the expired one", len(got), got[:3])
+			t.Errorf("%d silences begin with %v, want 1000 without the expired one", len(got), got[:3])
 		}
 	})
 }
