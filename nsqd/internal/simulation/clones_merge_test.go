@@ -30,6 +30,7 @@ var separations = []separation{
 		return []func(){w.cutFrom(original, lookupdIP), w.cutFrom(clone, replica.ip)}
 	}},
 	{"the copy reaches only a former replica", true, func(w *world, original, clone, replica *host) []func() {
+		clone.twin = original // with another name or address, the copy would wait for its registry
 		return []func(){w.cutFrom(original, replica.ip), w.cutFrom(clone, lookupdIP)}
 	}},
 }

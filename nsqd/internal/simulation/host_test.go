@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -29,6 +30,7 @@ type host struct {
 	name       string
 	number     int
 	ip         netip.Addr
+	twin       *host // if it is not nil, nsqd has its host name and broadcast address
 	replicates bool
 
 	tripwire atomic.Pointer[tripwire] // may be nil
@@ -125,7 +127,7 @@ func (h *host) newProcess() *process {
 	p.followsStop = h.stopping.Load() != nil
 
 	o := w.baseOptions()
-	o.DataPath, o.BroadcastAddress, o.NodeID = simdisk.Root, h.ip.String(), int64(h.number)
+	o.DataPath, o.BroadcastAddress, o.NodeID = simdisk.Root, cmp.Or(h.twin, h).ip.String(), int64(h.number)
 	at := h.location()
 	o.TopologyRegion, o.TopologyZone, o.FailureDomain = at.Region, at.Zone, at.Domain
 	o.CopiesPreferOwnRegion = at.OwnRegion
@@ -145,7 +147,7 @@ func (h *host) newProcess() *process {
 	if !w.Required {
 		o.CopiesRequired = 1
 	}
-	env := nsqdenv.Env{Hostname: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial}
+	env := nsqdenv.Env{Hostname: cmp.Or(h.twin, h).name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial}
 	p.server = nsqd.NewParts(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p}, env)
 	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{
 		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, LogSize: w.LogSize,
