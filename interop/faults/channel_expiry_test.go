@@ -16,6 +16,7 @@ func TestCopyIsRemovedWithItsChannelButNotWithItsTopic(t *testing.T) {
 	exists := func(q harness.Queue) bool { return q.Name != "" }
 	second.AwaitQueue("orders/instance", "is copied", exists)
 	second.AwaitQueue("retired/audit", "is copied", exists)
+	s.awaitReplica(second, first)
 	s.fill(second, "retired", 0, 10)
 
 	harness.MustSend(t, "POST", first.HTTP, "/topic/delete?topic=retired", "")

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -101,12 +100,19 @@ func (h *thinHost) failQueueSync() {
 	h.site.await("the fsync fails", h.Logs("sync "+h.data+"/t:", 0))
 }
 
-// writeSegmentsBack writes the queue files from another process. A failed write of the whole file system would also
-// lose metadata, and make ext4 read-only.
+// writeSegmentsBack writes the queue files from another process.
 func (h *thinHost) writeSegmentsBack() {
-	segments, err := filepath.Glob(filepath.Join(h.data, "t:*0.dat"))
-	h.site.must(err)
-	exec.Command("sync", segments...).Run() // fails, unless nsqd has just synced them
+	h.syncFiles("t:*0.dat") // fails, unless nsqd has just synced them
+}
+
+// syncFiles syncs the message log and the matching files from another process. Without an argument, sync would write
+// all file systems. An exhausted ext4 volume, also that of another test, would then lose metadata and become read-only.
+func (h *thinHost) syncFiles(pattern string) error {
+	files := append(h.files(pattern), h.files("nsqd.messages.?")...)
+	if len(files) == 0 {
+		h.T.Fatalf("there is no message log, and no file matches %s", pattern)
+	}
+	return exec.Command("sync", files...).Run()
 }
 
 // heal ends the write errors, and waits until nsqd has recovered.
@@ -172,7 +178,7 @@ var lostPublishes = map[string]func(*thinHost){
 
 // syncQueueFiles syncs the channels' segments and checksum files from another process.
 func (h *thinHost) syncQueueFiles() error {
-	return exec.Command("sync", h.files("t:*.diskqueue.0*")...).Run()
+	return h.syncFiles("t:*.diskqueue.0*")
 }
 
 // losePublish sends an MPUB while the pool is exhausted, and evicts its pages before the errors end.

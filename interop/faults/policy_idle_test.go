@@ -22,6 +22,8 @@ func TestIdleChannelExpiresOnEveryNSQD(t *testing.T) {
 		b.CreateQueues("orders/billing", "orders/paused", "dead/review")
 	}
 	first, second := s.brokers[0], s.brokers[1]
+	s.awaitReplica(first, second)
+	s.awaitReplica(second, first)
 	exists := func(q harness.Queue) bool { return q.Name != "" }
 	first.CreateQueues("orders/trial")
 	second.AwaitQueue("orders/trial", "is copied", exists)

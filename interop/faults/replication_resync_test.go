@@ -96,8 +96,9 @@ func TestReplicationResyncResumes(t *testing.T) {
 			}
 			link.rate.Store(unlimited)
 			s.settle()
-			queued := 2 * a.bytesIn(queueFiles)
-			if stored := b.bytesIn(replicaFiles); stored > queued*11/10 {
+			stored := b.bytesIn(replicaFiles)
+			s.awaitBacklogInFiles(a, resyncBacklog)
+			if queued := 2 * a.bytesIn(queueFiles); stored > queued*11/10 {
 				t.Errorf("the replica stores %d bytes for queues of %d", stored, queued)
 			}
 			s.takeOver(a, b)
