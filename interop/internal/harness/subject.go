@@ -217,7 +217,7 @@ func (s *Subject) normaliseValue(key string, v any) any {
 			delete(v, name)
 		}
 		if s.IgnoreSyncing {
-			for _, name := range []string{"backend_depth", "checksums", "checksums_marker", "format", "redo_log"} {
+			for _, name := range []string{"backend_depth", "checksums", "checksums_marker", "format", "message_log"} {
 				delete(v, name)
 			}
 		}
