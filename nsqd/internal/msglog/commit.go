@@ -94,7 +94,7 @@ func (l *Log) runRoundUnlocking() *round {
 	l.mu.Lock()
 
 	began, publishes := time.Now(), l.group.take()
-	err := l.commitUnlocking(r, l.failing || l.writer.isLong(l.config.Size))
+	err := l.commitUnlocking(r, l.failing || l.trimming || l.writer.isLong(l.config.Size))
 	if errors.Is(err, errNoGrowth) { // the other file has the space for a snapshot
 		err = l.commitUnlocking(r, true)
 	}
@@ -175,7 +175,11 @@ func (l *Log) begin(c commit) error {
 	l.mu.Lock()
 	need := l.snapshotSizeLocked(0)
 	l.reserved = min(l.reserved, need) // later appends must not count on space that is about to be freed
+	trimming := l.trimming
 	l.mu.Unlock()
+	if trimming {
+		w.other().shrink(max(need, l.config.Size/2))
+	}
 	err := w.clearOther(need, 3*l.config.Size+maxGrowth)
 	l.noteCapacity()
 	w.sizing.Unlock()
@@ -184,6 +188,27 @@ func (l *Log) begin(c commit) error {
 		return err
 	}
 	return w.begin(c)
+}
+
+// trim gives back the disk space that the snapshots of a backlog have taken. Only the obsolete file can be shortened,
+// so both files need a generation. They keep the size of a generation without a backlog.
+func (l *Log) trim() {
+	w := &l.writer
+	w.sizing.Lock()
+	oversized := max(w.files[0].size, w.files[1].size) > l.config.Size/2+maxGrowth
+	w.sizing.Unlock()
+	if !oversized {
+		return
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.trimming = true
+	for range FileNames {
+		l.changes++
+		l.awaitUnlocking(l.changes) // a failure keeps the space, and the next append repeats the round
+	}
+	l.trimming = false
 }
 
 // captureLocked returns the changes since the previous call. With snapshot, it returns everything instead.

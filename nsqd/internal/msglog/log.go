@@ -54,6 +54,7 @@ type Log struct {
 
 	relieving    iolock.Mutex // held by relieve
 	awaitsRelief atomic.Bool
+	awaitsTrim   atomic.Bool
 	dirChanged   atomic.Bool // the next commit relies on a change of the directory
 
 	writing iolock.Mutex // held by the round in progress
@@ -82,6 +83,7 @@ type Log struct {
 	running    *round        // nil if there is none
 	roundEnded chan struct{} // closed at the end of the next round; nil if nothing lingers
 	failing    bool          // the last round has failed, or there has been none
+	trimming   bool          // each round begins a generation in a shortened file; see trim
 	group      group
 
 	ticks int64       // the calls of tick

@@ -191,6 +191,22 @@ func TestMemoryAndFilesStayBounded(t *testing.T) {
 	r.wantAfterPowerFailure("a", want)
 }
 
+func TestIdleLogGivesBackTheSpaceOfABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 4 << 20
+		r, text := newRig(t, 1, size), strings.Repeat("l", size)
+		r.must(r.commit("a", text))
+		time.Sleep(10 * r.log.config.MaxAge)
+		for _, name := range FileNames {
+			if n := r.disk.Files()[name]; n > size/2+maxGrowth {
+				t.Errorf("%s has %d bytes", name, n)
+			}
+		}
+		r.must(r.commit("a", "more"))
+		r.wantAfterPowerFailure("a", text+"more")
+	})
+}
+
 func TestFailedCommitRefusesAppendsAndIsRepeated(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newRig(t, seed, 1<<20)

@@ -126,12 +126,15 @@ func (l *Log) spillsNeeded() int {
 }
 
 // tick runs twice per Config.MaxAge while there are runs, and asks for the spills of the old ones. The log then stays
-// small, and programs that ignore it find most of a backlog.
+// small, and programs that ignore it find most of a backlog. The last call trims the log's files.
 func (l *Log) tick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ticks++
 	if l.closed || l.live == 0 {
+		if !l.closed {
+			l.config.Work.Syncs.GoOnce(&l.awaitsTrim, l.trim)
+		}
 		l.timer = nil
 		return
 	}
