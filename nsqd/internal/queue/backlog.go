@@ -39,6 +39,7 @@ type backlog struct {
 	reserved      int        // memory slots reserved by calls of put in progress
 	writing       int64      // messages that the pump, flush, spill or evictParked is writing; statistics count them, so that the queue does not look empty
 	offered       int64      // the part of writing that channels may deliver already
+	beforeRead    int64      // the records on disk when a channel's read in progress began, or 0
 	diskInUse     bool       // see acquireDisk
 	diskFree      *sync.Cond // broadcast when diskInUse becomes false
 	held          held       // records that were read from disk and not yet released
@@ -231,7 +232,11 @@ func (b *backlog) deferredOnDiskLocked(now int64) int64 {
 func (b *backlog) inTransitLocked() int64 {
 	n := b.writing + b.moves.queued.messages
 	if b.store != nil {
-		n += b.store.arriving.Load()
+		read := b.store.arriving.Load()
+		if b.beforeRead > 0 { // the disk queue stops counting a message before the store starts
+			read = max(read, b.beforeRead-b.onDisk())
+		}
+		n += read
 	}
 	return n
 }

@@ -115,10 +115,12 @@ func (c *Channel) readAheadUnlocking() error {
 // that are ready for delivery and the number read; deferred messages go to the heap. For admit, see
 // store.nextIf. The caller holds the disk lock.
 func (c *Channel) readBatchUnlocking(n int, admit func(int64) bool) (ready []*Message, read int, err error) {
+	c.backlog.beforeRead = c.backlog.onDisk()
 	c.mu.Unlock()
 	messages, err := c.backlog.store.nextIf(n, admit)
 	c.mu.Lock()
 	c.backlog.compareWithParkedUnlocking(messages)
+	c.backlog.beforeRead = 0
 	c.noteReadLocked()
 	wall := time.Now().UnixNano()
 	ready = messages[:0]
