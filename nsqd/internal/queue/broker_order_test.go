@@ -88,3 +88,34 @@ func TestChannelsWithSlowConsumersReadLittleAhead(t *testing.T) {
 		}
 	})
 }
+
+func TestPolicyReadsKeepTheOrderOfUndeliveredMessages(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		q := queueOf(l.T, l.Broker, "t", "c")
+		l.Publish("t", "requeued")
+		time.Sleep(time.Second)
+		l.Publish("t", numbers(0, 3)...) // they share a timestamp
+
+		// The channel has read "0". The next batch has the rest of that publish, and then an older message.
+		q.mu.Lock()
+		q.acquireDiskUnlocking()
+		next := func() []*Message {
+			ready, _, err := q.channel.readBatchUnlocking(1, nil)
+			if err != nil {
+				t.Error(err)
+			}
+			return ready
+		}
+		batch := singles(next())
+		q.channel.scheduleLocked(next(), 0)
+		q.evictedLocked(batch[:q.channel.rewriteUnlocking(batch)])
+		q.releaseDiskLocked()
+		q.readOldestUnlocking()
+		q.mu.Unlock()
+
+		c := l.Consumer("t", "c", 10)
+		for _, body := range []string{"requeued", "0", "1", "2"} {
+			c.WantMessage(body, 1)
+		}
+	})
+}

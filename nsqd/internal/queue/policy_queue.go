@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -153,11 +152,14 @@ func (q Ref) readOldestUnlocking() bool {
 		q.readRetryAt = time.Now().Add(readRetry).UnixNano()
 	}
 	if len(ready) > 0 {
-		last := ready[len(ready)-1].Timestamp
-		for n := 0; n < moveMessages && q.memory.len() > 0 && q.memory.buf[q.memory.head].published() < last; n++ {
+		// A batch can end with an older message that was moved to the tail. The messages of one publish share their
+		// timestamp, so the IDs decide among them.
+		byAge := func(a, b *Message) int { return compareAge(&chunk{single: a}, &chunk{single: b}) }
+		newest := chunk{single: slices.MaxFunc(ready, byAge)}
+		for n := 0; n < moveMessages && q.memory.len() > 0 && compareAge(q.memory.at(0), &newest) < 0; n++ {
 			ready = append(ready, q.memory.pop())
 		}
-		slices.SortStableFunc(ready, func(a, b *Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+		slices.SortStableFunc(ready, byAge)
 	}
 	q.putBackLocked(ready)
 	return read > 0
