@@ -94,7 +94,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			continue // a response, or an error for a message that has timed out
 		}
 		attempts, id := binary.BigEndian.Uint16(frame[8:]), frame[10:26]
-		m, err := w.ledger.deliver(conn.to, c, attempts, frame[26:])
+		m, err := w.ledger.deliver(conn.to, c, frame)
 		if err != nil {
 			w.fail(err)
 			return nil

@@ -88,6 +88,8 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "zones" && c.Required
 	case defect.On(defect.EarlyAcknowledgement), defect.On(defect.ReorderedResponse):
 		return c.Pipelining && c.SyncEvery == 1
+	case defect.On(defect.OvertakeBacklog):
+		return c.Opening == "topic backlog"
 	case defect.On(defect.CountRecovered):
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):

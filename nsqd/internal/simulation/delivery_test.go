@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -127,9 +128,11 @@ func (m *message) tearsInto(body []byte) bool {
 	return slices.EqualFunc(body, m.body()[:len(body)], func(got, want byte) bool { return got == want || got == 0 })
 }
 
-// deliver checks a delivery by a process. It returns nil without an error for a body that a fault was allowed to tear.
-func (l *ledger) deliver(p *process, c channel, attempts uint16, body []byte) (*message, error) {
+// deliver checks a message frame of a process. It returns nil without an error for a body that a fault was allowed to
+// tear.
+func (l *ledger) deliver(p *process, c channel, frame []byte) (*message, error) {
 	h := p.host
+	timestamp, attempts, body := time.Unix(0, int64(binary.BigEndian.Uint64(frame))), binary.BigEndian.Uint16(frame[8:]), frame[26:]
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(body)
@@ -145,7 +148,7 @@ func (l *ledger) deliver(p *process, c channel, attempts uint16, body []byte) (*
 		return nil, fmt.Errorf("response: %v on %v delivered %v, which nsqd did not accept", c, h, m)
 	}
 
-	if err := l.checkOrderLocked(p, c, m, attempts); err != nil {
+	if err := l.checkOrderLocked(p, c, m, attempts, timestamp); err != nil {
 		return nil, err
 	}
 

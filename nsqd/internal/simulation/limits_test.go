@@ -42,6 +42,7 @@ const (
 	deferred    limit = "deferred publish"
 	beforeGap   limit = "read ahead of a parked or removed message"
 	relocated   limit = "moved, prioritized or failed over"
+	unexpired   limit = "expired before a policy raised max-age"
 	bypassed    limit = "topic backlog bypassed for a size limit, disk space or a delivery hold"
 	restored    limit = "lent, rescued or restored after a disk fault or an unsynced power failure"
 
@@ -90,6 +91,7 @@ var documented = map[limit]struct{ page, heading string }{
 	deferred:       {designPage, "Order"},
 	beforeGap:      {designPage, "Order"},
 	relocated:      {designPage, "Order"},
+	unexpired:      {designPage, "Order"},
 	bypassed:       {designPage, "Order"},
 	restored:       {designPage, "Order"},
 }

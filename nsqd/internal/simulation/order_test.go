@@ -5,6 +5,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // This file checks the order of first deliveries. The manual promises no order, but users observe one with a single
@@ -35,7 +36,7 @@ func (m *message) precedes(later *message) bool {
 }
 
 // unorderedLocked returns the limit that exempts a delivery from the order, or "" if there is none.
-func (l *ledger) unorderedLocked(p *process, c channel, m *message, attempts uint16) limit {
+func (l *ledger) unorderedLocked(p *process, c channel, m *message, attempts uint16, timestamp time.Time) limit {
 	f, w := m.fates[c.account()], p.host.w
 	damaged := func(f *fault) bool { return f.since.IsZero() && f.affects(m) }
 	switch {
@@ -46,6 +47,8 @@ func (l *ledger) unorderedLocked(p *process, c channel, m *message, attempts uin
 	case m.due.After(m.published):
 		return deferred
 	case c.name == deadLetterChannel, m.moved, m.expedited, m.failedOver(), m.origin != p.host:
+		return relocated
+	case w.MaxAge && c == ordersA && timestamp.Sub(m.published) >= maxAge: // it expired, and a redrive has returned it
 		return relocated
 	case w.Reject && c.topic == ordersB.topic:
 		return bypassed
@@ -68,19 +71,24 @@ func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) boo
 	}
 }
 
-// observeHeldTopics exempts the messages that may wait in a topic while a primary holds back delivery. The topic passes
-// on nothing then, but new publishes go straight to its channels. Replication must not be in sync.
-func (w *world) observeHeldTopics() {
-	for _, h := range w.hosts {
-		if p := h.serving(); p != nil && h.replicates && p.topicBacklog() > 0 {
-			w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
-		}
+// observeHeldTopics exempts the messages that may wait in a topic while its primary holds back delivery. The topic passes
+// on nothing then, but new publishes go straight to its channels. A hold can be shorter than observeInterval, so
+// publishers call it too.
+func (w *world) observeHeldTopics(h *host) {
+	if p := h.serving(); p != nil && h.replicates && w.unprotected() != nil && p.topicBacklog() > 0 {
+		w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
 	}
 }
 
 // noteChanged records that an operator is about to change single messages of a channel, for which nsqd reads ahead.
 func (l *ledger) noteChanged(h *host, changed channel) {
 	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })
+}
+
+// noteMaxAgeRaised records that orders/a is about to get a longer max-age. Its pending dead letters then return to the
+// queue.
+func (l *ledger) noteMaxAgeRaised() {
+	l.exemptFromOrder(unexpired, func(m *message, c channel) bool { return c == ordersA && time.Since(m.published) >= maxAge })
 }
 
 // noteDisconnect records that a consumer's connection has ended. nsqd may have sent it the next messages up to its RDY
@@ -107,8 +115,8 @@ func (l *ledger) noteDisconnect(p *process, c channel, ready int) {
 
 // checkOrderLocked returns an error if the channel has already delivered a message that m precedes. It must run before
 // the delivery is recorded.
-func (l *ledger) checkOrderLocked(p *process, c channel, m *message, attempts uint16) error {
-	if l.unorderedLocked(p, c, m, attempts) != "" {
+func (l *ledger) checkOrderLocked(p *process, c channel, m *message, attempts uint16, timestamp time.Time) error {
+	if l.unorderedLocked(p, c, m, attempts, timestamp) != "" {
 		return nil
 	}
 	m.fates[c].ordered = true

@@ -3,7 +3,6 @@
 package simulation
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -205,7 +204,7 @@ func (w *world) work(p *process, c channel, rng *rand.Rand) error {
 		if kind != frameMessage {
 			continue
 		}
-		m, err := w.ledger.deliver(p, c, binary.BigEndian.Uint16(frame[8:]), frame[26:])
+		m, err := w.ledger.deliver(p, c, frame)
 		if err != nil {
 			return err
 		}

@@ -146,6 +146,7 @@ func (w *world) newPublication(p *process, topic string, count int, delay time.D
 		}
 	}
 
+	w.observeHeldTopics(p.host)
 	c := &publication{topic: topic, delay: delay}
 	for range count {
 		c.messages = append(c.messages, w.ledger.publish(p.host, channels, size(), delay))

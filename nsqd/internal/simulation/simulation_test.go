@@ -205,6 +205,7 @@ func simulate(seed uint64) (*world, error) {
 			w.record("all channels get working consumers")
 			endBacklog()
 			if w.Shared && w.MaxAge { // a large redrive on a slow disk would expire while it is written
+				w.ledger.noteMaxAgeRaised()
 				if err := w.setPolicies(time.Hour); err != nil {
 					return err
 				}

@@ -177,6 +177,7 @@ func (w *world) observe() {
 			if free < lowSpace {
 				w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
 			}
+			w.observeHeldTopics(h)
 		}
 		w.mu.Lock()
 		calmSince := w.disturbed.Add(observeInterval)
@@ -186,7 +187,6 @@ func (w *world) observe() {
 		w.observeHorizons(inSync)
 		if !inSync {
 			exposed = time.Now()
-			w.observeHeldTopics()
 		} else {
 			w.ledger.noteProtected(time.Now())
 			for _, h := range w.hosts {
