@@ -89,7 +89,7 @@ func (c config) mayShowDefect() bool {
 	case defect.On(defect.EarlyAcknowledgement), defect.On(defect.ReorderedResponse):
 		return c.Pipelining && c.SyncEvery == 1
 	case defect.On(defect.OvertakeBacklog):
-		return c.Opening == "topic backlog"
+		return c.Opening == "topic backlog" && !c.production()
 	case defect.On(defect.CountRecovered):
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):

@@ -229,6 +229,7 @@ func (w *world) cutPowerAfterMove(h *host, rng *rand.Rand) bool {
 // cutPowerInTopicBacklog cuts the power while a topic passes its backlog to its channels.
 func (w *world) cutPowerInTopicBacklog(h *host, rng *rand.Rand) bool {
 	w.holdBacklog(h, time.Second+upTo(rng, 6*time.Second))
+	w.tasks.Go(func() { w.publishBehindBacklog(h) })
 	return ctxtime.Sleep(w.faulty, between(rng, 5*time.Millisecond, syncTimeout)) && w.cutPower(h, rng)
 }
 

@@ -71,12 +71,42 @@ func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) boo
 	}
 }
 
-// observeHeldTopics exempts the messages that may wait in a topic while its primary holds back delivery. The topic passes
-// on nothing then, but new publishes go straight to its channels. A hold can be shorter than observeInterval, so
-// publishers call it too.
-func (w *world) observeHeldTopics(h *host) {
-	if p := h.serving(); p != nil && h.replicates && w.unprotected() != nil && p.topicBacklog() > 0 {
+// observeTopicBacklog exempts the messages that may wait in a topic while new publishes go straight to its channels.
+// A backlog can be shorter than observeInterval, so publishers call it too.
+func (w *world) observeTopicBacklog(h *host) {
+	p := h.serving()
+	if p == nil {
+		return
+	}
+
+	rejects := w.production() // its size limit applies to all channels
+	if mayBypass := rejects || h.mayHoldDelivery(); mayBypass && p.topicBacklog() > 0 {
 		w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
+	}
+}
+
+// mayHoldDelivery reports whether the host may be a primary that holds back delivery. Its topics pass on nothing then.
+func (h *host) mayHoldDelivery() bool { return h.replicates && h.w.unprotected() != nil }
+
+// publishBehindBacklog publishes a message as soon as the topic orders is unpaused, because the topic passes on its
+// backlog within milliseconds.
+func (w *world) publishBehindBacklog(h *host) {
+	p := h.serving()
+	if p == nil {
+		return
+	}
+	conn, err := w.connect(p)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+
+	for range 20 {
+		if !p.queueStates()[channel{topic: ordersA.topic}].Paused {
+			w.publishTo(conn, ordersA.topic, 1, 0, func() int { return 10 }) // a fault may fail it
+			return
+		}
+		time.Sleep(time.Millisecond)
 	}
 }
 

@@ -146,7 +146,7 @@ func (w *world) newPublication(p *process, topic string, count int, delay time.D
 		}
 	}
 
-	w.observeHeldTopics(p.host)
+	w.observeTopicBacklog(p.host)
 	c := &publication{topic: topic, delay: delay}
 	for range count {
 		c.messages = append(c.messages, w.ledger.publish(p.host, channels, size(), delay))
@@ -161,6 +161,7 @@ func (w *world) newPublication(p *process, topic string, count int, delay time.D
 // acknowledge checks and records the OK for a command.
 func (w *world) acknowledge(p *process, c *publication) {
 	h := p.host
+	w.observeTopicBacklog(h)
 	protected := h.replicates && (w.Required || (p.alive.Err() == nil && p.server.Replication.Status().Complete))
 	for _, m := range c.messages {
 		if err := w.ledger.checkStored(m); err != nil {

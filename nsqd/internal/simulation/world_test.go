@@ -177,7 +177,7 @@ func (w *world) observe() {
 			if free < lowSpace {
 				w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
 			}
-			w.observeHeldTopics(h)
+			w.observeTopicBacklog(h)
 		}
 		w.mu.Lock()
 		calmSince := w.disturbed.Add(observeInterval)
