@@ -92,7 +92,7 @@ func (q *Queue) appendOffsetLocked() int64 {
 	return q.segments[len(q.segments)-1].size
 }
 
-// cutLocked divides the writes where a segment becomes full.
+// cutLocked divides the writes where a segment becomes full. It leaves their data as it is, because a Put may be repeated.
 func (q *Queue) cutLocked(writes []msglog.Write) []msglog.Write {
 	size := max(0, q.appendOffsetLocked())
 	for i := 0; i < len(writes); i++ {
@@ -108,7 +108,7 @@ func (q *Queue) cutLocked(writes []msglog.Write) []msglog.Write {
 		}
 		size += fits
 		if messages < w.Messages {
-			writes = slices.Replace(writes, i, i+1,
+			writes = slices.Replace(slices.Clip(writes), i, i+1, // without spare capacity, the result is a copy
 				msglog.Write{Data: w.Data[:fits], Messages: messages}, msglog.Write{Data: w.Data[fits:], Messages: w.Messages - messages})
 		}
 	}

@@ -4,6 +4,7 @@ package diskqueue
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
@@ -350,4 +351,28 @@ func TestDamagedFileOfALoggedQueueHidesNoLaterMessage(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A Put is repeated after a full disk, so an attempt must not change the writes that it divides among segments.
+func TestRepeatedLoggedPutHasAllMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLoggedRig(t, seeded.Rand(t, 0, 0), 1<<20, 200)
+		writes := make([]msglog.Write, 3, 8) // the capacity would let a cut shift them in place
+		for n := range 6 {
+			w, message := &writes[n/2], serialMessage(n+1)
+			w.Data = append(binary.BigEndian.AppendUint32(w.Data, uint32(len(message))), message...)
+			w.Messages++
+		}
+		must(t, r.log.Commit())
+		r.disk.Fill(0)
+		if err := r.queues[0].PutShared(writes); !datadir.IsFull(err) {
+			t.Fatalf("a Put on a full disk returned %v", err)
+		}
+		r.disk.Unfill()
+		must(t, r.queues[0].PutShared(writes))
+		if got, want := unreadNumbers(t, r.queues[0]), []int{1, 2, 3, 4, 5, 6}; !slices.Equal(got, want) {
+			t.Errorf("the queue has %v, want %v", got, want)
+		}
+		must(t, r.stop())
+	})
 }
